@@ -42,9 +42,11 @@ pub(super) fn run(mut options: Options) -> Result<u8> {
     if let Ok(id) = std::env::var(RUN_ID) {
         return inside(&options, &id, seed).map(|code| TOLD + code);
     }
-    let mut missing = missing(&options.needed()?, &programs(options.bin.as_deref())?);
-    if options.needed()?.contains(&Class::Upgrade) && options.prev_bin.is_none() {
-        missing.push("upgrade needs another program to begin with: --prev-bin".into());
+    let programs = programs(options.bin.as_deref())?;
+    let mut missing = missing(&options.needed()?, &programs);
+    if options.needed()?.contains(&Class::Upgrade) && !options.begins_with_others_than(&programs) {
+        missing
+            .push("upgrade needs a directory with another broker to begin with: --prev-bin".into());
     }
     if !missing.is_empty() {
         println!("unknown: this machine cannot make what was asked for");

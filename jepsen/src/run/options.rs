@@ -88,6 +88,14 @@ pub struct Options {
 }
 
 impl Options {
+    /// Whether `--prev-bin` has a broker, and not the very one of `programs`.
+    #[must_use]
+    pub fn begins_with_others_than(&self, programs: &Path) -> bool {
+        let broker = |directory: &Path| directory.join("broker").canonicalize().ok();
+        let earlier = self.prev_bin.as_deref().and_then(broker);
+        earlier.is_some() && earlier != broker(programs)
+    }
+
     /// The workloads by their names.
     pub fn workloads(&self) -> Result<Vec<Workload>> {
         let all = [

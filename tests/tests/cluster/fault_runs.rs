@@ -105,14 +105,19 @@ async fn disks_that_tear_writes_cost_nothing_that_was_acknowledged() {
     assert!(0 < counts["sectors and names lost"], "{counts:?}\n{said}");
 }
 
-/// Nodes go from one release to another, one by one and under load: here to the same one, which takes the
-/// same way.
+/// Nodes go from one release to another, one by one and under load: here from a copy of the same one,
+/// which takes the same way.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upgrade_under_load_costs_nothing_that_was_acknowledged() {
     let _alone = alone().await;
     let scratch = Scratch::new();
     let store = scratch.path().join("store");
-    let (at, earlier) = (store.display().to_string(), programs().display().to_string());
+    let earlier = scratch.path().join("earlier");
+    fs::create_dir(&earlier).expect("a directory");
+    for name in ["broker", "namesrv"] {
+        fs::copy(program(name), earlier.join(name)).expect("a copy");
+    }
+    let (at, earlier) = (store.display().to_string(), earlier.display().to_string());
     let asked = ["--workload", "log+offset", "--nemesis", "upgrade", "--prev-bin", &earlier];
     let (status, said) =
         run_to_end(&program("jepsen"), &arguments(&asked, &at), scratch.path(), BUDGET).await;
@@ -121,7 +126,7 @@ async fn an_upgrade_under_load_costs_nothing_that_was_acknowledged() {
     assert!(judgement.kinds().is_empty(), "{judgement}\n{said}");
     assert_ne!(status.code(), Some(3), "{said}");
     let upgrades = judgement.recoveries.iter().filter(|recovery| recovery.class == "upgrade");
-    assert!(0 < upgrades.count(), "{said}");
+    assert_eq!(upgrades.count(), 1, "after the first one there is nothing to upgrade\n{said}");
 }
 
 /// Nobody is left in the belief that something was tested that this run cannot do.
@@ -130,10 +135,15 @@ async fn a_fault_that_cannot_be_made_is_unknown_and_not_skipped() {
     let _alone = alone().await;
     let scratch = Scratch::new();
     let store = scratch.path().join("store").display().to_string();
-    let asked = arguments(&["--workload", "log", "--nemesis", "kill,upgrade"], &store);
-    let (status, said) = run_to_end(&program("jepsen"), &asked, scratch.path(), BUDGET).await;
-    assert_eq!(status.code(), Some(2), "{said}");
-    assert!(said.contains("--prev-bin") && said.contains("0 passed, 1 failed"), "{said}");
+    let same = programs().join(".").display().to_string();
+    for earlier in [&[][..], &["--prev-bin", &same]] {
+        let mut asked = arguments(&["--workload", "log", "--nemesis", "kill,upgrade"], &store);
+        asked.extend(earlier);
+        let (status, said) = run_to_end(&program("jepsen"), &asked, scratch.path(), BUDGET).await;
+        assert_eq!(status.code(), Some(2), "{said}");
+        assert!(said.contains("--prev-bin") && said.contains("0 passed, 1 failed"), "{said}");
+    }
+    assert!(!Path::new(&store).exists(), "that is known before anything starts");
 }
 
 /// A fault that five nodes are needed for, a workload that there is none of: refused, at once.
