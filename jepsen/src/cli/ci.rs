@@ -239,9 +239,10 @@ fn judged_twice(campaign: &Campaign, leg: Leg, until: Instant) -> Result<Done> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::floors::repeatable;
 
     fn enough() -> Totals {
-        let classes = Class::ALL.iter().take(12).map(|class| (class.name().to_owned(), 5));
+        let classes = repeatable().take(12).map(|class| (class.name().to_owned(), 5));
         Totals {
             operations: 150_000,
             faults: classes.collect(),

@@ -4,6 +4,11 @@ use super::campaign::Totals;
 use crate::exit::{UNKNOWN, VALID};
 use crate::nemesis::{Class, Scenario};
 
+/// The classes that floors are about: a run has one upgrade at most, and none without an earlier release.
+pub(super) fn repeatable() -> impl Iterator<Item = Class> {
+    Class::ALL.iter().copied().filter(|class| *class != Class::Upgrade)
+}
+
 /// What all runs of a campaign together have to reach.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Floors {
@@ -85,7 +90,7 @@ impl Floors {
         let faults = &totals.faults;
         let of = |class: &str| faults.get(class).copied().unwrap_or(0);
         // Scenarios have names of their own for some of what they do.
-        let is_class = |name: &str| Class::ALL.iter().any(|class| class.name() == name);
+        let is_class = |name: &str| repeatable().any(|class| class.name() == name);
         let classes = faults.iter().filter(|(name, _)| is_class(name));
         let rarest = classes.clone().map(|(_, count)| *count).min().unwrap_or(0);
         let came = |one: &Scenario| totals.scenarios.get(&one.proof()).copied().unwrap_or(0);
@@ -146,5 +151,22 @@ impl Floors {
             at_most(what.into(), totals.slower_percent, most);
         }
         lines
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn upgrades_are_not_too_rare_and_make_up_for_no_other_class() {
+        let floors = Floors { classes: 2, faults_of_a_class: 10, ..Floors::NONE };
+        let are_enough = |faults: &[(&str, u64)]| {
+            let faults = faults.iter().map(|(class, times)| ((*class).to_owned(), *times));
+            floors.are_reached(&Totals { faults: faults.collect(), ..Totals::default() })
+        };
+        assert!(are_enough(&[("kill", 10), ("pause", 10), ("upgrade", 6)]));
+        assert!(!are_enough(&[("kill", 10), ("pause", 9)]));
+        assert!(!are_enough(&[("kill", 10), ("upgrade", 10)]));
     }
 }

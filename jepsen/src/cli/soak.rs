@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use super::campaign::{
     BESIDE, Campaign, Done, Leg, MANY, SOME, Totals, conclude, print, run, seeds,
 };
-use super::floors::Floors;
+use super::floors::{Floors, repeatable};
 use super::ledger::Ledger;
 use crate::nemesis::{Class, SCENARIO, Scenario};
 
@@ -164,8 +164,7 @@ fn left(passed: Duration, time: Duration, helps: bool) -> u64 {
 /// for a while if that takes longer on this machine.
 pub(super) fn soak(campaign: &Campaign, minutes: u64, resume: bool) -> Result<u8> {
     let upgrades = campaign.prev_bin.is_some();
-    let classes = Class::ALL.iter().copied().filter(|class| *class != Class::Upgrade);
-    if let Some(code) = campaign.lacks(&classes.collect::<Vec<_>>())? {
+    if let Some(code) = campaign.lacks(&repeatable().collect::<Vec<_>>())? {
         return Ok(code);
     }
     let (mut ledger, mut done) = match resume {
