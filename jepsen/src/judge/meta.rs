@@ -193,9 +193,7 @@ fn routes(case: &Case<'_>, finding: &mut Finding) {
             .min()
             .unwrap_or(0);
         let settled = since.max(calm).saturating_add(limit);
-        let changed =
-            leaders.get(after).is_some_and(|(time, _, node)| *time <= op.ended && *node != leader);
-        if op.began < settled || changed {
+        if op.began < settled || case.timeline.leader_was_hit(op) {
             continue;
         }
         finding.count("routes that had to be right", 1);

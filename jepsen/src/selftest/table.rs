@@ -76,9 +76,10 @@ const LOST: &[Kind] = &[
     Kind::Stranded,
 ];
 
-/// One handover, and then time for everybody to know of it.
+/// One handover, to n3 by this seed, and then time for everybody to know of it. It is too short for a
+/// second one, which might go back to the first leader and make a stale route right again.
 const ONE_HANDOVER: &str = r#"{"steps":[{"at_ms":1000,"class":"transfer","target":"cluster",
-"lasts_ms":1200,"seed":1}]}"#;
+"lasts_ms":50,"seed":1}]}"#;
 
 const fn case(
     name: &'static str,

@@ -138,8 +138,8 @@ fn a_route_names_who_has_led_for_long() {
     assert_eq!(named(&story, [15_000, 15_001], "n2"), []);
     assert_eq!(named(&Story::new(), [15_000, 15_001], "n1"), [], "nobody knows who leads");
     let changes = story.leads(20_000, "n3", 3);
-    assert_eq!(named(&changes, [19_000, 19_999], "n1"), stale);
-    assert_eq!(named(&changes, [19_000, 20_000], "n1"), [], "it changed meanwhile");
+    assert_eq!(named(&changes, [17_000, 18_000], "n3"), stale);
+    assert_eq!(named(&changes, [17_000, 18_001], "n3"), [], "it may lead before anybody sees it");
     let again = changes.leads(40_000, "n3", 3);
     assert_eq!(named(&again, [39_000, 40_000], "n1"), stale, "that is the same leader");
     let broken = again.breaks(&fault("kill", "n1"), [50_000, 50_000, 51_000]).ready(52_000);
