@@ -79,9 +79,10 @@ pub fn elle(record: &Record, mut to: impl Write) -> io::Result<Exported> {
         exported.reads += read(*key, reader, &mut lines);
     }
     lines.sort_by_key(|(index, _)| *index);
+    write!(to, "[")?;
     for (nth, (_, mut line)) in lines.into_iter().enumerate() {
         line["index"] = json!(nth);
-        write!(to, "{}{line}", if nth == 0 { "[" } else { ",\n" })?;
+        write!(to, "{}{line}", if nth == 0 { "" } else { ",\n" })?;
     }
     writeln!(to, "]")?;
     Ok(exported)
@@ -101,5 +102,17 @@ fn pair(op: &Op, kind: &str, asked: &Value, told: &Value, lines: &mut Vec<(u64, 
     lines.push((op.index, line(op.began, "invoke", asked)));
     if let Some(completion) = op.completion {
         lines.push((completion, line(op.ended, kind, told)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_history_without_lists_is_an_empty_array() {
+        let mut text = Vec::new();
+        elle(&Record::default(), &mut text).unwrap();
+        assert_eq!(text, b"[]\n");
     }
 }
