@@ -2,8 +2,9 @@
 
 use std::{
     future::Future,
-    net::TcpListener,
+    net::Ipv4Addr,
     path::{Path, PathBuf},
+    sync::atomic::{AtomicU16, Ordering},
     time::{Duration, Instant},
 };
 
@@ -103,9 +104,7 @@ impl Node {
     }
 
     async fn stopped(self) -> (Config, TempDir) {
-        let Node { server, mut config, dir } = self;
-        let port = server.client_addr().port();
-        config.listen = PerListener(vec![format!("127.0.0.1:{port}")]);
+        let Node { server, config, dir } = self;
         server.stop().await;
         (config, dir)
     }
@@ -113,18 +112,26 @@ impl Node {
 
 pub(crate) fn config(dir: &Path) -> Config {
     let mut config = Config::dev();
-    config.listen = PerListener(vec!["127.0.0.1:0".into()]);
+    config.listen = PerListener(vec![free_addr()]);
     config.metrics = "127.0.0.1:0".into();
-    config.raft_peers = Peers::one(1, &format!("127.0.0.1:{}", free_port()));
+    config.raft_peers = Peers::one(1, &free_addr());
     config.data_dir = dir.join("data");
     config.log.segment_size = Size::mib(32);
     config.shutdown.finish_within = Duration::from_millis(500);
     config
 }
 
-/// A port that nobody listens on at the moment.
-pub(crate) fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+/// An address that stays free until its node listens, and while that is down: each is given once, and
+/// its port is below those that the system hands to whoever asks for any.
+pub(crate) fn free_addr() -> String {
+    static NEXT: AtomicU16 = AtomicU16::new(10_000);
+    // Of this process alone: its id has 22 bits at most.
+    let [_, a, b, c] = std::process::id().to_be_bytes();
+    let own = Ipv4Addr::new(127, a + 1, b, c);
+    let addrs =
+        std::iter::repeat_with(|| format!("{own}:{}", NEXT.fetch_add(1, Ordering::Relaxed)));
+    // Not tried by binding it: a child that another test starts just then would hold it for a moment.
+    addrs.take(100).find(|addr| std::net::TcpStream::connect(addr).is_err()).expect("a free port")
 }
 
 /// Waits for `future`, but not for ever.

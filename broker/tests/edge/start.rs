@@ -9,7 +9,7 @@ use broker::{
 use raft::Role;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::harness::{Node, config, free_port};
+use crate::harness::{Node, config, free_addr};
 
 fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
@@ -101,7 +101,7 @@ fn sigterm_ends_the_program_with_success() {
     let dir = tempfile::tempdir().unwrap();
     let mut child = Command::new(env!("CARGO_BIN_EXE_broker"))
         .args(["--dev", "--listen", "127.0.0.1:0", "--raft-peers"])
-        .arg(format!("1=127.0.0.1:{}", free_port()))
+        .arg(format!("1={}", free_addr()))
         .arg("--data-dir")
         .arg(dir.path().join("data"))
         .env_remove("NAMESRV_ADDR")
