@@ -40,12 +40,13 @@ struct Reader<'a> {
 /// Writes an array of transactions of one operation each, requests and outcomes apart.
 ///
 /// A read of a log shows a window. A reader that has read from the beginning without a hole, and then
-/// finds nothing more, has seen the whole list: that is what this last read says.
+/// finds nothing more, has seen the whole list: that is what this last read says. So has one that comes
+/// to the sentinel, where the last reads of a run stop, unless somebody has read further.
 pub fn elle(record: &Record, mut to: impl Write) -> io::Result<Exported> {
     let mut exported = Exported::default();
     let mut readers: BTreeMap<(u64, Key), Reader<'_>> = BTreeMap::new();
     let mut lines: Vec<(u64, Value)> = Vec::new();
-    let appends = appends(record);
+    let (appends, ends) = (appends(record), ends(record));
     for op in &record.ops {
         if let Some(kind) = appends.get(&op.index) {
             let key = op.call.key();
@@ -64,7 +65,11 @@ pub fn elle(record: &Record, mut to: impl Write) -> io::Result<Exported> {
         reader.at = entries.last().map_or(from, |last| last.offset + 1);
         if from != reader.list.len() as u64 {
             exported.left_out += 1;
-        } else if entries.is_empty() {
+            continue;
+        }
+        reader.list.extend(entries.iter().map(|e| e.id.0));
+        let is_last = entries.iter().any(|e| e.id.is_sentinel()) && ends[key] == reader.at;
+        if entries.is_empty() || is_last {
             let whole = (op, reader.list.len());
             exported.alike += u64::from(reader.last.replace(whole).is_some());
             if reader.told + reader.told / GROWTH < reader.list.len() {
@@ -72,7 +77,6 @@ pub fn elle(record: &Record, mut to: impl Write) -> io::Result<Exported> {
             }
         } else {
             exported.parts += 1;
-            reader.list.extend(entries.iter().map(|e| e.id.0));
         }
     }
     for ((_, key), reader) in &mut readers {
@@ -86,6 +90,21 @@ pub fn elle(record: &Record, mut to: impl Write) -> io::Result<Exported> {
     }
     writeln!(to, "]")?;
     Ok(exported)
+}
+
+/// For each queue, the offset behind the last message that anybody read.
+fn ends(record: &Record) -> BTreeMap<Key, u64> {
+    let mut ends = BTreeMap::new();
+    for op in &record.ops {
+        if let (Call::Poll { key, .. }, Some(Answer::Poll { entries, .. })) =
+            (&op.call, op.answer())
+            && let Some(last) = entries.last()
+        {
+            let end = ends.entry(*key).or_insert(0);
+            *end = (last.offset + 1).max(*end);
+        }
+    }
+    ends
 }
 
 /// Tells of a reader's last read of the whole list, if that was not told; how many reads that is.

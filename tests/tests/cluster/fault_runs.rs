@@ -60,6 +60,8 @@ async fn a_run_breaks_a_cluster_records_it_and_judges_it() {
         .iter()
         .filter(|seen| matches!(seen.what, Observation::Digest { .. }));
     assert_eq!(digests.count(), 3);
+    let exported = jepsen::export::elle(&run.record, std::io::sink()).expect("a sink takes all");
+    assert!(4 * 3 <= exported.reads, "Elle gets each queue from each replica: {exported:?}");
     assert!(store.join("latest/report.html").exists());
 }
 
