@@ -233,7 +233,9 @@ pub const CASES: &[Case] = &[
     case(
         "B32",
         "NameServers hear of the first leader alone",
-        Setup { schedule: ONE_HANDOVER, ..setup("meta", "transfer", 18) },
+        // Routes may name nobody for 15 s before they name the first leader again, and those of the last
+        // two seconds are not judged: the final reads hand the leadership around.
+        Setup { schedule: ONE_HANDOVER, ..setup("meta", "transfer", 28) },
         &[Kind::StaleRoute],
     ),
     case(
