@@ -32,6 +32,7 @@ mod dead_letters;
 mod export;
 mod in_flight;
 mod invocation;
+mod local_cluster;
 mod log_level;
 mod manual;
 mod members;
@@ -89,8 +90,10 @@ pub struct Args {
 
 /// Carries out one command.
 pub async fn run(args: Args) -> Result<Report> {
-    if let Command::Completion(command) = args.command {
-        return command.run();
+    match args.command {
+        Command::Completion(command) => return command.run(),
+        Command::LocalCluster(command) => return command.run(args.json).await,
+        _ => {}
     }
     let operator = Operator::new(args.secret_file.as_deref())?;
     let (channel, address) = connect::dial(&args.namesrv).await?;

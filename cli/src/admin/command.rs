@@ -6,8 +6,8 @@ use clap::Subcommand;
 use super::{
     Session, allocate, backup, balance, broker_config, change, clone_offsets, cluster, completion,
     connections, consume_message, consumer_group, consumer_status, dead_letters, export, in_flight,
-    log_level, members, messages, offsets, raft_status, replicas, route, send_message, send_time,
-    snapshot, stats, timers, topic, transaction, write_permission,
+    local_cluster, log_level, members, messages, offsets, raft_status, replicas, route,
+    send_message, send_time, snapshot, stats, timers, topic, transaction, write_permission,
 };
 use crate::output::Report;
 
@@ -178,6 +178,9 @@ pub enum Command {
     /// Writes topics, consumer groups and quotas to a file.
     #[command(name = "exportMetadata")]
     ExportMetadata(export::Export),
+    /// Runs two NameServers and three brokers on this machine until Ctrl-C.
+    #[command(name = "localCluster")]
+    LocalCluster(local_cluster::LocalCluster),
     /// Prints what a shell needs to complete commands and flags.
     Completion(completion::Completion),
 }
@@ -245,6 +248,7 @@ impl Command {
             Self::AllocateMq(command) => command.run(session).await,
             Self::TopicClusterList(command) => command.run(session).await,
             Self::ExportMetadata(command) => command.run(session).await,
+            Self::LocalCluster(command) => command.run(as_json).await,
             Self::Completion(command) => command.run(),
         }
     }

@@ -8,12 +8,12 @@ use std::time::Duration;
 use proto::v2;
 use raftmq_client::{ClientConfig, FilterExpression, Message, Producer, SimpleConsumer};
 use serde_json::Value;
-use tests::binaries::repository;
+use tests::binaries::{program, repository};
 use tests::cluster::ELECTION;
 use tests::mqadmin::{self, PATIENCE, SOON};
 use tests::{Cluster, eventually};
 
-use super::{commands, manual, terminal};
+use super::{commands, local_cluster::LocalCluster, manual, terminal};
 
 /// What the run is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,6 +104,7 @@ impl Tour {
         self.members().await;
         self.second_broker().await;
         self.deletions().await;
+        self.local_cluster().await;
         match self.purpose {
             Purpose::Check => self.compare(),
             Purpose::WriteSchema => {
@@ -348,6 +349,21 @@ impl Tour {
         let places = status["topic"]["placement"].as_array().expect("places").clone();
         let place = places.iter().find(|place| place["broker"] == broker).expect("it is there");
         place["queues"].as_u64().expect("a number")
+    }
+
+    async fn local_cluster(&mut self) {
+        let (directory, json) = (self.cluster.scratch.path(), self.purpose != Purpose::WriteManual);
+        let (local, printed) =
+            LocalCluster::start(program("mqadmin"), directory, self.cluster.host, json).await;
+        local.interrupt().await;
+        let name = "localCluster".to_owned();
+        if json {
+            self.schema.insert(name, shape(&serde_json::from_str(&printed).expect("JSON")));
+        } else {
+            let printed = printed.replace(&directory.display().to_string(), "data");
+            let printed = printed.replace(&program("mqadmin").display().to_string(), "mqadmin");
+            self.printed.insert(name.clone(), (name, printed));
+        }
     }
 
     async fn deletions(&mut self) {

@@ -1,0 +1,129 @@
+//! `mqadmin localCluster`, run from installed binaries.
+
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use serde_json::Value;
+use tests::address::Host;
+use tests::binaries::{program, repository};
+use tests::cluster::{CATCH_UP, alone};
+use tests::eventually;
+use tests::process::{Process, run_to_end};
+use tests::scratch::Scratch;
+
+/// A running `mqadmin localCluster`.
+pub(super) struct LocalCluster(Process);
+
+impl LocalCluster {
+    /// Also returns what it printed when it was ready.
+    pub(super) async fn start(
+        mqadmin: PathBuf,
+        directory: &Path,
+        host: Host,
+        json: bool,
+    ) -> (Self, String) {
+        let mut arguments = arguments(directory, host);
+        arguments.extend(json.then(|| "--json".into()));
+        let arguments = arguments.into_iter().map(Into::into).collect();
+        let process =
+            Process::new("localCluster".into(), mqadmin, arguments, directory.join("out"));
+        let mut cluster = Self(process);
+        let before = cluster.0.log().len();
+        cluster.0.start();
+        let printed = eventually("the local cluster is ready", CATCH_UP, async || {
+            let printed = cluster.0.log().split_off(before);
+            if printed.ends_with(if json { "\n}\n" } else { "hello\n" }) {
+                Ok(printed)
+            } else {
+                Err(printed)
+            }
+        })
+        .await;
+        (cluster, printed)
+    }
+
+    pub(super) async fn interrupt(mut self) {
+        kill_process(pid(&self.0.pid().into()), Signal::INT).expect("it runs");
+        assert!(self.0.exit(CATCH_UP).await.expect("it stops").success(), "{}", self.0.log());
+    }
+}
+
+impl Drop for LocalCluster {
+    /// SIGKILL would leave the servers running after a failed test.
+    fn drop(&mut self) {
+        if self.0.is_running() {
+            self.0.terminate();
+            let _ = rustix::process::waitpid(
+                Some(pid(&self.0.pid().into())),
+                rustix::process::WaitOptions::empty(),
+            );
+        }
+    }
+}
+
+fn pid(number: &Value) -> Pid {
+    number.as_i64().and_then(|pid| Pid::from_raw(pid.try_into().ok()?)).expect("a pid")
+}
+
+fn arguments(directory: &Path, host: Host) -> Vec<String> {
+    vec![
+        "localCluster".into(),
+        format!("--dataDir={}/local-cluster", directory.display()),
+        format!("--host={}", host.ip()),
+        "--set=log.disk_high=100".into(),
+        "--set=log.disk_full=100".into(),
+    ]
+}
+
+async fn refusal(directory: &Path, host: Host, more: &[&str]) -> String {
+    let arguments = arguments(directory, host);
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).chain(more.to_vec()).collect();
+    let (status, output) = run_to_end(&program("mqadmin"), &arguments, directory, CATCH_UP).await;
+    assert_eq!(status.code(), Some(1), "{output}");
+    output
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_installed_cluster_survives_a_kill_and_keeps_its_data_across_restarts() {
+    let _alone = alone().await;
+    let (scratch, host) = (Scratch::new(), Host::reserve());
+    let directory = scratch.path();
+    let mut install = Command::new(repository().join(".ci/dist"));
+    install.arg("install").arg(program("broker").with_file_name("")).arg(directory);
+    assert!(install.output().expect("it runs").status.success());
+    let mqadmin = directory.join("bin/mqadmin");
+    let (cluster, printed) = LocalCluster::start(mqadmin.clone(), directory, host, true).await;
+    let report: Value = serde_json::from_str(&printed).expect("JSON");
+    let admin = async |line: &str| {
+        let address = report["address"].as_str().expect("an address");
+        let arguments: Vec<&str> = line.split(' ').chain(["-n", address]).collect();
+        let (status, output) = run_to_end(&mqadmin, &arguments, directory, CATCH_UP).await;
+        assert!(status.success(), "{line}: {output}");
+        output
+    };
+    admin("sendMessage -t orders -p before-kill").await;
+    assert!(refusal(directory, host, &[]).await.contains("already running"));
+    let servers = report["servers"].as_array().expect("servers");
+    kill_process(pid(&servers[2]["pid"]), Signal::KILL).expect("broker-1 runs");
+    admin("sendMessage -t orders -p after-kill").await;
+    cluster.interrupt().await;
+    assert!(servers.iter().all(|server| test_kill_process(pid(&server["pid"])).is_err()));
+
+    assert!(refusal(directory, host, &["--portOffset=7"]).await.contains("--portOffset 0"));
+    let (cluster, _) = LocalCluster::start(mqadmin.clone(), directory, host, false).await;
+    let stored = admin("printMsg -t orders").await;
+    assert!(stored.contains("before-kill") && stored.contains("after-kill"), "{stored}");
+    cluster.interrupt().await;
+}
+
+#[tokio::test]
+async fn a_busy_port_and_a_bad_setting_are_named() {
+    let (scratch, host) = (Scratch::new(), Host::reserve());
+    let output = refusal(scratch.path(), host, &["--set=no_such_key=1"]).await;
+    assert!(output.contains("no_such_key"), "{output}");
+    let _busy = TcpListener::bind((host.ip(), 9877)).expect("no server is left");
+    let output = refusal(scratch.path(), host, &[]).await;
+    assert!(output.contains(":9877") && output.contains("--portOffset"), "{output}");
+}
