@@ -1,81 +1,106 @@
-# Everything that this project does to prove itself. Each target works on a fresh Debian or Ubuntu
-# machine with a Rust toolchain: what else it needs, it installs.
+# Each target works on a fresh Debian or Ubuntu machine with a Rust toolchain, and installs what else
+# it needs. The builds are explained in docs/decisions/0001-one-build-profile.md.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 
-CARGO ?= cargo
-# What is built, tested and run shares its dependencies: a profile that changed theirs would compile
-# RocksDB's C++ again.
-BUILD := $(CARGO) build --workspace --bins
-TARGET = $$($(CARGO) metadata --format-version 1 --no-deps | sed 's/.*"target_directory":"\([^"]*\)".*/\1/')
-
-# Keeps the programs that were built, in $$programs: `cargo test` puts its own, which are not
-# optimised, where they were, until they are built again.
-PROGRAMS = programs="$(TARGET)/programs"; mkdir -p "$$programs"; \
-	find "$(TARGET)/debug" -maxdepth 1 -type f -executable -exec cp -f --reflink=auto {} "$$programs" \;
-
+export CARGO ?= cargo
 export RUST_BACKTRACE ?= 1
+PREFIX ?= /usr/local
+# Most tests wait for processes; the harness limits how many clusters run at once.
+TEST_THREADS ?= 6
+
+TARGET := $(shell $(CARGO) metadata --format-version 1 --no-deps | sed 's/.*"target_directory":"\([^"]*\)".*/\1/')
+RELEASE := $(TARGET)/release
+# The binaries under test: the shipped ones, the fault suite and broker-faults.
+PROGRAMS := $(TARGET)/programs
+SHIPPED := broker namesrv mqadmin mqbench
+
+# Always the same packages, so that cargo selects the same features and builds each dependency once.
+BUILD_RELEASE := .ci/cargo build --locked --release -p broker -p namesrv -p cli -p tests $(SHIPPED:%=--bin %)
+TEST := MQTEST_BIN_DIR="$(PROGRAMS)" MQTEST_PYTHON="$(TARGET)/clients/python/bin/python" \
+	.ci/cargo test --locked --workspace --all-features --no-fail-fast
+# Tests that need root are reported as ignored, with their reason, for any other user.
+TEST_FLAGS := --test-threads $(TEST_THREADS) $(if $(filter 0,$(shell id -u)),--include-ignored)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-clients lint fix check bench bench-clients bench-long jepsen doc dist build packages packages-clients packages-faults
+.NOTPARALLEL:
+.PHONY: help demo cluster install test test-long test-clients lint fix check bench bench-clients \
+	bench-long jepsen doc dist release build programs clients packages packages-clients packages-faults
 
-help: ## this list
-	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 14
+help: ## list the targets
+	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
 
-demo: build ## a file through a cluster whose leader is killed half way (INPUT=FILE, COUNT=N)
-	@MQTEST_BIN_DIR="$(TARGET)/debug" "$(TARGET)/debug/demo"
+demo: packages ## stream a file through a cluster whose leader is killed half way (INPUT=FILE, COUNT=N)
+	$(BUILD_RELEASE) --bin demo
+	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/demo"
 
-test: build packages-clients ## everything that proves the project
-	@python="$(TARGET)/official-python"; \
-	"$$python/bin/python" -c 'import rocketmq' 2>/dev/null || { \
-		python3 -m venv --clear "$$python" && \
-		"$$python/bin/pip" install -q -r tests/clients/python/requirements.txt; }; \
-	$(PROGRAMS); \
-	MQTEST_PYTHON="$$python/bin/python" MQTEST_BIN_DIR="$$programs" \
-		$(CARGO) test --workspace --no-fail-fast && passed=0 || passed=$$?; \
-	$(BUILD) --quiet; exit $$passed
+cluster: release ## run a local cluster until Ctrl-C (ARGS=flags of mqadmin localCluster)
+	@exec "$(RELEASE)/mqadmin" localCluster $(ARGS)
 
-test-clients: build ## official clients with large toolchains: Java and Go
+install: release ## install the shipped binaries into PREFIX/bin (PREFIX=/usr/local, DESTDIR)
+	@.ci/dist install "$(RELEASE)" "$(DESTDIR)$(PREFIX:~/%=$(HOME)/%)"
+
+dist: release ## build the release archive, in dist/ of the target directory
+	@.ci/dist check "$(RELEASE)"
+	@.ci/dist pack "$(RELEASE)" "$(TARGET)/dist"
+
+test: programs clients ## unit, property, crash and cluster tests (ONLY=part of a test's name)
+	$(TEST) -- $(TEST_FLAGS) $(ONLY)
+
+test-long: programs clients ## cluster tests at full volume with their time limits, and the upgrade from the release
+	MQTEST_RELEASED="$$(.ci/released "$(TARGET)/released")"; export MQTEST_RELEASED; \
+	MQTEST_LONG=1 $(TEST) --test released --test cluster -- $(TEST_FLAGS) $(ONLY)
+
+test-clients: programs ## official clients with large toolchains: Java and Go
 	@.ci/packages large
-	@$(PROGRAMS); \
-	MQTEST_BIN_DIR="$$programs" \
-		$(CARGO) test --workspace --no-fail-fast --test large_clients -- --nocapture \
-		&& passed=0 || passed=$$?; \
-	$(BUILD) --quiet; exit $$passed
+	$(TEST) --test large_clients -- --nocapture $(ONLY)
 
-lint: packages ## formatting and clippy; never writes
+jepsen: programs packages-faults ## five minutes of fault runs
+	@"$(PROGRAMS)/jepsen" ci --store "$(TARGET)/jepsen"
+
+lint: packages ## formatting, linters and type checkers of every language; changes no source
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets -- -D warnings
+	.ci/cargo clippy --locked --workspace --all-features --all-targets --test '*' -- -D warnings
+	.ci/lint "$(TARGET)/linters"
 
-fix: ## formats
+fix: ## format the Rust sources
 	$(CARGO) fmt --all
 
-check: lint test ## what CI runs
+check: lint test ## lint and test
 
-bench: build ## figures of a cluster on this machine, with the echo ceiling of the same run
-	@MQTEST_BIN_DIR="$(TARGET)/debug" "$(TARGET)/debug/bench"
+bench: packages ## benchmark a cluster on this machine against a gRPC echo server
+	$(BUILD_RELEASE) --bin bench
+	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench"
 
-bench-clients: build packages-clients ## the SDK beside the official Rust client: messages per second, processor time
-	@MQTEST_BIN_DIR="$(TARGET)/debug" "$(TARGET)/debug/bench_clients"
+bench-clients: packages-clients ## benchmark the SDK against the official Rust client
+	$(BUILD_RELEASE) --bin bench_clients
+	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_clients"
 
-bench-long: build ## long logs and more; half an hour and 45 GiB of disk (SCENARIO=NAME, SCALE=0.01)
-	@MQTEST_BIN_DIR="$(TARGET)/debug" "$(TARGET)/debug/bench_long" --scale "$(or $(SCALE),1)" $(SCENARIO)
+bench-long: packages ## benchmark large logs; half an hour and 45 GiB of disk (SCENARIO=NAME, SCALE=0.01)
+	$(BUILD_RELEASE) --bin bench_long
+	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_long" --scale "$(or $(SCALE),1)" $(SCENARIO)
 
-jepsen: build packages-faults ## fault runs in five minutes, judged, with what they have to reach
-	@"$(TARGET)/debug/jepsen" ci --store "$(TARGET)/jepsen"
+doc: packages ## API documentation of all crates
+	RUSTDOCFLAGS="-D warnings" .ci/cargo doc --workspace --no-deps
 
-doc: packages ## the API documentation of all crates
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps
+release: packages ## the shipped binaries, in release/ of the target directory
+	$(BUILD_RELEASE)
 
-# Another profile: it compiles RocksDB once more.
-dist: packages ## a release archive, in dist/ of the target directory
-	$(CARGO) build --release -p broker -p namesrv -p cli --bins
-	@.ci/dist check "$(TARGET)/release"
-	@.ci/dist pack "$(TARGET)/release" "$(TARGET)/dist"
+# debug/ gets copies, for scripts that run the binaries from there.
+build: programs ## all binaries: shipped, fault suite, demo and benchmarks
+	$(BUILD_RELEASE) --bins
+	@cd "$(RELEASE)" && cp --remove-destination $(SHIPPED) demo bench bench_clients bench_long \
+		"$(PROGRAMS)/broker-faults" ../debug
 
-build: packages ## all programs
-	$(BUILD)
+programs: release
+	.ci/cargo build --locked --workspace --all-features --bin broker --bin jepsen --bin jepsen-sim
+	@install -CDt "$(PROGRAMS)" $(SHIPPED:%="$(RELEASE)/%") "$(TARGET)"/debug/{jepsen,jepsen-sim}
+	@install -C "$(TARGET)/debug/broker" "$(PROGRAMS)/broker-faults"
+
+clients: packages-faults
+	$(BUILD_RELEASE) --bin install_clients
+	@"$(RELEASE)/install_clients"
 
 packages:
 	@.ci/packages build

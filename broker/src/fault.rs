@@ -2,7 +2,7 @@
 //!
 //! `fault.hold = "after EndTransaction 800ms"` holds the first command of that kind that this
 //! process proposes, just before it is proposed or just after it was applied and before anybody
-//! hears of it. Builds without debug assertions refuse the key.
+//! hears of it. Builds without `fault-injection` refuse the key.
 
 use std::{
     str::FromStr,
@@ -80,7 +80,9 @@ impl Fault {
     }
 
     async fn reach(&self, side: Side, tag: u8) {
-        let Some((hold, held)) = self.0.as_deref() else { return };
+        let Some((hold, held)) = self.0.as_deref().filter(|_| commitlog::FAULT_INJECTION) else {
+            return;
+        };
         if (hold.side, hold.tag) == (side, tag) && !held.swap(true, Ordering::Relaxed) {
             warn!(?side, command = hold.command, time = ?hold.time, "held by fault.hold");
             tokio::time::sleep(hold.time).await;

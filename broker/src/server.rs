@@ -179,13 +179,15 @@ impl Server {
     pub async fn start_logging(loaded: Loaded, log: LogLevel) -> Result<Server, ServerError> {
         let config = loaded.config.clone();
         let started = Instant::now();
-        if let Some(bug) = config.bug().expect("validated") {
+        if commitlog::FAULT_INJECTION
+            && let Some(bug) = config.bug().expect("validated")
+        {
             bug.sow();
         }
-        if config.fault.level > 0 {
+        if commitlog::FAULT_INJECTION && config.fault.level > 0 {
             level::pretend(config.fault.level);
         }
-        if config.fault.wire > 0 {
+        if commitlog::FAULT_INJECTION && config.fault.wire > 0 {
             wire::pretend(config.fault.wire);
         }
         let data_dir = DataDir::lock(&config.data_dir)?;

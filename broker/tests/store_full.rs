@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use broker::kv::{Batch, Durable, Family, Kv, Rocks, RocksConfig};
-use tests::file_system::{Mount, may_mount};
+use tests::file_system::Mount;
 
 const MIB: u64 = 1 << 20;
 
@@ -18,10 +18,8 @@ fn write(store: &Rocks, key: u64, value: &[u8]) -> Result<(), broker::kv::Error>
 /// The write that meets a full disk fails, and the broker ends; one that finds space again waits until
 /// the store has noticed.
 #[test]
+#[ignore = "needs root to mount file systems"]
 fn a_store_that_ran_out_of_space_takes_writes_when_there_is_some_again() {
-    if !may_mount() {
-        return;
-    }
     let mount = Mount::new(200 * MIB);
     let store = Rocks::open(&RocksConfig::new(mount.path().join("state"))).unwrap();
     // Nothing that a disk could hold in less.

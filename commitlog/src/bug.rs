@@ -1,7 +1,7 @@
 //! Bugs that are sown on purpose, so that the fault suite can show that it finds them.
 //!
 //! One bug at most is sown in a process, before anything starts (`fault.bug=B07`), and never in a
-//! build without debug assertions. Where a bug sits there is one line that asks for it by its name;
+//! build without `fault-injection`. Where a bug sits there is one line that asks for it by its name;
 //! `jepsen selftest` runs each in the configuration that has to find it.
 
 use std::str::FromStr;
@@ -104,14 +104,17 @@ bugs! {
     B35 = 35,
 }
 
+/// Whether this build contains injected bugs and fault hooks. The shipped build does not.
+pub const FAULT_INJECTION: bool = cfg!(feature = "fault-injection");
+
 static SOWN: AtomicU8 = AtomicU8::new(0);
 
 impl Bug {
-    /// Whether this process has it. Never in a build without debug assertions.
+    /// Whether this process has it. Never without [`FAULT_INJECTION`].
     #[inline]
     #[must_use]
     pub fn is_sown(self) -> bool {
-        cfg!(debug_assertions) && SOWN.load(Ordering::Relaxed) == self as u8
+        FAULT_INJECTION && SOWN.load(Ordering::Relaxed) == self as u8
     }
 
     /// For tests, before anything starts: this process has the bug from now on, and no other one.

@@ -55,7 +55,7 @@ mod tail;
 mod writer;
 
 pub use adopt::adopt_segment;
-pub use bug::Bug;
+pub use bug::{Bug, FAULT_INJECTION};
 pub use config::{
     BootId, Config, Flush, GroupId, Identity, Invalid, SEGMENT_SIZE_MAX, SEGMENT_UNIT,
 };

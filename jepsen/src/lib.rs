@@ -16,23 +16,32 @@
 pub mod accounting;
 pub mod class;
 #[allow(clippy::print_stdout, clippy::print_stderr, reason = "a program talks to its terminal")]
+#[cfg(feature = "suite")]
 pub mod cli;
 pub mod client;
 pub mod db;
 pub mod exit;
+#[cfg(feature = "suite")]
 pub mod export;
+#[cfg(feature = "suite")]
 pub mod generator;
 pub mod history;
+#[cfg(feature = "suite")]
 pub mod judge;
+#[cfg(feature = "suite")]
 pub mod nemesis;
 pub mod net;
+#[cfg(feature = "suite")]
 pub mod report;
 #[allow(clippy::print_stdout, clippy::print_stderr, reason = "a run says how it goes")]
+#[cfg(feature = "suite")]
 pub mod run;
 
 #[allow(clippy::print_stdout, reason = "it says how it goes")]
+#[cfg(feature = "suite")]
 pub mod selftest;
 
+#[cfg(feature = "suite")]
 pub mod shrink;
 
 pub use accounting::{

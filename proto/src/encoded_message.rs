@@ -180,7 +180,7 @@ impl<'a> EncodedMessage<'a> {
         known.encode(&mut out).expect("a vector grows");
         begin(field::BODY, self.body.len(), &mut out);
         out.extend_from_slice(self.body);
-        debug_assert_eq!(out.len(), len);
+        assert_eq!(out.len(), len);
         Ok(out.into())
     }
 }

@@ -224,7 +224,7 @@ async fn open_log(parts: &Parts, group: GroupId) -> Result<LogFound, Error> {
         path,
         source,
     })?;
-    if config.disk_fault.is_some() {
+    if commitlog::FAULT_INJECTION && config.disk_fault.is_some() {
         files = Arc::new(FaultDisk::new(files, config.disk_fault));
     }
     let open = |settings: &commitlog::Config| {

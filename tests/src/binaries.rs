@@ -25,7 +25,7 @@ pub fn program(name: &str) -> PathBuf {
     let path = directory.join(name);
     assert!(
         path.exists(),
-        "{} does not exist: run `cargo build --workspace --bins`, or name another directory with {DIRECTORY}",
+        "{} does not exist: run `make programs`, or name another directory with {DIRECTORY}",
         path.display()
     );
     path
@@ -55,14 +55,16 @@ fn profile_directory() -> PathBuf {
 }
 
 fn build() -> PathBuf {
-    let directory = profile_directory();
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
-    command.args(["build", "--workspace", "--bins", "--quiet"]).current_dir(repository());
-    if directory.file_name().is_some_and(|name| name == "release") {
-        command.arg("--release");
+    let mut make = Command::new("make");
+    make.args(["--silent", "programs"]).current_dir(repository());
+    // Cargo sets these for the test; a build script that watches one would run again.
+    for (name, _) in std::env::vars_os() {
+        let name = name.to_string_lossy();
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+            make.env_remove(&*name);
+        }
     }
-    let status = command.status().expect("cargo runs");
-    assert!(status.success(), "the programs under test do not build");
-    directory
+    let status = make.env("CARGO_TARGET_DIR", target()).status().expect("make runs");
+    assert!(status.success(), "the binaries under test do not build");
+    target().join("programs")
 }

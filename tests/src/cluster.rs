@@ -12,7 +12,6 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::address::Host;
 use crate::consumer::Consumer;
-use crate::eventually;
 use crate::group::BrokerGroup;
 use crate::ledger::Ledger;
 use crate::nameserver::NameServer;
@@ -21,18 +20,19 @@ use crate::node::{Addresses, Node};
 use crate::producer::Producer;
 use crate::scratch::Scratch;
 use crate::status::Status;
+use crate::{eventually, scaled};
 
-/// Clusters of one test process that may run at the same time on the two cores we count on.
-const AT_ONCE: u32 = 2;
+/// Slots for the clusters of one test process. Clusters mostly wait, so two cores serve this many.
+const AT_ONCE: u32 = 6;
 static PERMITS: Semaphore = Semaphore::const_new(AT_ONCE as usize);
 
-/// Waits until no cluster of this test process runs, and keeps others from starting: for tests that
-/// have their processes elsewhere, and would be disturbed or disturb.
+/// Reserves the machine for a test that loads or measures it: all of it in the long run, a double
+/// share in the short run, which asserts no time limits.
 ///
 /// # Panics
 /// Never: the permits are not closed.
 pub async fn alone() -> SemaphorePermit<'static> {
-    PERMITS.acquire_many(AT_ONCE).await.expect("never closed")
+    PERMITS.acquire_many(scaled(2, AT_ONCE)).await.expect("never closed")
 }
 
 /// How long a group may take to form, or to find a leader after a fault. Generous: a loaded
@@ -75,7 +75,7 @@ impl Plan {
         self
     }
 
-    /// Runs while no other cluster of this test process does: for what is measured.
+    /// For a test that loads or measures the machine; see [`alone`].
     #[must_use]
     pub fn alone(mut self) -> Self {
         self.alone = true;
@@ -113,8 +113,10 @@ impl Plan {
 
     /// Describes all processes and starts none.
     pub async fn lay_out(self) -> Cluster {
-        let permits = if self.alone { AT_ONCE } else { 1 };
-        let permit = PERMITS.acquire_many(permits).await.expect("never closed");
+        let permit = match self.alone {
+            true => alone().await,
+            false => PERMITS.acquire_many(scaled(1, 2)).await.expect("never closed"),
+        };
         Cluster::new(self, permit)
     }
 

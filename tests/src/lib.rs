@@ -29,8 +29,10 @@ pub mod official;
 pub mod official_load;
 pub mod port_mapping;
 pub mod producer;
+pub mod scale;
 pub mod scratch;
 pub mod tls;
+pub mod wall_clock;
 pub mod written;
 
 // Clients without a mind of their own and processes under test: shared with fault runs.
@@ -44,4 +46,5 @@ pub use group::BrokerGroup;
 pub use ledger::Ledger;
 pub use outcome::Failure;
 pub use producer::Producer;
+pub use scale::scaled;
 pub use written::Written;

@@ -91,7 +91,7 @@ impl Language {
     }
 
     /// The directory into which the client was installed, by this call if need be.
-    fn installed(self) -> &'static Path {
+    pub fn installed(self) -> &'static Path {
         static PYTHON: OnceLock<PathBuf> = OnceLock::new();
         static NODE: OnceLock<PathBuf> = OnceLock::new();
         static RUST: OnceLock<PathBuf> = OnceLock::new();

@@ -334,7 +334,7 @@ impl Config {
     pub fn hold(&self) -> Result<Option<Hold>, String> {
         match self.fault.hold.as_str() {
             "" => Ok(None),
-            _ if !cfg!(debug_assertions) => Err("this build has no faults to offer".into()),
+            _ if !commitlog::FAULT_INJECTION => Err("this build has no faults to offer".into()),
             text => text.parse().map(Some),
         }
     }
@@ -343,7 +343,7 @@ impl Config {
     pub fn disk_fault(&self) -> Result<Option<DiskFault>, String> {
         match self.fault.disk.as_str() {
             "" => Ok(None),
-            _ if !cfg!(debug_assertions) => Err("this build has no faults to offer".into()),
+            _ if !commitlog::FAULT_INJECTION => Err("this build has no faults to offer".into()),
             text => text.parse().map(Some),
         }
     }
@@ -352,7 +352,7 @@ impl Config {
     pub fn bug(&self) -> Result<Option<Bug>, String> {
         match self.fault.bug.as_str() {
             "" => Ok(None),
-            _ if !cfg!(debug_assertions) => Err("this build has no faults to offer".into()),
+            _ if !commitlog::FAULT_INJECTION => Err("this build has no faults to offer".into()),
             text => text.parse().map(Some),
         }
     }

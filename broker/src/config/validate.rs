@@ -32,7 +32,7 @@ impl Config {
         self.bug().map_err(|why| invalid("fault.bug", &self.fault.bug, why))?;
         for (key, pretended) in [("fault.level", self.fault.level), ("fault.wire", self.fault.wire)]
         {
-            if pretended > 0 && !cfg!(debug_assertions) {
+            if pretended > 0 && !commitlog::FAULT_INJECTION {
                 let why = "it is for tests of the broker itself; this is a release build";
                 return Err(invalid(key, &pretended.to_string(), why.to_owned()));
             }
@@ -346,11 +346,11 @@ mod tests {
         config.fault.hold = "after lunch 1h".into();
         assert!(refused(&config).contains("fault.hold"));
         config.fault.hold = "after Fire 1s".into();
-        assert_eq!(config.validate().is_ok(), cfg!(debug_assertions));
+        assert!(config.validate().is_ok());
         config.fault.bug = "B07".into();
-        assert_eq!(config.validate().is_ok(), cfg!(debug_assertions));
+        assert!(config.validate().is_ok());
         config.fault.bug = "B99".into();
-        assert!(!cfg!(debug_assertions) || refused(&config).contains("fault.bug"));
+        assert!(refused(&config).contains("fault.bug"));
     }
 
     #[test]

@@ -176,7 +176,7 @@ impl State {
         }) else {
             return vec![];
         };
-        debug_assert!(fresh.iter().all(|(offset, _)| *offset < end), "below the progress");
+        assert!(fresh.iter().all(|(offset, _)| *offset < end), "below the progress");
         let mut grants = Vec::new();
         for (offset, FifoFresh { block, deliver, .. }) in fresh {
             let place = to.place(pick.queue, offset);

@@ -322,7 +322,7 @@ impl Subscriptions {
     fn count(&mut self, place: &Place, more: i8) {
         let subscription = self.map.get_mut(&(place.group, place.topic)).expect("it was changed");
         let progress = subscription.of_mut(place.queue);
-        debug_assert!(place.offset < progress.next, "{} is not below next", place.offset);
+        assert!(place.offset < progress.next, "{} is not below next", place.offset);
         progress.in_flight = progress.in_flight.checked_add_signed(more.into()).expect("counted");
         self.in_flight = self.in_flight.checked_add_signed(more.into()).expect("counted");
     }

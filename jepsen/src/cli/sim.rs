@@ -71,7 +71,7 @@ struct Done {
 pub(super) fn run(args: &Simulation) -> Result<u8> {
     let program = std::env::current_exe()?.with_file_name(PROGRAM);
     if !program.exists() {
-        bail!("{} is missing: build the whole workspace", program.display());
+        bail!("{} is missing: run `make build`", program.display());
     }
     let seeds = match (&args.seeds, args.seed) {
         (Some(Seeds(seeds)), _) => seeds.clone(),

@@ -72,11 +72,16 @@ impl Process {
         assert!(!self.is_running(), "{} runs already", self.name);
         let log = OpenOptions::new().create(true).append(true).open(&self.log).expect("a log file");
         let errors = log.try_clone().expect("a second handle to the log");
+        let is_fault = |argument: &OsString| argument.as_encoded_bytes().starts_with(b"fault.");
+        let program = match self.arguments.iter().chain(&self.extra).any(is_fault) {
+            true => with_fault_hooks(&self.program),
+            false => self.program.clone(),
+        };
         let mut command = match self.prefix.split_first() {
-            None => Command::new(&self.program),
+            None => Command::new(&program),
             Some((first, rest)) => {
                 let mut command = Command::new(first);
-                command.args(rest).arg(&self.program);
+                command.args(rest).arg(&program);
                 command
             }
         };
@@ -97,7 +102,7 @@ impl Process {
             .stdout(log)
             .stderr(errors)
             .spawn()
-            .unwrap_or_else(|e| panic!("start {}: {e}", self.program.display()));
+            .unwrap_or_else(|e| panic!("start {}: {e}", program.display()));
         self.child = Some(child);
         self.paused = false;
     }
@@ -209,6 +214,15 @@ impl Process {
     pub fn name(&self) -> &str {
         &self.name
     }
+}
+
+/// The binary to run for `fault.*` settings, which the shipped build refuses: `NAME-faults` beside
+/// `program` if it exists, otherwise `program` itself.
+#[must_use]
+pub fn with_fault_hooks(program: &Path) -> PathBuf {
+    let mut variant = program.as_os_str().to_owned();
+    variant.push("-faults");
+    Some(PathBuf::from(variant)).filter(|path| path.exists()).unwrap_or_else(|| program.to_owned())
 }
 
 /// A process that was killed.

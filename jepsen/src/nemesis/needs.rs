@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use super::Class;
 use crate::cli::abilities;
+use crate::db::process::with_fault_hooks;
 
 /// What a fault needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,7 +48,7 @@ impl Need {
 /// Whether the broker among these programs fails when it is told to. One that is not there is for others
 /// to miss.
 fn can_fail(programs: &Path) -> bool {
-    let mut asked = Command::new(programs.join("broker"));
+    let mut asked = Command::new(with_fault_hooks(&programs.join("broker")));
     asked.args(["--dev", "--set", "fault.hold=after Append 1s", "--print-config"]);
     let asked = asked.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status();
     asked.map_or(true, |status| status.success())
@@ -71,7 +72,7 @@ pub fn missing(classes: &[Class], programs: &Path) -> Vec<String> {
     let staged = classes.iter().find(|class| class.need() == Need::Build);
     if let Some(class) = staged.filter(|_| !can_fail(programs)) {
         let (class, place) = (class.name(), programs.display());
-        missing.push(format!("{class} needs a broker that is no release build, as in {place}"));
+        missing.push(format!("{class} needs broker-faults in {place}: run `make build`"));
     }
     missing
 }

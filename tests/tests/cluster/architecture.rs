@@ -319,7 +319,7 @@ fn the_architecture_page_lists_every_crate() {
 }
 
 #[test]
-fn nothing_is_skipped() {
+fn nothing_is_skipped_except_for_lack_of_root() {
     for path in all_sources() {
         let name = relative(&path);
         if name == "tests/tests/cluster/architecture.rs" {
@@ -327,7 +327,8 @@ fn nothing_is_skipped() {
         }
         let source = fs::read_to_string(&path).expect("a source file");
         for (number, line) in source.lines().enumerate() {
-            let skipped = line.trim_start().starts_with("#[ignore");
+            let skipped =
+                line.trim_start().starts_with("#[ignore") && !line.contains("\"needs root");
             let unfinished = line.contains("todo!(") || line.contains("unimplemented!(");
             assert!(!skipped && !unfinished, "{name}:{}: {line}", number + 1);
         }

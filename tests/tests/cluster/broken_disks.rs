@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use jepsen::db::disk::Disk;
 use tests::cluster::DRAIN;
-use tests::file_system::may_mount;
 use tests::nameserver::NameServer;
 use tests::{Cluster, eventually, mqadmin};
 
@@ -104,11 +103,9 @@ async fn a_disk_that_answers_eio_costs_nothing_that_was_acknowledged() {
 /// The disk of a follower's state dies altogether, and the log's does not: the node ends and says why,
 /// the others go on, and on a new disk it has the same state as they.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
 async fn a_disk_that_dies_under_the_state_costs_nothing_that_was_acknowledged() {
     const DISK_MIB: u64 = 512;
-    if !may_mount() {
-        return;
-    }
     let cluster = Cluster::of(3).alone().lay_out().await;
     let node = &cluster.nodes[2];
     let disk = Disk::image(cluster.scratch.path(), "state-of-3", DISK_MIB).expect("a disk");

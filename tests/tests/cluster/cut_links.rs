@@ -59,7 +59,7 @@ fn one_cut_link_between_the_leader_and_a_follower_deposes_nobody() {
             network.cut(before.node_id, follower.id);
             let gap = longest_gap(&producer, Instant::now() + LONG).await;
             println!("longest time without a send, one link cut for {LONG:?}: {gap:?}");
-            assert!(gap < NO_ELECTION, "{gap:?}");
+            tests::assert_timing!(gap < NO_ELECTION, "{gap:?}");
             still_leads(&cluster, &before).await;
             let behind = follower.status().await.expect("it lives");
             let leader = cluster.leader().await.1;
@@ -67,7 +67,7 @@ fn one_cut_link_between_the_leader_and_a_follower_deposes_nobody() {
 
             network.mend();
             let gap = longest_gap(&producer, Instant::now() + LONG / 2).await;
-            assert!(gap < NO_ELECTION, "{gap:?} when it came back");
+            tests::assert_timing!(gap < NO_ELECTION, "{gap:?} when it came back");
             still_leads(&cluster, &before).await;
             cluster.finish_with_everything_received("orders", &["billing"]).await;
         },
@@ -81,7 +81,7 @@ fn a_cut_link_between_two_followers_is_not_noticed() {
         let followers = cluster.followers().await;
         network.cut(followers[0].id, followers[1].id);
         let gap = longest_gap(&producer, Instant::now() + LONG).await;
-        assert!(gap < NO_ELECTION, "{gap:?}");
+        tests::assert_timing!(gap < NO_ELECTION, "{gap:?}");
         still_leads(&cluster, &before).await;
         cluster.replicas_agree().await;
         network.mend();
@@ -104,7 +104,7 @@ fn a_leader_that_is_cut_off_is_replaced_and_follows_when_it_is_back() {
             }
             let gap = longest_gap(&producer, Instant::now() + LONG).await;
             println!("longest time without a send, leader cut off: {gap:?}");
-            assert!(gap < ELECTED, "{gap:?}");
+            tests::assert_timing!(gap < ELECTED, "{gap:?}");
             let old = cluster.nodes.iter().find(|node| node.id == before.node_id);
             let old = old.expect("it is one of them");
             // It knows by itself that it cannot lead any more: what it is given is not acknowledged.

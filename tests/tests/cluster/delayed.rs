@@ -185,7 +185,10 @@ async fn messages_come_on_time_and_recalled_ones_never() {
     let of = |percent| percentile(late.clone(), percent);
     let (p50, p99, worst) = (of(50), of(99), of(100));
     eprintln!("visible {p50:?} after the time at p50, {p99:?} at p99, {worst:?} at most");
-    assert!(p50 <= LATE_P50, "{p50:?} late at p50, {p99:?} at p99, {worst:?} at most");
+    tests::assert_timing!(
+        p50 <= LATE_P50,
+        "{p50:?} late at p50, {p99:?} at p99, {worst:?} at most"
+    );
 
     let some = came.iter().next().expect("messages came");
     let delivered = i32::from(v2::Code::PreconditionFailed);
@@ -252,7 +255,6 @@ async fn recall_some(
 /// comes once, never early and soon after the next leader, or never when its recall was answered so.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_outcome_holds_across_leaders() {
-    const ROUNDS: u32 = 4;
     const COUNT: u32 = 60;
     let seed = tests::faults::seed("delayed");
     let mut random = StdRng::seed_from_u64(seed);
@@ -264,7 +266,7 @@ async fn every_outcome_holds_across_leaders() {
     // When somebody could deliver each of those that waited.
     let mut possible = BTreeMap::new();
     let mut arrived = Arrived::default();
-    for round in 0..ROUNDS {
+    for round in 0..tests::scaled(2, 4) {
         let start = wall_now().plus(Duration::from_millis(1500));
         let sends = (0..COUNT).map(|number| {
             let at = start.plus(Duration::from_millis(random.random_range(0..1500)));
@@ -310,7 +312,10 @@ async fn every_outcome_holds_across_leaders() {
     let late = came.iter().map(|id| arrived.lateness(id, due[*id])).max();
     for (id, possible) in possible.iter().filter(|(id, _)| came.contains(id)) {
         let took = arrived.0[id].visible.since(*possible);
-        assert!(took <= CAUGHT_UP, "{id} was visible {took:?} after there was a leader for it");
+        tests::assert_timing!(
+            took <= CAUGHT_UP,
+            "{id} was visible {took:?} after there was a leader for it"
+        );
     }
     eprintln!(
         "{} delivered, {} recalled, {} too late to be, {late:?} late at most",

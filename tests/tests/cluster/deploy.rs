@@ -24,11 +24,24 @@ fn said(output: &Output) -> String {
     String::from_utf8_lossy(&both).into_owned()
 }
 
-/// The programs of the tests take faults, which nobody may set in production.
 #[test]
-fn an_archive_of_a_debug_build_is_refused() {
+fn the_tested_build_can_be_shipped_and_one_with_fault_hooks_cannot() {
     let programs = program("broker").parent().expect("a directory").to_owned();
     let output = dist(&[Path::new("check"), &programs]);
+    assert!(output.status.success(), "{}", said(&output));
+    for text in ["held by fault.hold", "sown as asked for"] {
+        let contains = |name| {
+            let grep = Command::new("grep").args(["-qF", text]).arg(program(name)).status();
+            grep.expect("grep runs").success()
+        };
+        assert!(contains("broker-faults") && !contains("broker"), "{text}");
+    }
+    let faulty = tempfile::tempdir().expect("a directory");
+    for name in ["broker-faults", "namesrv", "mqadmin", "mqbench"] {
+        let link = faulty.path().join(name.trim_end_matches("-faults"));
+        std::os::unix::fs::symlink(program(name), link).expect("a link");
+    }
+    let output = dist(&[Path::new("check"), faulty.path()]);
     let said = said(&output);
     assert!(!output.status.success() && said.contains("no release build"), "{said}");
     let scratch = tempfile::tempdir().expect("a directory");
@@ -115,9 +128,6 @@ fn the_compose_file_starts_programs_with_flags_that_they_know() {
 /// The units with programs that exist here are what systemd takes.
 #[test]
 fn systemd_takes_the_units() {
-    if Command::new("systemd-analyze").arg("--version").output().is_err() {
-        return;
-    }
     let scratch = tempfile::tempdir().expect("a directory");
     for (unit, name) in [("raftmq-broker.service", "broker"), ("raftmq-namesrv.service", "namesrv")]
     {

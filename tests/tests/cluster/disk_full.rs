@@ -1,8 +1,7 @@
 //! Disks that fill up: sends are refused before anything was done, what is stored stays readable,
 //! and service goes on by itself when there is space again.
 //!
-//! Each log directory gets a file system of its own, which takes root; without, the tests say so
-//! and end.
+//! Each log directory gets a file system of its own, which needs root.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,7 +9,7 @@ use std::time::Duration;
 
 use jepsen::Fate;
 use tests::cluster::{CATCH_UP, Plan};
-use tests::file_system::{Mount, may_mount};
+use tests::file_system::Mount;
 use tests::node::Node;
 use tests::{Cluster, Failure, Producer, eventually, mqadmin};
 
@@ -64,10 +63,8 @@ fn to_the_brim() -> Plan {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
 async fn full_disks_refuse_sends_and_serve_reads_until_there_is_space_again() {
-    if !may_mount() {
-        return;
-    }
     let cluster = to_the_brim().lay_out().await;
     let mounts: Vec<Mount> = cluster.nodes.iter().map(|_| Mount::new(100 * MIB)).collect();
     for (mount, node) in mounts.iter().zip(&cluster.nodes) {
@@ -94,10 +91,8 @@ async fn full_disks_refuse_sends_and_serve_reads_until_there_is_space_again() {
 /// From the broker's own bound on sends are refused: neither log nor state ever meets a full disk,
 /// and what a consumer does goes on.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
 async fn sends_are_refused_before_the_disk_is_full() {
-    if !may_mount() {
-        return;
-    }
     // The disk is looked at each second, in which this sender fills a fraction of the other half.
     let plan = Cluster::of(1).set("log.segment_size", "32MiB").set("log.disk_high", "100");
     let cluster = plan.set("log.disk_full", "50").lay_out().await;
@@ -126,12 +121,10 @@ async fn sends_are_refused_before_the_disk_is_full() {
 /// Somebody else fills the disk that log and state share to its last byte. The broker refuses sends,
 /// stays alive whatever consumers do meanwhile, and goes on by itself when there is space again.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
 async fn a_broker_outlives_a_disk_that_somebody_else_fills() {
     /// Enough work for the state to be written out more than once while they are consumed.
     const BACKLOG: usize = 100_000;
-    if !may_mount() {
-        return;
-    }
     let plan = Cluster::of(1).set("log.segment_size", "64MiB").set("log.disk_high", "100");
     let cluster = plan.set("log.disk_full", "95").alone().lay_out().await;
     let (mount, node) = (Mount::new(600 * MIB), &cluster.nodes[0]);
@@ -161,10 +154,8 @@ async fn a_broker_outlives_a_disk_that_somebody_else_fills() {
 
 /// One full follower holds nobody up, stays alive, and catches up when it has space.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
 async fn a_full_follower_stays_behind_and_catches_up() {
-    if !may_mount() {
-        return;
-    }
     let cluster = to_the_brim().start().await;
     cluster.topic("orders", 1).await;
     let follower = Arc::clone(&cluster.followers().await[0]);
@@ -192,10 +183,8 @@ async fn a_full_follower_stays_behind_and_catches_up() {
 /// The log has gone on without a follower whose disk is full of what the others have removed since.
 /// It lets go of that, and comes back by a snapshot on the disk that it has.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
 async fn a_full_follower_that_the_log_has_left_behind_comes_back_by_itself() {
-    if !may_mount() {
-        return;
-    }
     let cluster = Cluster::of(3).set("log.segment_size", "9MiB").start().await;
     cluster.topic("orders", 1).await;
     let follower = Arc::clone(&cluster.followers().await[0]);
@@ -251,10 +240,8 @@ async fn with_small_followers(plan: Plan, count: usize, mib: u64) -> (Cluster, V
 
 /// What one replica lacks, all of them free, because their logs are the same.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
 async fn a_follower_that_is_short_of_space_is_seen_and_given_some() {
-    if !may_mount() {
-        return;
-    }
     let plan = Cluster::of(3).set("log.disk_high", "50").set("log.disk_full", "100");
     let (cluster, mounts) = with_small_followers(plan, 1, 500).await;
     cluster.topic("orders", 1).await;
@@ -295,10 +282,8 @@ async fn a_follower_that_is_short_of_space_is_seen_and_given_some() {
 /// The disk of the leader alone is full: one of the others leads, and takes messages. That the full
 /// one is preferred changes nothing for as long as it could take none.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
 async fn a_leader_without_space_hands_over_to_one_that_has_some() {
-    if !may_mount() {
-        return;
-    }
     let plan = Cluster::of(3).set("log.disk_high", "100").set("log.disk_full", "90");
     let (cluster, mounts) = with_small_followers(plan, 1, 300).await;
     cluster.topic("orders", 1).await;
@@ -341,10 +326,8 @@ async fn a_leader_without_space_hands_over_to_one_that_has_some() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
 async fn sends_are_refused_before_the_disks_of_a_majority_are_full() {
-    if !may_mount() {
-        return;
-    }
     let plan = Cluster::of(3).set("log.disk_high", "100").set("log.disk_full", "50");
     let (cluster, mounts) = with_small_followers(plan, 2, 300).await;
     cluster.topic("orders", 1).await;

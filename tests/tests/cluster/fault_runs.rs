@@ -87,12 +87,10 @@ async fn a_scenario_is_played_and_says_whether_it_came_about() {
 /// Disks that lose any part of what was not synced lose nothing that was acknowledged: neither that of
 /// one node, nor all at once.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
 async fn disks_that_tear_writes_cost_nothing_that_was_acknowledged() {
     let missing = missing(&Class::of("torn"), &programs());
-    if !missing.is_empty() {
-        eprintln!("{missing:?}");
-        return;
-    }
+    assert!(missing.is_empty(), "{missing:?}");
     let _alone = alone().await;
     let scratch = Scratch::new();
     let store = scratch.path().join("store");
@@ -134,7 +132,6 @@ async fn an_upgrade_under_load_costs_nothing_that_was_acknowledged() {
 /// Nobody is left in the belief that something was tested that this run cannot do.
 #[tokio::test]
 async fn a_fault_that_cannot_be_made_is_unknown_and_not_skipped() {
-    let _alone = alone().await;
     let scratch = Scratch::new();
     let store = scratch.path().join("store").display().to_string();
     let same = programs().join(".").display().to_string();

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tests::cluster::{CATCH_UP, DRAIN, Plan};
 use tests::damage::flip;
-use tests::file_system::{Mount, may_mount};
+use tests::file_system::Mount;
 use tests::node::Node;
 use tests::{Cluster, Producer, eventually};
 
@@ -414,11 +414,6 @@ async fn tools_find_what_is_damaged_and_name_it() {
     assert!(code == 1 && text.contains("--force-read-only"), "{code}: {text}");
     let (code, text) = run("broker", &["inspect", &dir, "--check", "--force-read-only"]);
     assert_eq!(code, 3, "{text}");
-    let read_only = may_mount().then(|| Mount::read_only(node.directory()));
-    if let Some(copy) = &read_only {
-        let (code, text) = run("broker", &["inspect", &copy.path().display().to_string()]);
-        assert!(code == 1 && text.contains("is in use by a broker"), "{code}: {text}");
-    }
     node.stop().await;
     let (code, text) = run("broker", &["inspect", &dir]);
     assert_eq!(code, 0, "nothing was compared: {text}");
@@ -439,11 +434,6 @@ async fn tools_find_what_is_damaged_and_name_it() {
     flip(&segments(&node)[0], HEADERS + 5000);
     let (code, text) = run("broker", &["inspect", &dir, "--check"]);
     assert_eq!(code, 0, "{text}");
-    if let Some(copy) = read_only {
-        let copy = copy.path().display().to_string();
-        let (code, text) = run("broker", &["inspect", &copy, "--check"]);
-        assert_eq!(code, 0, "{text}");
-    }
     node.start();
     cluster.finish_with_everything_received("orders", &["audit"]).await;
 }
@@ -570,5 +560,23 @@ async fn a_node_that_waits_to_be_repaired_says_so() {
     }
     send_and_receive(&cluster, &producer, 20).await;
     cluster.ledger.must_hold(&["audit"]);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
+async fn a_read_only_mount_is_inspected_once_its_broker_has_stopped() {
+    let cluster = Cluster::of(1).start().await;
+    cluster.topic("orders", 1).await;
+    assert_eq!(cluster.producer("orders").send(20, 4).await, 20);
+    let node = &cluster.nodes[0];
+    let mount = Mount::read_only(node.directory());
+    let copy = mount.path().display().to_string();
+    let (code, text) = run("broker", &["inspect", &copy]);
+    assert!(code == 1 && text.contains("is in use by a broker"), "{code}: {text}");
+    node.stop().await;
+    let (code, text) = run("broker", &["inspect", &copy, "--check"]);
+    assert_eq!(code, 0, "{text}");
+    node.start();
     cluster.finish().await;
 }

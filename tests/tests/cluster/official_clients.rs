@@ -226,9 +226,12 @@ async fn every_client_works_over_tls() {
     cluster.finish().await;
 }
 
-/// Kills of the leader that each figure stands for: 20, unless `MQTEST_KILLS` says otherwise.
+/// Kills of the leader that each figure stands for, unless `MQTEST_KILLS` says otherwise.
 fn kills() -> usize {
-    std::env::var("MQTEST_KILLS").ok().and_then(|kills| kills.parse().ok()).unwrap_or(20)
+    std::env::var("MQTEST_KILLS")
+        .ok()
+        .and_then(|kills| kills.parse().ok())
+        .unwrap_or(tests::scaled(3, 20))
 }
 
 /// The leader is killed under running clients and left dead while they are watched. No send fails
@@ -287,7 +290,8 @@ async fn leaders_die(mode: &str, kills: usize) {
             producer.of("sent").len(),
             failed.len()
         );
-        if middle > 500 || worst > 1_500 || !failed.is_empty() {
+        let slow = tests::scale::is_long() && (middle > 500 || worst > 1_500);
+        if slow || !failed.is_empty() {
             failures.push(format!("{}: {gaps:?} {failed:?}", producer.language.name()));
         }
     }

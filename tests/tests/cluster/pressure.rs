@@ -49,17 +49,21 @@ async fn offline_consumers_do_not_slow_producers_and_catch_up_while_sends_go_on(
 
     latencies(&producer, 500, 16).await;
     let empty = latencies(&producer, 2_000, 16).await;
-    producer.send_batches(60_000, 64, 8).await;
+    let waiting = tests::scaled(6_000, 60_000);
+    producer.send_batches(waiting, 64, 8).await;
     let behind = latencies(&producer, 2_000, 16).await;
     let (before, after) = (percentile(&empty, 99), percentile(&behind, 99));
     eprintln!(
         "sends with 16 in flight, 1 KiB, 3 replicas, sync flush: p50 {:?} and p99 {before:?} without a \
-         backlog, p50 {:?} and p99 {after:?} behind 60,000 messages",
+         backlog, p50 {:?} and p99 {after:?} behind {waiting} messages",
         percentile(&empty, 50),
         percentile(&behind, 50)
     );
     // Twice, and what the scheduler of a shared two-core machine adds to any p99.
-    assert!(after <= 2 * before + Duration::from_millis(25), "{before:?} became {after:?}");
+    tests::assert_timing!(
+        after <= 2 * before + Duration::from_millis(25),
+        "{before:?} became {after:?}"
+    );
 
     let stop = Arc::new(AtomicBool::new(false));
     let (sender, stopped) = (producer.clone(), Arc::clone(&stop));
@@ -89,7 +93,10 @@ async fn offline_consumers_do_not_slow_producers_and_catch_up_while_sends_go_on(
     stop.store(true, Ordering::Relaxed);
     let meanwhile = sends.await.expect("the sender ends");
     eprintln!("{backlog} messages drained in {took:?} while {meanwhile} were sent");
-    assert!(meanwhile > 50, "only {meanwhile} sends went through beside the consumers");
+    assert!(
+        meanwhile > tests::scaled(5, 50),
+        "only {meanwhile} sends went through beside the consumers"
+    );
     cluster.finish_with_everything_received("orders", &["offline"]).await;
 }
 
@@ -172,24 +179,24 @@ async fn watch_memory(node: Arc<Node>, peak: Arc<AtomicU64>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_writes_hardly_more_than_the_bodies() {
     const BODY: usize = 1024;
-    const COUNT: usize = 256 << 10;
+    let count: usize = tests::scaled(64 << 10, 256 << 10);
     let cluster = Cluster::of(3).alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     producer.send_batches(1_000, 64, 4).await;
     let written = Written::by(&cluster).await;
     let start = Instant::now();
-    producer.send_batches(COUNT, 64, 8).await;
+    producer.send_batches(count, 64, 8).await;
     let took = start.elapsed();
     let what = format!("1 KiB, batches of 64, 3 replicas, sync flush, {took:?}");
-    written.holds_each_body_once(&what, (COUNT * BODY) as u64).await;
+    written.holds_each_body_once(&what, (count * BODY) as u64).await;
     cluster.finish().await;
 }
 
 /// An idle broker and an idle NameServer are small.
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_processes_are_small() {
-    let cluster = Cluster::of(3).alone().start().await;
+    let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 4).await;
     cluster.producer("orders").send(100, 8).await;
     cluster.replicas_agree().await;

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 /// How long faults go on. `MQTEST_FAULT_SECONDS` makes it longer.
 fn duration() -> Duration {
     let seconds = std::env::var("MQTEST_FAULT_SECONDS").ok().and_then(|s| s.parse().ok());
-    Duration::from_secs(seconds.unwrap_or(45))
+    Duration::from_secs(seconds.unwrap_or(tests::scaled(15, 45)))
 }
 
 /// Whatever happens to the brokers: what was acknowledged is received by every group, offsets are

@@ -415,7 +415,10 @@ async fn producers_and_consumers_go_on_while_a_group_is_gone() {
         if more >= 100 { Ok(()) } else { Err(format!("{more}")) }
     })
     .await;
-    assert!(killed < Duration::from_secs(1), "no send for {killed:?} when a group was killed");
+    tests::assert_timing!(
+        killed < Duration::from_secs(1),
+        "no send for {killed:?} when a group was killed"
+    );
     cluster.groups[1].start();
     cluster.groups[1].leader().await;
     let before = share("broker-b").await;
@@ -433,7 +436,10 @@ async fn producers_and_consumers_go_on_while_a_group_is_gone() {
     more(50).await;
     eprintln!("longest time without a send: {killed:?} after a kill, {paused:?} after a pause");
     // Some wait for the answer of the one that is paused, but never all of them for long.
-    assert!(paused < Duration::from_secs(4), "no send for {paused:?} when a group was paused");
+    tests::assert_timing!(
+        paused < Duration::from_secs(4),
+        "no send for {paused:?} when a group was paused"
+    );
     stop.send(true).expect("they listen");
     senders.join_all().await;
     reading.await.expect("the reader finds nothing wrong");

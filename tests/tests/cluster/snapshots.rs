@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tests::cluster::{CATCH_UP, DRAIN, ELECTION, Plan};
 use tests::damage::flip;
-use tests::file_system::{Mount, may_mount};
+use tests::file_system::Mount;
 use tests::nameserver::NameServer;
 use tests::node::Node;
 use tests::{Cluster, Producer, eventually, mqadmin};
@@ -294,11 +294,9 @@ fn largest(dir: &Path) -> Option<std::path::PathBuf> {
 /// Log, state and snapshots of every node have file systems of their own, between which no file can
 /// have two names: snapshots are made, sent and installed all the same.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
 async fn snapshots_work_where_log_and_state_have_disks_of_their_own() {
     const DISK: u64 = 1 << 30;
-    if !may_mount() {
-        return;
-    }
     let cluster = forgetful().alone().lay_out().await;
     let mut mounts = Vec::new();
     for node in &cluster.nodes {

@@ -27,10 +27,13 @@ const HOLD: Duration = Duration::from_millis(800);
 const SPREAD: std::ops::Range<u64> = 0..1_000;
 /// What a leader that is held writes to its log.
 const MARK: &str = "held by fault.hold";
-const KILLS: usize = 3;
 const PAUSE: Duration = Duration::from_millis(20);
 const POLL: Duration = Duration::from_secs(5);
 const INVISIBLE: Duration = Duration::from_secs(10);
+
+fn kills() -> usize {
+    tests::scaled(2, 3)
+}
 
 /// A cluster whose processes hold still once each, when they lead.
 struct Scene {
@@ -204,7 +207,7 @@ async fn transactions_at(moment: &'static str) {
     scene.cluster.topic_of(TOPIC, 2, MessageType::Transaction).await;
     let rpcs = scene.rpcs();
     let mut committed = BTreeSet::new();
-    for round in 0..KILLS {
+    for round in 0..kills() {
         scene.arm().await;
         let numbers = (0..4).map(|n| u32::try_from(round).expect("few") * 4 + n);
         let halves: Vec<v2::Message> =
@@ -288,7 +291,7 @@ async fn between_check_and_answer() {
         })
     };
     let mut committed = BTreeSet::new();
-    for round in 0..KILLS {
+    for round in 0..kills() {
         scene.arm().await;
         for n in 0..4 {
             let number = u32::try_from(round).expect("few") * 4 + n;
@@ -337,7 +340,7 @@ async fn delayed_at(moment: &'static str) {
     scene.cluster.topic_of(TOPIC, 2, MessageType::Delay).await;
     let rpcs = scene.rpcs();
     let mut due = BTreeMap::new();
-    for round in 0..KILLS {
+    for round in 0..kills() {
         // While something is due, each leader that takes over is held at once: there would be no
         // end of it.
         all_fired(&scene.cluster, due.len()).await;
@@ -406,7 +409,7 @@ async fn between_received_and_acked() {
     scene.cluster.topic(TOPIC, 1).await;
     let rpcs = scene.rpcs();
     let mut consumer = scene.cluster.consumer(GROUP, TOPIC);
-    for round in 0..KILLS {
+    for round in 0..kills() {
         scene.arm().await;
         let number = u32::try_from(round).expect("few");
         send(&rpcs, &message(number, MessageType::Normal)).await;
@@ -454,7 +457,7 @@ async fn between_given_up_and_answer() {
     let rpcs = scene.rpcs();
     let mut consumer = scene.cluster.consumer(GROUP, TOPIC);
     let mut sent = BTreeMap::new();
-    for round in 0..KILLS {
+    for round in 0..kills() {
         scene.arm().await;
         let letter = message(u32::try_from(round).expect("few"), MessageType::Normal);
         send(&rpcs, &letter).await;

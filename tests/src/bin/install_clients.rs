@@ -1,0 +1,7 @@
+//! Installs the official clients that `make test` runs, so that no test waits for a compiler.
+
+fn main() {
+    for language in tests::official::LANGUAGES {
+        language.installed();
+    }
+}
