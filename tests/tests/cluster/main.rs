@@ -22,6 +22,7 @@ mod deploy;
 mod disk_full;
 mod exchange;
 mod fault_runs;
+mod fixture;
 mod flipped_bits;
 mod follower_reads;
 mod given_back;

@@ -1,0 +1,106 @@
+//! The release promises, tested with the sources and binaries of the released commit, which
+//! `.ci/released` builds. `make test-long` runs this.
+
+#[path = "../cluster/fixture/check.rs"]
+mod check;
+mod fixture;
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use tests::binaries::{program, repository};
+use tests::cluster::{CATCH_UP, ELECTION};
+use tests::official_load::Load;
+use tests::process::run_to_end;
+use tests::scratch::Scratch;
+use tests::{Cluster, eventually};
+
+fn released(path: &str) -> PathBuf {
+    PathBuf::from(std::env::var_os("MQTEST_RELEASED").expect("run `make test-long`")).join(path)
+}
+
+/// `MQTEST_WRITE_FIXTURE=FILE` keeps the result as an archive for `tests/fixtures`.
+#[tokio::test(flavor = "multi_thread")]
+async fn state_written_by_the_release_opens_intact() {
+    let scratch = Scratch::new();
+    fixture::write(&released("bin/broker"), scratch.path()).await;
+    if let Some(archive) = std::env::var_os("MQTEST_WRITE_FIXTURE") {
+        let mut tar = Command::new("tar");
+        // RocksDB's text logs hold paths of this machine and no state.
+        tar.args(["--sparse", "--numeric-owner", "--exclude=LOG*", "-czf"]).arg(archive);
+        assert!(tar.arg("-C").arg(scratch.path()).arg(".").status().expect("tar runs").success());
+    }
+    check::data_directory(scratch.path()).await;
+    check::backup(scratch.path()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_released_cluster_is_upgraded_node_by_node_under_load() {
+    let cluster = Cluster::of(3).nameservers(2).lay_out().await;
+    cluster.nameservers.iter().for_each(|one| one.process().set_program(released("bin/namesrv")));
+    cluster.nodes.iter().for_each(|one| one.process().set_program(released("bin/broker")));
+    cluster.heal();
+    cluster.topic("orders", 4).await;
+    let mut load = Load::on(&cluster, "orders").await;
+    for nameserver in &cluster.nameservers {
+        nameserver.process().terminate();
+        assert!(nameserver.exit(ELECTION).await.success());
+        nameserver.process().set_program(program("namesrv"));
+        nameserver.start();
+        load.goes_on(100).await;
+    }
+    // The clients know one NameServer, so sends fail while that one restarts.
+    let failed_before = load.failed();
+    let (mqadmin, through) = (released("bin/mqadmin"), cluster.nameservers[0].address.to_string());
+    for node in &cluster.nodes {
+        assert!(node.stop().await.success());
+        node.process().set_program(program("broker"));
+        node.start();
+        load.goes_on(100).await;
+        // Each release leads the other, and the released mqadmin compares their states.
+        let transfer = ["transferLeader", "-b", "broker-a", "-i", &node.id.to_string()];
+        for command in [&transfer[..], &["verifyReplicas"]] {
+            eventually(command[0], CATCH_UP, async || {
+                let arguments = [command, &["-n", &through]].concat();
+                let (status, output) =
+                    run_to_end(&mqadmin, &arguments, cluster.scratch.path(), CATCH_UP).await;
+                if status.success() { Ok(()) } else { Err(output) }
+            })
+            .await;
+            load.goes_on(100).await;
+        }
+    }
+    assert_eq!(load.failed(), failed_before);
+    load.ends(cluster).await;
+}
+
+#[tokio::test]
+async fn the_released_sdk_examples_compile_against_this_sdk() {
+    let _alone = tests::cluster::alone().await;
+    let project = Scratch::new();
+    let manifest = format!(
+        r#"
+        [package]
+        name = "released-examples"
+        edition = "2024"
+        [workspace]
+        [dependencies]
+        raftmq-client.path = "{0}/client"
+        proto.path = "{0}/proto"
+        anyhow = "1"
+        futures = "0.3"
+        tokio = {{ version = "1", features = ["macros", "rt-multi-thread"] }}
+        "#,
+        repository().display()
+    );
+    let path = |name| project.path().join(name);
+    fs::write(path("Cargo.toml"), manifest).expect("a manifest");
+    fs::copy(repository().join("Cargo.lock"), path("Cargo.lock")).expect("a lock file");
+    std::os::unix::fs::symlink(released("source/client/examples"), path("examples"))
+        .expect("a link");
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["check", "--examples", "--target-dir"]).arg(released("examples"));
+    let output = cargo.current_dir(project.path()).output().expect("cargo runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
