@@ -154,6 +154,10 @@ pub struct Sample {
     pub short_replicas: u64,
     /// The group's feature level.
     pub feature_level: u64,
+    /// Distance between this node's wall clock and the quorum's.
+    pub clock_skew_ms: u64,
+    /// How far log time is ahead of the quorum's wall clocks.
+    pub log_time_ahead_ms: u64,
 }
 
 /// The node's metrics. Cheap to update from many threads.
@@ -233,6 +237,8 @@ const GAUGES: [(&str, &str, Source); 24] = [
         s.fullest_disk_percent
     }),
     ("replicas_short_of_disk", "Replicas whose disk is above log.disk_high", |s| s.short_replicas),
+    ("clock_skew_ms", "Distance of the wall clock from the quorum's", |s| s.clock_skew_ms),
+    ("log_time_ahead_ms", "Lead of log time over the quorum's clocks", |s| s.log_time_ahead_ms),
     ("feature_level", "Commands that the group may use", |s| s.feature_level),
     ("send_bytes_in_progress", "Bytes of sends in progress", |s| count(s.send_bytes)),
 ];

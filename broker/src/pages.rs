@@ -9,7 +9,7 @@ use std::{
 };
 
 use gateway::{Hops, pages::Pages};
-use proto::clock::{millis, wall_now};
+use proto::clock::millis;
 use raft::{LogIndex, Status};
 use serde_json::json;
 
@@ -70,7 +70,7 @@ fn lacks(status: &Status) -> Option<String> {
 impl Pages for NodePages {
     fn metrics(&self) -> String {
         let status = self.broker.group.status();
-        let (kept, now) = (self.broker.view.kept(), wall_now());
+        let (kept, now) = (self.broker.view.kept(), self.broker.view.clock().wall());
         let oldest_ms = kept.since.map_or(0, |since| millis(now.since(since)));
         let standing = self.broker.standing().unwrap_or_else(|error| {
             tracing::warn!(%error, "read how consumer groups stand");
@@ -92,6 +92,8 @@ impl Pages for NodePages {
             log: self.span(),
             syncs: self.broker.group.log_syncs(),
             oldest_ms,
+            clock_skew_ms: millis(self.broker.view.clock().skew()),
+            log_time_ahead_ms: millis(self.broker.view.log_time().since(now)),
             disk_percent: self.broker.disk.space().used_percent(),
             forwarded: self.hops.count(),
             upkeep: self.broker.group.upkeep(),

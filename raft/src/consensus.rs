@@ -18,6 +18,7 @@ use crate::change::changer::Changer;
 use crate::change::finish::finish_changes;
 use crate::change::progress::Tracker;
 use crate::change::turn::Turn;
+use crate::clock_monitor::ClockMonitor;
 use crate::detector::{Detector, Watch};
 use crate::drain::Keeper as DrainKeeper;
 use crate::failure::{Chain, Failure, Panicked};
@@ -426,7 +427,7 @@ impl Services {
         let sender = Sender {
             proposals: proposals.clone(),
             raft: raft.clone(),
-            log,
+            log: log.clone(),
             clock: parts.clock.clone(),
             space: space.clone(),
         };
@@ -510,6 +511,8 @@ impl Services {
             local: parts.local.clone(),
         };
         tasks.spawn(preference.run());
+        let (clock, local) = (parts.clock.clone(), parts.local.clone());
+        tasks.spawn(ClockMonitor { clock, log, local, transfer: changer.transfer.clone() }.run());
         let consensus = Consensus { raft, detector, suspicion, space, receiver, changer };
         parts.barrier.set(barrier).expect("started once");
         assert!(parts.consensus.set(consensus).is_ok(), "started once");

@@ -25,6 +25,7 @@ mod batcher;
 mod bootstrap;
 mod change;
 mod clock;
+mod clock_monitor;
 mod config;
 mod consensus;
 mod contacts;

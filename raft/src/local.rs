@@ -44,6 +44,8 @@ pub(crate) struct Local {
     preferred: bool,
     /// The layer above could do nothing as a leader now.
     unfit: AtomicBool,
+    /// Its wall clock disagrees with the quorum's.
+    clock_wrong: AtomicBool,
 }
 
 impl Local {
@@ -70,6 +72,7 @@ impl Local {
             drain: Arc::default(),
             preferred: config.preferred_leader,
             unfit: AtomicBool::new(false),
+            clock_wrong: AtomicBool::new(false),
         }
     }
 
@@ -77,9 +80,16 @@ impl Local {
         self.unfit.store(!fit, Ordering::Relaxed);
     }
 
+    /// Returns the previous value.
+    pub(crate) fn set_clock_wrong(&self, wrong: bool) -> bool {
+        self.clock_wrong.swap(wrong, Ordering::Relaxed)
+    }
+
     /// Others should hand leadership to this node.
     pub(crate) fn is_preferred(&self) -> bool {
-        self.preferred && !self.unfit.load(Ordering::Relaxed)
+        self.preferred
+            && !self.unfit.load(Ordering::Relaxed)
+            && !self.clock_wrong.load(Ordering::Relaxed)
     }
 
     pub(crate) fn log_opened(&self, log: Arc<LogView>) {
@@ -152,6 +162,7 @@ impl Local {
             wire_oldest: wire::ours().oldest(),
             wire_newest: wire::ours().newest(),
             feature_level: self.feature_level,
+            wall_clock_ms: Some(proto::clock::wall_now().0),
             born_in_term: self.log.get().map_or(0, |log| log.born_in_term()),
         }
     }

@@ -12,7 +12,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardToLeader};
 use openraft::raft::ClientWriteResult;
 use proto::Timestamp;
-use proto::clock::{millis, wall_now};
+use proto::clock::millis;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
@@ -117,6 +117,8 @@ pub(crate) struct Sender<O> {
 
 impl<O: Send + 'static> Sender<O> {
     pub(crate) async fn run(self) {
+        // Until then proposals stay in the batcher, where their deadlines withdraw them.
+        self.clock.established().await;
         let mut alarm = SkewAlarm::default();
         loop {
             let next = self.proposals.batcher().next();
@@ -142,7 +144,7 @@ impl<O: Send + 'static> Sender<O> {
         let body_crc = crc32fast::hash(&body);
         let term = self.log.vote().map_or(0, |vote| vote.leader_id().term);
         let stamp = self.clock.stamp(term, Timestamp(self.log.last_stamp()));
-        let skew = stamp.since(wall_now());
+        let skew = stamp.since(self.clock.wall());
         if alarm.rings(skew) {
             tracing::warn!(
                 skew_ms = millis(skew),

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use proto::{QueueId, RecallHandle, Topic, clock::wall_now, message, v2, v2::MessageType};
+use proto::{QueueId, RecallHandle, Topic, message, v2, v2::MessageType};
 
 use super::{
     Broker,
@@ -43,7 +43,7 @@ impl Broker {
         assert_eq!(accepted.len(), messages.len(), "one answer for each message");
         let bodies = messages.iter().map(|message| message.body.len());
         self.metrics.sent((&topic, MessageType::Delay), bytes, bodies);
-        let now = wall_now();
+        let now = self.view.clock().wall();
         for message in &messages {
             let due = message::delivery_time(message).unwrap_or_default();
             self.metrics.delayed(&topic, due.since(now));

@@ -7,9 +7,7 @@ use commitlog::Bug;
 use md5::{Digest, Md5};
 use proto::{
     ClientId, InvalidMessage, QueueId, QueueOffset, RecallHandle, SendMessageRequest, Topic,
-    TransactionId,
-    clock::wall_now,
-    message, tag_hash, v2,
+    TransactionId, message, tag_hash, v2,
     v2::{MessageType, Permission},
 };
 
@@ -64,7 +62,8 @@ impl Broker {
             return Err(Error::Overloaded(Bound::SendBytes));
         };
         let messages = message::decode(&request)?;
-        let topic = message::check_all(&messages, &self.tunables().rules, wall_now())?;
+        let topic =
+            message::check_all(&messages, &self.tunables().rules, self.view.clock().wall())?;
         let config = self.topic(&topic, deadline).await?;
         check_topic(&topic, &config, &messages)?;
 

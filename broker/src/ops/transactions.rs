@@ -2,7 +2,7 @@
 
 use std::{str::FromStr, time::Instant};
 
-use proto::{Topic, TransactionId, clock::wall_now, v2};
+use proto::{Topic, TransactionId, v2};
 
 use super::{Broker, unexpected};
 use crate::{
@@ -72,7 +72,7 @@ impl Broker {
             Outcome::TransactionEnded { repeated } => {
                 // This node may hear of it only by applying its end, and it may have ended before.
                 if let Some(half) = pending.filter(|_| !repeated) {
-                    let times = (half.born, wall_now());
+                    let times = (half.born, self.view.now());
                     self.metrics.transaction_ended(&half.topic, verdict, times);
                 }
                 Ok(())

@@ -293,6 +293,11 @@ impl View {
         self.clock.now(self.log_time())
     }
 
+    /// The clock of the broker group.
+    pub fn clock(&self) -> &LogClock {
+        &self.clock
+    }
+
     /// A transaction that has not ended.
     pub fn transaction(&self, number: u64) -> Option<Transaction> {
         self.state.read().transaction(number)

@@ -9,6 +9,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use proto::Timestamp;
 use proto::raft_rpc as rpc;
 use proto::wire::Mismatch;
 use tokio::sync::watch;
@@ -32,6 +33,8 @@ const POLL: Duration = Duration::from_millis(100);
 /// is gone decides how soon a new leader is elected.
 const EAGER_POLL: Duration = Duration::from_millis(15);
 const EAGER_FOR: Duration = Duration::from_secs(2);
+/// Peers report their clocks every second; an older reading is not used.
+const MAX_CLOCK_AGE: Duration = Duration::from_secs(3);
 
 /// What is known of a peer's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +63,8 @@ struct Peer {
     born_in_term: u64,
     /// Of its disk, and when it said so.
     disk: Option<(DiskSpace, Instant)>,
+    /// Its wall clock, if its release reports one, and when that report arrived.
+    clock: Option<(Option<Timestamp>, Instant)>,
     /// Why it cannot be talked to.
     mismatch: Option<Mismatch>,
 }
@@ -74,6 +79,7 @@ const UNKNOWN: Peer = Peer {
     feature_level: None,
     born_in_term: 0,
     disk: None,
+    clock: None,
     mismatch: None,
 };
 
@@ -151,6 +157,7 @@ impl Presence {
 
     /// A peer introduced itself, by calling or by answering.
     pub(crate) fn introduced(&self, peer: NodeId, from: &rpc::Introduction) {
+        self.set_clock(peer, from.wall_clock_ms);
         let heard = local::answer(from).map(Heard::Answer);
         let client_addr = Some(from.client_addr.clone()).filter(|addr| !addr.is_empty());
         self.update(peer, |state| {
@@ -193,6 +200,19 @@ impl Presence {
         if state.mismatch.replace(mismatch) != Some(mismatch) {
             tracing::warn!(peer = %node, %mismatch, "a peer cannot be talked to");
         }
+    }
+
+    fn set_clock(&self, peer: NodeId, ms: Option<u64>) {
+        let mut peers = self.peers.lock().expect("no holder panics");
+        peers.entry(peer).or_insert(UNKNOWN).clock = Some((ms.map(Timestamp), Instant::now()));
+    }
+
+    /// A peer's wall clock now, if it reported recently. A release that does not report its clock
+    /// is assumed to agree with `own`.
+    pub(crate) fn clock(&self, node: NodeId, own: Timestamp) -> Option<Timestamp> {
+        let (time, at) = self.peers.lock().expect("no holder panics").get(&node)?.clock?;
+        let age = at.elapsed();
+        (age <= MAX_CLOCK_AGE).then(|| time.map_or(own, |time| time.plus(age)))
     }
 
     fn told_disk(&self, peer: NodeId, space: DiskSpace) {
@@ -328,6 +348,7 @@ impl Watcher {
         while let Ok(Some(response)) = stream.message().await {
             self.note_removed(response.removed);
             self.presence.set_wishes(self.link.node, response.drained, response.preferred);
+            self.presence.set_clock(self.link.node, response.wall_clock_ms);
             let boot_id = response.boot_id;
             let space = DiskSpace { total: response.disk_total, free: response.disk_free };
             self.presence.told_disk(self.link.node, space);

@@ -15,7 +15,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream};
-use proto::{QueueId, QueueOffset, Topic, clock::wall_now};
+use proto::{QueueId, QueueOffset, Topic};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
@@ -86,7 +86,7 @@ impl Task {
             warn!(?cut, "the log is over its bound, or the disk: the oldest messages end early");
         }
         self.pressed = before.is_some();
-        let rules = Rules { settings, now: wall_now(), before };
+        let rules = Rules { settings, now: self.broker.view().clock().retention_time(), before };
 
         let topics = self.broker.view().topics_kept();
         let mut more = false;

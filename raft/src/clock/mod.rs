@@ -1,15 +1,19 @@
 //! Log time: the stamps that the leader gives to entries, and how it goes on between them.
 //!
-//! Invariant: it never goes back, whatever the wall clock does and whoever leads. While the wall
-//! clock is behind, log time runs at half its speed until the wall clock has caught up, so that
-//! timers slow down instead of standing still.
+//! It follows group time (see [`quorum`]) and never goes back. While group time is behind it, log
+//! time runs at half speed, so that timers slow down instead of standing still.
+
+pub(crate) mod quorum;
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use proto::Timestamp;
 use proto::clock::{millis, wall_now};
+use tokio::sync::watch;
 use tokio::time::Instant;
+
+use self::quorum::{GroupTime, Readings, TOLERANCE, distance};
 
 /// By how much the wall clock may be behind log time before an operator is told.
 const LARGE_SKEW: Duration = Duration::from_millis(500);
@@ -18,6 +22,7 @@ const LARGE_SKEW: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub struct LogClock {
     seen: Mutex<Seen>,
+    group: watch::Sender<Option<GroupTime>>,
 }
 
 /// It was at least so late at that moment.
@@ -31,23 +36,61 @@ struct Seen {
 
 impl Default for LogClock {
     fn default() -> LogClock {
-        LogClock { seen: Mutex::new(Seen { time: Timestamp(0), at: Instant::now(), term: 0 }) }
+        let seen = Mutex::new(Seen { time: Timestamp(0), at: Instant::now(), term: 0 });
+        LogClock { seen, group: watch::Sender::new(None) }
     }
 }
 
 impl LogClock {
+    /// The wall time that a quorum supports: this node's clock, unless that disagrees.
+    pub fn wall(&self) -> Timestamp {
+        let own = wall_now();
+        let group = self.group.borrow().map(|group| group.at(Instant::now()));
+        group.filter(|group| distance(*group, own) > TOLERANCE).unwrap_or(own)
+    }
+
+    /// How far this node's wall clock is from the quorum's, in either direction.
+    pub fn skew(&self) -> Duration {
+        let group = self.group.borrow().map(|group| group.at(Instant::now()));
+        group.map_or(Duration::ZERO, |group| distance(group, wall_now()))
+    }
+
+    /// The time by which messages expire. It never jumps forward while the process runs, and is
+    /// the epoch until a quorum has reported.
+    pub fn retention_time(&self) -> Timestamp {
+        self.group.borrow().map_or(Timestamp(0), |group| group.retention())
+    }
+
+    /// Takes the voters' clocks into account. `last` is the last stamp in the log.
+    pub(crate) fn update(&self, readings: &Readings, last: Timestamp) {
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        self.group.send_modify(|group| {
+            if group.is_none() {
+                // So far only this node's clock was read.
+                seen.time = Timestamp(0);
+            }
+            *group = GroupTime::update(*group, readings, last, Instant::now());
+        });
+    }
+
+    /// Returns once a quorum has reported its clocks to this process.
+    pub(crate) async fn established(&self) {
+        // The sender is `self`, so it cannot be dropped meanwhile.
+        let _ = self.group.subscribe().wait_for(Option::is_some).await;
+    }
+
     /// Log time now. `last` is a stamp that is known from the log, the later the better. What is
     /// due by this time is due for the next entry, if this node leads and knows the last stamp.
     pub fn now(&self, last: Timestamp) -> Timestamp {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        seen.go_on(wall_now(), last, Instant::now())
+        seen.go_on(self.wall(), last, Instant::now())
     }
 
     /// The same for an entry to be written in this term, behind one that is stamped `last`.
     pub(crate) fn stamp(&self, term: u64, last: Timestamp) -> Timestamp {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         seen.begin(term, last, Instant::now());
-        seen.go_on(wall_now(), last, Instant::now())
+        seen.go_on(self.wall(), last, Instant::now())
     }
 }
 
