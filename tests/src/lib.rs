@@ -29,6 +29,7 @@ pub mod official;
 pub mod official_load;
 pub mod port_mapping;
 pub mod producer;
+pub mod rocketmq;
 pub mod scale;
 pub mod scratch;
 pub mod tls;

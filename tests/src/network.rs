@@ -37,15 +37,23 @@ pub struct Network {
 /// # Panics
 /// When the test fails, or the machine allows no name spaces.
 pub fn in_own_network<F: Future<Output = ()>>(test: &str, body: impl FnOnce(Network) -> F) {
+    on_loopback_only(test, async { body(Network::build()).await });
+}
+
+/// The same in a network namespace that has nothing but loopback.
+///
+/// # Panics
+/// As [`in_own_network`].
+pub fn on_loopback_only(test: &str, body: impl Future<Output = ()>) {
     if std::env::var_os(INSIDE).is_none() {
         // A name that no test has would run nothing, and pass.
         let thread = std::thread::current();
         assert!(thread.name().is_some_and(|name| name == test || name == "main"), "not {test}");
         return run_inside(test);
     }
-    let network = Network::build();
+    jepsen::net::run("ip", "link set lo up").expect("loopback (package iproute2)");
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    runtime.expect("a runtime").block_on(body(network));
+    runtime.expect("a runtime").block_on(body);
 }
 
 fn run_inside(test: &str) {

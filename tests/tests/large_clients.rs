@@ -7,6 +7,9 @@
 #[path = "cluster/conformance/scenarios/mod.rs"]
 mod scenarios;
 
+#[path = "cluster/sdk_features/features/mod.rs"]
+mod features;
+
 use std::time::Duration;
 
 use jepsen::History;
@@ -78,4 +81,34 @@ async fn the_go_client_works() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_large_library_finds_what_it_expects() {
     scenarios::run(&LARGE).await;
+}
+
+#[test]
+fn the_sdk_and_mqbench_work_with_apache_rocketmq() {
+    use tests::rocketmq::{self, PROXY, RocketMq};
+    let jars = rocketmq::install();
+    tests::network::on_loopback_only("the_sdk_and_mqbench_work_with_apache_rocketmq", async {
+        let server = RocketMq::start(jars).await;
+        let stage = features::Stage {
+            server: features::Server::Apache(&server),
+            round: "apache",
+            half_way: None,
+        };
+        futures::future::join_all(features::features(&stage)).await;
+
+        server.topic("bench", 2, proto::v2::MessageType::Normal).await;
+        let (mqbench, scratch) =
+            (tests::binaries::program("mqbench"), tests::scratch::Scratch::new());
+        for load in ["produce --batch 8 --in-flight 4", "consume"] {
+            let line = format!(
+                "{load} --endpoint {PROXY} --topic bench --warm-up 0s --duration 3s --json"
+            );
+            let arguments: Vec<&str> = line.split(' ').collect();
+            let (status, output) =
+                tests::process::run_to_end(&mqbench, &arguments, scratch.path(), PATIENCE).await;
+            assert!(status.success(), "{line}: {output}");
+            let report: serde_json::Value = serde_json::from_str(&output).expect("JSON");
+            assert!(report["figures"][0]["messages"].as_u64() > Some(0), "{line}: {output}");
+        }
+    });
 }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use futures::{StreamExt, stream};
 use proto::{
-    Topic, header, hop, limits,
+    ConsumerGroup, Topic, clock, header, hop, limits,
     v2::{self, messaging_service_client::MessagingServiceClient},
 };
 use tonic::{Code, Request, Status, metadata::AsciiMetadataValue, transport::Channel};
@@ -64,6 +65,44 @@ impl Client {
         let mut request = self.request(body);
         request.metadata_mut().remove("grpc-timeout");
         request
+    }
+
+    /// Registers as a simple consumer for the rest of the run. Apache's proxy serves no receive
+    /// without these settings.
+    pub(super) async fn subscribe(&self, group: &ConsumerGroup, topic: &Topic) -> Result<()> {
+        let expression =
+            v2::FilterExpression { r#type: v2::FilterType::Tag.into(), expression: "*".into() };
+        let subscription = v2::Subscription {
+            group: Some(group.to_resource()),
+            subscriptions: vec![v2::SubscriptionEntry {
+                topic: Some(topic.to_resource()),
+                expression: Some(expression),
+            }],
+            ..Default::default()
+        };
+        let settings = v2::Settings {
+            client_type: Some(v2::ClientType::SimpleConsumer.into()),
+            request_timeout: Some(clock::to_wire(self.timeout)),
+            pub_sub: Some(v2::settings::PubSub::Subscription(subscription)),
+            ..Default::default()
+        };
+        let command = Some(v2::telemetry_command::Command::Settings(settings));
+        let commands =
+            stream::iter([v2::TelemetryCommand { status: None, command }]).chain(stream::pending());
+        let open = async {
+            let mut replies =
+                self.rpc.clone().telemetry(self.request_without_end(commands)).await?.into_inner();
+            replies.message().await?;
+            tokio::spawn(async move { while let Ok(Some(_)) = replies.message().await {} });
+            Ok::<(), Status>(())
+        };
+        match tokio::time::timeout(self.timeout, open)
+            .await
+            .context("no response to the consumer's settings")?
+        {
+            Err(status) if status.code() == Code::Unimplemented => Ok(()),
+            result => result.context("send the consumer's settings"),
+        }
     }
 
     /// Sends go through a produce stream from now on.

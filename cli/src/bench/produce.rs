@@ -143,7 +143,8 @@ pub(super) async fn send(client: &mut Client, request: SendMessageRequest) -> Re
         Err(_) => return Err("no answer".into()),
     };
     connection::verdict(answer.status.as_ref())?;
-    if answer.entries.len() != expected {
+    // Apache's proxy returns one entry for a whole batch.
+    if ![1, expected].contains(&answer.entries.len()) {
         return Err("answer without an entry for each message".into());
     }
     answer.entries.iter().try_for_each(|entry| connection::verdict(entry.status.as_ref()))

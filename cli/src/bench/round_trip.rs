@@ -67,6 +67,7 @@ pub(super) async fn run(
     let mut brokers: Vec<&v2::MessageQueue> = queues.iter().collect();
     brokers.sort_by_key(|queue| broker_name(queue));
     brokers.dedup_by_key(|queue| broker_name(queue));
+    waiting.subscribe(&args.consume.group, &load.topic).await?;
     let mut consumers = JoinSet::new();
     for queue in brokers {
         let client = waiting.clone();

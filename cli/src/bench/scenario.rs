@@ -118,6 +118,9 @@ pub(super) async fn consume(load: &LoadArgs, args: &ConsumeArgs, as_json: bool) 
     args.check()?;
     let target = Target::prepare(load).await?;
     let mut figures = Figures::new(disk::measure(&load.disk).await?);
+    for client in &target.clients {
+        client.subscribe(&args.group, &load.topic).await?;
+    }
     let window = produce::window(load);
     let consumers = Consumers::start(
         args,
@@ -153,6 +156,9 @@ pub(super) async fn both(load: &LoadArgs, args: &ConsumeArgs, as_json: bool) -> 
     let (receiving, _) =
         Client::open(&target.address, load.connections, target.run, load.timeout).await?;
     let mut figures = Figures::new(disk::measure(&load.disk).await?);
+    for client in &receiving {
+        client.subscribe(&args.group, &load.topic).await?;
+    }
     let window = produce::window(load);
     let queues = target.queues.clone();
     let consumers = Consumers::start(args, &load.topic, &receiving, queues, target.run, window);

@@ -206,14 +206,16 @@ async fn send(courier: &Courier, lane: &Lane, items: Vec<Item>, max_attempts: u3
         repeatable: true,
         streamed,
     };
-    match courier.deliver(&shipment).await {
-        Ok((entries, address)) => {
-            for (mut sender, entry) in senders.into_iter().zip(entries) {
-                let message_id = std::mem::take(&mut sender.message_id);
-                tell(sender, receipt(address.as_str(), message_id, entry));
-            }
+    let (delivered, error) = courier.deliver_batch(&shipment).await;
+    let mut senders = senders.into_iter();
+    for (entries, address) in delivered {
+        for (entry, mut sender) in entries.into_iter().zip(&mut senders) {
+            let message_id = std::mem::take(&mut sender.message_id);
+            tell(sender, receipt(address.as_str(), message_id, entry));
         }
-        Err(error) => senders.into_iter().for_each(|sender| tell(sender, Err(error.clone()))),
+    }
+    if let Some(error) = error {
+        senders.for_each(|sender| tell(sender, Err(error.clone())));
     }
 }
 

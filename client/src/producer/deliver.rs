@@ -7,7 +7,7 @@ use proto::{SendMessageRequest, header, v2};
 use tokio::time::sleep;
 use tracing::debug;
 
-use super::streams::Streams;
+use super::{proxy_batch, streams::Streams};
 use crate::{
     Code, Error, Fate,
     address::Address,
@@ -43,6 +43,38 @@ pub(super) struct Courier {
 }
 
 impl Courier {
+    /// Sends a batch, in one request if the server can take it and one by one otherwise. Returns the
+    /// results of the first messages, and the error that stopped the rest.
+    pub(super) async fn deliver_batch(
+        &self,
+        shipment: &Shipment,
+    ) -> (Vec<Delivered>, Option<Error>) {
+        let messages = &shipment.messages;
+        let together = messages.len() == 1
+            || self.streams.were_offered()
+            || proxy_batch::is_supported(messages);
+        let mut size = messages.len();
+        if !together {
+            // Only RaftMQ has produce streams.
+            let probe = |address| async move { self.streams.probe(&self.client, &address).await };
+            match self.client.anywhere(self.client.access_points(), probe).await {
+                Ok(true) => {}
+                Ok(false) => size = 1,
+                Err(error) => return (Vec::new(), Some(error)),
+            }
+        }
+        let mut delivered = Vec::new();
+        for part in messages.chunks(size) {
+            let part =
+                Shipment { topic: shipment.topic.clone(), messages: part.to_vec(), ..*shipment };
+            match self.deliver(&part).await {
+                Ok(results) => delivered.push(results),
+                Err(error) => return (delivered, Some(error)),
+            }
+        }
+        (delivered, None)
+    }
+
     /// Sends until it is stored, refused, or was tried often enough. The messages keep their ids,
     /// so that a server that knows them already says so.
     pub(super) async fn deliver(&self, shipment: &Shipment) -> Result<Delivered, Error> {
@@ -151,6 +183,12 @@ fn judge(
     let is_mixed = answer.status.as_ref().is_some_and(|status| status.code == mixed);
     if !is_mixed {
         check(address.as_str(), answer.status.as_ref())?;
+    }
+    if let [batch] = &answer.entries[..]
+        && expected > 1
+        && !is_mixed
+    {
+        return Ok(proxy_batch::expand(batch, expected));
     }
     if answer.entries.len() != expected {
         let missing = "an entry for each message";

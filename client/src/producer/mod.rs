@@ -20,6 +20,7 @@ mod builder;
 mod deliver;
 mod lanes;
 mod outgoing;
+mod proxy_batch;
 mod receipt;
 mod selector;
 mod streams;
@@ -158,9 +159,18 @@ impl Producer {
         }
         let (Some(topic), Some((picked, fixed))) = (topic, way) else { return Ok(Vec::new()) };
         let shipment = self.shipment(topic, encoded, (picked, fixed), true);
-        let (entries, address) = self.0.courier.deliver(&shipment).await?;
-        let of = |(id, entry)| receipt(address.as_str(), id, entry);
-        ids.into_iter().zip(entries).map(of).collect()
+        let delivered = match self.0.courier.deliver_batch(&shipment).await {
+            (delivered, None) => delivered,
+            (delivered, Some(error)) if delivered.is_empty() => return Err(error),
+            (_, Some(error)) => return Err(Error::AfterUnknown { last: Box::new(error) }),
+        };
+        let (mut receipts, mut ids) = (Vec::with_capacity(ids.len()), ids.into_iter());
+        for (entries, address) in delivered {
+            for (entry, id) in entries.into_iter().zip(&mut ids) {
+                receipts.push(receipt(address.as_str(), id, entry)?);
+            }
+        }
+        Ok(receipts)
     }
 
     /// Hands a message over to be sent together with others, and returns at once while there is

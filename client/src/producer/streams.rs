@@ -5,7 +5,7 @@ use std::{
     pin::pin,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -48,7 +48,10 @@ type Answers = Arc<Mutex<HashMap<u64, oneshot::Sender<SendMessageResponse>>>>;
 
 /// The streams of one producer, by address.
 #[derive(Debug, Default)]
-pub(super) struct Streams(Mutex<HashMap<Address, Opened>>);
+pub(super) struct Streams {
+    open: Mutex<HashMap<Address, Opened>>,
+    offered: AtomicBool,
+}
 
 /// A stream that is open or is being opened, or why there is none.
 #[derive(Clone, Debug)]
@@ -93,7 +96,10 @@ impl Streams {
             Err(error) => Err(error),
         };
         match &result {
-            Ok(_) => client.answered(address, start.elapsed()),
+            Ok(_) => {
+                self.offered.store(true, Ordering::Relaxed);
+                client.answered(address, start.elapsed());
+            }
             Err(Error::NoStreams { .. }) => {}
             Err(_) => {
                 client.failed(address);
@@ -103,9 +109,30 @@ impl Streams {
         result
     }
 
+    /// Whether any server of this producer has offered produce streams.
+    pub(super) fn were_offered(&self) -> bool {
+        self.offered.load(Ordering::Relaxed)
+    }
+
+    /// Whether the server at an address offers produce streams.
+    pub(super) async fn probe(
+        &self,
+        client: &Arc<Client>,
+        address: &Address,
+    ) -> Result<bool, Error> {
+        match self.opened(client, address).stream.await {
+            Ok(_) => {
+                self.offered.store(true, Ordering::Relaxed);
+                Ok(true)
+            }
+            Err(Error::NoStreams { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     /// The stream to an address, which is opened if there is none. Nobody waits for another address.
     fn opened(&self, client: &Arc<Client>, address: &Address) -> Opened {
-        let mut streams = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut streams = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = streams.get(address).filter(|known| known.counts()) {
             return known.clone();
         }
@@ -120,7 +147,7 @@ impl Streams {
 
     /// Unless another one has been opened since.
     fn forget(&self, address: &Address, opened: &Opened) {
-        let mut streams = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut streams = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if streams.get(address).is_some_and(|known| known.stream.ptr_eq(&opened.stream)) {
             streams.remove(address);
         }

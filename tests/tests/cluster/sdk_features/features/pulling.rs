@@ -57,7 +57,7 @@ pub(super) async fn queues_are_read_again_from_any_place(stage: &Stage<'_>) {
 pub(super) async fn a_broadcast_goes_on_where_its_file_says(stage: &Stage<'_>) {
     let topic = &stage.topic("broadcast").await;
     let producer = stage.producer(topic).build().await.expect("it starts");
-    let file = stage.cluster.scratch.path().join(stage.own("offsets"));
+    let file = stage.cluster().scratch.path().join(stage.own("offsets"));
     let start = async || {
         let store = FileOffsets::open(&file).expect("a file of offsets");
         let builder = PullConsumer::builder(stage.config(), stage.own("screens"));

@@ -170,7 +170,7 @@ pub(super) async fn traces_go_on(stage: &Stage<'_>) {
 /// The address list that RaftMQ's NameServers serve.
 pub(super) async fn nameservers_are_found_by_http(stage: &Stage<'_>) {
     let topic = &stage.topic("http").await;
-    let page = stage.cluster.nameservers[0].metrics;
+    let page = stage.cluster().nameservers[0].metrics;
     let discovery = Discovery::http(&format!("http://{page}/rocketmq/nsaddr")).expect("a URL");
     let config = ClientConfig::discovered_by(discovery);
     let producer = Producer::builder(config).topic(topic).build().await.expect("it starts");
@@ -185,4 +185,37 @@ pub(super) async fn nameservers_are_found_by_http(stage: &Stage<'_>) {
     let all = stage.drain("reader-of-http", topic, 2).await;
     assert_eq!(all.iter().map(text).collect::<BTreeSet<_>>(), texts(&["before", "after"]));
     producer.close().await;
+}
+
+/// Apache's proxy would drop message groups and delays in a batch, and mix up the encodings.
+pub(super) async fn batches_keep_order_delays_and_encodings(stage: &Stage<'_>) {
+    use proto::v2::MessageType::{Delay, Fifo, Normal};
+    stage.half_way().await;
+    for kind in [Normal, Fifo, Delay] {
+        let topic = &stage.topic_of(kind.as_str_name(), kind).await;
+        let producer = stage.producer(topic).compress_from(1000).build().await.expect("it starts");
+        let body = |n: usize| format!("{n} ").repeat(1 + n % 2 * 1000);
+        let message = |n| match kind {
+            Fifo => Message::new(topic, body(n)).message_group("account"),
+            Delay => Message::new(topic, body(n)).deliver_after(std::time::Duration::from_secs(2)),
+            _ => Message::new(topic, body(n)),
+        };
+        let mut receipts =
+            producer.send_batch((0..5).map(message).collect()).await.expect("stored");
+        let mut submitted = Vec::new();
+        for n in 5..20 {
+            submitted.push(producer.submit(message(n)).await.expect("there is room"));
+        }
+        receipts.extend(futures::future::try_join_all(submitted).await.expect("stored"));
+        let all = stage.drain(topic, topic, 20).await;
+        for (n, receipt) in receipts.iter().enumerate() {
+            let found = all.iter().find(|one| one.message_id() == receipt.message_id());
+            assert_eq!(found.map(text), Some(body(n)), "{kind:?}");
+            assert_eq!(receipt.recall_handle().is_some(), kind == Delay);
+            if kind == Fifo {
+                assert_eq!(usize::try_from(receipt.offset()), Ok(n), "one queue, in order");
+            }
+        }
+        producer.close().await;
+    }
 }

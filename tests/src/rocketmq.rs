@@ -1,0 +1,135 @@
+//! Apache RocketMQ from Maven: a NameServer, and a broker with its proxy. They listen on all
+//! interfaces at fixed ports, so start them in [`on_loopback_only`](crate::network::on_loopback_only).
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use proto::v2::MessageType;
+use tokio::sync::Mutex;
+
+use crate::process::Process;
+use crate::rpc::Rpc;
+use crate::scratch::Scratch;
+use crate::{binaries, eventually};
+
+/// The gRPC address.
+pub const PROXY: &str = "127.0.0.1:8081";
+const TIMEOUT: Duration = Duration::from_secs(120);
+const BROKER_CONF: &str = "brokerName=broker-a
+brokerIP1=127.0.0.1
+brokerIP2=127.0.0.1
+namesrvAddr=127.0.0.1:9876
+enablePropertyFilter=true
+recallMessageEnable=true
+waitTimeMillsInSendQueue=5000
+mappedFileSizeCommitLog=67108864
+";
+const PROXY_CONF: &str = r#"{"rocketMQClusterName": "DefaultCluster", "namesrvAddr": "127.0.0.1:9876",
+"localServeAddr": "127.0.0.1", "remotingAccessAddr": "127.0.0.1"}"#;
+
+/// Downloads the jars if necessary, and returns their class path.
+///
+/// # Panics
+/// When Maven fails.
+#[must_use]
+pub fn install() -> String {
+    let pom = binaries::repository().join("tests/clients/rocketmq/pom.xml");
+    let version = crc32fast::hash(&fs::read(&pom).expect("pom.xml"));
+    let list = binaries::target().join(format!("clients/rocketmq-{version:08x}.classpath"));
+    if !list.exists() {
+        let mut maven = Command::new("mvn");
+        maven.args(["-q", "-B", "dependency:build-classpath", "-f"]).arg(pom);
+        let status = maven.arg(format!("-Dmdep.outputFile={}", list.display())).status();
+        assert!(status.is_ok_and(|status| status.success()), "Maven Central must be reachable");
+    }
+    fs::read_to_string(list).expect("a class path")
+}
+
+/// The running servers; they are killed when this is dropped.
+#[derive(Debug)]
+pub struct RocketMq {
+    servers: Vec<Process>,
+    class_path: String,
+    /// One mqadmin JVM at a time.
+    admin: Mutex<()>,
+    home: Scratch,
+}
+
+impl RocketMq {
+    /// # Panics
+    /// When a server does not start.
+    pub async fn start(class_path: String) -> Self {
+        let mut this =
+            Self { servers: Vec::new(), class_path, admin: Mutex::new(()), home: Scratch::new() };
+        let hostname = fs::read_to_string("/proc/sys/kernel/hostname").expect("a host name");
+        let hosts = format!("127.0.0.1 localhost {hostname}");
+        for (name, text) in
+            [("broker.conf", BROKER_CONF), ("proxy.json", PROXY_CONF), ("hosts", &hosts)]
+        {
+            fs::write(this.home.path().join(name), text).expect("a configuration file");
+        }
+        for (name, line, ready) in [
+            ("namesrv", "namesrv.NamesrvStartup", "boot success"),
+            (
+                "proxy",
+                "proxy.ProxyStartup -pm local -pc proxy.json -bc broker.conf",
+                "startup successfully",
+            ),
+        ] {
+            let server = this.java(name, line);
+            eventually(name, TIMEOUT, async || {
+                if server.log().contains(ready) { Ok(()) } else { Err(server.tail()) }
+            })
+            .await;
+            this.servers.push(server);
+        }
+        this
+    }
+
+    fn java(&self, name: &str, line: &str) -> Process {
+        let home = self.home.path().display();
+        let mut arguments =
+            vec![format!("-Duser.home={home}"), "-cp".into(), self.class_path.clone()];
+        arguments.extend(
+            ["java.nio", "sun.nio.ch", "jdk.internal.ref"]
+                .map(|package| format!("--add-opens=java.base/{package}=ALL-UNNAMED")),
+        );
+        let line = format!(
+            "-Xmx1g -XX:TieredStopAtLevel=1 -Djdk.net.hosts.file=hosts org.apache.rocketmq.{line}"
+        );
+        arguments.extend(line.split(' ').map(str::to_owned));
+        let arguments = arguments.into_iter().map(Into::into).collect();
+        let log = self.home.path().join(format!("{name}.log"));
+        let mut process = Process::new(name.into(), Path::new("java").into(), arguments, log);
+        process.set_prefix(vec![
+            "env".into(),
+            format!("--chdir={home}"),
+            format!("ROCKETMQ_HOME={home}"),
+        ]);
+        process.start();
+        process
+    }
+
+    /// Creates a topic with Apache's mqadmin, and waits for its route.
+    ///
+    /// # Panics
+    /// When that fails.
+    pub async fn topic(&self, name: &str, queues: u32, accepts: MessageType) {
+        let _turn = self.admin.lock().await;
+        let flags =
+            format!("-t {name} -r {queues} -w {queues} -a +message.type={}", accepts.as_str_name());
+        let line = format!(
+            "tools.command.MQAdminStartup updateTopic -n 127.0.0.1:9876 -b 127.0.0.1:10911 {flags}"
+        );
+        let mut mqadmin = self.java(name, &line);
+        mqadmin.exit(TIMEOUT).await.expect("mqadmin ends");
+        assert!(mqadmin.log().contains("success"), "{}", mqadmin.log());
+        let rpc = Rpc::new(PROXY.parse().expect("an address"));
+        eventually("the topic has a route", TIMEOUT, async || {
+            rpc.query_route(name).await.map_err(|e| e.to_string())
+        })
+        .await;
+    }
+}
