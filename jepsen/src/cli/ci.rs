@@ -121,7 +121,7 @@ const LEGS: [(&str, &str, u8, u32); 5] = [
     ),
     (
         "delay+rebalance",
-        "kill,transfer,clock-bump,reset,part-clients,power,ns-kill,member-demote,backup",
+        "kill,transfer,clock-leap,reset,part-clients,power,ns-kill,member-demote,backup",
         3,
         SOME,
     ),

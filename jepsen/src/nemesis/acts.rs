@@ -76,7 +76,7 @@ pub(super) async fn install(
         | Class::TruncateIdentity => {
             return damage::damage(tools, step.class, places, random).await;
         }
-        Class::ClockBump | Class::ClockStrobe | Class::ClockDrift => {
+        Class::ClockBump | Class::ClockLeap | Class::ClockStrobe | Class::ClockDrift => {
             return clock::disturb(tools, step, places, random).await;
         }
         Class::Cpu => pressure::processors(tools, step.lasts_ms)?,
@@ -137,8 +137,9 @@ pub(super) async fn heal(tools: &Arc<Tools>, (fault, step): (u64, &Step), aim: &
         Class::ErrorSync | Class::ErrorWrite | Class::ErrorRead => {
             errors::disarm(tools, places).await?;
         }
-        Class::ClockBump | Class::ClockStrobe | Class::ClockDrift => {
+        Class::ClockBump | Class::ClockLeap | Class::ClockStrobe | Class::ClockDrift => {
             clock::set_right(tools, places)?;
+            tokio::time::sleep(clock::REPORT_DELAY).await;
         }
         // Over when their time is.
         Class::Rolling

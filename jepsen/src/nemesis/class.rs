@@ -190,6 +190,8 @@ classes! {
     Backup = "backup", "backup", Need::Nothing, [Cluster], 100..300;
     /// The wall clock jumps.
     ClockBump = "clock-bump", "clock", Need::Clock, [Leader, Follower], 500..2_000;
+    /// The wall clock jumps by days or years, forward and back.
+    ClockLeap = "clock-leap", "clock", Need::Clock, [Leader, Follower], 2_000..7_000;
     /// The wall clock jumps to and fro.
     ClockStrobe = "clock-strobe", "clock", Need::Clock, [Leader, Follower], 800..2_500;
     /// The wall clock runs too fast.

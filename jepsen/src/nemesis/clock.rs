@@ -27,6 +27,10 @@ const SHARED: &str = "/dev/shm";
 const LEFT: [&str; 2] = ["faketime_shm_", "sem.faketime_sem_"];
 /// The largest jump, in ms: 2 to this power.
 const LARGEST: u32 = 18;
+/// Leaps, in days: all beyond the default retention time.
+const LEAPS: [u64; 4] = [4, 30, 365, 3650];
+/// A corrected clock counts as wrong until its node has reported it to its peers.
+pub(super) const REPORT_DELAY: Duration = Duration::from_millis(1_200);
 /// How much too fast a clock may run, in percent.
 const DRIFT: std::ops::Range<u64> = 2..40;
 
@@ -144,6 +148,17 @@ pub(super) async fn disturb(
                 files.set(*place, &seconds(sign, by))?;
             }
             by
+        }
+        Class::ClockLeap => {
+            let by = LEAPS[random.random_range(0..LEAPS.len())] * 24 * 3_600_000;
+            let set =
+                |sign| places.iter().try_for_each(|place| files.set(*place, &seconds(sign, by)));
+            let signs = if random.random_bool(0.5) { ['+', '-'] } else { ['-', '+'] };
+            set(signs[0])?;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            set(signs[1])?;
+            // A minority's clock must have no effect, so the checkers grant no slack.
+            0
         }
         Class::ClockStrobe => {
             let since = Instant::now();

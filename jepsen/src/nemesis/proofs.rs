@@ -47,7 +47,9 @@ impl Class {
             Self::Torn | Self::TornAll | Self::TornMost => "sectors_and_names_lost",
             Self::ErrorSync | Self::ErrorWrite | Self::ErrorRead => "disk_errors",
             Self::Moment => "leaders_killed_at_a_moment",
-            Self::ClockBump | Self::ClockStrobe | Self::ClockDrift => "clocks_moved",
+            Self::ClockBump | Self::ClockLeap | Self::ClockStrobe | Self::ClockDrift => {
+                "clocks_moved"
+            }
             Self::Cpu => "ms_waited_for_processors",
             Self::Memory => "memory_shortages",
             _ => return None,
