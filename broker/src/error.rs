@@ -218,6 +218,10 @@ pub enum Bound {
     Answers,
 }
 
+pub(crate) fn store(error: &crate::kv::Error) -> Error {
+    Error::Store { reason: error.to_string() }
+}
+
 impl Error {
     /// What is true after it.
     pub fn fate(&self) -> Fate {

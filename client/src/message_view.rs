@@ -56,6 +56,12 @@ impl MessageView {
             v2::Encoding::Gzip => uncompress(&wire.body).ok_or_else(corrupt)?,
             v2::Encoding::Identity | v2::Encoding::Unspecified => wire.body,
         };
+        // RaftMQ may serve a receive from another broker group than the one that was asked.
+        let handle = system
+            .receipt_handle
+            .as_ref()
+            .and_then(|text| text.parse::<proto::ReceiptHandle>().ok());
+        let broker_name = handle.as_ref().map_or(broker_name, |handle| handle.broker.as_str());
         let queue = MessageQueue::new(&topic, broker_name, system.queue_id);
         let (properties, address) = (wire.user_properties, address.clone());
         Ok(Self { body, properties, system, queue, address })

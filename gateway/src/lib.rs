@@ -52,6 +52,7 @@ mod placement;
 mod polls;
 mod produce;
 mod pulls;
+mod receive;
 mod registry;
 mod requests;
 mod retry;

@@ -8,30 +8,28 @@ use std::{
 use futures::future::join_all;
 use proto::{
     BrokerName, ConsumerGroup, RecallHandle, ReceiptHandle, SendMessageRequest, Topic,
-    TransactionId, clock, limits,
+    TransactionId,
     v2::{
         AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationRequest,
         ChangeInvisibleDurationResponse, EndTransactionRequest, EndTransactionResponse,
         ForwardMessageToDeadLetterQueueRequest, ForwardMessageToDeadLetterQueueResponse,
         QueryAssignmentRequest, QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse,
-        RecallMessageRequest, RecallMessageResponse, ReceiveMessageRequest, Resource,
-        SendMessageResponse,
+        RecallMessageRequest, RecallMessageResponse, Resource, SendMessageResponse,
     },
 };
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller, Dialled, Directory, Gateway, Local, ReceiveStream, RouteMode, TopicRoute, acks,
-    endpoints,
+    Caller, Dialled, Directory, Gateway, Local, RouteMode, TopicRoute, acks, endpoints,
     forward::Passage,
     operation::{
         AckMessage, ChangeInvisibleDuration, EndTransaction, ForwardToDeadLetterQueue, Operation,
-        RecallMessage, ReceiveMessage, ReceiveRequest, SendMessage,
+        RecallMessage, SendMessage,
     },
     peek::peek,
     placement::{fifo_queue, rotation, turn_of},
     retry::Repeat,
-    route::{Asker, group_of},
+    route::Asker,
     status::{self, Refusal},
 };
 
@@ -171,7 +169,7 @@ impl<L: Local, D: Directory> Gateway<L, D> {
 
     /// Broker groups for what may go anywhere, the one first that the client chose: by its name, or
     /// where routes name addresses by coming to this node.
-    fn rotate<'a>(
+    pub(crate) fn rotate<'a>(
         &self,
         names: &[&'a BrokerName],
         wanted: &str,
@@ -188,64 +186,6 @@ impl<L: Local, D: Directory> Gateway<L, D> {
             id => turn_of(id),
         };
         rotation(names, turn, preferred, |name, its_turn| self.is_reachable(name, its_turn))
-    }
-
-    pub(crate) async fn receive(
-        &self,
-        caller: &Caller,
-        metadata: &MetadataMap,
-        request: ReceiveMessageRequest,
-    ) -> Result<ReceiveStream, Refusal> {
-        let group = self.receiving_group(caller, &request).await?;
-        // A poll may wait for a leader as long as it may wait for messages.
-        let poll = request.long_polling_timeout.as_ref().and_then(clock::duration);
-        let poll = poll.unwrap_or(limits::LONG_POLL_MAX).min(limits::LONG_POLL_MAX);
-        let hold = poll.max(self.inner.config.hold);
-        let passage = Passage {
-            caller,
-            metadata,
-            group: &group,
-            repeat: Repeat::Safe,
-            hold,
-            elsewhere: false,
-        };
-        let request = ReceiveRequest {
-            message: request,
-            group: group.clone(),
-            answers: Arc::clone(&self.inner.answers),
-        };
-        self.poll::<ReceiveMessage>(&passage, request, |request| {
-            request.message.long_polling_timeout = Some(prost_types::Duration::default());
-        })
-        .await
-    }
-
-    /// The group that the client's queue names. A name that is not one of the topic's (some clients
-    /// make one up) means any of them.
-    async fn receiving_group(
-        &self,
-        caller: &Caller,
-        request: &ReceiveMessageRequest,
-    ) -> Result<BrokerName, Refusal> {
-        let queue = request.message_queue.as_ref();
-        let named = queue.and_then(|queue| queue.broker.as_ref());
-        let named = named.and_then(|broker| group_of(&broker.name));
-        if let Some(name) = &named
-            && (self.local().broker_name() == Some(name) || self.directory().group(name).is_some())
-        {
-            return Ok(name.clone());
-        }
-        let topic = Topic::from_resource(queue.and_then(|queue| queue.topic.as_ref()))?;
-        let route = self.topic(caller, &topic, false).await?;
-        let placed = |name: &BrokerName| route.placement.iter().any(|(placed, _)| placed == name);
-        match named {
-            Some(name) if placed(&name) => Ok(name),
-            Some(_) | None => {
-                let all: Vec<_> = route.placement.iter().map(|(name, _)| name).collect();
-                let groups = self.rotate(&all, "", "");
-                Ok(groups.first().expect("a topic has queues").0.clone())
-            }
-        }
     }
 
     pub(crate) async fn ack(

@@ -151,7 +151,6 @@ impl Consumer {
             assert!(!self.route.is_empty(), "a route is never empty");
         }
         let queue = self.next_queue();
-        let broker = queue.broker.as_ref().map(|b| b.name.clone()).unwrap_or_default();
         let request = v2::ReceiveMessageRequest {
             group: Some(resource(&self.group)),
             message_queue: Some(queue),
@@ -165,7 +164,7 @@ impl Consumer {
         };
         let messages = rpc.receive(request, poll).await?;
         self.streak = if messages.is_empty() { 0 } else { (self.streak + 1) % STREAK };
-        Ok(messages.into_iter().map(|message| self.delivered(began, &broker, message)).collect())
+        Ok(messages.into_iter().map(|message| self.delivered(began, message)).collect())
     }
 
     /// The queues in turn, but those of one broker group for a while as long as it has something: a
@@ -185,11 +184,12 @@ impl Consumer {
         self.route[self.turn % self.route.len()].clone()
     }
 
-    fn delivered(&self, began: u64, broker: &str, raw: v2::Message) -> Delivery {
+    fn delivered(&self, began: u64, raw: v2::Message) -> Delivery {
         let properties = raw.system_properties.clone().unwrap_or_default();
+        let handle: proto::ReceiptHandle = properties.receipt_handle().parse().expect("a handle");
         let queue = Queue {
             topic: self.topic.clone(),
-            broker: broker.to_owned(),
+            broker: handle.broker.to_string(),
             id: u32::try_from(properties.queue_id).expect("a queue id is not negative"),
         };
         let offset = properties.queue_offset.and_then(|o| u64::try_from(o).ok());

@@ -50,6 +50,8 @@ pub(super) mod tag {
     pub(in super::super) const POP_FIFO: u8 = 20;
     pub(in super::super) const DEAD_LETTER: u8 = 21;
     pub(in super::super) const REDRIVE: u8 = 22;
+    pub(in super::super) const DEAD_LETTER_EXPIRED: u8 = 23;
+    pub(in super::super) const REDRIVE_TO_GROUP: u8 = 24;
     pub(super) const APPEND_HALF: u8 = 40;
     pub(super) const END_TRANSACTION: u8 = 41;
     pub(super) const CHECK_TRANSACTIONS: u8 = 42;
@@ -159,6 +161,8 @@ impl Command {
             Self::FollowReset(c) => offsets::follow_reset(&mut out, c),
             Self::PopFifo(c) => ordered_codec::pop_fifo(&mut out, c),
             Self::DeadLetter(c) => ordered_codec::dead_letter(&mut out, c),
+            Self::DeadLetterExpired(c) => ordered_codec::dead_letter_expired(&mut out, c),
+            Self::RedriveToGroup(c) => ordered_codec::redrive_to_group(&mut out, c),
             Self::Redrive(c) => ordered_codec::redrive(&mut out, c),
             Self::AppendHalf(c) => return transactions::append_half(out, c),
             Self::EndTransaction(c) => transactions::end_transaction(&mut out, c),
@@ -209,6 +213,8 @@ impl Command {
             tag::FOLLOW_RESET => Self::FollowReset(input.follow_reset()?),
             tag::POP_FIFO => Self::PopFifo(input.pop_fifo()?),
             tag::DEAD_LETTER => Self::DeadLetter(input.dead_letter()?),
+            tag::DEAD_LETTER_EXPIRED => Self::DeadLetterExpired(input.dead_letter_expired()?),
+            tag::REDRIVE_TO_GROUP => Self::RedriveToGroup(input.redrive_to_group()?),
             tag::REDRIVE => Self::Redrive(input.redrive()?),
             tag::APPEND_HALF => Self::AppendHalf(input.append_half()?),
             tag::END_TRANSACTION => Self::EndTransaction(input.end_transaction()?),

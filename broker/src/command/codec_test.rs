@@ -632,3 +632,22 @@ fn check(command: &Command, expected: &str) {
     assert_eq!(hex, expected.replace(' ', ""), "{command:?}");
     assert_eq!(Command::decode(joined(command)).as_ref(), Ok(command));
 }
+
+#[test]
+fn commands_of_level_2() {
+    let (group, topic) = (|| "g".parse().unwrap(), || "t".parse().unwrap());
+    let (queue, offset) = (QueueId(1), QueueOffset(2));
+    let handles = vec![Handle { queue, offset, delivery: 3 }];
+    let expired = DeadLetterExpired { group: group(), topic: topic(), handles };
+    check(
+        &Command::DeadLetterExpired(expired),
+        "17 0001 67 0001 74 0001 00000001 0000000000000002 0000000000000003",
+    );
+    let redrive = Redrive { topic: topic(), queue, from: offset, count: 3 };
+    let redrive = RedriveToGroup { group: group(), redrive };
+    check(
+        &Command::RedriveToGroup(redrive),
+        "18 0001 67 0001 74 00000001 0000000000000002 00000003",
+    );
+    assert_eq!([0x17, 0x18].map(level::since), [2, 2]);
+}

@@ -13,8 +13,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::codec::tag;
 
-/// What this release understands. Level 1 is every command of `docs/protocol/commands.md`.
-pub const LEVEL: u32 = 1;
+/// What this release understands. `docs/protocol/commands.md` lists the commands of each level.
+pub const LEVEL: u32 = 2;
+
+/// From this level on, messages share in-flight records, and each consumer group has its own budget.
+pub(crate) const SHARED_RECORDS: u32 = 2;
 
 /// Raises the group's level, unless it is there already. Answered by `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +42,7 @@ pub fn pretend(level: u32) {
 pub(crate) fn since(tag: u8) -> u32 {
     match tag {
         tag::NEXT => LEVEL + 1,
+        tag::DEAD_LETTER_EXPIRED | tag::REDRIVE_TO_GROUP => 2,
         _ => 1,
     }
 }

@@ -38,8 +38,8 @@ pub use mark::Mark;
 pub use offsets::{CommitOffset, FollowReset, ResetOffsets, ResetTo};
 pub(crate) use ordered::dead_letter_placement;
 pub use ordered::{
-    DEAD_LETTER_PREFIX, DeadLetter, FifoAgain, FifoFresh, FifoPick, PopFifo, Redrive,
-    dead_letter_topic, is_dead_letter_topic,
+    DEAD_LETTER_PREFIX, DeadLetter, DeadLetterExpired, FifoAgain, FifoFresh, FifoPick, PopFifo,
+    Redrive, RedriveToGroup, dead_letter_topic, is_dead_letter_topic,
 };
 pub use outcome::{
     Accepted, AckOutcome, Effect, Granted, Outcome, Placed, QueueReset, RecallOutcome, Rejection,
@@ -91,6 +91,8 @@ pub enum Command {
     PutLiveSetting(PutLiveSetting),
     Mark(Mark),
     RaiseLevel(RaiseLevel),
+    DeadLetterExpired(DeadLetterExpired),
+    RedriveToGroup(RedriveToGroup),
 }
 
 /// Creates a topic, or replaces its settings. Answered by [`Outcome::TopicPut`].

@@ -89,6 +89,22 @@ pub struct Redrive {
     pub count: u32,
 }
 
+/// Moves messages whose last attempt has timed out to the dead-letter queue; other handles are
+/// ignored. Answered by [`super::Outcome::Done`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeadLetterExpired {
+    pub group: ConsumerGroup,
+    pub topic: Topic,
+    pub handles: Vec<Handle>,
+}
+
+/// A [`Redrive`] whose messages only `group` receives.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RedriveToGroup {
+    pub group: ConsumerGroup,
+    pub redrive: Redrive,
+}
+
 /// What the topics of dead letters begin with; the consumer group follows.
 pub const DEAD_LETTER_PREFIX: &str = "%DLQ%";
 

@@ -3,7 +3,9 @@
 use bytes::{BufMut, BytesMut};
 
 use super::codec::{DecodeError, Input, count_u16, handle, tag, text};
-use super::{DeadLetter, FifoAgain, FifoFresh, FifoPick, PopFifo, Redrive};
+use super::{
+    DeadLetter, DeadLetterExpired, FifoAgain, FifoFresh, FifoPick, PopFifo, Redrive, RedriveToGroup,
+};
 
 pub(super) fn pop_fifo(out: &mut BytesMut, c: &PopFifo) {
     out.put_u8(tag::POP_FIFO);
@@ -45,13 +47,40 @@ pub(super) fn dead_letter(out: &mut BytesMut, c: &DeadLetter) {
 
 pub(super) fn redrive(out: &mut BytesMut, c: &Redrive) {
     out.put_u8(tag::REDRIVE);
+    redrive_fields(out, c);
+}
+
+pub(super) fn redrive_to_group(out: &mut BytesMut, c: &RedriveToGroup) {
+    out.put_u8(tag::REDRIVE_TO_GROUP);
+    text(out, c.group.as_str());
+    redrive_fields(out, &c.redrive);
+}
+
+fn redrive_fields(out: &mut BytesMut, c: &Redrive) {
     text(out, c.topic.as_str());
     out.put_u32(c.queue.0);
     out.put_u64(c.from.0);
     out.put_u32(c.count);
 }
 
+pub(super) fn dead_letter_expired(out: &mut BytesMut, c: &DeadLetterExpired) {
+    out.put_u8(tag::DEAD_LETTER_EXPIRED);
+    text(out, c.group.as_str());
+    text(out, c.topic.as_str());
+    out.put_u16(count_u16(c.handles.len()));
+    c.handles.iter().for_each(|one| handle(out, one));
+}
+
 impl Input {
+    pub(super) fn dead_letter_expired(&mut self) -> Result<DeadLetterExpired, DecodeError> {
+        let (group, topic) = (self.name("consumer group")?, self.name("topic")?);
+        Ok(DeadLetterExpired { group, topic, handles: self.list(20, Self::handle)? })
+    }
+
+    pub(super) fn redrive_to_group(&mut self) -> Result<RedriveToGroup, DecodeError> {
+        Ok(RedriveToGroup { group: self.name("consumer group")?, redrive: self.redrive()? })
+    }
+
     pub(super) fn pop_fifo(&mut self) -> Result<PopFifo, DecodeError> {
         Ok(PopFifo {
             group: self.name("consumer group")?,

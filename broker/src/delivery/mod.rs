@@ -1,8 +1,10 @@
-//! The rim: what the leader keeps in memory to hand messages out, and loses when it stops leading.
+//! The leader's volatile side of delivery: long polls, reservations, and the choice of messages
+//! (`plan`). The replicated side is `state::delivery`, and the requests are in `ops::consume`.
 
 mod budget;
 mod lanes;
 mod long_poll;
+pub(crate) mod plan;
 mod readers;
 mod waiting;
 

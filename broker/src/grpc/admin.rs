@@ -340,11 +340,16 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<RedriveDeadLettersResponse>, Status> {
         self.leading()?;
         let outcome = async {
-            let RedriveDeadLettersRequest { group, max } = request.into_inner();
-            self.broker.redrive(&group.parse()?, max, deadline()).await
+            let RedriveDeadLettersRequest { group, max, only_group } = request.into_inner();
+            let group_only = !only_group.is_empty();
+            let group = if group_only { only_group } else { group };
+            self.broker.redrive_to(&group.parse()?, group_only, max, deadline()).await
         };
         Ok(Response::new(match outcome.await {
-            Ok(count) => RedriveDeadLettersResponse { error: None, count },
+            Ok((count, others)) => {
+                let other_groups = others.iter().map(ToString::to_string).collect();
+                RedriveDeadLettersResponse { error: None, count, other_groups }
+            }
             Err(error) => {
                 RedriveDeadLettersResponse { error: Some(told(&error)?), ..Default::default() }
             }

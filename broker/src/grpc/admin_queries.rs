@@ -114,6 +114,7 @@ pub(super) fn progress(name: &BrokerName, topic: &Topic, backlog: &Backlog) -> Q
         ready: backlog.ready,
         last_consumed_ms: backlog.last_consumed.map_or(0, |time| time.0),
         lasting: backlog.in_flight,
+        at_limit: backlog.at_limit,
     }
 }
 

@@ -102,12 +102,16 @@ async fn serve(broker: Arc<Broker>, poll: Poll, mut result: oneshot::Sender<Outc
         match found {
             Ok(None) => break Ok(Delivery::default()),
             Err(error) => break Err(error),
-            Ok(Some(taking)) => match broker.take(&poll, taking).await {
-                // Others were faster, or the leader before: that says nothing about what is ready
-                // now. So there is another look, also when the time to wait is over.
-                Ok(delivery) if delivery.messages.is_empty() && Instant::now() < poll.deadline => {}
-                other => break other,
-            },
+            Ok(Some(taking)) => {
+                let is_last = taking.is_final_skip() && Instant::now() >= poll.wait_until;
+                match broker.take(&poll, taking).await {
+                    // Others were faster, or the leader before: that says nothing about what is ready
+                    // now. So there is another look, also when the time to wait is over.
+                    Ok(delivery) if delivery.messages.is_empty() && !is_last && poll.has_time() => {
+                    }
+                    other => break other,
+                }
+            }
         }
     };
     let status = match &outcome {

@@ -15,7 +15,10 @@ impl Edge {
         caller: &Caller,
         request: SendMessageRequest,
     ) -> Result<SendMessageResponse, Miss> {
-        let sent = self.broker.send(caller.client_id.as_ref(), request, caller.deadline).await;
+        let sent = self
+            .broker
+            .send_from(caller.client_id.as_ref(), caller.language, request, caller.deadline)
+            .await;
         match sent {
             Ok(sent) => Ok(stored(sent)),
             Err(error) => status::answer(&error).map(refused),

@@ -9,7 +9,8 @@ use proto::{QueueId, QueueOffset};
 use super::{Batch, ConsumerGroupId, Family, TopicId, consume_queue, dead_letter, prefix};
 
 /// Keys `prefix | topic id 4 ..`.
-const BY_TOPIC: [u8; 6] = [
+const BY_TOPIC: [u8; 7] = [
+    prefix::EXCLUSIVE,
     prefix::TOPIC,
     prefix::QUEUE_HEAD,
     prefix::TOPIC_STANDING,

@@ -3,16 +3,18 @@
 //! ```text
 //! key    06 | consumer group id 4 | topic id 4 | queue 4 | offset 8
 //! value  due 8 | since 8 | delivery 8 | attempt 4 | flags 1 [| block 8] [| attempt id 8]
-//!        | client, to the end
-//! flags  1 auto renew, 2 block, 4 attempt id
+//!        [| mask 8] | client, to the end
+//! flags  1 auto renew, 2 block, 4 attempt id, 8 mask
 //! ```
-//! Written by Pop and PopFifo, rewritten when `due` moves, deleted by Ack.
+//! From feature level 2 on, one record can stand for several messages of a page of 64 offsets: those
+//! in the mask, of which the key names the last.
 
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut};
 use proto::{ClientId, QueueId, QueueOffset, Timestamp};
 
+use super::offset_page::Page;
 use super::{Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt, prefix};
 
 /// A message in the hands of a consumer group.
@@ -55,7 +57,8 @@ mod flag {
     pub(super) const AUTO_RENEW: u8 = 1;
     pub(super) const BLOCK: u8 = 2;
     pub(super) const ATTEMPT_ID: u8 = 4;
-    pub(super) const ALL: u8 = AUTO_RENEW | BLOCK | ATTEMPT_ID;
+    pub(super) const MASK: u8 = 8;
+    pub(super) const ALL: u8 = AUTO_RENEW | BLOCK | ATTEMPT_ID | MASK;
 }
 
 impl Delivery {
@@ -68,14 +71,26 @@ impl Delivery {
 }
 
 pub fn put(batch: &mut Batch, place: &Place, delivery: &Delivery, client: &ClientId) {
-    batch.put(Family::State, &key(place), &value(delivery, client.as_str()));
+    put_record(batch, place, Page::locate(place.offset).1, delivery, client);
+}
+
+/// Writes one record for the offsets in `mask`, of which `last` is the last.
+pub(crate) fn put_record(
+    batch: &mut Batch,
+    last: &Place,
+    mask: u64,
+    delivery: &Delivery,
+    client: &ClientId,
+) {
+    let mask = (mask.count_ones() > 1).then_some(mask);
+    batch.put(Family::State, &key(last), &value(delivery, mask, client.as_str()));
 }
 
 pub fn delete(batch: &mut Batch, place: &Place) {
     batch.delete(Family::State, &key(place));
 }
 
-/// Shows every delivery in flight, in the order of places.
+/// Shows every delivery in flight, record by record.
 ///
 /// # Errors
 /// The store cannot be read, holds a damaged record, or `visit` failed.
@@ -83,13 +98,29 @@ pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(Place, Delivery, ClientId) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
+    load_records(kv, |last, mask, delivery, client| {
+        let mut offsets = Page::locate(last.offset).0.offsets(mask);
+        offsets.try_for_each(|offset| visit(Place { offset, ..last }, delivery, client.clone()))
+    })
+}
+
+/// Visits every record: its last message, its mask, its delivery and its client.
+pub(crate) fn load_records(
+    kv: &dyn Kv,
+    mut visit: impl FnMut(Place, u64, Delivery, ClientId) -> Result<(), &'static str>,
+) -> Result<(), Error> {
     let range = ([prefix::IN_FLIGHT], [prefix::IN_FLIGHT + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {
         let damaged = |problem| corrupt("in-flight", problem, key);
         let place = parse_key(key).ok_or_else(|| damaged("key has a wrong length"))?;
-        let (delivery, client) =
+        let (delivery, mask, client) =
             parse_value(bytes).ok_or_else(|| damaged("value is not readable"))?;
-        visit(place, delivery, client).map_err(damaged)?;
+        let last = Page::locate(place.offset).1;
+        let mask = mask.unwrap_or(last);
+        if mask.leading_zeros() != last.leading_zeros() {
+            return Err(damaged("the key is not the last offset of the mask"));
+        }
+        visit(place, mask, delivery, client).map_err(damaged)?;
         Ok(ControlFlow::Continue(()))
     })
 }
@@ -114,8 +145,8 @@ fn parse_key(key: &[u8]) -> Option<Place> {
     })
 }
 
-fn value(delivery: &Delivery, client: &str) -> Vec<u8> {
-    let mut out = Vec::with_capacity(45 + client.len());
+fn value(delivery: &Delivery, mask: Option<u64>, client: &str) -> Vec<u8> {
+    let mut out = Vec::with_capacity(53 + client.len());
     out.put_u64(delivery.due.0);
     out.put_u64(delivery.since.0);
     out.put_u64(delivery.id);
@@ -125,7 +156,8 @@ fn value(delivery: &Delivery, client: &str) -> Vec<u8> {
     out.put_u8(
         set(flag::AUTO_RENEW, delivery.auto_renew)
             | set(flag::BLOCK, delivery.order.is_some())
-            | set(flag::ATTEMPT_ID, attempt_id.is_some()),
+            | set(flag::ATTEMPT_ID, attempt_id.is_some())
+            | set(flag::MASK, mask.is_some()),
     );
     if let Some(order) = delivery.order {
         out.put_u64(order.block);
@@ -133,11 +165,14 @@ fn value(delivery: &Delivery, client: &str) -> Vec<u8> {
     if let Some(attempt) = attempt_id {
         out.put_u64(attempt);
     }
+    if let Some(mask) = mask {
+        out.put_u64(mask);
+    }
     out.put_slice(client.as_bytes());
     out
 }
 
-fn parse_value(value: &[u8]) -> Option<(Delivery, ClientId)> {
+fn parse_value(value: &[u8]) -> Option<(Delivery, Option<u64>, ClientId)> {
     let (mut fixed, mut rest) = value.split_at_checked(29)?;
     let mut delivery = Delivery {
         due: Timestamp(fixed.get_u64()),
@@ -161,7 +196,8 @@ fn parse_value(value: &[u8]) -> Option<(Delivery, ClientId)> {
         };
         delivery.order = Some(Order { block, attempt_id });
     }
-    Some((delivery, str::from_utf8(rest).ok()?.parse().ok()?))
+    let mask = if is(flag::MASK) { Some(rest.try_get_u64().ok()?) } else { None };
+    Some((delivery, mask, str::from_utf8(rest).ok()?.parse().ok()?))
 }
 
 #[cfg(test)]
@@ -184,7 +220,7 @@ mod tests {
         #[test]
         fn a_delivery_survives_the_store(
             place: (u32, u32, u32, u64), n: [u64; 3], attempt: u32, auto_renew: bool,
-            client in "[a-z0-9@.-]{1,60}", ordered: Option<(u64, Option<u64>)>,
+            client in "[a-z0-9@.-]{1,60}", ordered: Option<(u64, Option<u64>)>, mask: Option<u64>,
         ) {
             let place = Place {
                 group: ConsumerGroupId(place.0),
@@ -196,7 +232,8 @@ mod tests {
             let delivery = Delivery { order, ..delivery(n, attempt, auto_renew) };
             prop_assert_eq!(parse_key(&key(&place)), Some(place));
             let client_id = client.parse().unwrap();
-            prop_assert_eq!(parse_value(&value(&delivery, &client)), Some((delivery, client_id)));
+            let bytes = value(&delivery, mask, &client);
+            prop_assert_eq!(parse_value(&bytes), Some((delivery, mask, client_id)));
         }
 
         #[test]
@@ -220,11 +257,15 @@ mod tests {
             expected.extend(number.to_be_bytes());
         }
         expected.extend([0, 0, 0, 8, 1, b'c']);
-        assert_eq!(value(&delivery([5, 6, 7], 8, true), "c"), expected);
+        assert_eq!(value(&delivery([5, 6, 7], 8, true), None, "c"), expected);
+
+        expected.truncate(28);
+        expected.extend([9, 0, 0, 0, 0, 0, 0, 0, 0x11, b'c']);
+        assert_eq!(value(&delivery([5, 6, 7], 8, true), Some(0x11), "c"), expected);
 
         expected.truncate(28);
         expected.extend([6, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 10, b'c']);
         let ordered = Delivery { order: Some(order(9, Some(10))), ..delivery([5, 6, 7], 8, false) };
-        assert_eq!(value(&ordered, "c"), expected);
+        assert_eq!(value(&ordered, None, "c"), expected);
     }
 }

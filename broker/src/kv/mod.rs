@@ -20,6 +20,7 @@ pub mod consume_queue;
 pub mod consumer_group;
 pub mod dead_letter;
 pub mod dedupe;
+pub(crate) mod exclusive;
 mod file_list;
 pub mod forget;
 pub mod frontier;
@@ -34,6 +35,7 @@ pub mod membership;
 mod memory;
 pub mod message_key;
 pub mod next_ids;
+pub(crate) mod offset_page;
 pub mod progress;
 pub mod queue_head;
 pub mod quota;
@@ -205,6 +207,7 @@ mod prefix {
     pub(super) const RESET: u8 = 0x28;
     pub(super) const DEAD_LETTER: u8 = 0x10;
     pub(super) const REDRIVE: u8 = 0x11;
+    pub(super) const EXCLUSIVE: u8 = 0x12;
     pub(super) const HALF: u8 = 0x20;
     pub(super) const RESOLUTION: u8 = 0x21;
     pub(super) const RETAINED: u8 = 0x3c;
@@ -228,6 +231,7 @@ pub fn kind(family: Family, key: &[u8]) -> &'static str {
         prefix::CONSUMER_GROUP => "consumer-group",
         prefix::QUEUE_HEAD => "queue-head",
         prefix::PROGRESS => "progress",
+        prefix::EXCLUSIVE => "exclusive-range",
         prefix::IN_FLIGHT => "in-flight",
         prefix::TOPIC_STANDING => "topic-standing",
         prefix::GROUP_STANDING => "group-standing",

@@ -25,6 +25,8 @@ pub struct Lag {
     pub latency_ms: u64,
     /// Age in ms of the oldest message that was never handed out.
     pub queueing_ms: u64,
+    /// Queues in which an in-flight limit stops new deliveries.
+    pub queues_at_limit: u64,
 }
 
 /// A kind of client, by its own word.
@@ -159,6 +161,8 @@ impl Standing {
         gauge(registry, "consumer_lag_messages", help, rows(|lag| lag.ready + lag.in_flight));
         let help = "Age in ms of the oldest message that is not consumed";
         gauge(registry, "consumer_lag_latency", help, rows(|lag| lag.latency_ms));
+        let help = "Queues in which an in-flight limit stops new deliveries";
+        gauge(registry, "consumer_queues_at_limit", help, rows(|lag| lag.queues_at_limit));
         let help = "Messages handed out and not acknowledged";
         gauge(registry, "consumer_inflight_messages", help, rows(|lag| lag.in_flight));
         let help = "Messages in nobody's hands";
@@ -227,7 +231,8 @@ mod tests {
     #[test]
     fn a_lag_is_what_is_ready_and_what_is_in_flight() {
         let place = ("g".parse().unwrap(), "t".parse().unwrap());
-        let lag = Lag { ready: 3, in_flight: 2, latency_ms: 900, queueing_ms: 400 };
+        let lag =
+            Lag { queues_at_limit: 0, ready: 3, in_flight: 2, latency_ms: 900, queueing_ms: 400 };
         let page = page(&Standing { lags: [(place, lag)].into(), ..Standing::default() });
         let labels = "cluster=\"c\",node_type=\"broker\",node_id=\"broker-a\",\
                       consumer_group=\"g\",topic=\"t\",is_retry=\"false\",is_system=\"false\"";

@@ -3,32 +3,21 @@
 //! Each operation looks at the replicated state, proposes a command, and says what became of it.
 //! All of them run on the leader; on another node they say so and do nothing.
 
-mod ack;
 mod admin;
 mod administration;
 mod alarm;
 mod assemble;
-mod dead_letter;
+mod consume;
 mod delayed;
 mod disk;
 mod done;
-mod doubt;
-mod give_back;
 mod groups;
-mod in_flight;
-mod invisible;
-mod judge;
 mod live;
 mod members;
 mod offsets;
 mod orphans;
-mod pick;
-mod pick_fifo;
-mod pull;
 mod queries;
 mod quota;
-mod receive;
-mod receive_fifo;
 mod runtime;
 mod send;
 mod send_half;
@@ -49,20 +38,21 @@ use std::{
 
 use bytes::Bytes;
 use commitlog::Bug;
-use proto::{BrokerName, message::Rules};
+use proto::{BrokerName, Topic, message::Rules};
 use raft::{Group, LogOffset, Role};
 use tokio::sync::watch;
 
-pub use ack::Acknowledged;
 pub use admin::{GroupSpec, QueueRange, TopicSpec};
 pub use alarm::Alarm;
 pub use assemble::Packed;
+pub use consume::{
+    Acknowledged, Delivered, Delivery, Misplaced, Poll, Pull, Pulled, Taking, invisible_duration,
+    polling_time, pulling_time,
+};
 pub use disk::{Disk, DiskSettings, ReplicaDisk, Space};
 pub use offsets::Spot;
 pub use orphans::{Asked, Unheard};
-pub use pull::{Misplaced, Pull, Pulled, pulling_time};
 pub use queries::{Answer, Found, Query, Question, Track};
-pub use receive::{Delivered, Delivery, Poll, Taking, invisible_duration, polling_time};
 pub use send::Sent;
 pub use timers::{ListedTimer, ListedTimers, TimerSpan};
 pub use transactions::ListedTransaction;
@@ -72,7 +62,7 @@ use crate::{
     Error,
     command::{Command, Outcome, level},
     config::{Book, Loaded},
-    delivery::{Budget, Lanes, Readers, Waiting},
+    delivery::{Budget, Lanes, Readers, Waiting, plan::Blocks},
     fault::Fault,
     filter::Compiled,
     metrics::Metrics,
@@ -83,8 +73,10 @@ use crate::{
 const WAY_BACK: Duration = Duration::from_millis(50);
 /// A look-up that takes longer is given up: the caller has a deadline of a few seconds.
 pub const LONGEST_LOOK_UP: Duration = Duration::from_secs(3);
-/// Bytes of messages after which an answer takes no further one.
-const ANSWER_BYTES: u64 = 4 << 20;
+/// Stored bytes of a response with several messages: gRPC's default limit, less what delivery adds.
+const ANSWER_BYTES: u64 = (4 << 20) - (128 << 10);
+/// Round-robin counters; a topic uses the one that its name hashes to.
+const TURN_COUNTERS: usize = 1024;
 /// More bytes than this are read and digested away from the threads that serve requests.
 const INLINE_BYTES: u64 = 1 << 18;
 /// The end of the log that was written so recently that it is in memory.
@@ -215,12 +207,12 @@ pub struct Broker {
     pub(crate) couriers: Couriers,
     clients: Mutex<Clients>,
     introductions: Mutex<members::Introductions>,
-    doubts: Mutex<doubt::Doubts>,
+    doubts: Mutex<consume::Doubts>,
     handed_out: Mutex<HandedOut>,
     role: watch::Receiver<Role>,
     /// What is known of messages that wait for their turn.
-    pub(crate) blocks: receive_fifo::Blocks,
-    turn: AtomicU32,
+    pub(crate) blocks: Blocks,
+    turns: Box<[AtomicU32]>,
     tunables: RwLock<Arc<Tunables>>,
     stopping: watch::Sender<bool>,
 }
@@ -248,8 +240,8 @@ impl Broker {
             filters: Compiled::default(),
             buckets: quota::Buckets::default(),
             couriers: Couriers::default(),
-            blocks: receive_fifo::Blocks::default(),
-            turn: AtomicU32::new(0),
+            blocks: Blocks::default(),
+            turns: (0..TURN_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             tunables: RwLock::new(Arc::new(live::tunables(
                 &settings.book.with(&view.live_settings()).config,
             ))),
@@ -378,8 +370,9 @@ impl Broker {
         Ok(self.group.read_barrier(proposal_deadline(deadline)).await?)
     }
 
-    fn next_turn(&self) -> u32 {
-        self.turn.fetch_add(1, Ordering::Relaxed)
+    fn next_turn(&self, topic: &Topic) -> u32 {
+        let counter = crc32fast::hash(topic.as_str().as_bytes()) as usize % TURN_COUNTERS;
+        self.turns[counter].fetch_add(1, Ordering::Relaxed)
     }
 }
 

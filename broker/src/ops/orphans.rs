@@ -79,13 +79,23 @@ impl Broker {
         Ok(asked)
     }
 
+    /// The producers that declared the topic; without any, those that sent its half messages.
+    pub(crate) fn producers(&self, topic: &Topic) -> Vec<ClientId> {
+        let mut producers = self.clients().producers(topic);
+        if producers.is_empty() {
+            producers = self.view.read(|state| state.transaction_senders(topic));
+            producers.retain(|sender| self.clients().is_producer(sender));
+        }
+        producers
+    }
+
     fn producers_of(&self, orphans: &[Transaction]) -> BTreeMap<Topic, Vec<ClientId>> {
-        let clients = self.clients();
         let mut producers = BTreeMap::new();
-        for orphan in orphans {
-            producers
-                .entry(orphan.topic.clone())
-                .or_insert_with_key(|topic| clients.producers(topic));
+        for Transaction { topic, client, .. } in orphans {
+            let known = producers.entry(topic.clone()).or_insert_with(|| self.producers(topic));
+            if !known.contains(client) && self.clients().is_producer(client) {
+                known.push(client.clone());
+            }
         }
         producers
     }

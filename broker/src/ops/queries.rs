@@ -11,7 +11,7 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 use tokio::time::timeout_at;
 
 use super::{
-    Broker, Reading,
+    Broker, Reading, View,
     done::{SEARCHES, Wanted, first_done},
 };
 use crate::{
@@ -99,11 +99,11 @@ impl Broker {
         match self.reading_as(query.reading)? {
             Reading::Latest => {
                 self.catch_up(deadline).await?;
-                self.look_up(query)
+                self.look_up(query).await
             }
             Reading::Applied => {
                 let at_a_place = matches!(query.question, Question::Offset(..));
-                match self.look_up(query) {
+                match self.look_up(query).await {
                     Ok(answer) if !(at_a_place && answer.found.is_empty()) => Ok(answer),
                     Ok(_) | Err(_) => Err(self.elsewhere()),
                 }
@@ -111,12 +111,16 @@ impl Broker {
         }
     }
 
-    fn look_up(&self, query: &Query) -> Result<Answer, Error> {
+    async fn look_up(&self, query: &Query) -> Result<Answer, Error> {
         if self.view.topic(&query.topic).is_none() {
             return Err(Error::TopicNotFound(query.topic.clone()));
         }
         let most = query.most.clamp(1, MOST);
         let (candidates, more) = match &query.question {
+            Question::Id(_) | Question::Key(_) if query.topic.is_dead_letters() => {
+                let (view, query) = (self.view.clone(), query.clone());
+                off_thread(move || scan(&view, &query, most)).await?
+            }
             Question::Id(id) => self.candidates(query, crate::ops::send::id_hash(id))?,
             Question::Key(key) => self.candidates(query, proto::filter::tag_hash(key))?,
             Question::Offset(queue, offset) => {
@@ -270,6 +274,37 @@ impl Broker {
         self.catch_up(deadline).await?;
         self.view.backlog(group, topic)
     }
+}
+
+/// Finds up to `most + 1` dead letters, the latest first. They are in no index, because the state
+/// machine moves them without reading them. Also returns whether [`SEARCH`] ended the scan.
+fn scan(
+    view: &View,
+    query: &Query,
+    most: usize,
+) -> Result<(Vec<(QueueId, QueueEntry)>, bool), Error> {
+    const STEP: usize = 256;
+    let (topic, until, mut found) = (&query.topic, Instant::now() + SEARCH, Vec::new());
+    for (queue, ..) in view.queue_ends(topic) {
+        let first = view.offset_at(topic, queue, query.from)?;
+        let mut end = view.offset_at(topic, queue, query.until)?;
+        while first < end {
+            let from = QueueOffset(end.0.saturating_sub(STEP as u64)).max(first);
+            let (_, entries) = view.stretch(topic, queue, from, STEP)?;
+            for entry in entries.into_iter().rev().filter(|entry| entry.offset < end) {
+                if found.len() > most || Instant::now() >= until {
+                    return Ok((found, true));
+                }
+                match view.message(entry.position, entry.len) {
+                    Ok(message) if !query.question.wants(&message) => {}
+                    // One that was relocated meanwhile is read again, and compared then.
+                    Ok(_) | Err(_) => found.push((queue, entry)),
+                }
+            }
+            end = from;
+        }
+    }
+    Ok((found, false))
 }
 
 impl Question {

@@ -40,7 +40,18 @@ impl Broker {
         request: SendMessageRequest,
         deadline: Instant,
     ) -> Result<Vec<Sent>, Error> {
-        self.store(client, request, deadline).await.map_err(|error| match error {
+        self.send_from(client, v2::Language::Unspecified, request, deadline).await
+    }
+
+    /// The same for a client whose library is known.
+    pub(crate) async fn send_from(
+        &self,
+        client: Option<&ClientId>,
+        language: v2::Language,
+        request: SendMessageRequest,
+        deadline: Instant,
+    ) -> Result<Vec<Sent>, Error> {
+        self.store(client, language, request, deadline).await.map_err(|error| match error {
             // The queue was chosen here, and closed before the messages came to it.
             Error::Rejected(Rejection::QueueNotFound { .. }) => Error::ClosedHere,
             other => other,
@@ -50,6 +61,7 @@ impl Broker {
     async fn store(
         &self,
         client: Option<&ClientId>,
+        language: v2::Language,
         request: SendMessageRequest,
         deadline: Instant,
     ) -> Result<Vec<Sent>, Error> {
@@ -70,7 +82,7 @@ impl Broker {
         let queue = match message_group(&messages)? {
             Some(group) => self.ordered_queue(&topic, &config, group)?,
             None if config.queues == 0 => return Err(Error::ClosedHere),
-            None => self.queue_for(&messages, config.queues),
+            None => self.queue_for(language, &topic, &messages, config.queues),
         };
         self.spend(client, &topic, &messages)?;
         let mut new: Vec<NewMessage> = messages
@@ -149,13 +161,22 @@ impl Broker {
     }
 
     /// The queue that the client chose, if the topic has it here; else they take turns.
-    fn queue_for(&self, messages: &[v2::Message], queues: u32) -> QueueId {
+    fn queue_for(
+        &self,
+        language: v2::Language,
+        topic: &Topic,
+        messages: &[v2::Message],
+        queues: u32,
+    ) -> QueueId {
+        use v2::Language::{Golang, NodeJs, Python};
+        // These libraries leave the field unset, which reads as queue 0.
+        let lowest = u32::from(matches!(language, Golang | NodeJs | Python));
         let hint = messages
             .first()
             .and_then(|message| message.system_properties.as_ref())
             .and_then(|system| u32::try_from(system.queue_id).ok())
-            .filter(|id| *id < queues);
-        QueueId(hint.unwrap_or_else(|| self.next_turn() % queues))
+            .filter(|id| (lowest..queues).contains(id));
+        QueueId(hint.unwrap_or_else(|| self.next_turn(topic) % queues))
     }
 }
 

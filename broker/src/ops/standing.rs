@@ -69,6 +69,7 @@ impl Broker {
             let (latency_ms, queueing_ms) = (oldest(at.committed)?, oldest(at.next)?);
             let lag = lags.entry((group.clone(), topic)).or_default();
             lag.ready += backlog.ready;
+            lag.queues_at_limit += u64::from(backlog.at_limit);
             lag.in_flight += backlog.in_flight;
             lag.latency_ms = lag.latency_ms.max(latency_ms);
             lag.queueing_ms = lag.queueing_ms.max(queueing_ms);

@@ -3,28 +3,27 @@
 mod retention;
 mod timers;
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use commitlog::Bug;
 use prost::Message as _;
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 use raft::{LogClock, LogIndex, LogOffset, Reader};
 use tokio::sync::{broadcast, watch};
 
-use super::{
-    alarm::Alarm,
-    pick::{Entry, Overdue, Queues},
-    pick_fifo::{Held, OrderedQueues, Ready},
-};
+use super::alarm::Alarm;
 use crate::{
     Error,
     command::{Effect, GroupConfig, Limited, Quota, Rejection, SettingOf, TopicConfig},
-    delivery::{Place, Readers, Waiting},
+    delivery::{
+        Place, Readers, Waiting,
+        plan::{Looking, Skipped},
+    },
+    error::store,
     kv,
     kv::reset::Reset,
     state::{
-        Backlog, Consumption, DueDelivery, Holding, InFlightAt, QueueEntry, QueueProgress,
-        SharedState, State, TopicState, Transaction, Unresolved,
+        Backlog, Consumption, Holding, InFlightAt, QueueEntry, QueueProgress, SharedState, State,
+        TopicState, Transaction, Unresolved,
     },
 };
 
@@ -108,6 +107,11 @@ impl View {
         signals: Arc<Signals>,
     ) -> Self {
         View { state, log, signals, clock }
+    }
+
+    /// Runs a short query; nothing is applied meanwhile.
+    pub(crate) fn read<T>(&self, query: impl FnOnce(&State) -> T) -> T {
+        query(&self.state.read())
     }
 
     /// The topic's settings, if it exists as far as this node knows.
@@ -350,13 +354,15 @@ impl View {
         &self,
         group: &ConsumerGroup,
         topic: &Topic,
+        skipped: &mut Skipped,
         look: impl FnOnce(&Looking<'_>) -> Result<T, Error>,
     ) -> Result<Option<T>, Error> {
         let state = self.state.read();
         if state.topic(topic).is_none() {
             return Ok(None);
         }
-        look(&Looking { state: &state, group, topic }).map(Some)
+        skipped.validate(state.topics_version());
+        look(&Looking { state: &state, group, topic, skipped }).map(Some)
     }
 
     /// The message at a place that a delivery named.
@@ -525,88 +531,8 @@ impl View {
     }
 }
 
-/// The state while nothing is applied.
-pub(super) struct Looking<'a> {
-    state: &'a State,
-    group: &'a ConsumerGroup,
-    topic: &'a Topic,
-}
-
 fn queue_in(state: &State, topic: &Topic, queue: QueueId) -> Result<Range<QueueOffset>, Error> {
     let known = state.topic(topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
     let queues = known.readable();
     known.offsets(queue).ok_or(Error::Rejected(Rejection::QueueNotFound { queues }))
-}
-
-fn store(error: &kv::Error) -> Error {
-    Error::Store { reason: error.to_string() }
-}
-
-impl Queues for Looking<'_> {
-    fn backlogged(&self, first: QueueId) -> Box<dyn Iterator<Item = QueueId> + '_> {
-        let queues = self.state.topic(self.topic).map_or(1, TopicState::readable);
-        let first = QueueId(first.0 % queues.max(1));
-        Box::new(self.state.backlogged(self.group, self.topic, first))
-    }
-
-    fn next(&self, queue: QueueId) -> QueueOffset {
-        self.state.next_offset(self.group, self.topic, queue)
-    }
-
-    fn entries(&self, queue: QueueId, from: QueueOffset, most: usize) -> Result<Vec<Entry>, Error> {
-        let found =
-            self.state.scan(self.topic, queue, from, most).map_err(|error| store(&error))?;
-        Ok(found.iter().map(Entry::of).collect())
-    }
-
-    fn overdue(&self, now: Timestamp, most: usize) -> Result<Vec<Overdue>, Error> {
-        let mut overdue = Vec::new();
-        let early = Duration::from_millis(if Bug::B16.is_sown() { 500 } else { 0 });
-        for due in self.state.due(self.group, self.topic, None, now.plus(early), most) {
-            let entry = self
-                .state
-                .entry(self.topic, due.queue, due.offset)
-                .map_err(|error| store(&error))?;
-            if let Some(entry) = entry {
-                let (queue, delivery) = (due.queue, due.delivery);
-                overdue.push(Overdue { queue, entry: Entry::of(&entry), delivery });
-            }
-        }
-        Ok(overdue)
-    }
-}
-
-impl OrderedQueues for Looking<'_> {
-    fn ready(&self, now: Timestamp, most: usize) -> Vec<DueDelivery> {
-        self.state.due(self.group, self.topic, None, now, most)
-    }
-
-    fn messages(&self, head: &DueDelivery, most: usize) -> Result<Ready, Error> {
-        let all = match head.block {
-            // One more shows whether there are more.
-            Some(block) => self.state.block_of(self.group, self.topic, head.queue, block, most + 1),
-            None => vec![*head],
-        };
-        let messages = all.iter().take(most).map(|due| self.held(due));
-        let messages = messages.collect::<Result<Vec<_>, Error>>()?;
-        Ok(Ready { whole: messages.len() == all.len(), messages })
-    }
-
-    fn is_held(&self, queue: QueueId, block: u64) -> bool {
-        !Bug::B17.is_sown() && self.state.is_held(self.group, self.topic, queue, block)
-    }
-}
-
-impl Looking<'_> {
-    fn held(&self, due: &DueDelivery) -> Result<Held, Error> {
-        let entry = self.state.entry(self.topic, due.queue, due.offset);
-        let entry =
-            entry.map_err(|error| store(&error))?.expect("the queue holds what is in flight");
-        let config = self.state.group(self.group);
-        Ok(Held {
-            entry: Entry::of(&entry),
-            delivery: due.delivery,
-            exhausted: config.is_some_and(|config| config.is_exhausted(due.attempt)),
-        })
-    }
 }

@@ -211,6 +211,11 @@ impl Clients {
         self.producers.get(topic).into_iter().flatten().cloned().collect()
     }
 
+    /// Whether a client is registered as a producer, of any topic.
+    pub(crate) fn is_producer(&self, id: &ClientId) -> bool {
+        self.known.get(id).is_some_and(|client| client.kind == v2::ClientType::Producer)
+    }
+
     /// Every disagreement there is.
     pub fn conflicts(&self) -> Vec<Conflict> {
         let mut groups: Vec<&ConsumerGroup> =

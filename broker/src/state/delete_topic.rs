@@ -25,6 +25,7 @@ impl State {
         self.change.moved.retain(|(topic, ..), _| *topic != id);
         self.change.origins.retain(|(graves, ..), _| *graves != id);
         self.redriven.retain(|(graves, _), _| *graves != id);
+        self.exclusive.retain(|(topic, ..), _| *topic != id);
         self.topics.remove(id);
         kv::forget::topic(&mut self.change.batch, id);
         self.topics_version += 1;

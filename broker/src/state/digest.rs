@@ -49,6 +49,10 @@ impl State {
         for ((topic, queue), next) in &self.redriven {
             fold = fold.word(topic.0.into()).word(queue.0.into()).word(next.0);
         }
+        for ((topic, queue, first), (end, group)) in &self.exclusive {
+            fold = fold.word(topic.0.into()).word(queue.0.into()).word(first.0);
+            fold = fold.word(end.0).word(group.0.into());
+        }
         fold = self.transactions.fold(fold);
         fold = self.fold_quotas(fold);
         for (of, version) in self.settings.iter() {
@@ -109,7 +113,11 @@ impl State {
                 fold = fold.word(queue.0.into()).word(reset.id).word(reset.to.0);
                 fold = fold.word(reset.pending.into());
             }
-            for ((queue, offset), record) in subscription.in_flight.records() {
+            for (queue, page, entry) in subscription.in_flight.entries() {
+                let (offset, record) = (page.last(entry.mask), &entry.record);
+                if entry.mask.count_ones() > 1 {
+                    fold = fold.word(entry.mask);
+                }
                 let delivery = &record.delivery;
                 fold = fold.word(queue.0.into()).word(offset.0).word(delivery.id);
                 fold = fold.word(delivery.due.0).word(delivery.since.0);

@@ -44,6 +44,7 @@ impl State {
         kv::queue_head::put(&mut self.change.batch, topic, c.queue, head);
         kv::forget::entries(&mut self.change.batch, topic, c.queue, to);
         self.forget_origins(topic, c.queue, to);
+        self.expire_exclusive(topic, c.queue, to);
         Ok(Outcome::Done)
     }
 

@@ -16,8 +16,14 @@ pub const LIVE_SETTINGS: u32 = 256;
 /// Deliveries of one consumer group in one queue that are not acknowledged yet. A queue that has
 /// as many gives out nothing new until some are acknowledged.
 pub const IN_FLIGHT_PER_QUEUE: u32 = 65_536;
-/// The same for the whole broker group. They are kept in memory, at 150 bytes each.
+/// In-flight records of the broker group, at about 200 bytes of memory each. Beyond it, consumer
+/// groups are held to [`IN_FLIGHT_RESERVE`]; at feature level 1 they get nothing.
 pub const IN_FLIGHT: usize = 1_000_000;
+/// In-flight records of one consumer group. A record covers up to 64 messages.
+pub const IN_FLIGHT_PER_GROUP: usize = 131_072;
+/// In-flight records that a consumer group may have whatever the others hold.
+pub const IN_FLIGHT_RESERVE: usize = 2_048;
+
 /// Messages that wait for their time. They are kept in the store, at about 60 bytes each.
 pub const TIMERS: u64 = 100_000_000;
 /// How long after its time a delayed message is known as recalled or delivered, in log time.

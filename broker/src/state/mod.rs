@@ -6,61 +6,45 @@
 //! whenever a replica was restarted.
 //!
 //! One file per command; what they change is in `topics`, `consumer_groups`, `tails`,
-//! `subscriptions`, `dedupe`, `message_keys`, `transactions`, `timers` and `retained`. Everything but consume
+//! `delivery`, `dedupe`, `message_keys`, `transactions`, `timers` and `retained`. Everything but consume
 //! queues, sealed message keys and timers of the far future is held in memory; everything is
 //! written to the store, in one batch per call of `apply`.
 //! Reads for the leader are in `view`.
 
-mod ack;
 mod append;
 mod append_delayed;
 mod append_half;
-mod blocks;
 mod carry;
-mod change_invisible;
 mod check_transactions;
-mod clients;
 mod close_queues;
-mod commit_offset;
 mod consumer_groups;
-mod dead_letter;
 mod dedupe;
 mod delete_group;
 mod delete_topic;
+mod delivery;
 mod digest;
 mod end_transaction;
 mod entries;
 mod expire;
 mod expire_transactions;
 mod fire;
-mod give_back;
-mod in_flight;
-mod in_flight_view;
 pub mod limits;
 mod live_settings;
 mod machine;
 mod mark;
 mod message_keys;
-mod offsets;
 mod pending;
-mod pop;
-mod pop_fifo;
 mod put_group;
 mod put_setting;
 mod put_topic;
 mod quotas;
 mod raise_level;
 mod recall;
-mod redrive;
-mod release;
-mod renew;
-mod reset_offsets;
 mod retained;
 mod retained_view;
 mod retire_topic;
 #[cfg(test)]
 mod script;
-mod subscriptions;
 mod tails;
 mod timers;
 mod topics;
@@ -80,11 +64,10 @@ use raft::{Entry, Payload};
 use crate::command::{Command, DecodeError, Effect, Outcome, level};
 use crate::kv::{self, Batch, Durable, Frontier, Kv, TopicId};
 
+pub use delivery::{Backlog, Consumption, InFlightAt};
 pub use digest::Digest;
 pub use entries::QueueEntry;
-pub use in_flight_view::InFlightAt;
 pub use machine::{Machine, SharedState};
-pub use offsets::{Backlog, Consumption};
 pub use pending::{PendingTimer, TimerPage};
 pub use retained_view::{Kept, Lying, Walk};
 pub use topics::TopicState;
@@ -93,13 +76,13 @@ pub use view::{DueDelivery, Holding, QueueProgress};
 
 use consumer_groups::ConsumerGroups;
 use dedupe::Dedupe;
+use delivery::Subscriptions;
 use live_settings::LiveSettings;
 use mark::Marks;
 use message_keys::{KeyCounters, MessageKeys};
 use put_setting::SettingVersions;
 use quotas::Quotas;
 use retained::Retained;
-use subscriptions::Subscriptions;
 use tails::Tails;
 use timers::Timers;
 use topics::Topics;
@@ -136,6 +119,8 @@ pub struct State {
     keys: MessageKeys,
     /// How far the dead letters of each queue were put back.
     redriven: BTreeMap<(TopicId, QueueId), QueueOffset>,
+    /// Dead letters that were redriven to one consumer group.
+    exclusive: kv::exclusive::Ranges,
     transactions: Transactions,
     quotas: Quotas,
     settings: SettingVersions,
@@ -236,7 +221,8 @@ impl State {
             topics,
             groups: ConsumerGroups::load(&*kv, next.group)?,
             tails: Tails::default(),
-            subscriptions: Subscriptions::load(&*kv)?,
+            subscriptions: Subscriptions::load(&*kv, level)?,
+            exclusive: kv::exclusive::load(&*kv)?,
             dedupe: Dedupe::load(&*kv, &frontier)?,
             keys: MessageKeys::load(&*kv, &frontier)?,
             redriven: kv::redrive::load(&*kv)?,
@@ -411,7 +397,9 @@ impl State {
             Command::FollowReset(c) => self.follow_reset(&c),
             Command::PopFifo(c) => self.pop_fifo(at, &c)?,
             Command::DeadLetter(c) => self.dead_letter(at, &c)?,
-            Command::Redrive(c) => self.redrive(at, &c)?,
+            Command::Redrive(c) => self.redrive(at, &c, None)?,
+            Command::RedriveToGroup(c) => self.redrive_to_group(at, &c)?,
+            Command::DeadLetterExpired(c) => self.dead_letter_expired(at, &c)?,
             Command::AppendHalf(c) => self.append_half(at, &c, end),
             Command::EndTransaction(c) => self.end_transaction(at, c),
             Command::CheckTransactions(c) => self.check_transactions(at, &c),
@@ -426,6 +414,7 @@ impl State {
     fn write(&mut self, flush: Option<Durable>) -> Result<(), kv::Error> {
         self.write_moved_entries()?;
         self.write_grown_queues();
+        self.subscriptions.write(&mut self.change.batch);
         if Bug::B07.is_sown() {
             self.say_applied_too_early()?;
         }
@@ -547,6 +536,8 @@ fn work(command: &Command) -> usize {
         | Command::FollowReset(_)
         | Command::DeadLetter(_)
         | Command::Redrive(_)
+        | Command::RedriveToGroup(_)
+        | Command::DeadLetterExpired(_)
         | Command::AppendHalf(_)
         | Command::EndTransaction(_) => 1,
     }

@@ -15,6 +15,7 @@ impl State {
     pub(super) fn raise_level(&mut self, c: RaiseLevel) -> Outcome {
         if c.level > self.level {
             self.level = c.level;
+            self.subscriptions.set_level(c.level);
             kv::level::put(&mut self.change.batch, c.level);
         }
         Outcome::Done

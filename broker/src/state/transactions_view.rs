@@ -106,6 +106,19 @@ impl State {
         wanted.filter_map(|(_, mut checks)| checks.next()).map(|(at, _)| at).min()
     }
 
+    /// The senders of a topic's pending transactions.
+    pub(crate) fn transaction_senders(&self, topic: &Topic) -> Vec<ClientId> {
+        let id = self.topics.id(topic);
+        let checks = self
+            .transactions
+            .checks()
+            .filter(|(of, _)| Some(*of) == id)
+            .flat_map(|(_, checks)| checks);
+        let halves = checks.filter_map(|(_, number)| self.transactions.get(number));
+        let senders: std::collections::BTreeSet<_> = halves.map(|half| &half.client).collect();
+        senders.into_iter().cloned().collect()
+    }
+
     fn described(&self, number: u64, half: &Half) -> Transaction {
         Transaction {
             number,

@@ -2,7 +2,7 @@
 
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use super::subscriptions::Subscription;
+use super::delivery::{Block, Record, Subscription};
 use super::{QueueEntry, State, TopicState};
 use crate::command::GroupConfig;
 use crate::kv::{self, ConsumerGroupId, TopicId};
@@ -45,9 +45,7 @@ pub struct DueDelivery {
     pub block: Option<u64>,
 }
 
-fn due_delivery(
-    (queue, offset, record): (QueueId, QueueOffset, &super::in_flight::Record),
-) -> DueDelivery {
+fn due_delivery((queue, offset, record): (QueueId, QueueOffset, &Record)) -> DueDelivery {
     let delivery = &record.delivery;
     DueDelivery {
         queue,
@@ -305,7 +303,7 @@ impl State {
         let subscription = ids.and_then(|(group, topic)| self.subscriptions.get(group, topic));
         let Some(subscription) = subscription else { return vec![] };
         let messages = subscription.in_flight.blocks.get(queue, block);
-        let messages = messages.into_iter().flat_map(super::blocks::Block::messages);
+        let messages = messages.into_iter().flat_map(Block::messages);
         let held = messages
             .filter_map(|offset| Some((queue, offset, subscription.in_flight.get(queue, offset)?)));
         held.take(most).map(due_delivery).collect()

@@ -3,7 +3,9 @@
 mod answers;
 mod auto_renew;
 mod clients;
+mod dead_letters;
 mod full_disk;
+mod in_flight_limits;
 mod level;
 mod orphans;
 mod retention;
@@ -23,6 +25,8 @@ pub fn start(broker: &Arc<Broker>, duties: &mut JoinSet<()>) {
     duties.spawn(auto_renew::run(Arc::clone(broker)));
     duties.spawn(clients::expire(Arc::clone(broker)));
     duties.spawn(full_disk::run(Arc::clone(broker)));
+    duties.spawn(dead_letters::run(Arc::clone(broker)));
+    duties.spawn(in_flight_limits::run(Arc::clone(broker)));
     duties.spawn(level::run(Arc::clone(broker)));
     duties.spawn(orphans::run(Arc::clone(broker)));
     duties.spawn(timers::run(Arc::clone(broker)));

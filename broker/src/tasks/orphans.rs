@@ -87,9 +87,8 @@ impl Quiet {
 
     /// Forgets those whose pause is over, or whose first producer has appeared.
     fn end(&mut self, broker: &Broker, now: Instant) {
-        let clients = broker.clients();
         self.topics.retain(|topic, (why, until)| {
-            let appeared = *why == Unheard::Nobody && !clients.producers(topic).is_empty();
+            let appeared = *why == Unheard::Nobody && !broker.producers(topic).is_empty();
             now < *until && !appeared
         });
     }

@@ -163,7 +163,7 @@ async fn a_message_given_up_is_a_dead_letter_and_can_be_put_back() {
     assert_eq!(dead[0].topic.as_ref().unwrap().name, "%DLQ%g");
     assert_eq!(system.message_id, "1");
 
-    let redrive = RedriveDeadLettersRequest { group: "g".into(), max: 0 };
+    let redrive = RedriveDeadLettersRequest { group: "g".into(), ..Default::default() };
     let answer = client.admin().redrive_dead_letters(redrive.clone()).await.unwrap().into_inner();
     assert_eq!((answer.error, answer.count), (None, 1));
     let again = client.receive(poll("g", "t")).await.messages;

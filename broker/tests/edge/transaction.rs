@@ -271,3 +271,18 @@ async fn a_message_may_ask_to_be_left_alone_for_longer() {
     assert_eq!(refused.status.unwrap().code, 40016, "transactional messages go alone");
     node.stop().await;
 }
+
+#[tokio::test]
+async fn the_sender_is_checked_on_a_topic_that_it_did_not_declare() {
+    let node = impatient(15).await;
+    node.client("gone").await.sent(&[half("undeclared", "abandoned")]).await;
+    let client = node.client("producer").await;
+    client.sent(&[message("t", "creates the topic", "x")]).await;
+    let mut telemetry = introduce(&client).await;
+    let sent = client.sent(&[half("undeclared", "m1")]).await;
+    let checked = async {
+        while question(&mut telemetry).await.transaction_id != sent.entries[0].transaction_id {}
+    };
+    within("the sender is checked", checked).await;
+    node.stop().await;
+}

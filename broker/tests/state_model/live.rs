@@ -23,7 +23,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
             Command::PutLiveSetting(PutLiveSetting { version, key: key.to_owned(), value })
         });
     let raise = Just(Command::RaiseLevel(RaiseLevel { level: level::LEVEL }));
-    prop_oneof![4 => put, 4 => Just(Command::Mark(Mark)), 1 => raise].prop_map(Step::Administer)
+    prop_oneof![4 => put, 4 => Just(Command::Mark(Mark)), 6 => raise].prop_map(Step::Administer)
 }
 
 impl Model {

@@ -78,6 +78,8 @@ pub(crate) type Place = (ConsumerGroup, Topic, QueueId);
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Model {
+    /// The feature level was raised to 2.
+    pub(crate) shares_records: bool,
     pub(crate) topics: BTreeMap<Topic, TopicModel>,
     pub(crate) groups: BTreeMap<ConsumerGroup, GroupConfig>,
     pub(crate) next: BTreeMap<Place, u64>,
@@ -146,8 +148,13 @@ impl Model {
             Command::RetireTopic(c) => self.retire_topic(c),
             Command::Mark(_) => Ok(crate::live::mark(at)),
             Command::PutLiveSetting(c) => self.put_live_setting(c),
-            // The only level there is.
-            Command::RaiseLevel(_) => Ok(Outcome::Done),
+            Command::RaiseLevel(_) => {
+                self.shares_records = true;
+                Ok(Outcome::Done)
+            }
+            Command::DeadLetterExpired(_) | Command::RedriveToGroup(_) => {
+                unreachable!("no step generates it")
+            }
         };
         result.unwrap_or_else(Outcome::Rejected)
     }

@@ -116,7 +116,9 @@ impl Model {
                     attempt_id: None,
                     ..holder(at, c, fresh.block, 0)
                 };
-                self.held.insert(key, waits);
+                let last = block.last().map(|last| &self.held[&(place.clone(), *last)]);
+                let shared = last.filter(|last| self.shares_records && last.attempt == 0).cloned();
+                self.held.insert(key, shared.unwrap_or(waits));
             }
         }
     }

@@ -174,12 +174,17 @@ impl Progress {
                 "ready": queue.ready,
                 "in_flight": queue.lasting,
                 "lag": lag(queue),
+                "at_limit": queue.at_limit,
                 "last_consumed_ms": queue.last_consumed_ms,
             }));
         }
         let total: u64 = queues.iter().map(lag).sum();
         let json = json!({ "group": group.as_str(), "lag": total, "queues": json });
-        Ok(Report::new(json).rows(rows).line(format!("lag in all: {total}")))
+        let report = Report::new(json).rows(rows).line(format!("lag in all: {total}"));
+        Ok(match queues.iter().filter(|queue| queue.at_limit).count() {
+0 => report,
+count => report.line(format!("warning: in-flight limit reached in {count} queue(s); no new messages are delivered there until some are acknowledged (see popInflight)")),
+})
     }
 
     async fn of_all(&self, session: &Session) -> Result<Report> {
@@ -283,7 +288,10 @@ pub(super) fn lag(queue: &QueueProgress) -> u64 {
 }
 
 /// The group, if it exists. A broker that does not answer matters only while no other one has it.
-async fn find(session: &Session, group: &ConsumerGroup) -> Result<Option<GroupConfig>, Failure> {
+pub(super) async fn find(
+    session: &Session,
+    group: &ConsumerGroup,
+) -> Result<Option<GroupConfig>, Failure> {
     let answer = session
         .call(ListGroupsRequest {}, |mut c, r| async move { c.list_groups(r).await })
         .await?;

@@ -16,17 +16,32 @@ pub struct Redrive {
     /// In each broker group at most so many [default: all].
     #[arg(short = 'm', long = "maxCount", default_value_t = 0, hide_default_value = true)]
     max: u64,
+    /// Delivers them to this group alone, not to every group that consumes their topics.
+    #[arg(long = "groupOnly")]
+    group_only: bool,
 }
 
 impl Redrive {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let group = self.group.to_string();
-        let request = RedriveDeadLettersRequest { group: group.clone(), max: self.max };
+        let mut request = RedriveDeadLettersRequest { max: self.max, ..Default::default() };
+        let field = if self.group_only { &mut request.only_group } else { &mut request.group };
+        field.clone_from(&group);
         let answer = session
             .call(request, |mut c, r| async move { c.redrive_dead_letters(r).await })
             .await?;
         Failure::of(answer.error)?;
         let text = format!("{} dead letters of {group} put back into their queues", answer.count);
-        Ok(Report::new(json!({ "group": group, "count": answer.count })).line(text))
+        let mut others = answer.other_groups;
+        others.sort();
+        others.dedup();
+        let report =
+            Report::new(json!({ "group": group, "count": answer.count, "other_groups": others }))
+                .line(text);
+        Ok(match others.join(", ").as_str() {
+            "" => report,
+            others => report
+                .line(format!("these groups receive them too (--groupOnly avoids that): {others}")),
+        })
     }
 }

@@ -8,7 +8,7 @@ use proto::{
 };
 use serde_json::json;
 
-use super::{Session, members::Consent, when::When};
+use super::{Session, consumer_group, members::Consent, when::When};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -95,6 +95,9 @@ impl Skip {
 
 async fn reset(session: &Session, request: ResetOffsetsRequest) -> Result<Report> {
     let (group, topic) = (request.group.clone(), request.topic.clone());
+    let ordered = consumer_group::find(session, &group.parse()?)
+        .await
+        .is_ok_and(|config| config.is_some_and(|config| config.fifo));
     let answer = session.call(request, |mut c, r| async move { c.reset_offsets(r).await }).await?;
     Failure::of(answer.error)?;
     let mut rows = Rows::new(["broker", "queue", "from", "to", "deliveries ended"]);
@@ -115,6 +118,7 @@ async fn reset(session: &Session, request: ResetOffsetsRequest) -> Result<Report
             "ended": queue.ended,
         }));
     }
-    let report = Report::new(json!({ "group": group, "topic": topic, "queues": json }));
-    Ok(report.rows(rows))
+    let warning = (ordered && answer.queues.iter().any(|queue| queue.ended > 0)).then(|| format!("warning: ordered group {group} held deliveries; its consumers may process old and replayed messages at the same time. Stop them before a reset to keep the order"));
+    let json = json!({ "group": group, "topic": topic, "queues": json, "warning": warning });
+    Ok(warning.into_iter().fold(Report::new(json).rows(rows), Report::line))
 }

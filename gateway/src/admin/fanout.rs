@@ -297,6 +297,7 @@ impl<D: Directory> Admin for AdminFanout<D> {
             answers.await.map(|answers| RedriveDeadLettersResponse {
                 error: answers.error(),
                 count: answers.good.iter().map(|answer| answer.count).sum(),
+                other_groups: answers.good.iter().flat_map(|a| a.other_groups.clone()).collect(),
             })
         )
     }

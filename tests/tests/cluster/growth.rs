@@ -354,7 +354,7 @@ async fn messages_and_dead_letters_of_all_groups_are_found() {
         if letters.len() == ids.len() { Ok(()) } else { Err(format!("{}", letters.len())) }
     })
     .await;
-    let request = admin::RedriveDeadLettersRequest { group: "worker".into(), max: 0 };
+    let request = admin::RedriveDeadLettersRequest { group: "worker".into(), ..Default::default() };
     let answer = rpc.admin().redrive_dead_letters(request.clone()).await.expect("an answer");
     assert_eq!((answer.get_ref().error.clone(), answer.get_ref().count), (None, 30));
     let again = rpc.admin().redrive_dead_letters(request).await.expect("an answer");

@@ -84,7 +84,7 @@ async fn is_backed_up(cluster: &Cluster) {
 async fn is_upgraded(cluster: &Cluster) {
     for node in &cluster.nodes {
         let mut newer = cluster.arguments("broker-a", cluster.peers());
-        newer.extend(["--set".into(), "fault.level=2".into()]);
+        newer.extend(["--set".into(), "fault.level=3".into()]);
         assert!(node.stop().await.success());
         node.set_arguments(newer);
         node.start();
@@ -93,7 +93,7 @@ async fn is_upgraded(cluster: &Cluster) {
     eventually("the group is at the new level", CATCH_UP, async || {
         let (leader, _) = cluster.leader().await;
         let level = metric(&leader, "raftmq_feature_level").await;
-        if level > 1.0 { Ok(()) } else { Err(level.to_string()) }
+        if level > 2.0 { Ok(()) } else { Err(level.to_string()) }
     })
     .await;
 }

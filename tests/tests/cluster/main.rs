@@ -18,6 +18,7 @@ mod consoles;
 mod cut_links;
 mod delayed;
 mod deletions;
+mod delivery;
 mod deploy;
 mod disk_full;
 mod exchange;

@@ -35,7 +35,8 @@ async fn a_body_that_is_retried_and_given_up_is_written_once() {
     assert_eq!(consume(&cluster, "undertaker", "%DLQ%audit", COUNT).await, COUNT);
 
     let (leader, _) = cluster.leader().await;
-    let redrive = admin::RedriveDeadLettersRequest { group: "audit".to_owned(), max: 0 };
+    let redrive =
+        admin::RedriveDeadLettersRequest { group: "audit".to_owned(), ..Default::default() };
     let answer = leader.rpc().admin().redrive_dead_letters(redrive).await.expect("an answer");
     assert_eq!(answer.into_inner().count, COUNT as u64);
     assert_eq!(consume(&cluster, "audit", "orders", COUNT).await, COUNT);

@@ -182,7 +182,7 @@ async fn a_node_that_speaks_only_a_newer_wire_version_is_refused_by_name() {
 /// The arguments of the release that understands `level`.
 fn release(cluster: &Cluster, level: u32) -> Vec<OsString> {
     let mut arguments = cluster.arguments("broker-a", cluster.peers());
-    if level > 1 {
+    if level > 2 {
         arguments.extend(["--set".into(), format!("fault.level={level}").into()]);
     }
     arguments
@@ -190,7 +190,7 @@ fn release(cluster: &Cluster, level: u32) -> Vec<OsString> {
 
 async fn level_of(node: &Node) -> Result<u32, String> {
     let level = node.metric("raftmq_feature_level").await.map_err(|error| format!("{error:#}"))?;
-    Ok(if level == 1.0 { 1 } else { 2 })
+    Ok(level.to_string().parse().expect("a whole number"))
 }
 
 async fn restarted_as(cluster: &Cluster, node: &Node, level: u32) {
@@ -220,12 +220,12 @@ async fn a_group_is_upgraded_node_by_node_under_load_and_does_not_go_back() {
         sent
     });
     for node in &cluster.nodes[..2] {
-        restarted_as(&cluster, node, 2).await;
+        restarted_as(&cluster, node, 3).await;
     }
     // Also with a leader that understands more.
     let (leader, status) = cluster.leader().await;
     if leader.id == cluster.nodes[2].id {
-        restarted_as(&cluster, &leader, 1).await;
+        restarted_as(&cluster, &leader, 2).await;
         cluster.leader_after(status.term).await;
     }
     let (leader, _) = cluster.leader().await;
@@ -233,18 +233,18 @@ async fn a_group_is_upgraded_node_by_node_under_load_and_does_not_go_back() {
     throughout("a mixed group stays at the old level", Duration::from_secs(3), async || {
         for node in &cluster.nodes {
             match level_of(node).await? {
-                1 => {}
+                2 => {}
                 other => return Err(format!("{node:?} is at level {other}")),
             }
         }
         Ok(())
     })
     .await;
-    restarted_as(&cluster, &cluster.nodes[2], 2).await;
+    restarted_as(&cluster, &cluster.nodes[2], 3).await;
     eventually("the group is at the new level", CATCH_UP, async || {
         for node in &cluster.nodes {
             match level_of(node).await? {
-                2 => {}
+                3 => {}
                 other => return Err(format!("{node:?} is at level {other}")),
             }
         }
@@ -258,10 +258,10 @@ async fn a_group_is_upgraded_node_by_node_under_load_and_does_not_go_back() {
 
     let node = &cluster.nodes[1];
     node.stop().await;
-    node.set_arguments(release(&cluster, 1));
-    let said = refused(node).await;
-    assert!(said.contains("feature level 2") && said.contains("up to 1"), "{said}");
     node.set_arguments(release(&cluster, 2));
+    let said = refused(node).await;
+    assert!(said.contains("feature level 3") && said.contains("up to 2"), "{said}");
+    node.set_arguments(release(&cluster, 3));
     node.start();
     cluster.finish_with_everything_received("orders", &["billing"]).await;
 }

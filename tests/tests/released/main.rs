@@ -71,6 +71,14 @@ async fn a_released_cluster_is_upgraded_node_by_node_under_load() {
             load.goes_on(100).await;
         }
     }
+    eventually("the feature level rises", CATCH_UP, async || {
+        match cluster.nodes[0].metric("raftmq_feature_level").await {
+            Ok(level) if level > 1.0 => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+    load.goes_on(100).await;
     assert_eq!(load.failed(), failed_before);
     load.ends(cluster).await;
 }

@@ -96,7 +96,7 @@ impl Admin for Fake {
         request: Request<admin::RedriveDeadLettersRequest>,
     ) -> Answer<admin::RedriveDeadLettersResponse> {
         let count = request.into_inner().max;
-        Ok(Response::new(admin::RedriveDeadLettersResponse { error: None, count }))
+        Ok(Response::new(admin::RedriveDeadLettersResponse { count, ..Default::default() }))
     }
 
     async fn put_group(
@@ -148,6 +148,7 @@ impl Admin for Fake {
     ) -> Answer<admin::GroupProgressResponse> {
         assert!(!request.into_inner().group.is_empty());
         let queue = admin::QueueProgress {
+            at_limit: false,
             topic: "orders".into(),
             broker_name: "broker-a".into(),
             queue_id: 0,

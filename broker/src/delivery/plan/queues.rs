@@ -1,0 +1,103 @@
+//! The replicated state as the planners read it.
+
+use std::time::Duration;
+
+use commitlog::Bug;
+use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
+
+use super::{
+    fifo::{Held, OrderedQueues, Ready},
+    skipped::Skipped,
+    unordered::{Entry, Overdue, Queues},
+};
+use crate::{
+    Error,
+    command::level,
+    error::store,
+    state::{DueDelivery, State, TopicState},
+};
+
+/// The queues of one topic for one receive call, while nothing is applied.
+pub(crate) struct Looking<'a> {
+    pub(crate) state: &'a State,
+    pub(crate) group: &'a ConsumerGroup,
+    pub(crate) topic: &'a Topic,
+    pub(crate) skipped: &'a Skipped,
+}
+
+impl Queues for Looking<'_> {
+    fn backlogged(&self, first: QueueId) -> Box<dyn Iterator<Item = QueueId> + '_> {
+        let queues = self.state.topic(self.topic).map_or(1, TopicState::readable);
+        let first = QueueId(first.0 % queues.max(1));
+        Box::new(self.state.backlogged(self.group, self.topic, first))
+    }
+
+    fn next(&self, queue: QueueId) -> QueueOffset {
+        self.state.next_offset(self.group, self.topic, queue)
+    }
+
+    fn skipped_to(&self, queue: QueueId, from: QueueOffset) -> QueueOffset {
+        self.skipped.end(queue, from)
+    }
+
+    fn entries(&self, queue: QueueId, from: QueueOffset, most: usize) -> Result<Vec<Entry>, Error> {
+        let found =
+            self.state.scan(self.topic, queue, from, most).map_err(|error| store(&error))?;
+        Ok(found.iter().map(Entry::of).collect())
+    }
+
+    fn overdue(&self, now: Timestamp, most: usize) -> Result<Vec<Overdue>, Error> {
+        let mut overdue = Vec::new();
+        let early = Duration::from_millis(if Bug::B16.is_sown() { 500 } else { 0 });
+        for due in self.state.due(self.group, self.topic, None, now.plus(early), most) {
+            let entry = self
+                .state
+                .entry(self.topic, due.queue, due.offset)
+                .map_err(|error| store(&error))?;
+            if let Some(entry) = entry {
+                let (queue, delivery) = (due.queue, due.delivery);
+                overdue.push(Overdue { queue, entry: Entry::of(&entry), delivery });
+            }
+        }
+        Ok(overdue)
+    }
+}
+
+impl OrderedQueues for Looking<'_> {
+    fn ready(&self, now: Timestamp, most: usize) -> Vec<DueDelivery> {
+        self.state.due(self.group, self.topic, None, now, most)
+    }
+
+    fn messages(&self, head: &DueDelivery, most: usize) -> Result<Ready, Error> {
+        let all = match head.block {
+            // One more shows whether there are more.
+            Some(block) => self.state.block_of(self.group, self.topic, head.queue, block, most + 1),
+            None => vec![*head],
+        };
+        let messages = all.iter().take(most).map(|due| self.held(due));
+        let messages = messages.collect::<Result<Vec<_>, Error>>()?;
+        Ok(Ready { whole: messages.len() == all.len(), messages })
+    }
+
+    fn shares_records(&self) -> bool {
+        self.state.level() >= level::SHARED_RECORDS
+    }
+
+    fn is_held(&self, queue: QueueId, block: u64) -> bool {
+        !Bug::B17.is_sown() && self.state.is_held(self.group, self.topic, queue, block)
+    }
+}
+
+impl Looking<'_> {
+    fn held(&self, due: &DueDelivery) -> Result<Held, Error> {
+        let entry = self.state.entry(self.topic, due.queue, due.offset);
+        let entry =
+            entry.map_err(|error| store(&error))?.expect("the queue holds what is in flight");
+        let config = self.state.group(self.group);
+        Ok(Held {
+            entry: Entry::of(&entry),
+            delivery: due.delivery,
+            exhausted: config.is_some_and(|config| config.is_exhausted(due.attempt)),
+        })
+    }
+}

@@ -1,0 +1,84 @@
+//! Ranges of a queue that only one consumer group receives. Feature level 2.
+//!
+//! ```text
+//! key    12 | topic id 4 | queue 4 | first offset 8
+//! value  end offset 8 | consumer group id 4
+//! ```
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use bytes::{Buf, TryGetError};
+use proto::{QueueId, QueueOffset};
+
+use super::dead_letter::{self, Place};
+use super::{Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt, prefix};
+
+/// The end of each range and its consumer group, by its first message.
+pub(crate) type Ranges = BTreeMap<Place, (QueueOffset, ConsumerGroupId)>;
+
+pub(crate) fn put(batch: &mut Batch, first: Place, end: QueueOffset, group: ConsumerGroupId) {
+    batch.put(
+        Family::State,
+        &key(first),
+        &[&end.0.to_be_bytes()[..], &group.0.to_be_bytes()].concat(),
+    );
+}
+
+pub(crate) fn delete(batch: &mut Batch, first: Place) {
+    batch.delete(Family::State, &key(first));
+}
+
+pub(crate) fn load(kv: &dyn Kv) -> Result<Ranges, Error> {
+    let mut ranges = Ranges::new();
+    kv.scan(
+        Family::State,
+        &[prefix::EXCLUSIVE],
+        &[prefix::EXCLUSIVE + 1],
+        &mut |key, mut value| {
+            let mut parse = |mut key: &[u8]| {
+                let first = (
+                    TopicId(key.try_get_u32()?),
+                    QueueId(key.try_get_u32()?),
+                    QueueOffset(key.try_get_u64()?),
+                );
+                ranges.insert(
+                    first,
+                    (QueueOffset(value.try_get_u64()?), ConsumerGroupId(value.try_get_u32()?)),
+                );
+                Ok(ControlFlow::Continue(()))
+            };
+            parse(&key[1..])
+                .map_err(|_: TryGetError| corrupt("exclusive range", "it is too short", key))
+        },
+    )?;
+    Ok(ranges)
+}
+
+fn key(first: Place) -> [u8; 17] {
+    let mut key = dead_letter::key(first);
+    key[0] = prefix::EXCLUSIVE;
+    key
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden() {
+        let (kv, mut batch) = (crate::kv::Memory::new(), Batch::default());
+        put(
+            &mut batch,
+            (TopicId(1), QueueId(2), QueueOffset(3)),
+            QueueOffset(4),
+            ConsumerGroupId(5),
+        );
+        kv.write(&batch).unwrap();
+        let key = [0x12, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3];
+        assert_eq!(
+            kv.get(Family::State, &key).unwrap().unwrap(),
+            [0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 5]
+        );
+    }
+}

@@ -1,0 +1,59 @@
+//! Moving the end of a delivery's invisible duration.
+
+use std::time::{Duration, Instant};
+
+use proto::{ConsumerGroup, Topic, clock::millis, limits};
+
+use crate::ops::{Broker, unexpected};
+use crate::{
+    Error,
+    command::{ChangeInvisible, Command, Handle, Outcome},
+};
+
+/// The back-off after the last attempt: long enough for the request to be repeated.
+const LAST_BACKOFF: Duration = Duration::from_millis(500);
+
+impl Broker {
+    /// The delivery becomes visible `invisible` from now; zero means at once. The handle stays
+    /// valid until the message is delivered again.
+    pub async fn change_invisible(
+        &self,
+        group: ConsumerGroup,
+        topic: Topic,
+        handle: &str,
+        invisible: Duration,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        self.leading()?;
+        if invisible > limits::INVISIBLE_MAX {
+            let (asked, max) = (invisible, limits::INVISIBLE_MAX);
+            return Err(Error::InvisibleTooLarge { asked, max });
+        }
+        let parsed = self.handle(handle, &group, &topic)?;
+        // A push consumer calls this to report a failure, and no retry follows the last one.
+        let is_last = self.view.read(|state| state.is_last_push_attempt(&group, &topic, parsed));
+        let invisible = if is_last { invisible.min(LAST_BACKOFF) } else { invisible };
+        self.move_due(group, topic, parsed, invisible, deadline).await
+    }
+
+    /// The same for a handle that is known to be ours.
+    pub(crate) async fn move_due(
+        &self,
+        group: ConsumerGroup,
+        topic: Topic,
+        handle: Handle,
+        invisible: Duration,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let invisible_ms = millis(invisible);
+        let change = ChangeInvisible { group, topic, handle, invisible_ms };
+        match self.propose(&Command::ChangeInvisible(change), deadline).await {
+            Ok(Outcome::InvisibleChanged { .. }) => Ok(()),
+            Ok(other) => unexpected(&other),
+            Err(Error::Rejected(crate::command::Rejection::InvalidHandle)) => {
+                Err(Error::StaleHandle)
+            }
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Which messages hold which others back: the deliveries of one consumer group on one topic, by
+//! queue and message group.
+//!
+//! A block is *ready* when none of its deliveries lasts: then it can be delivered again, from its
+//! first message on. Messages that wait were never delivered, and last no time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::{QueueId, QueueOffset, Timestamp};
+
+use crate::kv::in_flight::Delivery;
+use crate::kv::offset_page::Page;
+
+/// Messages of one message group in one queue that are not acknowledged.
+#[derive(Debug, Default)]
+pub(in crate::state) struct Block {
+    messages: BTreeMap<Page, u64>,
+    /// The delivered ones, by the end of their delivery.
+    ends: BTreeSet<(Timestamp, QueueOffset)>,
+}
+
+impl Block {
+    /// The first message, and since when it can be delivered.
+    fn head(&self) -> Option<(Timestamp, QueueOffset)> {
+        Some((self.ready_at(), self.next(None)?))
+    }
+
+    /// When the last delivery ends; the beginning of time when all messages wait.
+    pub(in crate::state) fn ready_at(&self) -> Timestamp {
+        self.ends.last().map_or(Timestamp(0), |(end, _)| *end)
+    }
+
+    /// The next message behind one, or the first.
+    pub(in crate::state) fn next(&self, last: Option<QueueOffset>) -> Option<QueueOffset> {
+        let from = last.map_or(QueueOffset(0), QueueOffset::next);
+        let mut pages = self.messages.range(Page::locate(from).0..);
+        pages.find_map(|(page, mask)| page.offsets(mask & !page.below(from)).next())
+    }
+
+    pub(super) fn last(&self) -> Option<QueueOffset> {
+        self.messages.last_key_value().map(|(page, mask)| page.last(*mask))
+    }
+
+    /// In order.
+    pub(in crate::state) fn messages(&self) -> impl Iterator<Item = QueueOffset> {
+        self.messages.iter().flat_map(|(page, mask)| page.offsets(*mask))
+    }
+}
+
+/// All blocks. The order by readiness always holds every block once.
+#[derive(Debug, Default)]
+pub(in crate::state) struct Blocks {
+    map: BTreeMap<(QueueId, u64), Block>,
+    ready: BTreeSet<(Timestamp, QueueId, QueueOffset)>,
+}
+
+impl Blocks {
+    pub(in crate::state) fn get(&self, queue: QueueId, block: u64) -> Option<&Block> {
+        self.map.get(&(queue, block))
+    }
+
+    pub(super) fn insert(&mut self, queue: QueueId, page: Page, mask: u64, of: &Delivery) {
+        let Some(order) = of.order else { return };
+        self.change(queue, order.block, |block| {
+            *block.messages.entry(page).or_default() |= mask;
+            if of.attempt > 0 {
+                block.ends.extend(page.offsets(mask).map(|offset| (of.due, offset)));
+            }
+        });
+    }
+
+    pub(super) fn remove(&mut self, queue: QueueId, page: Page, mask: u64, of: &Delivery) {
+        let Some(order) = of.order else { return };
+        self.change(queue, order.block, |block| {
+            let left = block.messages.get_mut(&page).expect("they were inserted");
+            *left &= !mask;
+            if *left == 0 {
+                block.messages.remove(&page);
+            }
+            if of.attempt > 0 {
+                for offset in page.offsets(mask) {
+                    block.ends.remove(&(of.due, offset));
+                }
+            }
+        });
+    }
+
+    /// When the first block is ready.
+    pub(in crate::state) fn next_ready(&self) -> Option<Timestamp> {
+        self.ready.first().map(|(at, ..)| *at)
+    }
+
+    /// The first messages of the blocks that are ready at `until`, the longest ago first.
+    pub(in crate::state) fn ready(
+        &self,
+        until: Timestamp,
+    ) -> impl Iterator<Item = (Timestamp, QueueId, QueueOffset)> {
+        self.ready.range(..=(until, QueueId(u32::MAX), QueueOffset(u64::MAX))).copied()
+    }
+
+    fn change(&mut self, queue: QueueId, block: u64, f: impl FnOnce(&mut Block)) {
+        let entry = self.map.entry((queue, block)).or_default();
+        let before = entry.head();
+        f(entry);
+        let after = entry.head();
+        if before != after {
+            before.map(|(at, first)| self.ready.remove(&(at, queue, first)));
+            after.map(|(at, first)| self.ready.insert((at, queue, first)));
+        }
+        if after.is_none() {
+            self.map.remove(&(queue, block));
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Messages that only one consumer group receives; the others skip them like filtered ones.
+
+use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
+
+use crate::kv::dead_letter::Place;
+use crate::kv::{self, ConsumerGroupId, TopicId};
+use crate::state::State;
+
+impl State {
+    /// The last range of the queue that starts at or before a message: start, end and recipient.
+    fn range_before(&self, place: Place) -> Option<(Place, QueueOffset, ConsumerGroupId)> {
+        let (first, (end, group)) =
+            self.exclusive.range((place.0, place.1, QueueOffset(0))..=place).next_back()?;
+        Some((*first, *end, *group))
+    }
+
+    /// The only consumer group that receives a message; `None` when all do.
+    pub(super) fn recipient(&self, place: Place) -> Option<ConsumerGroupId> {
+        self.range_before(place).and_then(|(_, end, group)| (place.2 < end).then_some(group))
+    }
+
+    /// Whether the consumer group is among the recipients of a message.
+    pub(crate) fn is_for(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        queue: QueueId,
+        offset: QueueOffset,
+    ) -> bool {
+        if self.exclusive.is_empty() {
+            return true;
+        }
+        let only = self.topics.id(topic).and_then(|topic| self.recipient((topic, queue, offset)));
+        only.is_none() || only == self.groups.id(group)
+    }
+
+    /// Restricts the last message of a queue to one consumer group.
+    pub(super) fn make_exclusive(&mut self, place: Place, group: ConsumerGroupId) {
+        let adjacent =
+            self.range_before(place).filter(|(_, end, of)| (*end, *of) == (place.2, group));
+        let (first, end) = (adjacent.map_or(place, |(first, ..)| first), place.2.next());
+        self.exclusive.insert(first, (end, group));
+        kv::exclusive::put(&mut self.change.batch, first, end, group);
+    }
+
+    /// Deletes the ranges whose messages are all below `to`.
+    pub(in crate::state) fn expire_exclusive(
+        &mut self,
+        topic: TopicId,
+        queue: QueueId,
+        to: QueueOffset,
+    ) {
+        let below = (topic, queue, QueueOffset(0))..(topic, queue, to);
+        for (first, _) in self.exclusive.extract_if(below, |_, (end, _)| *end <= to) {
+            kv::exclusive::delete(&mut self.change.batch, first);
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Dead letters go back to the queues that they come from.
+
+use std::collections::BTreeSet;
+
+use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
+
+use crate::command::{Outcome, Redrive, RedriveToGroup, Rejection};
+use crate::kv::consume_queue::Entry;
+use crate::kv::dead_letter::{Origin, Place};
+use crate::kv::{self, ConsumerGroupId};
+use crate::state::{At, State};
+
+impl State {
+    pub(in crate::state) fn redrive(
+        &mut self,
+        at: At,
+        c: &Redrive,
+        only: Option<ConsumerGroupId>,
+    ) -> Result<Outcome, kv::Error> {
+        let Some((topic, graves)) = self.topics.find(&c.topic) else {
+            return Ok(Outcome::Rejected(Rejection::TopicNotFound));
+        };
+        let queues = graves.readable();
+        let Some(head) = graves.head(c.queue) else {
+            return Ok(Outcome::Rejected(Rejection::QueueNotFound { queues }));
+        };
+        let (min, max) = (head.min, head.max);
+        let next = self.redriven.get(&(topic, c.queue)).copied().unwrap_or_default();
+        if c.from != next {
+            return Ok(Outcome::Rejected(Rejection::StaleRedrive { next }));
+        }
+        let first = next.max(min);
+        let end = QueueOffset(first.0.saturating_add(c.count.into()).min(max.0));
+        let mut count = 0;
+        for offset in (first.0..end.0).map(QueueOffset) {
+            count += u32::from(self.put_back(at, (topic, c.queue, offset), only)?);
+        }
+        let end = end.max(next);
+        self.redriven.insert((topic, c.queue), end);
+        kv::redrive::put(&mut self.change.batch, topic, c.queue, end);
+        Ok(Outcome::Redriven { count, next: end })
+    }
+
+    pub(in crate::state) fn redrive_to_group(
+        &mut self,
+        at: At,
+        c: &RedriveToGroup,
+    ) -> Result<Outcome, kv::Error> {
+        match self.groups.id(&c.group) {
+            Some(group) => self.redrive(at, &c.redrive, Some(group)),
+            None => Ok(Outcome::Rejected(Rejection::GroupNotFound)),
+        }
+    }
+
+    /// The consumer groups that consume the topics to which `c` would return messages.
+    pub(crate) fn redrive_recipients(&self, c: &Redrive) -> Result<Vec<ConsumerGroup>, kv::Error> {
+        let Some(letters) = self.topics.id(&c.topic) else { return Ok(Vec::new()) };
+        let from =
+            self.topics.get(letters).head(c.queue).map_or(c.from, |head| head.min.max(c.from));
+        let mut topics = BTreeSet::new();
+        for offset in (from.0..).take(c.count as usize) {
+            topics.extend(
+                self.origin((letters, c.queue, QueueOffset(offset)))?.map(|origin| origin.topic),
+            );
+        }
+        let groups = topics.into_iter().flat_map(|topic| self.subscriptions.groups_of(topic));
+        Ok(groups.map(|group| self.groups.name(group).clone()).collect())
+    }
+
+    /// Whether the message came from a topic that still exists. If its queue takes no messages any
+    /// more, another one does.
+    fn put_back(
+        &mut self,
+        at: At,
+        place: Place,
+        only: Option<ConsumerGroupId>,
+    ) -> Result<bool, kv::Error> {
+        let Some(Origin { topic, queue, .. }) = self.origin(place)? else {
+            return Ok(false);
+        };
+        let Some(queue) = self.topics.find_id(topic).map(|topic| topic.instead_of(queue)) else {
+            return Ok(false);
+        };
+        let found = self.entries_at(place.0, place.1, &[place.2])?[0];
+        let (position, len, tag_hash) = (found.position, found.len, found.tag_hash);
+        self.retained.add(topic, position, 1, len.into());
+        let offset =
+            self.enqueue_late(topic, queue, Entry { position, len, tag_hash, visible: at.stamp });
+        if let Some(group) = only {
+            self.make_exclusive((topic, queue, offset), group);
+        }
+        Ok(true)
+    }
+
+    fn origin(&self, place: Place) -> Result<Option<Origin>, kv::Error> {
+        match self.change.origins.get(&place) {
+            Some(origin) => Ok(Some(*origin)),
+            None => kv::dead_letter::get(&*self.kv, place),
+        }
+    }
+
+    /// How far the dead letters of a queue were put back.
+    #[must_use]
+    pub fn redriven_to(&self, topic: &Topic, queue: QueueId) -> QueueOffset {
+        let id = self.topics.id(topic);
+        id.and_then(|id| self.redriven.get(&(id, queue)).copied()).unwrap_or_default()
+    }
+}

@@ -1,0 +1,482 @@
+//! What each consumer group has been given of each topic.
+//!
+//! Invariants, per queue: `committed <= next <= max`, where `committed` is the first offset in
+//! flight, or `next` when nothing is; every offset in flight is below `next`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::{ClientId, QueueId, QueueOffset, Timestamp};
+
+use super::clients::{ClientSlot, Clients};
+use super::in_flight::{Entry, InFlight, Record};
+use crate::command::level;
+use crate::kv::in_flight::{Delivery, Place};
+use crate::kv::offset_page::Page;
+use crate::kv::reset::Reset;
+use crate::kv::{self, ConsumerGroupId, Kv, TopicId};
+use crate::state::limits;
+
+/// A consumer group's place in one queue.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::state) struct Progress {
+    /// The first offset that was neither delivered nor filtered out.
+    pub(in crate::state) next: QueueOffset,
+    /// Messages below it that are not acknowledged.
+    pub(in crate::state) in_flight: u32,
+    /// The group has been given or has committed something, or was put here: 0 is a place too.
+    pub(in crate::state) known: bool,
+    /// Those of them that wait for their message group.
+    pub(in crate::state) waiting: u32,
+}
+
+/// A consumer group on a topic.
+#[derive(Debug, Default)]
+pub(in crate::state) struct Subscription {
+    /// By queue; queues beyond the end have not been touched.
+    progress: Vec<Progress>,
+    resets: BTreeMap<QueueId, Reset>,
+    pub(in crate::state) in_flight: InFlight,
+}
+
+impl Subscription {
+    pub(in crate::state) fn of(&self, queue: QueueId) -> Progress {
+        self.progress.get(queue.0 as usize).copied().unwrap_or_default()
+    }
+
+    fn of_mut(&mut self, queue: QueueId) -> &mut Progress {
+        let place = queue.0 as usize;
+        if self.progress.len() <= place {
+            self.progress.resize(place + 1, Progress::default());
+        }
+        &mut self.progress[place]
+    }
+
+    /// Queues with progress, ascending.
+    pub(in crate::state) fn progress(&self) -> impl Iterator<Item = (QueueId, Progress)> {
+        let touched = self.progress.iter().copied().zip(0..).map(|(p, q)| (QueueId(q), p));
+        touched.filter(|(_, progress)| *progress != Progress::default())
+    }
+
+    /// Queues that were reset, ascending.
+    pub(in crate::state) fn resets(&self) -> impl Iterator<Item = (QueueId, Reset)> {
+        self.resets.iter().map(|(queue, reset)| (*queue, *reset))
+    }
+
+    /// Everything below this offset was delivered and acknowledged, or filtered out.
+    pub(in crate::state) fn committed(&self, queue: QueueId) -> QueueOffset {
+        let progress = self.of(queue);
+        if progress.in_flight == 0 {
+            return progress.next;
+        }
+        let first = self.in_flight.first_of(queue).expect("something is in flight");
+        assert!(first < progress.next, "{first} in flight, but next is {}", progress.next);
+        first
+    }
+}
+
+/// The pending changes of a page. An entry is stored under its last offset; both masks hold those.
+#[derive(Debug, Default)]
+struct Dirty {
+    deleted: u64,
+    written: u64,
+}
+
+impl Dirty {
+    /// Notes that an entry's mask changed; 0 stands for no entry.
+    fn note(&mut self, before: u64, after: u64) {
+        let key = |mask: u64| mask.checked_ilog2().map_or(0, |bit| 1 << bit);
+        self.deleted |= key(before) & !self.written;
+        self.written = self.written & !key(before) | key(after);
+    }
+}
+
+/// All consumer groups on all topics.
+#[derive(Debug, Default)]
+pub(in crate::state) struct Subscriptions {
+    map: BTreeMap<(ConsumerGroupId, TopicId), Subscription>,
+    /// When the next delivery of each subscription ends, earliest first.
+    next_due: BTreeSet<(Timestamp, ConsumerGroupId, TopicId)>,
+    clients: Clients,
+    /// In-flight entries of all consumer groups, and of each that has any.
+    entries: usize,
+    entries_of: BTreeMap<ConsumerGroupId, usize>,
+    /// See [`level::SHARED_RECORDS`].
+    shared: bool,
+    /// Pages changed since the last [`Subscriptions::write`].
+    dirty: BTreeMap<(kv::progress::Place, Page), Dirty>,
+}
+
+impl Subscriptions {
+    pub(in crate::state) fn load(kv: &dyn Kv, level: u32) -> Result<Self, kv::Error> {
+        let mut all = Self::default();
+        kv::progress::load(kv, |(group, topic, queue), next| {
+            all.set_next(group, topic, queue, next);
+            Ok(())
+        })?;
+        kv::reset::load(kv, |(group, topic, queue), reset| {
+            all.put_reset(group, topic, queue, reset);
+            Ok(())
+        })?;
+        kv::in_flight::load_records(kv, |place, mask, delivery, client| {
+            let next = all.get(place.group, place.topic).map(|s| s.of(place.queue).next);
+            if next.is_none_or(|next| next <= place.offset) {
+                return Err("the offset is not below the progress");
+            }
+            let client = all.clients.take(&client);
+            let entry = Entry { mask, record: Record { delivery, client } };
+            all.insert(queue_of(&place), Page::locate(place.offset).0, entry);
+            all.clients.give_back(client);
+            Ok(())
+        })?;
+        all.dirty.clear();
+        // Only now: entries that were stored apart stay apart, as on a replica that did not restart.
+        all.set_level(level);
+        Ok(all)
+    }
+
+    pub(in crate::state) fn set_level(&mut self, level: u32) {
+        self.shared = level >= level::SHARED_RECORDS;
+    }
+
+    /// Adds the net changes of the in-flight records to `batch`.
+    pub(in crate::state) fn write(&mut self, batch: &mut kv::Batch) {
+        for (((group, topic, queue), page), dirty) in std::mem::take(&mut self.dirty) {
+            // Otherwise its records were deleted by range.
+            let Some(subscription) = self.get(group, topic) else { continue };
+            let place = |offset| Place { group, topic, queue, offset };
+            for offset in page.offsets(dirty.deleted & !dirty.written) {
+                kv::in_flight::delete(batch, &place(offset));
+            }
+            for Entry { mask, record } in subscription.in_flight.page(queue, page) {
+                if mask & dirty.written != 0 {
+                    let (last, client) = (place(page.last(*mask)), self.client(record.client));
+                    kv::in_flight::put_record(batch, &last, *mask, &record.delivery, client);
+                }
+            }
+        }
+    }
+
+    pub(in crate::state) fn get(
+        &self,
+        group: ConsumerGroupId,
+        topic: TopicId,
+    ) -> Option<&Subscription> {
+        self.map.get(&(group, topic))
+    }
+
+    pub(in crate::state) fn next(
+        &self,
+        group: ConsumerGroupId,
+        topic: TopicId,
+        queue: QueueId,
+    ) -> QueueOffset {
+        self.get(group, topic).map(|s| s.of(queue).next).unwrap_or_default()
+    }
+
+    /// By consumer group and topic.
+    pub(in crate::state) fn iter(
+        &self,
+    ) -> impl Iterator<Item = ((ConsumerGroupId, TopicId), &Subscription)> {
+        self.map.iter().map(|(key, subscription)| (*key, subscription))
+    }
+
+    /// Of one consumer group, by topic.
+    pub(in crate::state) fn of_group(
+        &self,
+        group: ConsumerGroupId,
+    ) -> impl Iterator<Item = (TopicId, &Subscription)> {
+        let topics = (group, TopicId(0))..=(group, TopicId(u32::MAX));
+        self.map.range(topics).map(|((_, topic), subscription)| (*topic, subscription))
+    }
+
+    /// Subscriptions with a delivery that ends at `until` or before.
+    pub(in crate::state) fn due(
+        &self,
+        until: Timestamp,
+    ) -> impl Iterator<Item = ((ConsumerGroupId, TopicId), &Subscription)> {
+        let ended = ..=(until, ConsumerGroupId(u32::MAX), TopicId(u32::MAX));
+        self.next_due
+            .range(ended)
+            .map(|(_, group, topic)| ((*group, *topic), &self.map[&(*group, *topic)]))
+    }
+
+    /// Consumer groups that have anything to do with a topic, ascending. Looks at everything.
+    pub(in crate::state) fn groups_of(&self, topic: TopicId) -> Vec<ConsumerGroupId> {
+        let found = self.map.keys().filter(|(_, of)| *of == topic);
+        found.map(|(group, _)| *group).collect()
+    }
+
+    /// Forgets everything that a consumer group has to do with a topic.
+    pub(in crate::state) fn end(&mut self, group: ConsumerGroupId, topic: TopicId) {
+        let Some(gone) = self.map.remove(&(group, topic)) else { return };
+        if let Some(due) = gone.in_flight.next_due() {
+            self.next_due.remove(&(due, group, topic));
+        }
+        for (_, _, entry) in gone.in_flight.entries() {
+            self.entry_removed(group, &entry.record);
+        }
+    }
+
+    /// The earliest end of a delivery.
+    pub(in crate::state) fn next_due(&self) -> Option<Timestamp> {
+        self.next_due.first().map(|(due, ..)| *due)
+    }
+
+    pub(in crate::state) fn client(&self, slot: ClientSlot) -> &ClientId {
+        self.clients.id(slot)
+    }
+
+    pub(in crate::state) fn find_client(&self, id: &ClientId) -> Option<ClientSlot> {
+        self.clients.find(id)
+    }
+
+    /// How many more deliveries the queue can have in flight.
+    pub(in crate::state) fn room(
+        &self,
+        group: ConsumerGroupId,
+        topic: TopicId,
+        queue: QueueId,
+    ) -> usize {
+        let progress = self.get(group, topic).map(|s| s.of(queue)).unwrap_or_default();
+        let in_queue = |held: u32| limits::IN_FLIGHT_PER_QUEUE.saturating_sub(held) as usize;
+        let pool = limits::IN_FLIGHT.saturating_sub(self.entries);
+        if !self.shared {
+            return in_queue(progress.in_flight).min(pool);
+        }
+        let used = self.entries_of.get(&group).copied().unwrap_or(0);
+        let budget = (used + pool).clamp(limits::IN_FLIGHT_RESERVE, limits::IN_FLIGHT_PER_GROUP);
+        in_queue(progress.in_flight - progress.waiting).min(budget.saturating_sub(used))
+    }
+
+    /// Consumer groups that hold messages and have a queue without room.
+    pub(super) fn at_limit(&self) -> impl Iterator<Item = ConsumerGroupId> {
+        self.entries_of.keys().copied().filter(|group| {
+            self.of_group(*group).any(|(topic, subscription)| {
+                subscription
+                    .progress()
+                    .any(|(queue, at)| at.in_flight > 0 && self.room(*group, topic, queue) == 0)
+            })
+        })
+    }
+
+    /// Moves a consumer group ahead in a queue.
+    pub(in crate::state) fn set_next(
+        &mut self,
+        group: ConsumerGroupId,
+        topic: TopicId,
+        queue: QueueId,
+        next: QueueOffset,
+    ) {
+        let progress = self.map.entry((group, topic)).or_default().of_mut(queue);
+        assert!(progress.next <= next, "progress went back from {} to {next}", progress.next);
+        progress.next = next;
+        progress.known = true;
+    }
+
+    /// The next offset of a consumer group, and whether it has ever been set.
+    pub(in crate::state) fn stands(
+        &self,
+        group: ConsumerGroupId,
+        topic: TopicId,
+        queue: QueueId,
+    ) -> (QueueOffset, bool) {
+        let progress = self.get(group, topic).map(|s| s.of(queue)).unwrap_or_default();
+        (progress.next, progress.known)
+    }
+
+    /// The latest reset of a queue.
+    pub(in crate::state) fn reset(
+        &self,
+        group: ConsumerGroupId,
+        topic: TopicId,
+        queue: QueueId,
+    ) -> Option<Reset> {
+        self.get(group, topic)?.resets.get(&queue).copied()
+    }
+
+    /// Deliveries named below this are from before the latest reset of the queue.
+    pub(in crate::state) fn reset_id(
+        &self,
+        group: ConsumerGroupId,
+        topic: TopicId,
+        queue: QueueId,
+    ) -> u64 {
+        self.reset(group, topic, queue).map_or(0, |reset| reset.id)
+    }
+
+    /// Remembers a reset, or what became of it.
+    pub(in crate::state) fn put_reset(
+        &mut self,
+        group: ConsumerGroupId,
+        topic: TopicId,
+        queue: QueueId,
+        reset: Reset,
+    ) {
+        self.map.entry((group, topic)).or_default().resets.insert(queue, reset);
+    }
+
+    /// Moves a consumer group anywhere in a queue that it holds nothing of.
+    pub(in crate::state) fn reset_to(
+        &mut self,
+        group: ConsumerGroupId,
+        topic: TopicId,
+        queue: QueueId,
+        reset: Reset,
+    ) {
+        let progress = self.map.entry((group, topic)).or_default().of_mut(queue);
+        assert_eq!(progress.in_flight, 0, "what was in flight has ended");
+        (progress.next, progress.known) = (reset.to, true);
+        self.put_reset(group, topic, queue, reset);
+    }
+
+    /// The slot of a client that is about to be given messages. It is kept until it is let go of.
+    pub(in crate::state) fn hold_client(&mut self, client: &ClientId) -> ClientSlot {
+        self.clients.take(client)
+    }
+
+    pub(in crate::state) fn let_go_of_client(&mut self, client: ClientSlot) {
+        self.clients.give_back(client);
+    }
+
+    /// Puts a delivery in flight, in place of the former one of the same message.
+    pub(in crate::state) fn put(&mut self, place: &Place, record: Record) {
+        // The former record may be the last use of the same client.
+        self.clients.take_again(record.client);
+        self.remove(place);
+        let (page, mask) = Page::locate(place.offset);
+        self.insert(queue_of(place), page, Entry { mask, record });
+        self.clients.give_back(record.client);
+    }
+
+    /// Puts messages in flight that are new to the consumer group, all with the same record.
+    pub(super) fn put_fresh(
+        &mut self,
+        queue: kv::progress::Place,
+        offsets: &[QueueOffset],
+        record: Record,
+    ) {
+        let shared = self.shared;
+        for chunk in offsets.chunk_by(|a, b| shared && Page::locate(*a).0 == Page::locate(*b).0) {
+            let mask = chunk.iter().fold(0, |mask, offset| mask | Page::locate(*offset).1);
+            self.insert(queue, Page::locate(chunk[0]).0, Entry { mask, record });
+        }
+    }
+
+    /// Ends a delivery, if there is one.
+    pub(super) fn remove(&mut self, place: &Place) {
+        let (page, bit) = Page::locate(place.offset);
+        self.remove_from_entry(queue_of(place), page, bit);
+    }
+
+    /// Ends the deliveries of a queue below an offset, and returns their number.
+    pub(super) fn remove_below(&mut self, place: kv::progress::Place, end: QueueOffset) -> u32 {
+        let ((group, topic, queue), mut count) = (place, 0);
+        while let Some(first) = self.get(group, topic).and_then(|s| s.in_flight.first_of(queue))
+            && first < end
+        {
+            let page = Page::locate(first).0;
+            count += self.remove_from_entry(place, page, page.below(end));
+        }
+        count
+    }
+
+    fn insert(&mut self, place: kv::progress::Place, page: Page, entry: Entry) {
+        let ((group, _, queue), shared) = (place, self.shared);
+        let before = self.change(place, |subscription| {
+            let progress = subscription.of_mut(queue);
+            assert!(page.last(entry.mask) < progress.next, "in flight means below next");
+            progress.in_flight += entry.mask.count_ones();
+            if entry.record.delivery.attempt == 0 {
+                progress.waiting += entry.mask.count_ones();
+            }
+            subscription.in_flight.insert(queue, page, entry, shared)
+        });
+        self.dirty.entry((place, page)).or_default().note(before, before | entry.mask);
+        if before == 0 {
+            self.clients.take_again(entry.record.client);
+            self.entries += 1;
+            *self.entries_of.entry(group).or_default() += 1;
+        }
+    }
+
+    /// Removes the messages in `mask` from one entry, and returns their number.
+    pub(super) fn remove_from_entry(
+        &mut self,
+        place: kv::progress::Place,
+        page: Page,
+        mask: u64,
+    ) -> u32 {
+        let (group, _, queue) = place;
+        let removed = self.change(place, |subscription| {
+            let old = subscription.in_flight.remove(queue, page, mask)?;
+            let (progress, count) = (subscription.of_mut(queue), (old.mask & mask).count_ones());
+            progress.in_flight -= count;
+            if old.record.delivery.attempt == 0 {
+                progress.waiting -= count;
+            }
+            Some((old, count))
+        });
+        let Some((old, count)) = removed else { return 0 };
+        self.dirty.entry((place, page)).or_default().note(old.mask, old.mask & !mask);
+        if old.mask & !mask == 0 {
+            self.entry_removed(group, &old.record);
+        }
+        count
+    }
+
+    fn entry_removed(&mut self, group: ConsumerGroupId, record: &Record) {
+        self.clients.give_back(record.client);
+        self.entries -= 1;
+        let count = self.entries_of.get_mut(&group).expect("it was counted");
+        *count -= 1;
+        if *count == 0 {
+            self.entries_of.remove(&group);
+        }
+    }
+
+    /// The record that a further waiting message of a block shares: that of its last message, if
+    /// that one waits too.
+    pub(super) fn waiting_record(&self, place: &Place, block: u64) -> Option<Record> {
+        let in_flight = &self.get(place.group, place.topic).filter(|_| self.shared)?.in_flight;
+        let last = in_flight.blocks.get(place.queue, block)?.last()?;
+        in_flight.get(place.queue, last).copied().filter(|record| record.delivery.attempt == 0)
+    }
+
+    pub(in crate::state) fn find(&self, place: &Place) -> Option<Record> {
+        self.get(place.group, place.topic)?.in_flight.get(place.queue, place.offset).copied()
+    }
+
+    /// Changes a delivery that is in flight, and returns what it is now.
+    pub(in crate::state) fn update(
+        &mut self,
+        place: &Place,
+        f: impl FnOnce(&mut Delivery),
+    ) -> Delivery {
+        let mut record = self.find(place).expect("the delivery is in flight");
+        f(&mut record.delivery);
+        self.put(place, record);
+        record.delivery
+    }
+
+    /// Runs `f` and keeps the order by next end right.
+    fn change<R>(
+        &mut self,
+        (group, topic, _): kv::progress::Place,
+        f: impl FnOnce(&mut Subscription) -> R,
+    ) -> R {
+        let key = (group, topic);
+        let subscription = self.map.entry(key).or_default();
+        let before = subscription.in_flight.next_due();
+        let result = f(subscription);
+        let after = subscription.in_flight.next_due();
+        if before != after {
+            before.map(|due| self.next_due.remove(&(due, key.0, key.1)));
+            after.map(|due| self.next_due.insert((due, key.0, key.1)));
+        }
+        result
+    }
+}
+
+fn queue_of(place: &Place) -> kv::progress::Place {
+    (place.group, place.topic, place.queue)
+}

@@ -1,0 +1,41 @@
+//! Moves messages whose last attempt has ended to the dead-letter queue.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures::{StreamExt, stream};
+use tracing::debug;
+
+use crate::{command::Command, ops::Broker};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+const MESSAGES_PER_COMMAND: usize = 512;
+const CONCURRENT_PROPOSALS: usize = 16;
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Runs until dropped.
+pub(super) async fn run(broker: Arc<Broker>) {
+    loop {
+        // First, so that a new leader has renewed the deliveries of live push consumers.
+        tokio::time::sleep(INTERVAL).await;
+        while round(&broker).await {}
+    }
+}
+
+/// Returns whether messages may be left.
+async fn round(broker: &Broker) -> bool {
+    let now = broker.view().now();
+    let commands = broker.view().read(|state| state.expired_deliveries(now, MESSAGES_PER_COMMAND));
+    let proposals = stream::iter(commands).map(|command| async move {
+        let full = command.handles.len() == MESSAGES_PER_COMMAND;
+        let command = Command::DeadLetterExpired(command);
+        let result = broker.propose(&command, Instant::now() + PROPOSAL_TIMEOUT).await;
+        result
+            .inspect_err(|error| debug!(%error, "failed to move dead letters; will retry"))
+            .is_ok()
+            && full
+    });
+    proposals.buffer_unordered(CONCURRENT_PROPOSALS).collect::<Vec<_>>().await.contains(&true)
+}

@@ -1,0 +1,134 @@
+//! Routes a receive call: to the broker group that it names and, while that has nothing, to the other
+//! groups of the topic. A simple consumer makes one call at a time, and would otherwise wait out a
+//! long poll at each empty group.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{
+    StreamExt,
+    stream::{self, FuturesUnordered},
+};
+use proto::{
+    BrokerName, Topic, clock, limits,
+    v2::{ReceiveMessageRequest, receive_message_response::Content},
+};
+use tokio::time::timeout;
+use tonic::metadata::MetadataMap;
+
+use crate::{
+    Caller, Directory, Gateway, Local, ReceiveStream,
+    forward::Passage,
+    operation::{ReceiveMessage, ReceiveRequest},
+    retry::Repeat,
+    route::group_of,
+    status::{self, Refusal},
+};
+
+/// How long the named broker group has the call to itself.
+const FAN_OUT_DELAY: Duration = Duration::from_millis(100);
+
+impl<L: Local, D: Directory> Gateway<L, D> {
+    pub(crate) async fn receive(
+        &self,
+        caller: &Caller,
+        metadata: &MetadataMap,
+        request: ReceiveMessageRequest,
+    ) -> Result<ReceiveStream, Refusal> {
+        let group = self.receiving_group(caller, &request).await?;
+        // A push consumer polls every broker group by itself.
+        if request.auto_renew {
+            return Box::pin(self.receive_from(caller, metadata, &group, request)).await;
+        }
+        let mut named = Box::pin(self.receive_from(caller, metadata, &group, request.clone()));
+        if let Ok(response) = timeout(FAN_OUT_DELAY, &mut named).await {
+            return response;
+        }
+        // A call that loses the race is dropped, which releases whatever it was granted.
+        tokio::select! {
+        biased;
+        response = named => response,
+        Some(messages) = Box::pin(self.receive_elsewhere(caller, metadata, &group, request)) => Ok(messages),
+        }
+    }
+
+    /// The first response with messages from any other broker group of the topic.
+    async fn receive_elsewhere(
+        &self,
+        caller: &Caller,
+        metadata: &MetadataMap,
+        named: &BrokerName,
+        mut request: ReceiveMessageRequest,
+    ) -> Option<ReceiveStream> {
+        let topic = Topic::from_resource(request.message_queue.as_ref()?.topic.as_ref()).ok()?;
+        let route = self.topic(caller, &topic, false).await.ok()?;
+        // The poll of the named group decides when the call ends.
+        request.long_polling_timeout = None;
+        let mut polls = FuturesUnordered::new();
+        for (group, _) in &route.placement {
+            if group != named {
+                polls.push(self.receive_from(caller, metadata, group, request.clone()));
+            }
+        }
+        while let Some(response) = polls.next().await {
+            if let Ok(mut rest) = response
+                && let Some(Ok(first)) = rest.next().await
+                && matches!(&first.content, Some(Content::Status(status)) if status.code == status::ok().code)
+            {
+                return Some(Box::pin(stream::iter([Ok(first)]).chain(rest)));
+            }
+        }
+        None
+    }
+
+    async fn receive_from(
+        &self,
+        caller: &Caller,
+        metadata: &MetadataMap,
+        group: &BrokerName,
+        request: ReceiveMessageRequest,
+    ) -> Result<ReceiveStream, Refusal> {
+        // A poll may wait for a leader as long as it may wait for messages.
+        let poll = request.long_polling_timeout.as_ref().and_then(clock::duration);
+        let poll = poll.unwrap_or(limits::LONG_POLL_MAX).min(limits::LONG_POLL_MAX);
+        let hold = poll.max(self.inner.config.hold);
+        let passage =
+            Passage { caller, metadata, group, repeat: Repeat::Safe, hold, elsewhere: false };
+        let request = ReceiveRequest {
+            message: request,
+            group: group.clone(),
+            answers: Arc::clone(&self.inner.answers),
+        };
+        self.poll::<ReceiveMessage>(&passage, request, |request| {
+            request.message.long_polling_timeout = Some(prost_types::Duration::default());
+        })
+        .await
+    }
+
+    /// The group that the client's queue names. A name that is not one of the topic's (some clients
+    /// make one up) means any of them.
+    async fn receiving_group(
+        &self,
+        caller: &Caller,
+        request: &ReceiveMessageRequest,
+    ) -> Result<BrokerName, Refusal> {
+        let queue = request.message_queue.as_ref();
+        let named = queue.and_then(|queue| queue.broker.as_ref());
+        let named = named.and_then(|broker| group_of(&broker.name));
+        if let Some(name) = &named
+            && (self.local().broker_name() == Some(name) || self.directory().group(name).is_some())
+        {
+            return Ok(name.clone());
+        }
+        let topic = Topic::from_resource(queue.and_then(|queue| queue.topic.as_ref()))?;
+        let route = self.topic(caller, &topic, false).await?;
+        let placed = |name: &BrokerName| route.placement.iter().any(|(placed, _)| placed == name);
+        match named {
+            Some(name) if placed(&name) => Ok(name),
+            Some(_) | None => {
+                let all: Vec<_> = route.placement.iter().map(|(name, _)| name).collect();
+                let groups = self.rotate(&all, "", "");
+                Ok(groups.first().expect("a topic has queues").0.clone())
+            }
+        }
+    }
+}

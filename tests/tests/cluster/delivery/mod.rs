@@ -1,0 +1,69 @@
+//! Delivery under wrong clocks, stuck consumers, large messages and several broker groups.
+
+mod clocks;
+mod dead_letters;
+mod isolation;
+mod receive;
+
+use std::time::Duration;
+
+use proto::{admin, v2};
+use serde_json::Value;
+use tests::cluster::DRAIN;
+use tests::consumer::Delivery;
+use tests::{Cluster, Producer, eventually, mqadmin};
+
+const HOUR: Duration = Duration::from_hours(1);
+const POLL: Duration = Duration::from_secs(5);
+
+async fn admin(cluster: &Cluster, line: &str) -> Value {
+    mqadmin::json(cluster, &cluster.nameservers[0].address.to_string(), line).await
+}
+
+async fn group(cluster: &Cluster, name: &str, fifo: bool, max_attempts: u32) {
+    let config =
+        admin::GroupConfig { group: name.into(), fifo, max_attempts, ..Default::default() };
+    cluster.consumer_group(config).await;
+}
+
+/// Sends `count` messages with these properties, in batches.
+async fn send(
+    cluster: &Cluster,
+    producer: &Producer,
+    count: usize,
+    edit: impl Fn(&mut v2::SystemProperties),
+) {
+    let rpc = cluster.nameservers[0].rpc();
+    for first in (0..count).step_by(500) {
+        let mut batch: Vec<_> =
+            (first..count.min(first + 500)).map(|_| producer.next_message().1).collect();
+        for message in &mut batch {
+            edit(message.system_properties.as_mut().expect("system properties"));
+        }
+        rpc.send(&batch, DRAIN).await.expect("a send");
+    }
+}
+
+/// The next response that has messages.
+async fn receive(
+    cluster: &Cluster,
+    group: &str,
+    topic: &str,
+    invisible: Duration,
+) -> Vec<Delivery> {
+    eventually(&format!("{group} receives from {topic}"), DRAIN / 2, async || {
+        match cluster.consumer(group, topic).receive(32, invisible, POLL).await {
+            Ok(deliveries) if !deliveries.is_empty() => Ok(deliveries),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await
+}
+
+/// The number of messages in each queue.
+async fn stored(cluster: &Cluster, topic: &str) -> Vec<u64> {
+    let status = admin(cluster, &format!("topicStatus -t {topic}")).await;
+    let offset = |queue: &Value, end: &str| queue[end].as_u64().expect("an offset");
+    let queues = status["queues"].as_array().expect("queues").iter();
+    queues.map(|queue| offset(queue, "max_offset") - offset(queue, "min_offset")).collect()
+}
