@@ -68,6 +68,6 @@ mod tests {
         let error = Command::decode(bytes).unwrap_err();
         assert_eq!(error, DecodeError::NewerLevel { found: level, supported: LEVEL });
         let text = error.to_string();
-        assert!(text.contains("level 2") && text.contains("up to 1"), "{text}");
+        assert!(text.contains("level 3") && text.contains("up to 2"), "{text}");
     }
 }

@@ -12,7 +12,7 @@ use tests::producer::normal_message;
 use tests::rpc::DEADLINE;
 use tests::{Cluster, eventually};
 
-use crate::check::{Expected, HOUR, ack, admin, plan, receive};
+use crate::check::{CLIENT_ID, Expected, HOUR, ack, admin, plan, receive};
 
 const LISTINGS: [&str; 14] = [
     "exportMetadata",
@@ -47,7 +47,13 @@ fn message(topic: &str, kind: MessageType, body: &'static str) -> v2::Message {
 }
 
 async fn send(cluster: &Cluster, message: v2::Message) -> v2::SendResultEntry {
-    cluster.nodes[0].rpc().send(&[message], DEADLINE).await.expect("a send").remove(0)
+    cluster.nodes[0]
+        .rpc()
+        .beside(CLIENT_ID)
+        .send(&[message], DEADLINE)
+        .await
+        .expect("a send")
+        .remove(0)
 }
 
 pub(crate) async fn write(broker: &Path, fixture: &Path) {
@@ -122,7 +128,8 @@ async fn transactions(cluster: &Cluster, expected: &mut Expected) {
         expected.handles.insert(body.into(), sent.transaction_id.clone());
         sent.transaction_id
     };
-    configure("timeout", "1s").await;
+    // Too old at its first check.
+    configure("timeout", "3s").await;
     configure("max_age", "2s").await;
     let parked = begin("parked").await;
     wait_for(cluster, "txList --parked", &parked).await;
