@@ -9,5 +9,4 @@ mod log;
 mod mend;
 mod model;
 mod replace;
-mod sown;
 mod unsynced;

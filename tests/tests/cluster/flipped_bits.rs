@@ -495,8 +495,9 @@ async fn two_of_three_that_are_damaged_in_different_places_make_each_other_whole
 async fn a_damaged_node_waits_until_others_know_what_is_committed() {
     let cluster = plan().alone().start().await;
     cluster.topic("orders", 4).await;
-    assert_eq!(cluster.producer("orders").with_bodies_of(BODY).send(200, 16).await, 200);
     let nodes = cluster.followers().await;
+    // No pause before the kill: a log that is idle for a second records its commit index.
+    assert_eq!(cluster.producer("orders").with_bodies_of(BODY).send(200, 16).await, 200);
     cluster.groups[0].kill();
     let first = segments(&nodes[0]).remove(0);
     let at = fs::metadata(&first).expect("a segment").size() - 4 * BODY as u64;

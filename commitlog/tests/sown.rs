@@ -1,5 +1,10 @@
 //! Bugs that are sown in the log, and what they break on a disk that forgets what was not synced:
 //! the same lives without them keep every promise.
+//!
+//! A test program of its own, because an injected bug affects the whole process.
+
+#[path = "files/common/mod.rs"]
+mod common;
 
 use crate::common::{Node, body, records};
 use commitlog::position::LogIndex;
