@@ -1,4 +1,4 @@
-//! Walks the frames of one segment: over bytes at hand, or reading a file piece by piece.
+//! Walks the frames of one segment, reading its file piece by piece.
 
 use std::io;
 use std::sync::Arc;
@@ -35,8 +35,7 @@ pub(crate) enum Stop {
 #[derive(Debug)]
 pub(crate) struct Cursor {
     base: LogOffset,
-    /// Where to get more bytes; without it `bytes` is all there is.
-    file: Option<Arc<dyn DiskFile>>,
+    file: Arc<dyn DiskFile>,
     bytes: Bytes,
     /// Log offset of the first of `bytes`.
     start: LogOffset,
@@ -46,11 +45,6 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
-    /// Over a whole segment in memory.
-    pub(crate) fn over(bytes: Bytes, base: LogOffset, at: LogOffset, end: LogOffset) -> Self {
-        Self { base, file: None, bytes, start: base, at, end }
-    }
-
     /// Over a segment's file.
     pub(crate) fn reading(
         file: Arc<dyn DiskFile>,
@@ -58,7 +52,7 @@ impl Cursor {
         at: LogOffset,
         end: LogOffset,
     ) -> Self {
-        Self { base, file: Some(file), bytes: Bytes::new(), start: at, at, end }
+        Self { base, file, bytes: Bytes::new(), start: at, at, end }
     }
 
     /// Where the next frame stands.
@@ -116,12 +110,9 @@ impl Cursor {
     }
 
     fn refill(&mut self, len: u64) -> Result<(), Stop> {
-        let Some(file) = &self.file else {
-            return Err(Stop::Io(io::ErrorKind::UnexpectedEof.into()));
-        };
         let len = len.max(CHUNK).min(self.end - self.at);
         let mut buf = vec![0; size(len)];
-        file.read_at(&mut buf, self.at - self.base).map_err(Stop::Io)?;
+        self.file.read_at(&mut buf, self.at - self.base).map_err(Stop::Io)?;
         self.bytes = buf.into();
         self.start = self.at;
         Ok(())

@@ -134,7 +134,7 @@ pub(crate) fn find(
     written: LogOffset,
 ) -> Result<Found, Error> {
     let end = segment.limit().min(written);
-    let mut cursor = segment.cursor(wanted.index, end, false)?;
+    let mut cursor = segment.cursor(wanted.index, end)?;
     loop {
         let at = cursor.at();
         let Some(entry) = cursor.next_sound()? else { return Ok(Found::Nothing) };

@@ -38,6 +38,7 @@ mod log;
 mod mend;
 mod mmap;
 mod open;
+mod open_segments;
 mod pin;
 pub mod position;
 mod reader;

@@ -11,7 +11,7 @@ use memmap2::MmapOptions;
 #[cfg(not(miri))]
 pub(crate) fn map(file: &File) -> io::Result<Bytes> {
     // SAFETY: the bytes must not change while the map lives. Only sealed, synced and committed
-    // segments are mapped (`Segment::view`): the writer has moved on to the next file, truncation
+    // segments are mapped (`Segment::map`): the writer has moved on to the next file, truncation
     // never reaches committed entries, files are never shortened, a file is recycled only once
     // its map is unique, unlinking leaves maps valid, and the directory lock keeps other
     // processes of ours out.

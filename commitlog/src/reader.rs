@@ -26,7 +26,7 @@ pub struct Reader {
 enum Source {
     End,
     Memory,
-    Disk { segment: Arc<Segment>, fixed: bool, written: LogOffset },
+    Disk { segment: Arc<Segment>, written: LogOffset },
 }
 
 impl Reader {
@@ -69,9 +69,10 @@ impl Reader {
             match self.more(batch)? {
                 Source::End => break,
                 Source::Memory => {}
-                Source::Disk { segment, fixed, written } => {
+                Source::Disk { segment, written } => {
+                    self.shared.open_segments.touch(&segment);
                     let found = batch.frames.len();
-                    batch.read(&segment, fixed, written)?;
+                    batch.read(&segment, written)?;
                     if batch.frames.len() == found {
                         return Err(hole(&segment, batch.next, written));
                     }
@@ -97,7 +98,7 @@ impl Reader {
             return Ok(Source::Memory);
         }
         match inner.segment_of(batch.next) {
-            Some((segment, fixed)) => Ok(Source::Disk { segment, fixed, written: inner.written }),
+            Some((segment, _)) => Ok(Source::Disk { segment, written: inner.written }),
             None => Err(purged(&inner)),
         }
     }
@@ -138,6 +139,7 @@ impl Reader {
             let (start, end) = (segment.base() + SEGMENT_HEADER, segment.limit());
             return Err(Error::OutOfRange { offset, len, start, end });
         }
+        self.shared.open_segments.touch(&segment);
         if fixed {
             return segment.mapped_slice(offset, len);
         }
@@ -180,9 +182,9 @@ impl Gathered {
     }
 
     /// Takes frames from one segment, up to its end or the end of what is written.
-    fn read(&mut self, segment: &Segment, fixed: bool, written: LogOffset) -> Result<(), Error> {
+    fn read(&mut self, segment: &Segment, written: LogOffset) -> Result<(), Error> {
         let end = segment.limit().min(written);
-        let mut cursor = segment.cursor(self.next, end, fixed)?;
+        let mut cursor = segment.cursor(self.next, end)?;
         while !self.is_full() {
             let at = cursor.at();
             let Some(entry) = cursor.next_sound()? else { break };

@@ -1,7 +1,8 @@
 //! One segment as readers see it: its header, a sparse index, its file or its map.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -29,7 +30,9 @@ pub(crate) struct Segment {
     pub(crate) created_here: bool,
     disk: Arc<dyn Disk>,
     file: Mutex<Option<Arc<dyn DiskFile>>>,
-    view: OnceLock<Bytes>,
+    view: Mutex<Option<Bytes>>,
+    /// A map was released while a reader may still have held bytes of it.
+    map_escaped: AtomicBool,
     index: Mutex<SparseIndex>,
 }
 
@@ -66,7 +69,8 @@ impl Segment {
             created_here,
             disk,
             file: Mutex::new(None),
-            view: OnceLock::new(),
+            view: Mutex::new(None),
+            map_escaped: AtomicBool::new(false),
             index: Mutex::new(index),
         }
     }
@@ -120,37 +124,40 @@ impl Segment {
         Ok(opened)
     }
 
+    fn view(&self) -> MutexGuard<'_, Option<Bytes>> {
+        self.view.lock().expect("no holder of a segment's map panics")
+    }
+
     /// The whole segment in memory. Only for segments whose bytes never change again: sealed,
     /// synced and committed.
-    pub(crate) fn view(&self) -> Result<&Bytes, Error> {
-        if let Some(view) = self.view.get() {
-            return Ok(view);
-        }
+    fn map(&self) -> Result<Bytes, Error> {
         let view = self.file()?.map().map_err(|e| self.io("map", e))?;
         if view.len() as u64 != self.header.segment_size {
             let mismatch =
                 Mismatch::new(Check::Length, self.header.segment_size, view.len() as u64);
             return Err(corrupt(self.base(), self.base(), mismatch));
         }
-        let view = self.view.get_or_init(|| view);
-        self.set_file(None);
         Ok(view)
+    }
+
+    /// Closes the file and drops the map; the next read opens them again.
+    pub(crate) fn release(&self) {
+        self.set_file(None);
+        let mut view = self.view();
+        if view.take().is_some_and(|map| !map.is_unique()) {
+            self.map_escaped.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Whether nobody outside holds bytes of this segment's map.
     pub(crate) fn is_unmapped(&self) -> bool {
-        self.view.get().is_none_or(Bytes::is_unique)
+        self.view().as_ref().is_none_or(Bytes::is_unique)
+            && !self.map_escaped.load(Ordering::Relaxed)
     }
 
-    /// A cursor that stands at or shortly before the entry `index`. `end` bounds what is written;
-    /// `fixed` tells that the segment never changes again, so that it may be mapped.
-    pub(crate) fn cursor(
-        &self,
-        index: LogIndex,
-        end: LogOffset,
-        fixed: bool,
-    ) -> Result<Cursor, Error> {
-        self.complete_index(end, fixed)?;
+    /// A cursor that stands at or shortly before the entry `index`. `end` bounds what is written.
+    pub(crate) fn cursor(&self, index: LogIndex, end: LogOffset) -> Result<Cursor, Error> {
+        self.complete_index(end)?;
         let at = {
             let sparse = self.index();
             let behind = sparse.marks.partition_point(|mark| mark.index <= index);
@@ -159,22 +166,19 @@ impl Segment {
                 None => self.base() + SEGMENT_HEADER,
             }
         };
-        self.cursor_at(at, end, fixed)
+        self.cursor_at(at, end)
     }
 
-    fn cursor_at(&self, at: LogOffset, end: LogOffset, fixed: bool) -> Result<Cursor, Error> {
-        if fixed {
-            return Ok(Cursor::over(self.view()?.clone(), self.base(), at, end));
-        }
+    fn cursor_at(&self, at: LogOffset, end: LogOffset) -> Result<Cursor, Error> {
         Ok(Cursor::reading(self.file()?, self.base(), at, end))
     }
 
     /// Walks the frame headers once, if this segment was found on disk.
-    fn complete_index(&self, end: LogOffset, fixed: bool) -> Result<(), Error> {
+    fn complete_index(&self, end: LogOffset) -> Result<(), Error> {
         if self.index().complete {
             return Ok(());
         }
-        let mut cursor = self.cursor_at(self.base() + SEGMENT_HEADER, end, fixed)?;
+        let mut cursor = self.cursor_at(self.base() + SEGMENT_HEADER, end)?;
         let mut built = SparseIndex { marks: Vec::new(), complete: true };
         let mut expected = self.header.first_index;
         loop {
@@ -196,12 +200,18 @@ impl Segment {
     }
 
     /// A part of a body from the map, of which the bodies around it are compared with their
-    /// checksums.
+    /// checksums. That check reads the file, so an unreadable page is an error there and not a
+    /// SIGBUS in whoever touches the map.
     pub(crate) fn mapped_slice(&self, offset: LogOffset, len: u64) -> Result<Bytes, Error> {
-        self.complete_index(self.limit(), true)?;
+        self.complete_index(self.limit())?;
         self.verify_around(offset, len, self.limit(), true)?;
         let from = size(offset - self.base());
-        Ok(self.view()?.slice(from..from + size(len)))
+        let mut view = self.view();
+        let map = match &*view {
+            Some(map) => map,
+            None => view.insert(self.map()?),
+        };
+        Ok(map.slice(from..from + size(len)))
     }
 
     /// Compares the bodies around a place with their checksums, unless that was just done.
@@ -229,7 +239,7 @@ impl Segment {
         if just_done || Bug::B20.is_sown() {
             return Ok(());
         }
-        let mut cursor = self.cursor_at(mark.offset, until, fixed)?;
+        let mut cursor = self.cursor_at(mark.offset, until)?;
         while cursor.at() < until {
             let at = cursor.at();
             let Some(entry) = cursor.next_sound()? else { break };
@@ -264,7 +274,7 @@ impl Segment {
         len: u64,
         written: LogOffset,
     ) -> Result<Bytes, Error> {
-        self.complete_index(self.limit().min(written), false)?;
+        self.complete_index(self.limit().min(written))?;
         self.verify_around(offset, len, written, false)?;
         self.raw(offset, len)
     }

@@ -11,6 +11,7 @@ use crate::disk::Disk;
 use crate::error::Error;
 use crate::hard_state::VOTE_LEN;
 use crate::mend::Mended;
+use crate::open_segments::OpenSegments;
 use crate::pin::Pins;
 use crate::position::{LogId, LogIndex, LogOffset};
 use crate::replace::Replacement;
@@ -116,6 +117,7 @@ pub(crate) struct Inner {
 
 #[derive(Debug)]
 pub(crate) struct Shared {
+    pub(crate) open_segments: OpenSegments,
     pub(crate) config: Config,
     pub(crate) group_id: Option<GroupId>,
     pub(crate) disk: Arc<dyn Disk>,
@@ -138,6 +140,7 @@ impl Shared {
             group_id,
             disk,
             inner: Mutex::new(inner),
+            open_segments: OpenSegments::default(),
             queued: Condvar::new(),
             replaced: Condvar::new(),
         }

@@ -79,6 +79,7 @@ impl Reader {
         self.undisturbed(|| {
             let found = self.shared.inner().segments.get(&base.0).cloned();
             let segment = found.ok_or_else(|| Error::Missing { file: segment_name(base) })?;
+            self.shared.open_segments.touch(&segment);
             segment.raw(base + at, len)
         })
     }

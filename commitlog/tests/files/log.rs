@@ -353,3 +353,31 @@ fn readers_go_on_while_the_log_rolls_and_is_cut() {
     assert_eq!(log.state().last, Some(LogId::new(1, 299)));
     assert_eq!(GROUP, identity().group_id.unwrap());
 }
+
+#[test]
+fn reading_many_segments_keeps_few_open_and_mapped() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = commitlog::Config { tail_cache_bytes: 0, ..config() };
+    let (log, _) = CommitLog::open(config, FileDisk::new(dir.path()).unwrap(), identity()).unwrap();
+    for index in 0..600 {
+        let (sender, receiver) = mpsc::channel();
+        log.append(vec![record(1, index, 1000)], Box::new(move |done| sender.send(done).unwrap()))
+            .unwrap();
+        receiver.recv().unwrap().unwrap();
+    }
+    log.set_committed(LogIndex(599));
+    let reader = log.reader();
+    assert!(reader.sealed().len() > 150);
+    for index in (0..600).chain(0..10) {
+        let frame = reader.frames(LogIndex(index)..LogIndex(index + 1), 1).unwrap().remove(0);
+        assert_eq!(reader.bytes(frame.position, 1000).unwrap(), record(1, index, 1000).body);
+    }
+    let maps = std::fs::read_to_string("/proc/self/maps").unwrap();
+    let mapped = maps.matches(dir.path().to_str().unwrap()).count();
+    let open = std::fs::read_dir("/proc/self/fd")
+        .unwrap()
+        .filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok())
+        .filter(|path| path.starts_with(&dir) && path.extension().is_some_and(|end| end == "seg"))
+        .count();
+    assert!((1..=64).contains(&mapped) && open <= 65, "{mapped} mapped, {open} open");
+}
