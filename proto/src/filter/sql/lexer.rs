@@ -66,8 +66,9 @@ const KEYWORDS: [(&str, Keyword); 12] = [
 pub(super) fn tokens(text: &str) -> Result<Vec<Placed>, InvalidSql> {
     let mut tokens = Vec::new();
     let mut rest = text;
+    let last_line = text.rsplit(['\n', '\r']).next().map_or(0, str::len);
     loop {
-        rest = skip_blank(rest, text.len())?;
+        rest = skip_blank(rest, text.len(), last_line)?;
         let at = text.len() - rest.len();
         let Some(first) = rest.chars().next() else { return Ok(tokens) };
         let (token, after) = token(first, rest).map_err(|what| InvalidSql { at, what })?;
@@ -77,14 +78,14 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Placed>, InvalidSql> {
 }
 
 /// Without the white space and comments in front.
-fn skip_blank(mut rest: &str, whole: usize) -> Result<&str, InvalidSql> {
+fn skip_blank(mut rest: &str, whole: usize, last_line: usize) -> Result<&str, InvalidSql> {
     loop {
         rest = rest.trim_start_matches([' ', '\t', '\n', '\r', '\x0c']);
         if let Some(comment) = rest.strip_prefix("/*") {
             let at = whole - rest.len();
             let end = comment.find("*/").ok_or(InvalidSql { at, what: Flaw::OpenComment })?;
             rest = &comment[end + 2..];
-        } else if let Some(end) = line_comment(rest) {
+        } else if let Some(end) = line_comment(rest, last_line) {
             rest = &rest[end..];
         } else {
             return Ok(rest);
@@ -94,8 +95,9 @@ fn skip_blank(mut rest: &str, whole: usize) -> Result<&str, InvalidSql> {
 
 /// Where the comment up to the end of the line ends. The last line has no end: there `--` is the
 /// sign of a sign.
-fn line_comment(rest: &str) -> Option<usize> {
-    rest.starts_with("--").then(|| rest.find(['\n', '\r'])).flatten()
+fn line_comment(rest: &str, last_line: usize) -> Option<usize> {
+    // Searching the last line again for each sign would take quadratic time.
+    (rest.len() > last_line && rest.starts_with("--")).then(|| rest.find(['\n', '\r'])).flatten()
 }
 
 fn token(first: char, rest: &str) -> Result<(Token, &str), Flaw> {
