@@ -47,6 +47,7 @@ pub enum DataDirError {
 pub(crate) const LOCK_FILE: &str = "lock";
 pub(crate) const RAFT_DIR: &str = "raft";
 pub(crate) const STATE_DIR: &str = "state";
+const ROCKETMQ_FILES: [&str; 4] = ["commitlog", "consumequeue", "checkpoint", "abort"];
 /// The state is not to be used.
 const CONDEMNED: &str = "state.damaged";
 /// What else may be there: a file system has this one at its root.
@@ -131,6 +132,14 @@ pub(crate) fn empty(dir: &Path) -> io::Result<()> {
 
 /// A file in a directory that no broker has used, and that nobody meant for one.
 fn foreign(path: &Path) -> io::Result<Option<String>> {
+    // RocketMQ's store has a lock file too.
+    if !path.join(RAFT_DIR).exists()
+        && let Some(name) = ROCKETMQ_FILES.iter().find(|name| path.join(name).exists())
+    {
+        return Ok(Some(format!(
+            "RocketMQ's {name} (docs/migration.md shows how to move messages)"
+        )));
+    }
     let mut first = None;
     for entry in std::fs::read_dir(path)? {
         let name = entry?.file_name();

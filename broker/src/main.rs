@@ -13,17 +13,16 @@ use std::{
 
 use anyhow::Context;
 use broker::{
-    config::{self, Args, Command, Config, Loaded, TracingFormat},
+    config::{self, Args, Command, Loaded, TracingFormat},
     server::{Server, ServerError},
 };
 use clap::Parser;
-use gateway::LogLevel;
+use gateway::{LogLevel, layers, listener, logging};
 use signal_hook::{
     consts::{SIGINT, SIGTERM},
     flag,
 };
 use tokio::signal::unix::{SignalKind, signal};
-use tracing_subscriber::{EnvFilter, reload};
 
 /// Requests make many small allocations, which others free: see
 /// docs/decisions/0008-an-allocator-of-its-own.md.
@@ -37,13 +36,14 @@ const START_OVER_MOST: u32 = 16;
 /// Calls that are cut off by the end of the program.
 const LAST_TASKS_WAIT: Duration = Duration::from_millis(200);
 
-fn main() -> anyhow::Result<ExitCode> {
+fn main() -> ExitCode {
     let mut args = Args::parse();
-    match args.command.take() {
+    let ended = match args.command.take() {
         Some(Command::Inspect(inspect)) => inspect.run(),
         Some(Command::Restore(restore)) => restore.run().map(|()| ExitCode::SUCCESS),
         None => end(serve(&args)),
-    }
+    };
+    ended.unwrap_or_else(|error| end(Err(error)))
 }
 
 /// Ends the process without what was registered for its end: threads that were cut off may still
@@ -54,7 +54,7 @@ fn end(ended: anyhow::Result<()>) -> ! {
         Ok(()) => 0,
         Err(error) => {
             // There is nobody left to tell that this could not be told.
-            let _ = writeln!(io::stderr(), "Error: {error:?}");
+            let _ = writeln!(io::stderr(), "Error: {error:#}");
             1
         }
     };
@@ -63,13 +63,20 @@ fn end(ended: anyhow::Result<()>) -> ! {
 }
 
 fn serve(args: &Args) -> anyhow::Result<()> {
-    let loaded = config::load_from(args, std::env::vars()).context("settings")?;
+    let (loaded, warnings) =
+        config::load_with_warnings(args, layers::environment()).context("settings")?;
     let config = &loaded.config;
+    let filter = &config.tracing.filter;
+    let log = logging::start(filter, config.tracing.format == TracingFormat::Json)
+        .with_context(|| format!("tracing.filter = {filter:?}"))?;
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
     if args.print_config {
         use std::io::Write;
         return Ok(io::stdout().write_all(config::print(config).as_bytes())?);
     }
-    let log = start_tracing(config)?;
+    listener::raise_open_file_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(config.workers)
         .thread_name("broker")
@@ -143,34 +150,4 @@ async fn run(loaded: Loaded, log: LogLevel, told_to_end: &Arc<AtomicBool>) -> an
 
 fn is_removal(error: &anyhow::Error) -> bool {
     error.downcast_ref::<ServerError>().is_some_and(ServerError::is_removal)
-}
-
-/// What the log level is changed by, afterwards.
-fn start_tracing(config: &Config) -> anyhow::Result<LogLevel> {
-    let filter = EnvFilter::try_new(&config.tracing.filter)
-        .with_context(|| format!("tracing.filter = {:?}", config.tracing.filter))?;
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
-    // That a line could not be written would be told on the same stderr, by a call that panics.
-    let lines = lines.log_internal_errors(false);
-    Ok(match config.tracing.format {
-        TracingFormat::Text => {
-            let lines = lines.with_ansi(false).with_filter_reloading();
-            let log = changeable(config, lines.reload_handle());
-            lines.init();
-            log
-        }
-        TracingFormat::Json => {
-            let lines = lines.json().with_filter_reloading();
-            let log = changeable(config, lines.reload_handle());
-            lines.init();
-            log
-        }
-    })
-}
-
-fn changeable<S: 'static>(config: &Config, handle: reload::Handle<EnvFilter, S>) -> LogLevel {
-    LogLevel::new(&config.tracing.filter, move |directives| {
-        let filter = EnvFilter::try_new(directives).map_err(|error| error.to_string())?;
-        handle.reload(filter).map_err(|error| error.to_string())
-    })
 }

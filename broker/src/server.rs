@@ -40,7 +40,6 @@ use tracing::{info, warn};
 use crate::{
     command::level,
     config::{Config, Flush, Loaded, RouteMode},
-    connections::bounded,
     data_dir::{DataDir, DataDirError},
     delivery::{Readers, Waiting},
     directory,
@@ -544,14 +543,22 @@ fn secret(path: &PathBuf) -> Result<Option<Secret>, ServerError> {
     }
     let bytes =
         std::fs::read(path).map_err(|source| ServerError::Secret { path: path.clone(), source })?;
+    warn_of_byte_order_mark(path);
     // Editors end a file with a line feed that nobody meant.
     Ok(Some(Secret::new(bytes.trim_ascii())?))
+}
+
+fn warn_of_byte_order_mark(path: &Path) {
+    if let Some(warning) = proto::operator::byte_order_mark_warning(path) {
+        tracing::warn!("{warning}");
+    }
 }
 
 fn guard(path: &Path) -> Result<Guard, ServerError> {
     if path.as_os_str().is_empty() {
         return Ok(Guard::new(None));
     }
+    warn_of_byte_order_mark(path);
     let failed = |source| ServerError::OperatorSecret { path: path.to_owned(), source };
     Ok(Guard::new(Some(OperatorSecret::read(path).map_err(failed)?)))
 }
@@ -621,7 +628,7 @@ fn serve(
     let admin = LocalAdmin::new(Arc::clone(broker), config.cluster.clone(), flush);
     let admin = Arc::new(AdminSwitch::new(admin, directory));
     let backups = BackupService::new(Arc::clone(broker), config.cluster.clone());
-    let incoming = bounded(listener::incoming(ports, tls), config.limits.connections);
+    let incoming = listener::incoming_at_most(ports, tls, config.limits.connections);
     let router = gateway::server::builder()
         .layer(guard)
         .add_service(gateway.service())

@@ -1,21 +1,28 @@
 //! The settings of a program in layers, later ones winning: a file, the environment, `--set`,
-//! flags. A key that no setting has is refused in each of them.
+//! flags. A key that no setting has is refused, except in the environment, which other programs
+//! write to as well.
 
 mod assignments;
 mod keys;
+mod properties;
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use figment::{
-    Figment, Profile,
+    Figment,
+    error::Kind,
     providers::{Format, Serialized, Toml},
 };
-use serde::Serialize;
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 pub use self::{
-    assignments::{Assignment, NotAnAssignment, assignments},
+    assignments::{Assignment, NotAnAssignment, assignments, environment},
     keys::{Key, Keys, key},
+    properties::Properties,
 };
 
 /// What was set, and where.
@@ -25,6 +32,10 @@ pub struct Layers {
     pub figment: Figment,
     /// For each key that was set: the file, variable or flag that won.
     pub origins: BTreeMap<String, String>,
+    /// The same for error messages, with line numbers.
+    pub locations: BTreeMap<String, String>,
+    /// What was ignored.
+    pub warnings: Vec<String>,
 }
 
 /// Something is wrong with a layer.
@@ -63,9 +74,16 @@ pub enum LayerError {
         /// Why.
         source: std::io::Error,
     },
-    /// The file is no TOML.
+    /// The file is malformed, or asks for something that cannot be done.
     #[error("{0}")]
     Parse(Box<figment::Error>),
+}
+
+impl LayerError {
+    /// An error that is fully described by `text`.
+    pub fn message(text: String) -> Self {
+        Self::Parse(Box::new(text.into()))
+    }
 }
 
 impl Layers {
@@ -84,30 +102,94 @@ impl Layers {
         if let Some(path) = file {
             layers.add_file(keys, path)?;
         }
-        for assignment in given {
+        for mut assignment in given {
+            assignment.key = keys.canonical(&assignment.key).to_owned();
+            if assignment.is_variable() && !keys.has(&assignment.key) {
+                layers
+                    .warnings
+                    .push(format!("ignored: {}", keys.unknown(assignment.key, assignment.origin)));
+                continue;
+            }
+            layers.locations.insert(assignment.key.clone(), assignment.origin.clone());
             layers.origins.insert(assignment.key.clone(), assignment.origin.clone());
             layers.figment = layers.figment.merge(typed(keys, defaults, assignment)?);
         }
         Ok(layers)
     }
 
-    fn add_file(&mut self, keys: Keys, path: &PathBuf) -> Result<(), LayerError> {
-        let text = std::fs::read_to_string(path)
-            .map_err(|source| LayerError::File { path: path.clone(), source })?;
-        let figment = Figment::from(Toml::string(&text)).select(Profile::Default);
-        let written: Value =
-            figment.extract().map_err(|error| LayerError::Parse(Box::new(error)))?;
-        let origin = path.display().to_string();
-        for key in flat(&written).into_keys() {
+    fn add_file(&mut self, keys: Keys, path: &Path) -> Result<(), LayerError> {
+        let (text, file) = (read_text(path)?, path.display().to_string());
+        let malformed = |why: String| LayerError::message(format!("{file}: {why}"));
+        let document = toml_edit::ImDocument::parse(text.as_str())
+            .map_err(|error| malformed(error.to_string()))?;
+        let written: Value = Figment::from(Toml::string(&text))
+            .extract()
+            .map_err(|error| malformed(error.kind.to_string()))?;
+        for (key, value) in flat(&written) {
+            let item = key.split('.').try_fold(document.as_item(), |item, part| item.get(part));
+            let location = match item.and_then(toml_edit::Item::span) {
+                Some(span) => format!("{file}:{}", text[..span.start].split('\n').count()),
+                None => file.clone(),
+            };
+            let key = keys.canonical(&key).to_owned();
             // A table may be empty.
             if !keys.has(&key) && !keys.has_table(&key) {
-                return Err(keys.unknown(key, origin));
+                return Err(keys.unknown(key, location));
             }
-            self.origins.insert(key, origin.clone());
+            self.figment =
+                std::mem::take(&mut self.figment).merge(Serialized::default(&key, value));
+            self.origins.insert(key.clone(), file.clone());
+            self.locations.insert(key, location);
         }
-        self.figment = std::mem::take(&mut self.figment).merge(figment);
         Ok(())
     }
+
+    /// The settings: these layers over `defaults`.
+    ///
+    /// # Errors
+    /// A value does not fit its setting. The error names key, location and accepted values.
+    pub fn extract<T: Serialize + DeserializeOwned>(
+        &self,
+        defaults: &T,
+    ) -> Result<T, Box<figment::Error>> {
+        let figment = Figment::from(Serialized::defaults(defaults)).merge(&self.figment);
+        figment.extract().map_err(|error| {
+            let key = error.path.join(".");
+            let why = if let Kind::UnknownVariant(found, accepted) = &error.kind {
+                format!("found {found:?}, expected {}", accepted.join(" or "))
+            } else if let Kind::Message(why) = &error.kind {
+                why.clone()
+            } else {
+                match flat(defaults).get(&key) {
+                    Some(Value::Bool(_)) => "expected true or false".to_owned(),
+                    Some(Value::Number(default)) => {
+                        format!("expected a whole number in the setting's range, such as {default}")
+                    }
+                    Some(default) if default != "" => format!("expected a value such as {default}"),
+                    Some(_) => "expected text in quotes".to_owned(),
+                    None => "expected a table of settings".to_owned(),
+                }
+            };
+            Box::new(format!("{key}: {}", self.located(&key, why)).into())
+        })
+    }
+
+    /// An error text about `key`, with the place where it was set.
+    pub fn located(&self, key: &str, why: String) -> String {
+        match self.locations.get(key) {
+            Some(location) => format!("{why} (set in {location})"),
+            None => why,
+        }
+    }
+}
+
+/// Reads a file as editors save it: by its byte-order mark, as UTF-8, or else as Latin-1 like Java.
+fn read_text(path: &Path) -> Result<String, LayerError> {
+    let bytes =
+        std::fs::read(path).map_err(|source| LayerError::File { path: path.to_owned(), source })?;
+    let encoding =
+        if str::from_utf8(&bytes).is_ok() { encoding_rs::UTF_8 } else { encoding_rs::WINDOWS_1252 };
+    Ok(encoding.decode(&bytes).0.into_owned())
 }
 
 /// Text becomes what the setting's default is: a name such as `007` stays text.

@@ -42,6 +42,7 @@ pub mod layers;
 pub mod listener;
 pub mod local;
 mod log_level;
+pub mod logging;
 mod messaging;
 mod off_thread;
 mod operation;

@@ -43,6 +43,8 @@ pub const SEND_BYTES: usize = 6 * MIB;
 /// Bytes of one gRPC message that a server takes in. Far above [`SEND_BYTES`], so that a client
 /// which sends too much is told so in RocketMQ's words and not by a broken call.
 pub const GRPC_BYTES: usize = 64 * MIB;
+/// One in this many of a process's file descriptors is for connections between nodes.
+pub const PEER_DESCRIPTOR_SHARE: u64 = 8;
 /// How far in the future a message may be delivered, unless the broker is told otherwise.
 pub const DELAY: Duration = Duration::from_hours(24);
 /// How long a half message may ask to be left alone.

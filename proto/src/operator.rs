@@ -36,6 +36,15 @@ pub enum SecretError {
     },
 }
 
+/// A warning if a secret file starts with a byte-order mark. The mark is not removed, since running
+/// nodes may share a secret that includes it.
+pub fn byte_order_mark_warning(path: &Path) -> Option<String> {
+    // A pipe can be read only once.
+    let bytes = path.is_file().then(|| std::fs::read(path))?.ok()?;
+    let marks: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
+    marks.iter().any(|mark| bytes.starts_with(mark)).then(|| format!("{} starts with a byte-order mark, which counts as part of the secret: it does not match a copy without one", path.display()))
+}
+
 /// Why a call is not an operator's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotAnOperator {

@@ -1,5 +1,7 @@
 //! What is wrong with a piece of text.
 
+use std::fmt::Write as _;
+
 use thiserror::Error;
 
 /// Why a text was refused.
@@ -15,6 +17,27 @@ pub enum Flaw {
     Character { character: char, at: usize },
     #[error("is reserved")]
     Reserved,
+}
+
+/// The contents of a text file without a leading UTF-8 byte-order mark.
+pub fn without_byte_order_mark(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
+}
+
+/// Text for one line of a terminal or a log. Control characters, line separators and bidirectional
+/// overrides are written as JSON escapes.
+pub fn escaped(text: &str) -> String {
+    let mut line = String::with_capacity(text.len());
+    for c in text.chars() {
+        if matches!(c, '\n' | '\r' | '\t') {
+            line.extend(c.escape_default());
+        } else if c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
+            write!(line, "\\u{:04x}", u32::from(c)).expect("a String takes any text");
+        } else {
+            line.push(c);
+        }
+    }
+    line
 }
 
 /// Neither empty nor only white space.

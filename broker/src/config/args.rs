@@ -21,7 +21,8 @@ pub struct Args {
     /// This replica's number within the group.
     #[arg(long, value_name = "N")]
     pub node_id: Option<String>,
-    /// Initial voters, this node included: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT
+    /// Initial voters, this node included: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT, or DLedger's
+    /// n0-HOST:PORT;n1-HOST:PORT;n2-HOST:PORT, in which n0 is node 1.
     #[arg(long, value_name = "LIST")]
     pub raft_peers: Option<String>,
     /// Raft addresses of members of a group that exists, any of them, in which this node waits to
@@ -58,14 +59,14 @@ pub struct Args {
     /// When a write counts: sync or async.
     #[arg(long, value_name = "HOW")]
     pub flush: Option<String>,
-    /// A TOML file with any of the keys that --print-config shows.
-    #[arg(long, value_name = "FILE", env = "RAFTMQ_CONFIG")]
+    /// A TOML file with any of the keys that --print-config shows, or RocketMQ's broker.conf.
+    #[arg(long, short = 'c', alias = "configFile", value_name = "FILE", env = "RAFTMQ_CONFIG")]
     pub config: Option<PathBuf>,
     /// Any setting by its key, for example --set raft.heartbeat_interval=100ms
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
     /// Print every setting with its value and its meaning, and exit.
-    #[arg(long)]
+    #[arg(long, short = 'p')]
     pub print_config: bool,
     /// Without one the broker runs.
     #[command(subcommand)]

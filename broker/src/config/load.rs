@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use figment::{Figment, providers::Serialized};
-use gateway::layers::{Assignment, LayerError, Layers, assignments, flat, typed};
+use gateway::layers::{Assignment, LayerError, Layers, Properties, assignments, flat};
 
-use super::{Args, Config, ConfigError, keys::KEYS};
+use super::{Args, Config, ConfigError, broker_conf, keys::KEYS, units::dledger_id};
 
 /// The checked settings from all layers. `environment` is the process's, or a test's.
 pub fn load(
@@ -39,17 +38,38 @@ pub fn load_from(
     args: &Args,
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Loaded, ConfigError> {
+    Ok(load_with_warnings(args, environment)?.0)
+}
+
+/// The same, with a warning for what was ignored.
+///
+/// # Errors
+/// As for [`load`].
+pub fn load_with_warnings(
+    args: &Args,
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<(Loaded, Vec<String>), ConfigError> {
     let kinds = flat(&Config::default());
     let given = assignments(environment, "namesrv", &args.set, args.assignments());
-    let given = given.map_err(LayerError::from)?;
-    let Layers { figment: layers, mut origins } =
-        Layers::new(KEYS, &kinds, args.config.as_ref(), given)?;
-    let preset = match layers.extract_inner::<bool>("dev") {
+    let mut given = given.map_err(LayerError::from)?;
+    let (mut toml, mut warnings) = (args.config.as_ref(), Vec::new());
+    if let Some(properties) = args.config.as_deref().map(Properties::read).transpose()?.flatten() {
+        (given, warnings) = broker_conf::translate(properties, given)?;
+        toml = None;
+    }
+    for node_id in given.iter_mut().filter(|setting| setting.key == "node_id") {
+        if let Some(id) = dledger_id(&node_id.value) {
+            node_id.value = id.to_string();
+        }
+    }
+    let layers = Layers::new(KEYS, &kinds, toml, given)?;
+    let preset = match layers.figment.extract_inner::<bool>("dev") {
         Ok(true) => Config::dev(),
         Ok(false) | Err(_) => Config::default(),
     };
-    let config: Config = Figment::from(Serialized::defaults(&preset)).merge(layers).extract()?;
-    config.validate()?;
+    let config = checked(&layers, &preset)?;
+    let mut origins = layers.origins;
+    warnings.extend(layers.warnings);
     if config.dev {
         let (plain, preset) = (&kinds, flat(&Config::dev()));
         let set = preset.into_iter().filter(|(key, value)| plain.get(key) != Some(value));
@@ -57,16 +77,24 @@ pub fn load_from(
             origins.entry(key).or_insert_with(|| "--dev".to_owned());
         }
     }
-    Ok(Loaded { config, origins })
+    Ok((Loaded { config, origins }, warnings))
+}
+
+fn checked(layers: &Layers, defaults: &Config) -> Result<Config, ConfigError> {
+    let config = layers.extract(defaults).map_err(ConfigError::Parse)?;
+    match config.validate() {
+        Err(ConfigError::Invalid { key, value, why }) => {
+            Err(ConfigError::Invalid { key, value, why: layers.located(key, why) })
+        }
+        checked => checked.map(|()| config),
+    }
 }
 
 /// The settings with one of them set to this text.
 pub(super) fn set(config: &Config, key: &str, value: &str) -> Result<Config, ConfigError> {
     let (key, value, origin) = (key.to_owned(), value.to_owned(), "the change".to_owned());
-    let assignment = typed(KEYS, &flat(&Config::default()), Assignment { key, value, origin })?;
-    let config: Config = Figment::from(Serialized::defaults(config)).merge(assignment).extract()?;
-    config.validate()?;
-    Ok(config)
+    let given = vec![Assignment { key, value, origin }];
+    checked(&Layers::new(KEYS, &flat(&Config::default()), None, given)?, config)
 }
 
 #[cfg(test)]
@@ -133,8 +161,8 @@ mod tests {
         assert!(error.contains("listne") && error.contains("\"listen\""), "{error}");
 
         let environment = variables(&[("RAFTMQ_RAFT__HARTBEAT_INTERVAL", "1s")]);
-        let error = load(&args(&of_three()), environment).expect_err("unknown").to_string();
-        assert!(error.contains("raft.heartbeat_interval"), "{error}");
+        let (_, warnings) = load_with_warnings(&args(&of_three()), environment).expect("a warning");
+        assert!(warnings[0].contains("raft.heartbeat_interval"), "{warnings:?}");
 
         let mut file = tempfile::NamedTempFile::new().expect("a file");
         write!(file, "[limits]\nlong_pols = 3").expect("write");

@@ -6,6 +6,7 @@
 
 mod args;
 mod book;
+mod broker_conf;
 mod error;
 mod keys;
 mod load;
@@ -17,7 +18,7 @@ mod validate;
 pub use args::{Args, Command};
 pub use book::{Book, Entry, LaidOver};
 pub use error::ConfigError;
-pub use load::{Loaded, load, load_from};
+pub use load::{Loaded, load, load_from, load_with_warnings};
 pub use print::print;
 pub use units::{Addresses, Peers, PerListener, Size, check_address};
 

@@ -149,16 +149,23 @@ impl Peers {
     }
 }
 
+/// The node id for a DLedger id, which is letters and a number from 0: `n0` is node 1.
+pub(super) fn dledger_id(text: &str) -> Option<u64> {
+    let number = text.trim_start_matches(|c: char| c.is_ascii_alphabetic());
+    number.parse::<u64>().ok().filter(|_| number != text)?.checked_add(1)
+}
+
 impl FromStr for Peers {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let mut peers = BTreeMap::new();
-        for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
-            let Some((id, address)) = part.split_once('=') else {
-                return Err(format!("peer {part:?} is not ID=HOST:PORT"));
+        for part in text.split([',', ';']).map(str::trim).filter(|part| !part.is_empty()) {
+            let dledger = || part.split_once('-').filter(|(id, _)| dledger_id(id).is_some());
+            let Some((id, address)) = part.split_once('=').or_else(dledger) else {
+                return Err(format!("peer {part:?} is not ID=HOST:PORT or n0-HOST:PORT"));
             };
-            let id: u64 = match id.trim().parse() {
+            let id: u64 = match dledger_id(id).map_or_else(|| id.trim().parse(), Ok) {
                 Ok(0) | Err(_) => return Err(format!("peer id {id:?} is not a positive number")),
                 Ok(id) => id,
             };

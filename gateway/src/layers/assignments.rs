@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 /// Environment variables of ours start so; `__` separates table and key.
 const PREFIX: &str = "RAFTMQ_";
-/// Ours by prefix, but no setting: it names the file.
-const CONFIG_FILE: &str = "RAFTMQ_CONFIG";
+/// Ours by prefix, but not settings: the name of the file, and the variables of mqadmin.
+const NOT_SETTINGS: [&str; 3] = ["RAFTMQ_CONFIG", "RAFTMQ_SECRET_FILE", "RAFTMQ_TIME_ZONE"];
 /// RocketMQ's own variable, honoured everywhere: all NameServers of the cluster.
 const NAME_SERVERS: &str = "NAMESRV_ADDR";
 
@@ -16,6 +16,19 @@ pub struct Assignment {
     pub value: String,
     /// A variable, `--set` or a flag.
     pub origin: String,
+}
+
+impl Assignment {
+    pub(super) fn is_variable(&self) -> bool {
+        self.origin.starts_with(PREFIX)
+    }
+}
+
+/// The process's environment. Bytes that are not UTF-8 are replaced.
+pub fn environment() -> impl Iterator<Item = (String, String)> {
+    std::env::vars_os().map(|(name, value)| {
+        (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned())
+    })
 }
 
 /// What was given to `--set` and is not `KEY=VALUE`.
@@ -45,7 +58,7 @@ pub fn assignments(
     }
     for (name, value) in &variables {
         let Some(rest) = name.strip_prefix(PREFIX) else { continue };
-        if name != CONFIG_FILE {
+        if !NOT_SETTINGS.contains(&name.as_str()) {
             add(&rest.to_lowercase().replace("__", "."), value, name);
         }
     }

@@ -9,6 +9,10 @@ use super::LayerError;
 /// Farther than this, a suggestion would only confuse.
 const LARGEST_DISTANCE: usize = 6;
 
+/// Pairs of names for one setting; every program accepts both.
+const SYNONYMS: [[&str; 2]; 2] =
+    [["tls.certificate_file", "tls.certificates"], ["tls.key_file", "tls.key"]];
+
 /// A setting and what it means.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Key {
@@ -31,6 +35,12 @@ impl Keys {
     /// True for a setting's full path.
     pub fn has(self, name: &str) -> bool {
         self.0.iter().any(|key| key.name == name)
+    }
+
+    /// This program's name for a setting that has several.
+    pub(super) fn canonical(self, name: &str) -> &str {
+        let mut synonyms = SYNONYMS.into_iter().filter(|pair| pair.contains(&name)).flatten();
+        synonyms.find(|synonym| self.has(synonym)).unwrap_or(name)
     }
 
     /// True for a table of settings.

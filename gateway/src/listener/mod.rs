@@ -3,6 +3,7 @@
 //! Half of the official clients speak TLS unless told otherwise, the other half plaintext.
 
 mod connection;
+mod descriptors;
 mod tls;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
@@ -19,6 +20,7 @@ use tracing::{debug, warn};
 
 pub use self::{
     connection::{Arrival, Io},
+    descriptors::raise_open_file_limit,
     tls::{TlsConfig, TlsError},
 };
 
@@ -60,7 +62,7 @@ pub fn incoming_at_most(
     connections: usize,
 ) -> impl Stream<Item = io::Result<Io>> + Send + 'static {
     let (ready, stream) = mpsc::channel(READY_MAX);
-    let slots = Arc::new(Semaphore::new(connections));
+    let slots = Arc::new(Semaphore::new(descriptors::connection_limit(connections)));
     let undecided = Arc::new(Semaphore::new(UNDECIDED_MAX));
     let tls = tls.into_acceptor();
     for (number, listener) in listeners.into_iter().enumerate() {

@@ -45,13 +45,14 @@ impl TlsConfig {
     /// Reads a certificate chain, the leaf first, and its private key, both as PEM.
     pub fn from_files(certificates: &Path, key: &Path) -> Result<Self, TlsError> {
         let path = || certificates.to_owned();
-        let chain = CertificateDer::pem_file_iter(certificates)
-            .and_then(Iterator::collect::<Result<Vec<_>, _>>)
+        let chain = read_pem(certificates)
+            .and_then(|pem| CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>())
             .map_err(|source| TlsError::Certificates { path: path(), source })?;
         if chain.is_empty() {
             return Err(TlsError::NoCertificate { path: path() });
         }
-        let key = PrivateKeyDer::from_pem_file(key)
+        let key = read_pem(key)
+            .and_then(|pem| PrivateKeyDer::from_pem_slice(&pem))
             .map_err(|source| TlsError::Key { path: key.to_owned(), source })?;
         Self::of(chain, key)
     }
@@ -73,6 +74,12 @@ impl TlsConfig {
     pub(super) fn into_acceptor(self) -> TlsAcceptor {
         TlsAcceptor::from(self.0)
     }
+}
+
+/// Drops byte-order marks; a chain that was concatenated from several files can have several.
+fn read_pem(path: &Path) -> Result<Vec<u8>, rustls::pki_types::pem::Error> {
+    let bytes = std::fs::read(path).map_err(rustls::pki_types::pem::Error::Io)?;
+    Ok(encoding_rs::UTF_8.decode(&bytes).0.replace('\u{feff}', "").into_bytes())
 }
 
 impl fmt::Debug for TlsConfig {

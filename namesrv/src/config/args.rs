@@ -19,14 +19,14 @@ pub struct Args {
     /// All NameServers of the cluster, for /rocketmq/nsaddr.
     #[arg(long, value_name = "LIST")]
     pub addresses: Option<String>,
-    /// A TOML file with any of the keys that --print-config shows.
-    #[arg(long, value_name = "FILE", env = "RAFTMQ_CONFIG")]
+    /// A TOML file with any of the keys that --print-config shows, or RocketMQ's namesrv.properties.
+    #[arg(long, short = 'c', alias = "configFile", value_name = "FILE", env = "RAFTMQ_CONFIG")]
     pub config: Option<PathBuf>,
     /// Any setting by its key, for example --set route.mode=direct
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
     /// Print every setting with its value and its meaning, and exit.
-    #[arg(long)]
+    #[arg(long, short = 'p')]
     pub print_config: bool,
 }
 

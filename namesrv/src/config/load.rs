@@ -1,7 +1,6 @@
 //! Lays what the NameServer was set to over its defaults.
 
-use figment::{Figment, providers::Serialized};
-use gateway::layers::{LayerError, Layers, assignments, flat};
+use gateway::layers::{Assignment, LayerError, Layers, Properties, assignments, flat};
 
 use super::{Args, Config, ConfigError, keys::KEYS};
 
@@ -10,14 +9,41 @@ pub fn load(
     args: &Args,
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Config, ConfigError> {
+    Ok(load_with_warnings(args, environment)?.0)
+}
+
+/// The same, with a warning for what was ignored.
+pub fn load_with_warnings(
+    args: &Args,
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<(Config, Vec<String>), ConfigError> {
     let defaults = Config::default();
     let given = assignments(environment, "addresses", &args.set, args.assignments());
-    let given = given.map_err(LayerError::from)?;
-    let layers = Layers::new(KEYS, &flat(&defaults), args.config.as_ref(), given)?;
-    let config: Config =
-        Figment::from(Serialized::defaults(&defaults)).merge(layers.figment).extract()?;
-    config.validate()?;
-    Ok(config)
+    let mut given = given.map_err(LayerError::from)?;
+    let mut properties = args.config.as_deref().map(Properties::read).transpose()?.flatten();
+    if let Some(properties) = &mut properties {
+        given.splice(..0, translate(properties)?);
+    }
+    let toml = args.config.as_ref().filter(|_| properties.is_none());
+    let mut layers = Layers::new(KEYS, &flat(&defaults), toml, given)?;
+    layers.warnings.extend(properties.and_then(|properties| properties.ignored()));
+    let config = layers.extract(&defaults).map_err(ConfigError::Parse)?;
+    match config.validate() {
+        Err(ConfigError::Invalid { key, value, why }) => {
+            Err(ConfigError::Invalid { key, value, why: layers.located(key, why) })
+        }
+        checked => checked.map(|()| (config, layers.warnings)),
+    }
+}
+
+/// The settings in RocketMQ's file, whose NameServer listens on all interfaces by default.
+fn translate(properties: &mut Properties) -> Result<Vec<Assignment>, LayerError> {
+    let host = properties.take("bindAddress").map_or("0.0.0.0".to_owned(), |entry| entry.value);
+    let port: u16 =
+        properties.take("listenPort").map_or(Ok(9876), |entry| entry.parse("a port number"))?;
+    let mut settings = vec![properties.implied("listen", format!("{host}:{port}"))];
+    settings.extend(properties.take_native(KEYS));
+    Ok(settings)
 }
 
 /// Every setting with its value and its meaning, as a file that `--config` reads.
@@ -28,7 +54,10 @@ pub fn print(config: &Config) -> String {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
-    use figment::providers::{Format, Toml};
+    use figment::{
+        Figment,
+        providers::{Format, Toml},
+    };
 
     use super::*;
 
@@ -81,7 +110,9 @@ mod tests {
             text.contains("route.mod") && text.contains("did you mean \"route.mode\""),
             "{text}"
         );
-        assert!(error(&[], &[("RAFTMQ_LISTNE", "a:1")]).contains("RAFTMQ_LISTNE"));
+        let variable = [("RAFTMQ_LISTNE".to_owned(), "a:1".to_owned())];
+        let (_, warnings) = load_with_warnings(&Args::default(), variable).expect("only a warning");
+        assert!(warnings[0].contains("RAFTMQ_LISTNE"), "{warnings:?}");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! Layers, later ones win: defaults, the file (`--config`, `RAFTMQ_CONFIG`), the environment
 //! (`NAMESRV_ADDR`, then `RAFTMQ_...`), `--set KEY=VALUE`, flags. A key that nobody knows is an
-//! error in each of them.
+//! error; in the environment it is a warning.
 
 mod args;
 mod keys;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     args::Args,
-    load::{load, print},
+    load::{load, load_with_warnings, print},
 };
 
 /// The settings. `keys.rs` documents each; a test holds the two together.

@@ -1,0 +1,34 @@
+//! The budget of file descriptors: clients never take those that storage and peers need.
+
+use proto::limits::PEER_DESCRIPTOR_SHARE;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tracing::warn;
+
+/// For the state store (256), log segments (64), the HTTP port (64) and short-lived files.
+const RESERVED: u64 = 512;
+/// Client connections that are allowed under any limit.
+const MIN_CONNECTIONS: u64 = 16;
+
+/// Raises the process's soft limit of open files to its hard limit.
+pub fn raise_open_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+        warn!(%error, "raise the limit of open files");
+    }
+}
+
+/// As many of the `wanted` client connections as the limit of open files leaves room for.
+pub(super) fn connection_limit(wanted: usize) -> usize {
+    let open_files = getrlimit(Resource::Nofile).current.unwrap_or(u32::MAX.into());
+    let free = open_files.saturating_sub(RESERVED + open_files / PEER_DESCRIPTOR_SHARE);
+    let allowed = usize::try_from(free.max(MIN_CONNECTIONS)).unwrap_or(usize::MAX).min(wanted);
+    if allowed < wanted {
+        warn!(
+            open_files,
+            wanted,
+            allowed,
+            "the limit of open files reduces client connections; raise ulimit -n or LimitNOFILE"
+        );
+    }
+    allowed
+}
