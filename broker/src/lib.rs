@@ -23,7 +23,6 @@
 
 pub mod command;
 pub mod config;
-pub mod connections;
 pub mod data_dir;
 pub mod delivery;
 pub mod directory;
@@ -46,3 +45,4 @@ pub mod state;
 pub mod tasks;
 
 pub use error::{Error, Fate};
+pub use raft::connections;

@@ -10,7 +10,7 @@ use std::{
 
 use gateway::{Hops, pages::Pages};
 use proto::clock::millis;
-use raft::{LogIndex, Status};
+use raft::{Health, LogIndex, Status};
 use serde_json::json;
 
 use crate::{command, metrics::Sample, ops::Broker};
@@ -46,13 +46,17 @@ fn index(index: Option<LogIndex>) -> u64 {
 }
 
 /// What a replica waits for before it can serve.
-fn lacks(status: &Status) -> Option<String> {
+fn lacks(status: &Status, health: &Health) -> Option<String> {
     if status.waits_to_be_added {
         return Some("waiting to be added to the group (mqadmin addLearner)".to_owned());
     }
     if !status.waiting_for.is_empty() {
         let nodes: Vec<String> = status.waiting_for.iter().map(ToString::to_string).collect();
         return Some(format!("waiting for node {}", nodes.join(", ")));
+    }
+    if health.quorum_lost {
+        let down = health.down.iter().map(|node| format!("; node {node} is down"));
+        return Some(std::iter::once("no leader with a quorum".to_owned()).chain(down).collect());
     }
     match status.leader {
         None => Some("no leader".to_owned()),
@@ -109,7 +113,7 @@ impl Pages for NodePages {
             return Some("stopping".to_owned());
         }
         let status = self.broker.group.status();
-        let mut why = lacks(&status)?;
+        let mut why = lacks(&status, &self.broker.group.health().borrow())?;
         for (node, mismatch) in &status.mismatches {
             why.push_str(&format!("; node {node} cannot be talked to: {mismatch}"));
         }
@@ -118,6 +122,7 @@ impl Pages for NodePages {
 
     fn status(&self) -> String {
         let status = self.broker.group.status();
+        let health = self.broker.group.health().borrow().clone();
         let members: Vec<_> = status
             .members
             .iter()
@@ -127,6 +132,7 @@ impl Pages for NodePages {
                     "raft_address": member.raft_addr,
                     "client_address": member.client_addr,
                     "voter": member.voter,
+                    "down": health.down.contains(&member.node_id),
                 })
             })
             .collect();
@@ -136,7 +142,8 @@ impl Pages for NodePages {
             "group_id": status.group_id.map(|id| id.to_string()),
             "role": status.role.kind.as_str(),
             "term": status.term.0,
-            "leader_id": status.leader.map(|leader| leader.0),
+            "leader_id": status.leader.filter(|_| !health.quorum_lost).map(|leader| leader.0),
+            "quorum_lost": health.quorum_lost,
             "purged": index(status.purged),
             "applied": index(status.applied),
             "committed": index(status.committed),

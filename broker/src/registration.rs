@@ -116,6 +116,7 @@ impl Registration {
         } else {
             status
         };
+        let has_quorum = !self.broker.group.health().borrow().quorum_lost;
         let topics = if with_topics { self.topics() } else { Vec::new() };
         RegisterRequest {
             cluster: self.cluster.clone(),
@@ -124,9 +125,9 @@ impl Registration {
             node_id: self.node_id,
             client_address: self.broker.settings.advertised.clone(),
             client_addresses: self.client_addresses.clone(),
-            role: wire_role(&status.role).into(),
+            role: wire_role(&status.role, has_quorum).into(),
             term: status.term.0,
-            leader_id: status.leader.map_or(0, |node| node.0),
+            leader_id: status.leader.filter(|_| has_quorum).map_or(0, |node| node.0),
             members: status
                 .members
                 .iter()
@@ -180,6 +181,7 @@ struct Reporter {
 impl Reporter {
     async fn run(mut self, mut reached: watch::Receiver<u64>) {
         let mut role = self.registration.broker.role();
+        let mut health = self.registration.broker.group.health();
         let mut topics = self.registration.broker.view().topics_changed();
         let mut client = match self.registration.connect(&self.address) {
             Ok(client) => client,
@@ -190,6 +192,7 @@ impl Reporter {
         };
         loop {
             role.mark_unchanged();
+            health.mark_unchanged();
             topics.mark_unchanged();
             reached.mark_unchanged();
             let pause = if self.tell(&mut client).await { HEARTBEAT } else { RETRY_PAUSE };
@@ -197,6 +200,7 @@ impl Reporter {
             tokio::select! {
                 () = sleep_until(next) => (),
                 Ok(()) = role.changed() => (),
+                Ok(()) = health.changed() => (),
                 Ok(()) = topics.changed() => tokio::time::sleep(CHANGES_MERGE).await,
                 Ok(()) = reached.changed() => self.told_version = None,
             }
@@ -223,7 +227,13 @@ impl Reporter {
                 !response.topics_wanted
             }
             Ok(Err(status)) => self.note_away(&status.to_string()),
-            Err(_) => self.note_away("no answer in time"),
+            Err(_) => {
+                // The connection may be dead without having been closed.
+                if let Ok(fresh) = self.registration.connect(&self.address) {
+                    *client = fresh;
+                }
+                self.note_away("no answer in time")
+            }
         }
     }
 
@@ -253,12 +263,12 @@ impl Reporter {
     }
 }
 
-fn wire_role(role: &Role) -> registry::Role {
+fn wire_role(role: &Role, has_quorum: bool) -> registry::Role {
     match role.kind {
-        RoleKind::Leader => registry::Role::Leader,
+        RoleKind::Leader if has_quorum => registry::Role::Leader,
         RoleKind::Follower => registry::Role::Follower,
         RoleKind::Learner => registry::Role::Learner,
-        RoleKind::Candidate => registry::Role::Candidate,
+        RoleKind::Leader | RoleKind::Candidate => registry::Role::Candidate,
     }
 }
 

@@ -23,7 +23,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is more than 256 MiB behind its leader"
       - alert: NodeMissing
-        expr: raftmq_namesrv_nodes < max_over_time(raftmq_namesrv_nodes[1h])
+        expr: raftmq_namesrv_nodes_down > 0
         for: 1m
         labels: {severity: warning}
         annotations:

@@ -9,6 +9,7 @@ use proto::{
     ClientId, header,
     hop::{self, CallId},
     operator,
+    scope::Scope,
     v2::Language,
 };
 use tonic::{
@@ -42,6 +43,8 @@ pub struct Caller {
     pub call: Option<CallId>,
     /// An administrator's proof, which travels along: see [`proto::operator`].
     pub operator: Option<AsciiMetadataValue>,
+    /// What an admin call is limited to.
+    pub scope: Scope,
 }
 
 /// How long a caller without a deadline of its own is served.
@@ -71,6 +74,7 @@ impl Caller {
             hop: metadata.contains_key(hop::HOP),
             call: metadata.contains_key(hop::HOP).then(|| hop::call(metadata)).flatten(),
             operator: metadata.get(operator::PROOF).cloned(),
+            scope: Scope::read(metadata),
         }
     }
 
@@ -87,6 +91,7 @@ impl Caller {
             hop: false,
             call: None,
             operator: None,
+            scope: Scope::default(),
         }
     }
 

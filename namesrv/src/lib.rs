@@ -16,5 +16,6 @@ pub mod config;
 pub mod grpc;
 pub mod metrics;
 pub mod registry;
+mod routes;
 pub mod server;
 pub mod state;

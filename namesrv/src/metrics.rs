@@ -14,6 +14,7 @@ pub(crate) struct Sample {
     pub(crate) groups: usize,
     pub(crate) leaders: usize,
     pub(crate) nodes: usize,
+    pub(crate) nodes_down: usize,
     pub(crate) topics: usize,
     pub(crate) clients: usize,
     pub(crate) forwarded: u64,
@@ -28,6 +29,7 @@ pub struct Metrics {
     groups: Gauge,
     leaders: Gauge,
     nodes: Gauge,
+    nodes_down: Gauge,
     topics: Gauge,
     clients: Gauge,
     forwarded: Counter,
@@ -50,6 +52,7 @@ impl Default for Metrics {
         let groups = gauge("groups", "Broker groups with a living node");
         let leaders = gauge("leaders", "Broker groups with a known leader");
         let nodes = gauge("nodes", "Living broker nodes");
+        let nodes_down = gauge("nodes_down", "Members of broker groups that do not report");
         let topics = gauge("topics", "Topics with a route");
         let clients = gauge("clients", "Clients of this access point");
         Self {
@@ -59,6 +62,7 @@ impl Default for Metrics {
             groups,
             leaders,
             nodes,
+            nodes_down,
             topics,
             clients,
             forwarded,
@@ -79,6 +83,7 @@ impl Metrics {
             (&self.groups, sample.groups),
             (&self.leaders, sample.leaders),
             (&self.nodes, sample.nodes),
+            (&self.nodes_down, sample.nodes_down),
             (&self.topics, sample.topics),
             (&self.clients, sample.clients),
         ];

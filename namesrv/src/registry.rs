@@ -22,6 +22,8 @@ use proto::{
     wire,
 };
 
+use crate::routes::{self, Routes};
+
 /// A node that says nothing for this long is dead. Three heartbeats.
 pub const DEAD_AFTER: Duration = Duration::from_secs(15);
 
@@ -128,7 +130,10 @@ impl Registry {
             *group = Group::default();
             self.topics = None;
         }
-        group.cluster.clone_from(&report.cluster);
+        if group.cluster != report.cluster {
+            group.cluster.clone_from(&report.cluster);
+            self.topics = None;
+        }
         group.group_id.clone_from(&report.group_id);
         group.left.remove(&report.node_id);
         group.nodes.insert(report.node_id, Node::of(name, now, report));
@@ -175,10 +180,28 @@ impl Registry {
     pub fn view(&mut self) -> View {
         let groups = self.groups.values().filter_map(Group::view);
         let groups = groups.map(|group| (group.broker_name.clone(), Arc::new(group))).collect();
-        let topics = self.topics.get_or_insert_with(|| {
-            Arc::new(newest(self.groups.values().flat_map(|group| &group.topics.routes)))
-        });
-        View { groups, topics: Arc::clone(topics) }
+        let topics = self.topics.take().unwrap_or_else(|| Arc::new(self.all_routes()));
+        View { groups, topics: Arc::clone(self.topics.insert(topics)) }
+    }
+
+    /// The topics of one cluster.
+    pub(crate) fn routes_of(&self, cluster: &str) -> Routes {
+        let groups = self.groups.values().filter(|group| group.cluster == cluster);
+        newest(groups.flat_map(|group| &group.topics.routes))
+    }
+
+    fn all_routes(&self) -> Routes {
+        let mut clusters = BTreeMap::new();
+        for group in self.groups.values() {
+            clusters
+                .entry(group.cluster.as_str())
+                .or_insert_with(|| self.routes_of(&group.cluster));
+        }
+        routes::merge(&clusters, |cluster, name| {
+            self.groups
+                .get(name)
+                .is_some_and(|group| group.cluster != cluster && group.topics.version.is_some())
+        })
     }
 
     /// Nodes heard of within [`DEAD_AFTER`].

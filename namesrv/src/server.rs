@@ -107,7 +107,7 @@ impl NameServer {
         });
         if let Some(endpoint) = self.config.otlp_endpoint().map_err(Error::Otlp)? {
             let first = self.addresses().ok().and_then(|addresses| addresses.first().copied());
-            let instance = first.map(|address| address.to_string());
+            let instance = first.map(instance_id);
             let node = otlp::Node {
                 service: "raftmq-namesrv",
                 cluster: String::new(),
@@ -161,6 +161,14 @@ impl NameServer {
     }
 }
 
+/// The listen address, with the host name in place of a wildcard that all machines share.
+fn instance_id(address: SocketAddr) -> String {
+    match std::fs::read_to_string("/proc/sys/kernel/hostname") {
+        Ok(host) if address.ip().is_unspecified() => format!("{}:{}", host.trim(), address.port()),
+        _ => address.to_string(),
+    }
+}
+
 async fn listen(address: &str) -> Result<TcpListener, Error> {
     TcpListener::bind(address)
         .await
@@ -199,6 +207,12 @@ impl Pages for Shown {
             groups: view.groups.len(),
             leaders: view.groups.values().filter(|group| group.leader_id.is_some()).count(),
             nodes: self.state.nodes(),
+            nodes_down: view
+                .groups
+                .values()
+                .flat_map(|group| &group.members)
+                .filter(|member| !member.alive)
+                .count(),
             topics: view.topics.len(),
             clients: self.gateway.clients(),
             forwarded: self.gateway.hops().count(),

@@ -8,7 +8,7 @@ use std::{
 
 use gateway::{Directory, Shared, TopicRoute, directory::View};
 use proto::{
-    BrokerName, Topic,
+    Topic,
     registry::{self, RegisterRequest, RegisterResponse, SnapshotResponse, UnregisterRequest},
 };
 use tokio::{
@@ -31,18 +31,6 @@ pub struct Told {
 
 fn is_wanted(cluster: &str, name: &str) -> bool {
     cluster.is_empty() || cluster == name
-}
-
-/// Topics with a group in the cluster, or with one that is not known.
-fn topics(cluster: &str, view: &View) -> Vec<registry::TopicRoute> {
-    let in_cluster = |name: &BrokerName| {
-        view.groups.get(name).is_none_or(|group| is_wanted(cluster, &group.cluster))
-    };
-    let wanted =
-        view.topics.values().filter(|topic| topic.placement.iter().any(|(n, _)| in_cluster(n)));
-    let mut topics: Vec<_> = wanted.map(|topic| topic.to_wire()).collect();
-    topics.sort_by(|a, b| a.topic.cmp(&b.topic));
-    topics
 }
 
 /// What one NameServer holds in memory; nothing of it is on disk.
@@ -97,7 +85,7 @@ impl State {
         let version = *self.directory.changed().borrow();
         let view = self.directory.view();
         let mut snapshot = self.groups(cluster, listener, version, &view);
-        snapshot.topics = topics(cluster, &view);
+        snapshot.topics = self.topics(cluster, &view);
         snapshot
     }
 
@@ -118,9 +106,20 @@ impl State {
         };
         news.topics_same = topics_same;
         if !topics_same {
-            news.topics = topics(cluster, &view);
+            news.topics = self.topics(cluster, &view);
         }
         (news, Told { version, topics: Arc::clone(&view.topics) })
+    }
+
+    /// The topics of a cluster, or of all when the name is empty.
+    fn topics(&self, cluster: &str, view: &View) -> Vec<registry::TopicRoute> {
+        let routes = match cluster {
+            "" => Arc::clone(&view.topics),
+            _ => Arc::new(self.registry.lock().expect("no holder panics").routes_of(cluster)),
+        };
+        let mut topics: Vec<_> = routes.values().map(|topic| topic.to_wire()).collect();
+        topics.sort_by(|a, b| a.topic.cmp(&b.topic));
+        topics
     }
 
     fn groups(

@@ -19,6 +19,7 @@ pub mod operator;
 pub mod position;
 pub mod recall_handle;
 pub mod receipt_handle;
+pub mod scope;
 mod send_message;
 pub mod text;
 pub mod transaction_id;

@@ -22,6 +22,7 @@ use crate::clock_monitor::ClockMonitor;
 use crate::detector::{Detector, Watch};
 use crate::drain::Keeper as DrainKeeper;
 use crate::failure::{Chain, Failure, Panicked};
+use crate::health::HealthMonitor;
 use crate::log_store::LogStore;
 use crate::log_view::LogView;
 use crate::machine::{Machine, Surroundings};
@@ -381,6 +382,17 @@ fn say_membership(config: &Config, raft: &RaftNode) {
     }
 }
 
+fn health_monitor(parts: &Parts, raft: &RaftNode) -> HealthMonitor {
+    HealthMonitor {
+        raft: raft.clone(),
+        local: parts.local.clone(),
+        presence: parts.presence.clone(),
+        role: parts.role.subscribe(),
+        health: parts.health.clone(),
+        max_ack_age: 2 * parts.config.timing.election_max,
+    }
+}
+
 fn changer(parts: &Parts, raft: &RaftNode) -> Changer {
     let transfer = Transfer {
         raft: raft.clone(),
@@ -477,7 +489,7 @@ impl Services {
             let failure = parts.failure.clone();
             let (suspicion, raft) = (suspicion.clone(), raft.clone());
             tasks.spawn(async move {
-                rehabilitate(&raft, suspect, patience).await;
+                rehabilitate(&raft, suspect, patience, config.flush).await;
                 let group = *local.group.get().expect("the log of a group was opened");
                 // A node that cannot keep this in mind goes on as a suspect.
                 match note_log(&config, group, synced_by(&config)) {
@@ -511,6 +523,7 @@ impl Services {
             local: parts.local.clone(),
         };
         tasks.spawn(preference.run());
+        tasks.spawn(health_monitor(parts, &raft).run());
         let (clock, local) = (parts.clock.clone(), parts.local.clone());
         tasks.spawn(ClockMonitor { clock, log, local, transfer: changer.transfer.clone() }.run());
         let consensus = Consensus { raft, detector, suspicion, space, receiver, changer };

@@ -143,6 +143,11 @@ impl<O: Send + 'static> Group<O> {
         self.inner.parts.role.subscribe()
     }
 
+    /// Whether this node is in contact with a quorum, and which members are down.
+    pub fn health(&self) -> watch::Receiver<crate::Health> {
+        self.inner.parts.health.subscribe()
+    }
+
     pub fn status(&self) -> Status {
         self.inner.status()
     }

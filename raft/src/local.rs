@@ -44,6 +44,8 @@ pub(crate) struct Local {
     preferred: bool,
     /// The layer above could do nothing as a leader now.
     unfit: AtomicBool,
+    /// This node leads, and a quorum acknowledged that recently.
+    leads_quorum: AtomicBool,
     /// Its wall clock disagrees with the quorum's.
     clock_wrong: AtomicBool,
 }
@@ -72,8 +74,17 @@ impl Local {
             drain: Arc::default(),
             preferred: config.preferred_leader,
             unfit: AtomicBool::new(false),
+            leads_quorum: AtomicBool::new(false),
             clock_wrong: AtomicBool::new(false),
         }
+    }
+
+    pub(crate) fn set_leads_quorum(&self, leads: bool) {
+        self.leads_quorum.store(leads, Ordering::Relaxed);
+    }
+
+    pub(crate) fn leads_quorum(&self) -> bool {
+        self.leads_quorum.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_fit_to_lead(&self, fit: bool) {

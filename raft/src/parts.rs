@@ -52,6 +52,7 @@ pub(crate) struct Parts {
     pub backups: Arc<tokio::sync::Mutex<()>>,
     pub failure: Failure,
     pub role: watch::Sender<Role>,
+    pub health: watch::Sender<crate::Health>,
     pub stop: watch::Sender<bool>,
 }
 
@@ -87,6 +88,7 @@ impl Parts {
             backups: Arc::default(),
             failure: Failure::default(),
             role,
+            health: watch::Sender::default(),
             stop: watch::Sender::new(false),
         }
     }

@@ -10,11 +10,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use commitlog::{CommitLog, Disk, FileDisk, Identity, Recovered};
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _};
+use proto::limits::PEER_DESCRIPTOR_SHARE;
+use rustix::process::{Resource, getrlimit};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::server::{Router, TcpIncoming};
 use tonic::transport::{Channel, Endpoint, Error as TransportError};
+
+/// The pause after a failed accept, which usually fails again at once.
+const ACCEPT_BACKOFF: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// The ground of one node. The operating system is one.
 pub trait Platform: Debug + Send + Sync + 'static {
@@ -113,6 +118,17 @@ impl Port for TcpListener {
         stop: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), TransportError>> {
         let incoming = TcpIncoming::from(*self).with_nodelay(Some(true));
-        calls.serve_with_incoming_shutdown(incoming, stop).boxed()
+        let incoming = incoming.then(async |accepted| {
+            if let Err(error) = &accepted {
+                tracing::warn!(%error, "accept a connection on the Raft port");
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
+            }
+            accepted
+        });
+        let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        let limit = usize::try_from(descriptors / PEER_DESCRIPTOR_SHARE).unwrap_or(usize::MAX);
+        calls
+            .serve_with_incoming_shutdown(crate::connections::bounded(incoming, limit), stop)
+            .boxed()
     }
 }

@@ -59,7 +59,12 @@ impl Suspicion {
 
 /// Waits until the node has caught up with a leader; one that was not synced, for `patience` at the
 /// most.
-pub(crate) async fn rehabilitate(raft: &RaftNode, suspect: Suspect, patience: Duration) {
+pub(crate) async fn rehabilitate(
+    raft: &RaftNode,
+    suspect: Suspect,
+    patience: Duration,
+    flush: crate::Flush,
+) {
     let started = Instant::now();
     let recovered = match suspect {
         Suspect::Unsynced => {
@@ -82,6 +87,10 @@ pub(crate) async fn rehabilitate(raft: &RaftNode, suspect: Suspect, patience: Du
     match recovered {
         Ok(Ok(_)) => tracing::info!(after = ?started.elapsed(), "caught up, voting again"),
         Ok(Err(error)) => tracing::warn!(%error, "stopped before this node had caught up"),
+        // The usual first start of a restored group.
+        Err(_) if flush == crate::Flush::Sync => {
+            tracing::warn!(after = ?started.elapsed(), "no leader: voting again with the entries that this node has");
+        }
         Err(_) => tracing::error!(
             after = ?started.elapsed(),
             "no leader: voting again; what only this node had acknowledged may be lost"

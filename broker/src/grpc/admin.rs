@@ -279,7 +279,7 @@ impl Admin for LocalAdmin {
 
     async fn list_groups(
         &self,
-        _: Request<ListGroupsRequest>,
+        request: Request<ListGroupsRequest>,
     ) -> Result<Response<ListGroupsResponse>, Status> {
         self.leading()?;
         let group = |(group, config): (ConsumerGroup, command::GroupConfig)| {
@@ -300,7 +300,11 @@ impl Admin for LocalAdmin {
                 exponential_backoff,
             }
         };
-        Ok(Response::new(match self.broker.list_groups(deadline()).await {
+        let groups = match Caller::of(&request).scope.group {
+            Some(only) => self.broker.find_group(only, deadline()).await.map(Vec::from_iter),
+            None => self.broker.list_groups(deadline()).await,
+        };
+        Ok(Response::new(match groups {
             Ok(groups) => {
                 ListGroupsResponse { error: None, groups: groups.into_iter().map(group).collect() }
             }
@@ -451,12 +455,14 @@ impl Admin for LocalAdmin {
             client_address: directory::member(member).address_at(listener).to_owned(),
             voter: member.voter,
         };
+        let health = self.broker.group.health().borrow().clone();
         let group = GroupStatus {
+            down_node_ids: health.down.iter().map(|node| node.0).collect(),
             cluster: self.cluster.clone(),
             broker_name: self.broker.name().to_string(),
             group_id: status.group_id.map(|id| id.to_string()).unwrap_or_default(),
             term: status.term.0,
-            leader_id: status.leader.map_or(0, |node| node.0),
+            leader_id: status.leader.filter(|_| !health.quorum_lost).map_or(0, |node| node.0),
             members: status.members.iter().map(member).collect(),
             flush: self.flush.to_owned(),
         };

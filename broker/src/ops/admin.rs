@@ -175,6 +175,16 @@ impl Broker {
         self.catch_up(deadline).await?;
         Ok(self.view.consumer_groups())
     }
+
+    /// One entry of [`Self::list_groups`].
+    pub(crate) async fn find_group(
+        &self,
+        group: ConsumerGroup,
+        deadline: Instant,
+    ) -> Result<Option<(ConsumerGroup, GroupConfig)>, Error> {
+        self.catch_up(deadline).await?;
+        Ok(self.view.consumer_group(&group).map(|config| (group, config)))
+    }
 }
 
 fn check_backoff(backoff: &Backoff) -> Result<(), Error> {

@@ -37,7 +37,8 @@ impl Broker {
             let letters = dead_letter_topic(&group);
             let ends = self.view.queue_ends(&letters).into_iter();
             let given_up = ends.map(|(_, _, end)| end.0).sum::<u64>();
-            if given_up > 0 {
+            // The series starts at 0, so that the first dead letters are an increase.
+            if given_up > 0 || standing.dead_letters.len() < PLACES {
                 standing.dead_letters.insert((group.clone(), letters), given_up);
             }
             if standing.lags.len() < PLACES {

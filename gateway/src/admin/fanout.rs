@@ -49,8 +49,23 @@ impl<D: Directory> AdminFanout<D> {
         Self { forwarder: Forwarder { local: NoLocal, directory, channels, hops: Hops::default() } }
     }
 
+    /// The broker groups in the caller's scope.
     pub(super) async fn groups(&self, caller: &Caller) -> Result<Vec<BrokerName>, Error> {
-        self.forwarder.some_groups(caller, HOLD).await.map_err(|refusal| refusal.to_admin())
+        let groups = self.forwarder.some_groups(caller, HOLD).await;
+        let mut groups = groups.map_err(|refusal| refusal.to_admin())?;
+        let Some(wanted) = &caller.scope.cluster else { return Ok(groups) };
+        // With one cluster, a group that is known only from a topic's placement belongs to it.
+        if groups.iter().filter_map(|name| self.cluster_of(name)).any(|other| other != *wanted) {
+            groups.retain(|name| self.cluster_of(name).as_ref() == Some(wanted));
+        }
+        if groups.is_empty() {
+            return Err(rejected(format!("there is no cluster {wanted:?}")));
+        }
+        Ok(groups)
+    }
+
+    pub(super) fn cluster_of(&self, name: &BrokerName) -> Option<String> {
+        self.forwarder.directory.group(name).map(|group| group.cluster.clone())
     }
 
     pub(super) async fn call<O: Operation>(
@@ -60,7 +75,13 @@ impl<D: Directory> AdminFanout<D> {
         repeat: Repeat,
         request: O::Request,
     ) -> Result<O::Response, Error> {
-        let metadata = MetadataMap::new();
+        if let Some(wanted) = &caller.scope.cluster
+            && self.cluster_of(group).is_some_and(|other| other != *wanted)
+        {
+            return Err(rejected(format!("broker {group} is not in cluster {wanted:?}")));
+        }
+        let mut metadata = MetadataMap::new();
+        caller.scope.write(&mut metadata);
         let passage =
             Passage { caller, metadata: &metadata, group, repeat, hold: HOLD, elsewhere: false };
         self.forwarder.call::<O>(&passage, request).await.map_err(|refusal| refusal.to_admin())
@@ -182,6 +203,7 @@ fn group_status(group: &GroupView, listener: usize) -> GroupStatus {
         leader_id: group.leader_id.unwrap_or(0),
         members: members.collect(),
         flush: String::new(),
+        down_node_ids: group.members.iter().filter(|m| !m.alive).map(|m| m.node_id).collect(),
     }
 }
 

@@ -35,7 +35,9 @@ impl<D: Directory> AdminFanout<D> {
     }
 
     async fn known_group(&self, caller: &Caller, name: &str) -> Result<GroupConfig, Error> {
-        let known = self.known_groups(caller).await?.into_iter().find(|group| group.group == name);
+        let mut caller = caller.clone();
+        caller.scope.group = name.parse().ok();
+        let known = self.known_groups(&caller).await?.into_iter().find(|group| group.group == name);
         Ok(known.unwrap_or_default())
     }
 

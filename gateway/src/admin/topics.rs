@@ -1,5 +1,7 @@
 //! Where a topic lives: created, changed, extended to further broker groups, and taken out of one.
 
+use std::collections::BTreeMap;
+
 use futures::future::join_all;
 use proto::{
     BrokerName, Topic,
@@ -72,7 +74,31 @@ impl<D: Directory> AdminFanout<D> {
             let answer = self.call::<DescribeTopic>(caller, group, Repeat::Safe, question).await;
             (group.clone(), answer)
         });
-        Seen(join_all(calls).await)
+        let mut seen = Seen(join_all(calls).await);
+        let placement = self.placement(&seen);
+        for route in seen.0.iter_mut().filter_map(|(_, answer)| answer.as_mut().ok()?.as_mut()) {
+            route.placement.clone_from(&placement);
+        }
+        seen
+    }
+
+    /// The topic's hosts. In each cluster, the newest version says which of its groups they are.
+    fn placement(&self, seen: &Seen) -> Vec<(BrokerName, u32)> {
+        let routes = seen.0.iter().filter_map(|(name, answer)| {
+            Some((self.cluster_of(name), answer.as_ref().ok()?.as_ref()?))
+        });
+        let mut routes: Vec<_> = routes.collect();
+        routes.sort_by_key(|(_, route)| route.version);
+        let is_silent =
+            |host: &BrokerName| seen.0.iter().any(|(name, answer)| name == host && answer.is_err());
+        let mut placement = BTreeMap::new();
+        for (cluster, route) in BTreeMap::from_iter(routes) {
+            let hosts = route.placement.iter().filter(|(host, _)| {
+                is_silent(host) || self.cluster_of(host).is_none_or(|own| Some(own) == cluster)
+            });
+            placement.extend(hosts.cloned());
+        }
+        placement.into_iter().collect()
     }
 
     /// The topic as its leaders have it.

@@ -33,8 +33,8 @@ const POLL: Duration = Duration::from_millis(100);
 /// is gone decides how soon a new leader is elected.
 const EAGER_POLL: Duration = Duration::from_millis(15);
 const EAGER_FOR: Duration = Duration::from_secs(2);
-/// Peers report their clocks every second; an older reading is not used.
-const MAX_CLOCK_AGE: Duration = Duration::from_secs(3);
+/// Peers report every second; an older report is not used.
+const MAX_REPORT_AGE: Duration = Duration::from_secs(3);
 
 /// What is known of a peer's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +65,10 @@ struct Peer {
     disk: Option<(DiskSpace, Instant)>,
     /// Its wall clock, if its release reports one, and when that report arrived.
     clock: Option<(Option<Timestamp>, Instant)>,
+    /// When it last reported that it leads a quorum; `None` if it has denied that since.
+    led_quorum: Option<Instant>,
+    /// Why the last attempt to connect failed, as it was logged.
+    dial_error: Option<io::ErrorKind>,
     /// Why it cannot be talked to.
     mismatch: Option<Mismatch>,
 }
@@ -80,6 +84,8 @@ const UNKNOWN: Peer = Peer {
     born_in_term: 0,
     disk: None,
     clock: None,
+    led_quorum: None,
+    dial_error: None,
     mismatch: None,
 };
 
@@ -212,7 +218,16 @@ impl Presence {
     pub(crate) fn clock(&self, node: NodeId, own: Timestamp) -> Option<Timestamp> {
         let (time, at) = self.peers.lock().expect("no holder panics").get(&node)?.clock?;
         let age = at.elapsed();
-        (age <= MAX_CLOCK_AGE).then(|| time.map_or(own, |time| time.plus(age)))
+        (age <= MAX_REPORT_AGE).then(|| time.map_or(own, |time| time.plus(age)))
+    }
+
+    /// Whether a peer recently reported that it leads a quorum.
+    pub(crate) fn leads_quorum(&self, node: NodeId) -> bool {
+        let peers = self.peers.lock().expect("no holder panics");
+        peers
+            .get(&node)
+            .and_then(|peer| peer.led_quorum)
+            .is_some_and(|at| at.elapsed() <= MAX_REPORT_AGE)
     }
 
     fn told_disk(&self, peer: NodeId, space: DiskSpace) {
@@ -349,6 +364,9 @@ impl Watcher {
             self.note_removed(response.removed);
             self.presence.set_wishes(self.link.node, response.drained, response.preferred);
             self.presence.set_clock(self.link.node, response.wall_clock_ms);
+            // An older release does not report this, and is trusted while it is connected.
+            let led = response.leads_quorum.unwrap_or(true).then(Instant::now);
+            self.presence.update(self.link.node, |peer| peer.led_quorum = led);
             let boot_id = response.boot_id;
             let space = DiskSpace { total: response.disk_total, free: response.disk_free };
             self.presence.told_disk(self.link.node, space);
@@ -365,10 +383,22 @@ impl Watcher {
     }
 
     async fn dial(&self) -> Dialled {
-        match timeout(DIAL_TIMEOUT, self.platform.dial(&self.link.addr)).await {
-            Ok(Ok(())) => Dialled::Connected,
-            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Dialled::Refused,
-            Ok(Err(_)) | Err(_) => Dialled::Unclear,
+        let dialled = timeout(DIAL_TIMEOUT, self.platform.dial(&self.link.addr)).await;
+        let error = dialled.unwrap_or_else(|elapsed| Err(elapsed.into())).err();
+        let kind = error.as_ref().map(io::Error::kind);
+        let mut before = None;
+        self.presence
+            .update(self.link.node, |peer| before = std::mem::replace(&mut peer.dial_error, kind));
+        match error {
+            None => Dialled::Connected,
+            Some(_) if kind == Some(io::ErrorKind::ConnectionRefused) => Dialled::Refused,
+            Some(error) => {
+                if before != kind {
+                    let (peer, address) = (self.link.node, &self.link.addr);
+                    tracing::warn!(%peer, %address, %error, "cannot resolve or reach a peer");
+                }
+                Dialled::Unclear
+            }
         }
     }
 }

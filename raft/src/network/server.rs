@@ -208,6 +208,7 @@ impl Raft for Server {
                 preferred: local.is_preferred(),
                 disk_total,
                 disk_free,
+                leads_quorum: Some(local.leads_quorum()),
                 wall_clock_ms: Some(proto::clock::wall_now().0),
             };
             Some((Ok(sign), (ticks, local)))

@@ -265,6 +265,7 @@ impl Admin for Fake {
             voter: true,
         };
         let group = admin::GroupStatus {
+            down_node_ids: Vec::new(),
             cluster: "DefaultCluster".into(),
             broker_name: "broker-a".into(),
             term: 4,

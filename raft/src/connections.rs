@@ -1,4 +1,4 @@
-//! A bound on client connections: one too many is closed before it can ask for anything.
+//! A bound on connections: one too many is closed before it can ask for anything.
 
 use std::{
     io,
