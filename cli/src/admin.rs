@@ -7,6 +7,7 @@ use std::{future::Future, path::PathBuf, time::Duration};
 use anyhow::Result;
 use clap::Parser;
 use proto::admin::{ClusterStatusRequest, GroupStatus, admin_client::AdminClient};
+use proto::scope::Scope;
 use tonic::{Request, Response, Status, transport::Channel};
 
 use self::operator::Operator;
@@ -63,6 +64,9 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// For what a node does for as long as its disk takes.
 const LONG_CALL_TIMEOUT: Duration = Duration::from_mins(10);
 
+/// The largest response: one page of messages from each of many brokers.
+const MAX_RESPONSE_BYTES: usize = 1 << 30;
+
 #[derive(Debug, Parser)]
 #[command(name = "mqadmin", version, about = "Administers a RaftMQ cluster.")]
 pub struct Args {
@@ -90,6 +94,10 @@ pub struct Args {
 
 /// Carries out one command.
 pub async fn run(args: Args) -> Result<Report> {
+    run_in(args, None).await
+}
+
+async fn run_in(args: Args, cluster: Option<&str>) -> Result<Report> {
     match args.command {
         Command::Completion(command) => return command.run(),
         Command::LocalCluster(command) => return command.run(args.json).await,
@@ -97,12 +105,14 @@ pub async fn run(args: Args) -> Result<Report> {
     }
     let operator = Operator::new(args.secret_file.as_deref())?;
     let (channel, address) = connect::dial(&args.namesrv).await?;
-    let session = Session { client: AdminClient::new(channel.clone()), channel, address, operator };
+    let session = Session::new(channel, address, operator).within(cluster).await?;
     args.command.run(&session, &args.namesrv, args.json).await
 }
 
 /// One connection to an access point.
+#[derive(Clone)]
 struct Session {
+    scope: Scope,
     client: AdminClient<Channel>,
     channel: Channel,
     address: String,
@@ -110,6 +120,24 @@ struct Session {
 }
 
 impl Session {
+    fn new(channel: Channel, address: String, operator: Operator) -> Self {
+        let client =
+            AdminClient::new(channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
+        Self { scope: Scope::default(), client, channel, address, operator }
+    }
+
+    /// A session whose calls concern only this cluster, which must exist.
+    async fn within(&self, cluster: Option<&str>) -> Result<Self> {
+        let mut session = self.clone();
+        if let Some(cluster) = cluster
+            && self.scope.cluster.as_deref() != Some(cluster)
+        {
+            cluster::brokers_of(self, cluster).await?;
+            session.scope.cluster = Some(cluster.to_owned());
+        }
+        Ok(session)
+    }
+
     /// Makes one call with a deadline.
     async fn call<Q, A, F>(
         &self,
@@ -145,6 +173,7 @@ impl Session {
     {
         let mut request = self.operator.lasting_request(request);
         request.set_timeout(timeout);
+        self.scope.write(request.metadata_mut());
         match rpc(self.client.clone(), request).await {
             Ok(response) => Ok(response.into_inner()),
             Err(status) => Err(Failure::of_status(&status, &self.address)),
@@ -156,6 +185,9 @@ impl Session {
             .call(ClusterStatusRequest {}, |mut c, r| async move { c.cluster_status(r).await })
             .await?;
         Failure::of(answer.error)?;
-        Ok(answer.groups)
+        let wanted = |group: &GroupStatus| {
+            self.scope.cluster.as_ref().is_none_or(|name| group.cluster == *name)
+        };
+        Ok(answer.groups.into_iter().filter(wanted).collect())
     }
 }

@@ -7,6 +7,8 @@ use tonic::transport::{Channel, Endpoint};
 
 /// How long one address may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Between pings during a call, which end it if the connection has gone silent.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Enough that a batch of large messages is not held up by flow control.
 const WINDOW_BYTES: u32 = 8 << 20;
 
@@ -28,9 +30,15 @@ pub async fn dial(list: &str) -> Result<(Channel, String)> {
         bail!("no address given; an address is HOST:PORT, for instance 127.0.0.1:9876");
     }
     bail!(
-        "{}; is a NameServer or a broker listening there? (`broker --dev` starts one)",
+        "{}; is a NameServer or a broker listening there? (for `broker --dev`, give -n 127.0.0.1:8081)",
         refusals.join("; ")
     )
+}
+
+/// The socket addresses of `HOST:PORT`; none if it does not resolve in time.
+pub(crate) async fn resolve(address: &str) -> Vec<std::net::SocketAddr> {
+    let found = tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::lookup_host(address)).await;
+    found.into_iter().flatten().flatten().collect()
 }
 
 /// Connects to `HOST:PORT` over plaintext HTTP/2.
@@ -39,6 +47,7 @@ pub async fn dial_one(address: &str) -> Result<Channel> {
         .with_context(|| format!("{address:?} is not an address such as 127.0.0.1:9876"))?
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
+        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES);
     endpoint.connect().await.with_context(|| format!("connect to {address}"))

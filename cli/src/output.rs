@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use comfy_table::{LineStyle, Table, TableStyle};
+use proto::text::escaped;
 use serde_json::Value;
 
 /// The result of one command.
@@ -12,6 +13,8 @@ pub struct Report {
     json: Value,
     /// Why the command fails although it has something to show.
     failed: Option<String>,
+    /// The failure is one that a retry may get past.
+    pub(crate) retryable: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -35,19 +38,26 @@ impl Rows {
     /// Adds a row of as many cells as the header has.
     pub fn push<const N: usize>(&mut self, cells: [String; N]) {
         assert_eq!(N, self.header.len(), "a row has a cell for each column");
-        self.rows.push(cells.into());
+        self.rows.push(cells.map(|cell| escaped(&cell)).into());
     }
 }
 
 impl Report {
     /// A report that programs see as this.
     pub fn new(json: Value) -> Self {
-        Self { parts: Vec::new(), json, failed: None }
+        Self { parts: Vec::new(), json, failed: None, retryable: false }
     }
 
     #[must_use]
     pub fn line(mut self, text: impl Into<String>) -> Self {
-        self.parts.push(Part::Line(text.into()));
+        self.parts.push(Part::Line(escaped(&text.into())));
+        self
+    }
+
+    /// Adds the program's own text of several lines.
+    #[must_use]
+    pub(crate) fn document(mut self, text: &str) -> Self {
+        self.parts.push(Part::Line(escaped_lines(text)));
         self
     }
 
@@ -62,6 +72,12 @@ impl Report {
     pub fn failing(mut self, why: impl Into<String>) -> Self {
         self.failed = Some(why.into());
         self
+    }
+
+    /// Like [`Self::failing`], with the exit code of a command that was not done.
+    #[must_use]
+    pub(crate) fn not_done(self, why: String) -> Self {
+        Self { retryable: true, ..self.failing(why) }
     }
 
     /// What programs see.
@@ -88,6 +104,12 @@ impl Report {
         };
         self.parts.iter().map(show).collect::<Vec<_>>().join("\n")
     }
+}
+
+/// Escapes everything but line feeds and tabs.
+pub(crate) fn escaped_lines(text: &str) -> String {
+    let line = |line: &str| line.split('\t').map(escaped).collect::<Vec<_>>().join("\t");
+    text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
 /// One line under the header, so that a screen holds as many rows as it can.

@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use crate::{failure, output::Report};
+use crate::{
+    failure,
+    output::{Report, escaped_lines},
+};
 
 /// Moves the cursor home and clears what is below.
 const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
@@ -41,6 +44,12 @@ where
     }
 }
 
+/// Prints a warning on standard error.
+#[expect(clippy::print_stderr, reason = "a command line tool talks to the terminal")]
+pub(crate) fn warn(text: &str) {
+    eprintln!("warning: {}", proto::text::escaped(text));
+}
+
 /// Prints the result and returns the code to exit with.
 #[expect(clippy::print_stderr, reason = "a command line tool talks to the terminal")]
 pub fn finish(program: &str, result: anyhow::Result<Report>, as_json: bool) -> ExitCode {
@@ -50,6 +59,9 @@ pub fn finish(program: &str, result: anyhow::Result<Report>, as_json: bool) -> E
             match report.write(as_json, &mut out).and_then(|()| out.flush()) {
                 Ok(()) => match report.failure() {
                     None => return ExitCode::SUCCESS,
+                    Some(why) if report.retryable => {
+                        failure::Failure::NotDone(why.to_owned()).into()
+                    }
                     Some(why) => anyhow::Error::msg(why.to_owned()),
                 },
                 // Whoever reads has seen enough, as in `mqadmin topicList | head -1`.
@@ -61,6 +73,6 @@ pub fn finish(program: &str, result: anyhow::Result<Report>, as_json: bool) -> E
         }
         Err(error) => error,
     };
-    eprintln!("{program}: {error:#}");
+    eprintln!("{program}: {}", escaped_lines(&format!("{error:#}")));
     failure::exit_code(&error)
 }

@@ -13,7 +13,7 @@ use proto::{
 };
 use serde_json::json;
 
-use super::{Session, cluster, members::Consent};
+use super::{Session, members::Consent};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -23,7 +23,7 @@ use crate::{
 pub struct DeleteTopic {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
-    /// Must exist; the topic is deleted on all brokers.
+    /// Only in this cluster.
     #[arg(short = 'c', long = "clusterName", conflicts_with = "broker")]
     cluster: Option<String>,
     /// On this broker alone: the topic must be closed there (updateTopic -b BROKER -w 0) and all its
@@ -42,7 +42,7 @@ impl DeleteTopic {
         if let Some(broker) = &self.broker {
             return self.retire(session, broker).await;
         }
-        check_cluster(session, self.cluster.as_deref()).await?;
+        let session = &session.within(self.cluster.as_deref()).await?;
         self.consent.get(&format!("delete topic {} with its messages", self.topic))?;
         let done = delete(session, Change::DeleteTopic(self.topic.to_string())).await?;
         let json = json!({ "done": done.name(), "topic": self.topic.to_string() });
@@ -67,7 +67,7 @@ impl DeleteTopic {
 pub struct DeleteGroup {
     #[arg(short = 'g', long = "groupName")]
     group: ConsumerGroup,
-    /// Must exist; the group is deleted on all brokers.
+    /// Only in this cluster.
     #[arg(short = 'c', long = "clusterName")]
     cluster: Option<String>,
     /// Taken for compatibility: progress always goes with the group.
@@ -79,7 +79,7 @@ pub struct DeleteGroup {
 
 impl DeleteGroup {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        check_cluster(session, self.cluster.as_deref()).await?;
+        let session = &session.within(self.cluster.as_deref()).await?;
         self.consent.get(&format!("delete consumer group {} with its progress", self.group))?;
         let done = delete(session, Change::DeleteGroup(self.group.to_string())).await?;
         let json = json!({ "done": done.name(), "group": self.group.to_string() });
@@ -199,13 +199,6 @@ async fn make(session: &Session, change: Change) -> Result<ChangeResponse, Failu
     let answer = session.call(request, |mut c, r| async move { c.change(r).await }).await?;
     Failure::of(answer.error.clone())?;
     Ok(answer)
-}
-
-async fn check_cluster(session: &Session, cluster: Option<&str>) -> Result<()> {
-    if let Some(cluster) = cluster {
-        cluster::brokers_of(session, cluster).await?;
-    }
-    Ok(())
 }
 
 fn kind_name(quota: &Quota) -> &'static str {

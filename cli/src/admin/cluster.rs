@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::{Session, stats};
 use crate::{
+    connect,
     failure::Failure,
     output::{Report, Rows},
 };
@@ -61,6 +62,8 @@ impl List {
 fn role(group: &GroupStatus, node: &NodeStatus) -> &'static str {
     if node.node_id == group.leader_id {
         "leader"
+    } else if group.down_node_ids.contains(&node.node_id) {
+        "down"
     } else if node.voter {
         "follower"
     } else {
@@ -109,11 +112,27 @@ pub(super) async fn brokers_of(session: &Session, cluster: &str) -> Result<Vec<S
     Ok(names)
 }
 
+/// The advertised address of the node that `wanted` resolves to; otherwise `wanted` itself.
+pub(super) async fn advertised<'a>(groups: &'a [GroupStatus], wanted: &'a str) -> &'a str {
+    let nodes = groups.iter().flat_map(|group| &group.members);
+    let known: Vec<&str> = nodes.map(|node| node.client_address.as_str()).collect();
+    if known.contains(&wanted) || !wanted.contains(':') {
+        return wanted;
+    }
+    let targets = connect::resolve(wanted).await;
+    let resolved =
+        futures::future::join_all(known.iter().map(|address| connect::resolve(address))).await;
+    let same =
+        resolved.iter().position(|addresses| addresses.iter().any(|one| targets.contains(one)));
+    same.map_or(wanted, |position| known[position])
+}
+
 /// Broker names from a list of names and client addresses.
 pub(super) async fn broker_names(session: &Session, list: &str) -> Result<Vec<String>> {
     let groups = session.broker_groups().await?;
     let mut names = Vec::new();
     for wanted in list.split(',').map(str::trim).filter(|wanted| !wanted.is_empty()) {
+        let wanted = advertised(&groups, wanted).await;
         let is_it = |group: &&GroupStatus| {
             group.broker_name == wanted
                 || group.members.iter().any(|node| node.client_address == wanted)

@@ -178,6 +178,9 @@ pub enum Command {
     /// Writes topics, consumer groups and quotas to a file.
     #[command(name = "exportMetadata")]
     ExportMetadata(export::Export),
+    /// Writes the settings of brokers as JSON.
+    #[command(name = "exportConfigs")]
+    ExportConfigs(export::Configs),
     /// Runs two NameServers and three brokers on this machine until Ctrl-C.
     #[command(name = "localCluster")]
     LocalCluster(local_cluster::LocalCluster),
@@ -247,6 +250,7 @@ impl Command {
             Self::CheckMsgSendRt(command) => command.run(namesrv).await,
             Self::AllocateMq(command) => command.run(session).await,
             Self::TopicClusterList(command) => command.run(session).await,
+            Self::ExportConfigs(command) => command.run(session).await,
             Self::ExportMetadata(command) => command.run(session).await,
             Self::LocalCluster(command) => command.run(as_json).await,
             Self::Completion(command) => command.run(),

@@ -19,6 +19,6 @@ impl Completion {
         clap_complete::generate(self.shell, &mut invocation::command(), "mqadmin", &mut script);
         let script = String::from_utf8(script)?;
         let json = json!({ "shell": self.shell.to_string(), "script": script });
-        Ok(Report::new(json).line(script))
+        Ok(Report::new(json).document(&script))
     }
 }

@@ -13,7 +13,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::{Session, backoff, change, cluster, when::show};
+use super::{Session, backoff, change, when::show};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -26,7 +26,7 @@ const DEFAULT_RETRIES: u32 = 16;
 pub struct Update {
     #[arg(short = 'g', long = "groupName")]
     group: ConsumerGroup,
-    /// Must exist; the group is put on all brokers.
+    /// Only in this cluster.
     #[arg(short = 'c', long = "clusterName")]
     cluster: Option<String>,
     /// Whether the group consumes in order.
@@ -52,9 +52,7 @@ pub struct Update {
 
 impl Update {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        if let Some(cluster) = &self.cluster {
-            cluster::brokers_of(session, cluster).await?;
-        }
+        let session = &session.within(self.cluster.as_deref()).await?;
         let old = find(session, &self.group).await?;
         let config = self.config(old.as_ref())?;
         let done = if old.is_some() { "updated" } else { "created" };
@@ -292,6 +290,8 @@ pub(super) async fn find(
     session: &Session,
     group: &ConsumerGroup,
 ) -> Result<Option<GroupConfig>, Failure> {
+    let mut session = session.clone();
+    session.scope.group = Some(group.clone());
     let answer = session
         .call(ListGroupsRequest {}, |mut c, r| async move { c.list_groups(r).await })
         .await?;

@@ -1,4 +1,4 @@
-//! exportMetadata.
+//! exportMetadata, exportConfigs.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::json;
 
-use super::{Session, change, consumer_group, topic};
+use super::{Session, broker_config, change, consumer_group, topic};
 use crate::output::Report;
 
 #[derive(Debug, Args)]
@@ -28,8 +28,9 @@ impl Export {
             "quotas": quotas.json()["quotas"],
         });
         let Some(path) = self.path else {
-            return Ok(Report::new(all.clone()).line(format!("{all:#}")));
+            return Ok(Report::new(all.clone()).document(&format!("{all:#}")));
         };
+        let path = if path.is_dir() { path.join("metadata.json") } else { path };
         let text = format!("{all:#}\n");
         std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;
         let count = |key: &str| all[key].as_array().map_or(0, Vec::len);
@@ -41,5 +42,31 @@ impl Export {
             path.display()
         );
         Ok(Report::new(all).line(said))
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Configs {
+    #[command(flatten)]
+    settings: broker_config::Get,
+    /// Writes configs.json in this directory [default: standard output].
+    #[arg(short = 'f', long = "filePath")]
+    directory: Option<PathBuf>,
+}
+
+impl Configs {
+    pub(super) async fn run(self, session: &Session) -> Result<Report> {
+        let settings = self.settings.run(session).await?;
+        if let Some(why) = settings.failure() {
+            anyhow::bail!("nothing was exported: {why}");
+        }
+        let (report, text) =
+            (Report::new(settings.json().clone()), format!("{:#}", settings.json()));
+        let Some(directory) = self.directory else { return Ok(report.document(&text)) };
+        let path = directory.join("configs.json");
+        std::fs::create_dir_all(&directory)
+            .and_then(|()| std::fs::write(&path, text + "\n"))
+            .with_context(|| format!("write {}", path.display()))?;
+        Ok(report.line(format!("settings written to {}", path.display())))
     }
 }

@@ -1,13 +1,25 @@
 //! The command line with what the manual adds to it, carried out once or again and again.
 
-use std::time::Duration;
+use std::{ffi::OsString, time::Duration};
 
 use anyhow::Result;
-use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, error::ErrorKind, value_parser};
+use clap::{
+    Arg, ArgMatches, CommandFactory, FromArgMatches,
+    error::{ContextKind, ErrorKind},
+    value_parser,
+};
 
-use super::{Args, manual, rocketmq, run};
+use super::{
+    Args, manual, rocketmq, run_in,
+    when::{self, When},
+};
 use crate::output::Report;
 
+const TIME_ZONE: &str = "timeZone";
+const CLUSTER: &str = "clusterName";
+/// Commands that span clusters and have no flag for one in RocketMQ.
+const SCOPED: [&str; 6] =
+    ["topicList", "statsAll", "printMsg", "dlqRedrive", "updateQuota", "txList"];
 const WATCH: &str = "watch-every";
 /// Between two looks when `--watch` is given without a number.
 const WATCH_SECONDS: &str = "2";
@@ -21,7 +33,7 @@ pub struct Invocation {
 impl Invocation {
     /// This process's. Ends the process, with a text, when it cannot be understood.
     pub fn of_process() -> Self {
-        let matches = command().try_get_matches().unwrap_or_else(|error| refuse(&error));
+        let matches = parse(std::env::args_os().collect()).unwrap_or_else(|error| refuse(&error));
         if let Err(error) = Args::from_arg_matches(&matches) {
             error.exit();
         }
@@ -46,8 +58,49 @@ impl Invocation {
 
     /// Carries the command out, once.
     pub async fn run(&self) -> Result<Report> {
-        run(self.args()).await
+        let zone = self.matches.get_one(TIME_ZONE).cloned();
+        let run = async {
+            if let Some((_, flags)) = self.matches.subcommand() {
+                let times =
+                    flags.ids().filter_map(|id| flags.try_get_one::<When>(id.as_str()).ok()?);
+                times.for_each(|time| time.warn_if_ambiguous());
+            }
+            run_in(self.args(), self.cluster()).await
+        };
+        when::ZONE.scope(zone, Box::pin(run)).await
     }
+
+    /// The cluster that the command is limited to.
+    fn cluster(&self) -> Option<&str> {
+        let (command, flags) = self.matches.subcommand()?;
+        let name =
+            ["cluster", CLUSTER].iter().find_map(|id| flags.try_get_one::<String>(id).ok()?)?;
+        match command {
+            // It filters by itself, and an unknown cluster is an empty list.
+            "clusterList" => None,
+            // Under the name queryMsgTraceById, -c is a count.
+            "queryMsgById" if name.parse::<u64>().is_ok() => None,
+            _ => Some(name),
+        }
+    }
+}
+
+/// Parses a command line whose command is in any letter case, as RocketMQ allows.
+fn parse(words: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
+    let commands = command();
+    let parsed = commands.clone().try_get_matches_from(&words);
+    let unknown = parsed.as_ref().err().and_then(|error| error.get(ContextKind::InvalidSubcommand));
+    let Some(unknown) = unknown.map(ToString::to_string) else { return parsed };
+    let mut names =
+        commands.get_subcommands().flat_map(|one| one.get_all_aliases().chain([one.get_name()]));
+    let name = names.find(|name| name.eq_ignore_ascii_case(&unknown));
+    let (Some(name), Some(position)) = (name, words.iter().position(|word| *word == *unknown))
+    else {
+        return parsed;
+    };
+    let mut words = words;
+    words[position] = name.into();
+    command().try_get_matches_from(words)
 }
 
 /// Ends the process with the code for what was not understood.
@@ -60,8 +113,25 @@ fn refuse(error: &clap::Error) -> ! {
 
 /// All commands, with examples; those that only look have `--watch`.
 pub(super) fn command() -> clap::Command {
-    Args::command().mut_subcommands(|command| {
-        let command = rocketmq::with_flags(command);
+    let zone = Arg::new(TIME_ZONE)
+        .long(TIME_ZONE)
+        .global(true)
+        .env("RAFTMQ_TIME_ZONE")
+        .value_name("ZONE")
+        .allow_hyphen_values(true)
+        .value_parser(when::parse_zone)
+        .help("Zone of times: local, UTC, +08:00 or Asia/Shanghai [default: UTC]");
+    Args::command().arg(zone).mut_subcommands(|command| {
+        let mut command = rocketmq::with_flags(command);
+        if SCOPED.contains(&command.get_name()) {
+            let is_free = command.get_arguments().all(|arg| arg.get_short() != Some('c'));
+            command = command.arg(
+                Arg::new(CLUSTER)
+                    .long(CLUSTER)
+                    .short(is_free.then_some('c'))
+                    .help("Only this cluster"),
+            );
+        }
         let Some(page) = manual::page(command.get_name()) else { return command };
         let command = command.after_help(format!("Example:\n  mqadmin {}", page.example));
         if !page.looks {

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use clap::Args;
-use proto::admin::{GroupStatus, admin_client::AdminClient};
+use proto::admin::GroupStatus;
 
 use super::{Session, cluster};
 use crate::{connect, failure::Failure};
@@ -44,10 +44,11 @@ impl Chosen {
     pub(super) async fn nodes(&self, session: &Session) -> Result<Vec<Node>> {
         let (names, groups) = (self.brokers(session).await?, session.broker_groups().await?);
         let all = groups.iter().filter(|group| names.contains(&group.broker_name)).flat_map(nodes);
-        let named = |node: &Node| {
-            let list = self.broker.as_deref().unwrap_or_default();
-            list.split(',').any(|one| one.trim() == node.address)
-        };
+        let mut addresses = Vec::new();
+        for wanted in self.broker.as_deref().unwrap_or_default().split(',') {
+            addresses.push(cluster::advertised(&groups, wanted.trim()).await);
+        }
+        let named = |node: &Node| addresses.contains(&node.address.as_str());
         let mut all: Vec<Node> = all.collect();
         let some: Vec<&str> =
             all.iter().filter(|node| named(node)).map(|node| node.broker.as_str()).collect();
@@ -78,8 +79,7 @@ impl Node {
     /// A session with this very node, for who has the other one.
     pub(super) async fn session(&self, through: &Session) -> Result<Session> {
         let channel = connect::dial_one(&self.address).await?;
-        let (client, address) = (AdminClient::new(channel.clone()), self.address.clone());
-        Ok(Session { client, channel, address, operator: through.operator.clone() })
+        Ok(Session::new(channel, self.address.clone(), through.operator.clone()))
     }
 
     /// For people.

@@ -20,7 +20,7 @@ pub struct Reset {
     group: ConsumerGroup,
     #[arg(short = 't', long = "topic")]
     topic: Topic,
-    /// now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS (UTC).
+    /// now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS (see --timeZone).
     #[arg(short = 's', long = "timestamp", allow_hyphen_values = true)]
     #[arg(required_unless_present = "offset")]
     timestamp: Option<When>,
@@ -44,8 +44,11 @@ impl Reset {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let to = match (self.offset, self.timestamp) {
             (Some(offset), _) => To::Offset(offset),
-            (None, Some(When::At(time))) => To::TimeMs(time.0),
             (None, Some(When::Now) | None) => To::End(true),
+            (None, Some(when)) => {
+                when.check_reset()?;
+                To::TimeMs(when.timestamp().0)
+            }
         };
         let request = ResetOffsetsRequest {
             group: self.group.to_string(),

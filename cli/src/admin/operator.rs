@@ -20,6 +20,9 @@ impl Operator {
     /// The file holds no secret.
     pub(super) fn new(secret_file: Option<&Path>) -> Result<Self> {
         let read = |path: &Path| {
+            if let Some(warning) = proto::operator::byte_order_mark_warning(path) {
+                crate::terminal::warn(&warning);
+            }
             OperatorSecret::read(path).with_context(|| format!("read {}", path.display()))
         };
         Ok(Self(secret_file.map(read).transpose()?))

@@ -2,13 +2,17 @@
 
 use anyhow::Result;
 use clap::Args;
+use futures::future::join_all;
 use proto::{
     BrokerName,
-    admin::{NodeStatus, PeerStatus, RaftStatusRequest, RaftStatusResponse, SnapshotProgress},
+    admin::{
+        GroupStatus, NodeStatus, PeerStatus, RaftStatusRequest, RaftStatusResponse,
+        SnapshotProgress,
+    },
 };
 use serde_json::{Value, json};
 
-use super::{Session, members::Group};
+use super::{Session, members::Group, nodes, stats};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -22,7 +26,17 @@ pub struct Status {
 
 impl Status {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        let status = ask(session, &self.group.broker).await?;
+        let status = ask(session, &self.group.broker).await;
+        if !matches!(&status, Ok(status) if status.members.iter().all(|peer| peer.connected))
+            && let Ok(groups) = session.broker_groups().await
+            && let Some(group) =
+                groups.iter().find(|group| group.broker_name == self.group.broker.as_str())
+            && (group.leader_id == 0 && !group.down_node_ids.is_empty()
+                || matches!(status, Err(Failure::NotDone(_))))
+        {
+            return Ok(without_leader(session, group).await);
+        }
+        let status = status?;
         let header = ["node", "role", "raft address", "matched", "lag", "rate", "eta", "heard", ""];
         let mut rows = Rows::new(header);
         for peer in &status.members {
@@ -54,6 +68,44 @@ impl Status {
         }
         Ok(report)
     }
+}
+
+/// What each node knows by itself, and what to do.
+async fn without_leader(session: &Session, group: &GroupStatus) -> Report {
+    let nodes: Vec<_> = nodes::nodes(group).collect();
+    let answers = join_all(nodes.iter().map(|node| stats::stats(session, node))).await;
+    let mut rows = Rows::new(["node", "address", "state", "term", "last entry", "committed"]);
+    let mut members = Vec::new();
+    for (node, answer) in nodes.iter().zip(answers) {
+        let [term, last, committed] = ["raftTerm", "raftLast", "raftCommitted"].map(|key| {
+            answer.as_ref().ok()?.runtime.iter().find(|entry| entry.key == key)?.value.parse().ok()
+        });
+        let state = if answer.is_ok() { "up" } else { "down" };
+        rows.push([
+            node.node_id.to_string(),
+            node.address.clone(),
+            state.to_owned(),
+            known(term),
+            known(last),
+            known(committed),
+        ]);
+        members.push(json!({
+            "node_id": node.node_id,
+            "client_address": node.address,
+            "connected": answer.is_ok(),
+            "term": term,
+            "last_index": last,
+            "committed_index": committed,
+        }));
+    }
+    let voters = group.members.iter().filter(|member| member.voter).count();
+    let advice = format!(
+        "broker {} has no leader: {} of its {voters} voters must be up and reach each other. Start the nodes that are down; if their disks are lost, see docs/operations/backup.md",
+        group.broker_name,
+        voters / 2 + 1
+    );
+    let json = json!({ "broker": group.broker_name, "leader_id": 0, "members": members });
+    Report::new(json).rows(rows).not_done(advice)
 }
 
 /// The leader's word.

@@ -15,12 +15,13 @@ use proto::{
 use serde_json::{Value, json};
 use tonic::Request;
 
-use super::{CALL_TIMEOUT, Session, progress};
+use super::{CALL_TIMEOUT, Session, progress, raft_status};
 use crate::{
     connect,
     output::{Report, Rows},
 };
 
+const NOT_COMPARED: &str = "not compared";
 /// How long a replica may be silent while it reads one segment.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -55,7 +56,19 @@ impl Verify {
         let mut brokers = Vec::new();
         let mut differences = Vec::new();
         let read = progress::counter("segments read");
-        for group in &groups {
+        for group in &mut groups {
+            // NameServers learn of a membership change later than the leader.
+            let status = raft_status::ask(session, &group.broker_name.parse()?).await?;
+            let nodes = status.members.into_iter().filter_map(|peer| peer.node);
+            let known = |id| {
+                group
+                    .members
+                    .iter()
+                    .find(|node| node.node_id == id && !node.client_address.is_empty())
+            };
+            group.members =
+                nodes.map(|node| known(node.node_id).cloned().unwrap_or(node)).collect();
+            group.leader_id = status.leader_id;
             let (index, replicas) = self.read(group, &read).await?;
             let verdicts = compare(&replicas);
             for (replica, verdict) in replicas.iter().zip(&verdicts) {
@@ -82,7 +95,9 @@ impl Verify {
         let equal = differences.is_empty();
         let json = json!({ "equal": equal, "brokers": brokers, "differences": differences });
         let report = Report::new(json).rows(rows);
-        Ok(if equal { report } else { report.failing("replicas differ") })
+        let unread = differences.iter().all(|text| text.contains(NOT_COMPARED));
+        let why = if unread { "not all replicas could be compared" } else { "replicas differ" };
+        Ok(if equal { report } else { report.failing(why) })
     }
 
     async fn read(&self, group: &GroupStatus, bar: &ProgressBar) -> Result<(u64, Vec<Replica>)> {
@@ -149,7 +164,7 @@ fn compare(replicas: &[Replica]) -> Vec<Vec<String>> {
     let judge = |replica: &Replica| {
         let mut found = Vec::new();
         match &replica.digest {
-            Err(error) => found.push(format!("not compared: {error:#}")),
+            Err(error) => found.push(format!("{NOT_COMPARED}: {error:#}")),
             Ok(digest) if Some(digest) != right => found.push("another digest".to_owned()),
             Ok(_) => {}
         }

@@ -27,7 +27,6 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("deleteUser", ACCESS),
     ("dumpCompactionLog", "there are no compacted topics"),
     ("electMaster", "transferLeader -b BROKER -i NODE has another replica lead"),
-    ("exportConfigs", "getBrokerConfig --json prints the settings of all brokers"),
     ("exportMetadataInRocksDB", "exportMetadata, or backup for everything"),
     ("exportMetrics", "brokerStatus --json and statsAll --json; Prometheus reads /metrics"),
     ("exportPopRecord", "popInflight -g GROUP lists deliveries that are not acknowledged"),
@@ -106,42 +105,42 @@ use Takes::{Anything, Nothing, Only};
 
 const CLUSTER: (char, &str) = ('c', "cluster");
 const BROKER: (char, &str) = ('b', "brokerAddr");
-const EVERYWHERE: &str = "all clusters that -n knows are looked at";
+const ONLY_CLUSTER: &str = "only this cluster";
 const ALL_BROKERS: &str = "consumer groups are the same on all brokers";
 const UTF8: &str = "bodies are shown as UTF-8";
 const NO_UNITS: &str = "there are no units";
 
 const FLAGS: &[Flag] = &[
     flag("brokerConsumeStats", ('t', "timeoutMillis"), Anything, "each call has its own bound"),
-    flag("brokerConsumeStats", ('o', "order"), Only("false"), "all groups are shown"),
+    flag("brokerConsumeStats", ('o', "order"), Anything, "all groups are shown"),
     flag("clusterList", ('i', "interval"), Nothing, "--watch SECONDS looks again and again"),
     flag("consumerConnection", BROKER, Anything, "every broker knows all consumers"),
-    flag("consumerProgress", CLUSTER, Anything, ALL_BROKERS),
+    flag("consumerProgress", CLUSTER, Anything, ONLY_CLUSTER),
     flag(
         "consumerProgress",
         ('s', "showClientIP"),
-        Only("false"),
+        Anything,
         "consumerStatus -g GROUP shows who holds what",
     ),
     flag("consumerStatus", BROKER, Anything, "every broker knows all consumers"),
-    flag("consumerStatus", ('s', "jstack"), Nothing, "clients do not tell their stacks"),
+    flag("consumerStatus", ('s', "jstack"), Anything, "clients do not tell their stacks"),
     flag("deleteSubGroup", BROKER, Nothing, "a consumer group goes from all brokers, or from none"),
-    flag("exportMetadata", ('c', "clusterName"), Anything, "topics and groups are told once"),
+    flag("exportMetadata", ('c', "clusterName"), Anything, ONLY_CLUSTER),
     flag("exportMetadata", BROKER, Anything, "topics and groups are told once"),
-    flag("exportMetadata", ('t', "topic"), Nothing, "topicList --json prints topics alone"),
+    flag("exportMetadata", ('t', "topic"), Anything, "topicList --json prints topics alone"),
     flag(
         "exportMetadata",
         ('g', "subscriptionGroup"),
-        Nothing,
+        Anything,
         "consumerProgress --json prints consumer groups alone",
     ),
     flag("exportMetadata", ('s', "specialTopic"), Anything, "there are no topics of the server's"),
     flag("printMsg", ('c', "charsetName"), Only("UTF-8"), UTF8),
     flag("printMsg", ('l', "lmqParentTopic"), Nothing, "there are no light queues"),
-    flag("printMsg", ('p', "printMsg"), Only("true"), "messages are shown, not counted"),
-    flag("printMsg", ('f', "calculate"), Only("false"), "messages are shown, not counted"),
+    flag("printMsg", ('p', "printMsg"), Anything, "messages are shown, not counted"),
+    flag("printMsg", ('f', "calculate"), Anything, "messages are shown, not counted"),
     flag("producerConnection", ('g', "producerGroup"), Anything, "producers have no group"),
-    flag("queryMsgById", CLUSTER, Anything, EVERYWHERE),
+    flag("queryMsgById", CLUSTER, Anything, ONLY_CLUSTER),
     flag("queryMsgById", ('c', "maxNum"), Anything, "all that have the id are shown"),
     flag("queryMsgById", ('a', "showAll"), Anything, "all that have the id are shown"),
     flag("queryMsgById", ('b', "beginTimestamp"), Anything, "it is found whenever it was stored"),
@@ -156,16 +155,16 @@ const FLAGS: &[Flag] = &[
     ),
     flag("queryMsgById", ('d', "clientId"), Nothing, "no consumer is made to consume a message"),
     flag("queryMsgById", ('s', "sendMessage"), Only("false"), "sendMessage sends it again"),
-    flag("queryMsgByKey", CLUSTER, Anything, EVERYWHERE),
+    flag("queryMsgByKey", CLUSTER, Anything, ONLY_CLUSTER),
     flag("queryMsgByOffset", ('f', "bodyFormat"), Only("UTF-8"), UTF8),
-    flag("resetOffsetByTime", CLUSTER, Anything, ALL_BROKERS),
-    flag("skipAccumulatedMessage", CLUSTER, Anything, ALL_BROKERS),
+    flag("resetOffsetByTime", CLUSTER, Anything, ONLY_CLUSTER),
+    flag("skipAccumulatedMessage", CLUSTER, Anything, ONLY_CLUSTER),
     flag("sendMessage", ('b', "broker"), Nothing, "the cluster chooses the queue"),
     flag("sendMessage", ('i', "qid"), Nothing, "the cluster chooses the queue"),
-    flag("sendMessage", ('m', "msgTraceEnable"), Only("false"), "queryMsgById traces it anyway"),
-    flag("topicList", ('c', "clusterModel"), Nothing, "statsAll shows the groups of each topic"),
+    flag("sendMessage", ('m', "msgTraceEnable"), Anything, "queryMsgById traces it anyway"),
+    flag("topicList", ('c', "clusterModel"), Anything, "statsAll shows the groups of each topic"),
     flag("topicRoute", ('l', "list"), Anything, "it is a list"),
-    flag("topicStatus", CLUSTER, Anything, EVERYWHERE),
+    flag("topicStatus", CLUSTER, Anything, ONLY_CLUSTER),
     flag("updateBrokerConfig", ('a', "updateAllBroker"), Anything, "without -b: all brokers"),
     flag("updateSubGroup", BROKER, Anything, ALL_BROKERS),
     flag("updateSubGroup", ('q', "retryQueueNums"), Anything, "retries need no queues"),
@@ -182,15 +181,9 @@ const FLAGS: &[Flag] = &[
         Anything,
         "consumers are told of each other anyway",
     ),
-    flag(
-        "updateTopic",
-        ('o', "order"),
-        Only("false"),
-        "-a +message.type=FIFO keeps the order of messages of a group",
-    ),
     flag("updateTopic", ('u', "unit"), Only("false"), NO_UNITS),
     flag("updateTopic", ('s', "hasUnitSub"), Only("false"), NO_UNITS),
-    flag("updateTopicPerm", ('c', "clusterName"), Anything, "a topic has one permission"),
+    flag("updateTopicPerm", ('c', "clusterName"), Anything, ONLY_CLUSTER),
     flag("updateTopicPerm", BROKER, Nothing, "updateTopic -b BROKER -w 0 closes it on one broker"),
 ];
 
@@ -315,9 +308,7 @@ mod tests {
         let said = elsewhere(&error("electMaster -a 127.0.0.1:9878")).unwrap();
         assert!(said.contains("transferLeader"), "{said}");
         assert_eq!(elsewhere(&error("updateTopics")), None);
-        let said = error("updateTopic -t a -o true").to_string();
-        assert!(said.contains("message.type=FIFO"), "{said}");
-        let said = error("consumerStatus -g a -s").to_string();
-        assert!(said.contains("stacks"), "{said}");
+        let said = error("deleteSubGroup -g a -b broker-a").to_string();
+        assert!(said.contains("from all brokers"), "{said}");
     }
 }

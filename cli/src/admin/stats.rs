@@ -122,7 +122,7 @@ pub(super) async fn traffic(
     Ok(if silent.is_empty() { report } else { report.failing(silent.join("; ")) })
 }
 
-async fn stats(through: &Session, node: &Node) -> Result<BrokerStatsResponse> {
+pub(super) async fn stats(through: &Session, node: &Node) -> Result<BrokerStatsResponse> {
     let session = node.session(through).await?;
     let answer = session
         .call(BrokerStatsRequest {}, |mut c, r| async move { c.broker_stats(r).await })

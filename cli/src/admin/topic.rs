@@ -45,6 +45,9 @@ pub struct Update {
     /// +reserve.time=HOURS, how long messages are kept; `,` between. -NAME takes one back.
     #[arg(short = 'a', long = "attributes", allow_hyphen_values = true)]
     attributes: Option<String>,
+    /// true: a new topic is a FIFO topic, unless -a gives its type.
+    #[arg(short = 'o', long = "order", num_args = 0..=1, default_missing_value = "true", value_parser = clap::builder::BoolishValueParser::new())]
+    ordered: Option<bool>,
     /// How long messages are kept, in milliseconds, or `forever`; 0 leaves it to the brokers
     /// [default for a new topic: 0].
     #[arg(long = "retentionMs", value_parser = retention_ms)]
@@ -56,6 +59,7 @@ pub struct Update {
 
 impl Update {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
+        let session = &session.within(self.only_cluster(session).await?.as_deref()).await?;
         let old = find(session, &self.topic).await?;
         let broker_names = self.broker_names(session, old.as_ref()).await?;
         let asked = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
@@ -84,6 +88,18 @@ impl Update {
         };
         let json = json!({ "done": done, "topic": as_json(&topic) });
         Ok(Report::new(json).line(format!("topic {} {done}", self.topic)).rows(table(&[topic])))
+    }
+
+    /// The cluster that `-c` names, or that all brokers of `-b` belong to.
+    async fn only_cluster(&self, session: &Session) -> Result<Option<String>> {
+        let Some(brokers) = &self.broker else { return Ok(self.cluster.clone()) };
+        let names = cluster::broker_names(session, brokers).await?;
+        let groups = session.broker_groups().await?.into_iter();
+        let mut clusters =
+            groups.filter(|group| names.contains(&group.broker_name)).map(|group| group.cluster);
+        Ok(clusters
+            .next()
+            .filter(|first| !first.is_empty() && clusters.all(|other| other == *first)))
     }
 
     /// What to set; nothing if nothing is given.
@@ -119,7 +135,13 @@ impl Update {
         }
         // A topic stays where it is; a new one goes everywhere, which is what naming none means.
         let placement = old.map(|topic| topic.placement.as_slice()).unwrap_or_default();
-        Ok(placement.iter().map(|place| place.broker_name.clone()).collect())
+        let mut names: Vec<String> =
+            placement.iter().map(|place| place.broker_name.clone()).collect();
+        if let Some(cluster) = &session.scope.cluster {
+            let own = cluster::brokers_of(session, cluster).await?;
+            names.retain(|name| own.contains(name));
+        }
+        Ok(names)
     }
 
     fn config(&self, asked: &attributes::Asked, old: Option<&TopicConfig>) -> Result<TopicConfig> {
@@ -144,6 +166,7 @@ impl Update {
         };
         let accepts = match &asked.types {
             Some(types) => types.iter().map(|one| *one as i32).collect(),
+            None if old.is_none() && self.ordered == Some(true) => vec![MessageType::Fifo as i32],
             None => old.map_or(vec![MessageType::Normal as i32], |old| old.accepts.clone()),
         };
         Ok(TopicConfig { topic: self.topic.to_string(), queues, permission, accepts })
@@ -172,6 +195,7 @@ impl UpdatePermission {
             write_queues: None,
             permission: Some(self.permission),
             attributes: None,
+            ordered: None,
             retention_ms: None,
             retention_bytes: None,
         };

@@ -2,24 +2,75 @@
 
 use std::str::FromStr;
 
-use anyhow::{Result, bail};
-use proto::Timestamp;
+use anyhow::{Context, Result, bail};
+use jiff::{civil::DateTime, tz::TimeZone};
+use proto::{Timestamp, clock::wall_now};
 
-const DAY_MS: i64 = 24 * 3600 * 1000;
+use crate::terminal;
 
-/// A moment: `now`, milliseconds since 1970, or `yyyy-MM-dd#HH:mm:ss:SSS` in UTC.
+tokio::task_local! {
+    /// The command's `--timeZone`.
+    pub(super) static ZONE: Option<TimeZone>;
+}
+
+fn chosen_zone() -> Option<TimeZone> {
+    ZONE.try_with(Clone::clone).ok().flatten()
+}
+
+/// Parses `--timeZone`.
+pub(super) fn parse_zone(text: &str) -> Result<TimeZone> {
+    match text.to_lowercase().as_str() {
+        "local" => TimeZone::try_system().context("this machine's time zone is unknown"),
+        "utc" => Ok(TimeZone::UTC),
+        _ => jiff::fmt::temporal::DateTimeParser::new().parse_time_zone(text).context(
+            "expected local, UTC, an offset such as +08:00 or a name such as Asia/Shanghai",
+        ),
+    }
+}
+
+/// A time: `now`, milliseconds since 1970, RFC 3339, or `yyyy-MM-dd#HH:mm:ss:SSS`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum When {
     Now,
     At(Timestamp),
+    WithoutZone(DateTime),
 }
 
 impl When {
+    /// A time without a zone is read in `--timeZone`, or else in UTC.
     pub(super) fn timestamp(self) -> Timestamp {
         match self {
-            Self::Now => proto::clock::wall_now(),
+            Self::Now => wall_now(),
             Self::At(time) => time,
+            Self::WithoutZone(time) => in_zone(time, &chosen_zone().unwrap_or(TimeZone::UTC)),
         }
+    }
+
+    /// RocketMQ's reading, in local time, if it differs from ours and no zone was chosen.
+    fn local_reading(self) -> Option<Timestamp> {
+        let (Self::WithoutZone(time), None) = (self, chosen_zone()) else { return None };
+        Some(in_zone(time, &TimeZone::system())).filter(|local| *local != self.timestamp())
+    }
+
+    pub(super) fn warn_if_ambiguous(self) {
+        if let Some(local) = self.local_reading() {
+            terminal::warn(&format!(
+                "the time is read as {} UTC; RocketMQ reads it as local time, which is {} UTC. Choose with --timeZone local or --timeZone UTC",
+                show(self.timestamp().0),
+                show(local.0)
+            ));
+        }
+    }
+
+    /// Refuses a reset that is meant as a rewind in local time but skips everything in UTC.
+    pub(super) fn check_reset(self) -> Result<()> {
+        let now = wall_now();
+        if self.timestamp() > now && self.local_reading().is_some_and(|local| local <= now) {
+            bail!(
+                "the time is in the future in UTC, so the reset would skip every unread message; add --timeZone local or --timeZone UTC"
+            );
+        }
+        Ok(())
     }
 }
 
@@ -31,77 +82,40 @@ impl FromStr for When {
         if text == "now" || text == "-1" {
             return Ok(Self::Now);
         }
-        if let Ok(ms) = text.parse::<u64>() {
-            return Ok(Self::At(Timestamp(ms)));
+        if let Ok(time) = text.parse().map(Timestamp).or_else(|_| text.parse().map(millis)) {
+            return Ok(Self::At(time));
         }
-        match date(text) {
-            Some(ms) => Ok(Self::At(Timestamp(ms))),
-            None => bail!("{text:?} is no time: use now, milliseconds or yyyy-MM-dd#HH:mm:ss:SSS"),
-        }
+        date(text).map(Self::WithoutZone).with_context(|| format!("{text:?} is no time: use now, milliseconds, yyyy-MM-dd#HH:mm:ss:SSS or 2026-01-02T10:00:00+08:00"))
     }
 }
 
-fn date(text: &str) -> Option<u64> {
-    let (date, time) = text.split_once('#')?;
-    let mut date = date.splitn(3, '-').map(str::parse::<i64>);
-    let (year, month, day) = (date.next()?.ok()?, date.next()?.ok()?, date.next()?.ok()?);
-    let parts: Vec<i64> = time.split(':').map(|part| part.parse().ok()).collect::<Option<_>>()?;
-    let [hour, minute, second, ms] = parts[..] else { return None };
-    let within = (1970..=9999).contains(&year)
-        && (1..=12).contains(&month)
-        && (1..=days_in(year, month)).contains(&day)
-        && (0..24).contains(&hour)
-        && (0..60).contains(&minute)
-        && (0..60).contains(&second)
-        && (0..1000).contains(&ms);
-    let days = days_before(year, month) + day - 1;
-    let clock = ((hour * 60 + minute) * 60 + second) * 1000 + ms;
-    within.then(|| u64::try_from(days * DAY_MS + clock).ok())?
+fn date(text: &str) -> Option<DateTime> {
+    let (seconds, ms) = text.rsplit_once(':')?;
+    let time = DateTime::strptime("%Y-%m-%d#%H:%M:%S", seconds).ok()?;
+    time.with().millisecond(ms.parse().ok()?).build().ok().filter(|time| time.year() >= 1970)
 }
 
-fn is_leap(year: i64) -> bool {
-    year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
+fn in_zone(time: DateTime, zone: &TimeZone) -> Timestamp {
+    millis(zone.to_timestamp(time).unwrap_or(jiff::Timestamp::MAX))
 }
 
-fn days_in(year: i64, month: i64) -> i64 {
-    match month {
-        2 => 28 + i64::from(is_leap(year)),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
+fn millis(time: jiff::Timestamp) -> Timestamp {
+    Timestamp(time.as_millisecond().try_into().unwrap_or(0))
 }
 
-/// From 1970 to the first of the month.
-fn days_before(year: i64, month: i64) -> i64 {
-    let years: i64 = (1970..year).map(|year| 365 + i64::from(is_leap(year))).sum();
-    years + (1..month).map(|month| days_in(year, month)).sum::<i64>()
-}
-
-/// A moment as people read it.
+/// A time for people: in UTC, or in `--timeZone` with its offset.
 pub(super) fn show(ms: u64) -> String {
     if ms == 0 {
         return "-".to_owned();
     }
-    let total = i64::try_from(ms).unwrap_or(i64::MAX);
-    let (mut days, clock) = (total / DAY_MS, total % DAY_MS);
-    let mut year = 1970;
-    while days >= 365 + i64::from(is_leap(year)) {
-        days -= 365 + i64::from(is_leap(year));
-        year += 1;
+    let time = i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    match (time, chosen_zone()) {
+        (None, _) => ms.to_string(),
+        (Some(time), None) => time.strftime("%F %T%.3f").to_string(),
+        (Some(time), Some(zone)) => {
+            time.to_zoned_datetime(zone).strftime("%F %T%.3f%:z").to_string()
+        }
     }
-    let mut month = 1;
-    while days >= days_in(year, month) {
-        days -= days_in(year, month);
-        month += 1;
-    }
-    let (seconds, ms) = (clock / 1000, clock % 1000);
-    format!(
-        "{year:04}-{month:02}-{:02} {:02}:{:02}:{:02}.{ms:03}",
-        days + 1,
-        seconds / 3600,
-        seconds / 60 % 60,
-        seconds % 60,
-    )
 }
 
 #[cfg(test)]
@@ -110,8 +124,8 @@ mod tests {
 
     fn at(text: &str) -> Option<u64> {
         match text.parse() {
-            Ok(When::At(time)) => Some(time.0),
             Ok(When::Now) | Err(_) => None,
+            Ok(when) => Some(when.timestamp().0),
         }
     }
 

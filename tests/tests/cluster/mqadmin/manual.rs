@@ -13,6 +13,8 @@ const HEAD: &str = "\
 Names and flags are those of RocketMQ's tool; one that has another name here, or nothing to do, says so. `mqadmin help COMMAND` shows the flags and an example.
 
 - `-n` takes NameServers or brokers, any of which will do (`NAMESRV_ADDR`, 127.0.0.1:9876).
+- `-c` limits a command to one cluster, and `--timeZone` sets the zone of times (UTC by default).
+- Tables show control characters as escapes; `--json` is exact.
 - `--json` prints one JSON document for programs. Its keys stay; new ones may come.
 - `--watch [SECONDS]`, on commands that only look, looks again and again.
 - What cannot be undone asks first; `--yes` answers. Where nobody is to be asked, nothing is done without it.

@@ -282,6 +282,7 @@ impl Tour {
         let broker = self.cluster.nodes[0].addresses.client.to_string();
         self.step_through(&broker, "changeLogLevel -l info").await;
         self.step("exportMetadata").await;
+        self.step("exportConfigs -c DefaultCluster -k flush").await;
         self.step("completion bash").await;
     }
 
