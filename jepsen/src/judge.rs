@@ -26,6 +26,7 @@ mod meta;
 mod offset;
 mod poll;
 mod queue;
+mod readiness;
 mod rebalance;
 mod register;
 mod reigns;

@@ -9,6 +9,7 @@ mod inside;
 mod metrics;
 mod options;
 mod progress;
+mod readiness;
 mod recorder;
 mod session;
 mod setup;

@@ -12,6 +12,8 @@ pub enum Observation {
     Leader { node: String, term: u64 },
     /// A majority is up, a leader serves, and nothing is broken.
     Ready {},
+    /// A node answered every readiness probe of the last `ms` with 200.
+    StayedReady { node: String, ms: u64 },
     /// After the last fault: a group received until nothing came.
     DrainedGroup { group: String },
     /// After the last fault: a queue was read to its end, to a sentinel.
@@ -46,6 +48,7 @@ impl Observation {
         match self {
             Self::Leader { .. } => "leader",
             Self::Ready {} => "ready",
+            Self::StayedReady { .. } => "stayed_ready",
             Self::DrainedGroup { .. } => "drained_group",
             Self::DrainedKey { .. } => "drained_key",
             Self::Digest { .. } => "digest",

@@ -215,6 +215,7 @@ pub(crate) fn check(case: &Case<'_>) -> Finding {
         });
     }
     standstill::check(case, &mut finding);
+    super::readiness::check(case, &mut finding);
     if let Some(longest) = recoveries.iter().map(|r| r.gap_ms).max() {
         finding.counts.insert("longest gap between sends in ms".into(), longest);
     }

@@ -20,6 +20,7 @@ const BY_THE_CLOCK: &[Kind] = &[
     Kind::Unowned,
     Kind::StaleRoute,
     Kind::Standstill,
+    Kind::FalselyReady,
     Kind::NotReady,
 ];
 

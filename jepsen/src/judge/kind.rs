@@ -156,6 +156,8 @@ kinds! {
     SlowRecovery = "slow-recovery",
     /// Sends failed again and again although nothing was broken any more.
     Standstill = "standstill",
+    /// A node reported ready while no client could send.
+    FalselyReady = "falsely-ready",
     /// The cluster did not serve in time after the last fault.
     NotReady = "not-ready",
     /// A majority has lost a part of its log or its state, and nobody else has it.

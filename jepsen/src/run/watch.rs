@@ -172,6 +172,9 @@ impl Watch {
         let mut seen: BTreeSet<(u64, usize)> = BTreeSet::new();
         let mut started_over = vec![0; self.cluster.nodes.len()];
         let (mut committed, mut helpless) = (0, 0);
+        let mut probes: tokio::task::JoinSet<()> = (0..self.cluster.nodes.len())
+            .map(|node| super::readiness::probe(self.cluster.clone(), node, self.recorder.clone()))
+            .collect();
         while !self.over.load(Ordering::SeqCst) {
             let turn = self.turn.load(Ordering::SeqCst);
             let whole = self.broken.load(Ordering::SeqCst) == 0;
@@ -190,6 +193,7 @@ impl Watch {
             committed = statuses.iter().flatten().map(|s| s.committed).max().unwrap_or(committed);
             tokio::time::sleep(PAUSE).await;
         }
+        probes.shutdown().await;
     }
 
     /// What each node says, where it says anything.

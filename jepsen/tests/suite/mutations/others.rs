@@ -171,6 +171,17 @@ pub fn mutations() -> Vec<Mutation> {
                 ask(e, None, "n2");
             },
         },
+        meta("a node that is ready while nobody can send", Kind::FalselyReady, |e| {
+            let end = 3_600 * SECOND;
+            for second in 1..=8 {
+                let (at, ids) = (end + u64::from(second) * SECOND, vec![Message::new(77, second)]);
+                let call = Call::Send { key: 0, ids, message_group: None, deliver_at: None };
+                let failure = Failure { code: 50_002, text: "no leader".into() };
+                e.insert(at, at + MS, call, Outcome::Failed(failure));
+            }
+            ask(e, None, "n2");
+            e.observe(Observation::StayedReady { node: "n2".into(), ms: 8_000 });
+        }),
         meta("a process that died by itself", Kind::UnexpectedExit, |e| {
             e.observe(Observation::Exit {
                 node: "n2".into(),
