@@ -26,7 +26,7 @@ TEST_FLAGS := --test-threads $(TEST_THREADS) $(if $(filter 0,$(shell id -u)),--i
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help demo cluster install test test-long test-clients lint fix check bench bench-clients \
-	bench-long jepsen doc dist release build programs clients packages packages-clients packages-faults
+	bench-long jepsen doc dist package release build programs clients packages packages-clients packages-faults
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -81,6 +81,10 @@ bench-long: packages ## benchmark large logs; half an hour and 45 GiB of disk (S
 	$(BUILD_RELEASE) --bin bench_long
 	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_long" --scale "$(or $(SCALE),1)" $(SCENARIO)
 
+# The protocol crate is not published, and its name is taken on crates.io.
+package: ## package the SDK and its protocol crate, in package/ of the target directory
+	$(CARGO) package -p proto -p raftmq-client --config 'patch.crates-io.proto.path="$(CURDIR)/proto"'
+
 doc: packages ## API documentation of all crates
 	RUSTDOCFLAGS="-D warnings" .ci/cargo doc --workspace --no-deps
 
@@ -101,6 +105,7 @@ programs: release
 clients: packages-faults
 	$(BUILD_RELEASE) --bin install_clients
 	@"$(RELEASE)/install_clients"
+	@.ci/promtool "$(TARGET)/clients"
 
 packages:
 	@.ci/packages build

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 /// Connections to one address come out at another. It ends when it is dropped.
@@ -14,6 +15,7 @@ pub struct PortMapping {
     /// What is dialled.
     pub address: SocketAddr,
     connections: Arc<AtomicU64>,
+    silence: Arc<Notify>,
     _accepting: JoinSet<()>,
 }
 
@@ -24,22 +26,33 @@ impl PortMapping {
         let port = TcpListener::bind(from).await.expect("a free port");
         let connections = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&connections);
+        let silence = Arc::new(Notify::new());
+        let silenced = Arc::clone(&silence);
         let mut accepting = JoinSet::new();
         accepting.spawn(async move {
             let mut open = JoinSet::new();
             loop {
                 let (mut outer, _) = port.accept().await.expect("it listens");
                 count.fetch_add(1, Ordering::Relaxed);
+                let silenced = Arc::clone(&silenced);
                 open.spawn(async move {
                     // While nobody listens there, the caller sees its connection closed.
                     if let Ok(mut inner) = TcpStream::connect(to).await {
-                        drop(copy_bidirectional(&mut outer, &mut inner).await);
+                        tokio::select! {
+                            _ = copy_bidirectional(&mut outer, &mut inner) => {}
+                            () = silenced.notified() => std::future::pending().await,
+                        }
                     }
                 });
                 while open.try_join_next().is_some() {}
             }
         });
-        Self { address: from, connections, _accepting: accepting }
+        Self { address: from, connections, silence, _accepting: accepting }
+    }
+
+    /// Open connections stay open and carry nothing from now on; new ones work.
+    pub fn silence(&self) {
+        self.silence.notify_waiters();
     }
 
     /// Connections that came in so far.

@@ -34,6 +34,7 @@ mod membership;
 mod mqadmin;
 mod nameservers;
 mod official_clients;
+mod operations;
 mod operators;
 mod ordered;
 mod ordered_clients;

@@ -16,18 +16,18 @@ use tests::{Cluster, Producer, eventually, mqadmin};
 const HOUR: Duration = Duration::from_hours(1);
 const POLL: Duration = Duration::from_secs(5);
 
-async fn admin(cluster: &Cluster, line: &str) -> Value {
+pub(crate) async fn admin(cluster: &Cluster, line: &str) -> Value {
     mqadmin::json(cluster, &cluster.nameservers[0].address.to_string(), line).await
 }
 
-async fn group(cluster: &Cluster, name: &str, fifo: bool, max_attempts: u32) {
+pub(crate) async fn group(cluster: &Cluster, name: &str, fifo: bool, max_attempts: u32) {
     let config =
         admin::GroupConfig { group: name.into(), fifo, max_attempts, ..Default::default() };
     cluster.consumer_group(config).await;
 }
 
 /// Sends `count` messages with these properties, in batches.
-async fn send(
+pub(crate) async fn send(
     cluster: &Cluster,
     producer: &Producer,
     count: usize,
@@ -45,7 +45,7 @@ async fn send(
 }
 
 /// The next response that has messages.
-async fn receive(
+pub(crate) async fn receive(
     cluster: &Cluster,
     group: &str,
     topic: &str,
@@ -61,7 +61,7 @@ async fn receive(
 }
 
 /// The number of messages in each queue.
-async fn stored(cluster: &Cluster, topic: &str) -> Vec<u64> {
+pub(crate) async fn stored(cluster: &Cluster, topic: &str) -> Vec<u64> {
     let status = admin(cluster, &format!("topicStatus -t {topic}")).await;
     let offset = |queue: &Value, end: &str| queue[end].as_u64().expect("an offset");
     let queues = status["queues"].as_array().expect("queues").iter();

@@ -1,0 +1,122 @@
+//! Alerts on traffic and disks. Those on lost nodes and damage are tested with their faults.
+
+use std::time::Duration;
+
+use proto::v2::MessageType;
+use tests::cluster::CATCH_UP;
+use tests::file_system::Mount;
+use tests::wall_clock::WallClock;
+use tests::{Cluster, eventually};
+
+use super::prometheus::{Scrape, assert_fire, scrape};
+use super::{admin, group, receive, send};
+
+/// The first scrape in which a series of `metric` is above `threshold`.
+async fn exceeding(cluster: &Cluster, metric: &str, threshold: f64) -> Scrape {
+    eventually(metric, CATCH_UP, async || {
+        let series = scrape(cluster).await;
+        let exceeds =
+            series.iter().any(|(name, value)| name.starts_with(metric) && *value > threshold);
+        exceeds.then_some(series).ok_or_else(|| format!("not above {threshold}"))
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn abandoned_messages_raise_alerts() {
+    let plan = Cluster::of(1).set("limits.timers_per_second", "1").set("transaction.max_age", "1h");
+    let cluster = plan.set("transaction.timeout", "30m").lay_out().await;
+    let clock = WallClock::of(&cluster.nodes[0]);
+    cluster.heal();
+    cluster.topic("orders", 1).await;
+    cluster.topic_of("later", 1, MessageType::Delay).await;
+    cluster.topic_of("payments", 1, MessageType::Transaction).await;
+    group(&cluster, "audit", false, 1).await;
+    let healthy = scrape(&cluster).await;
+
+    send(&cluster, &cluster.producer("orders"), 100, |_| {}).await;
+    receive(&cluster, "audit", "orders", Duration::from_mins(10)).await;
+    let due = std::time::UNIX_EPOCH + Duration::from_millis(proto::clock::wall_now().0 + 600_000);
+    let (delayed, transactional) = (cluster.producer("later"), cluster.producer("payments"));
+    for _ in 0..100 {
+        send(&cluster, &delayed, 30, |message| {
+            message.set_message_type(MessageType::Delay);
+            message.delivery_timestamp = Some(due.into());
+        })
+        .await;
+        send(&cluster, &transactional, 1, |message| {
+            message.set_message_type(MessageType::Transaction);
+        })
+        .await;
+    }
+    assert_fire(
+        &healthy,
+        &scrape(&cluster).await,
+        &["raftmq_transactions_pending"],
+        30,
+        &["TransactionsPileUp", "NobodyConsumes"],
+    );
+
+    cluster.nodes[0].stop().await;
+    clock.set_offset(2 * 3600);
+    cluster.heal();
+    exceeding(&cluster, "raftmq_transactions_parked", 0.0).await;
+    let broken = exceeding(&cluster, "rocketmq_send_to_dlq_messages_total", 0.0).await;
+    assert_fire(
+        &healthy,
+        &broken,
+        &[],
+        6,
+        &["DeadLetters", "ConsumerLate", "DelayedMessagesLate", "TransactionsParked"],
+    );
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_and_refused_sends_and_elections_raise_alerts() {
+    let cluster = Cluster::of(3).start().await;
+    cluster.topic("orders", 1).await;
+    let (healthy, producer) = (scrape(&cluster).await, cluster.producer("orders"));
+    let followers = cluster.followers().await;
+    followers.iter().for_each(|node| node.pause());
+    tokio::join!(producer.send_one(), async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        followers.iter().for_each(|node| node.resume());
+    });
+    admin(&cluster, "updateQuota -t orders --messages 1").await;
+    let rpc = cluster.nameservers[0].rpc();
+    eventually("the quota refuses a send", CATCH_UP, async || {
+        rpc.send(&[producer.next_message().1], CATCH_UP)
+            .await
+            .err()
+            .ok_or_else(|| "accepted".to_owned())
+    })
+    .await;
+    admin(&cluster, &format!("transferLeader -b {}", cluster.broker_name)).await;
+    assert_fire(
+        &healthy,
+        &scrape(&cluster).await,
+        &["raftmq_call", "raftmq_raft_term"],
+        10,
+        &["SlowSends", "SendsRefused", "LeaderChangesOften"],
+    );
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
+async fn a_full_disk_raises_alerts() {
+    let cluster = Cluster::of(1).set("log.segment_size", "9MiB").lay_out().await;
+    let disk = Mount::new(100 << 20);
+    disk.serve(&cluster.nodes[0].directory().join("raft/log"));
+    cluster.heal();
+    cluster.topic("orders", 1).await;
+    let mut healthy = scrape(&cluster).await;
+    // The state is on the machine's own disk, which may be nearly full already.
+    healthy.retain(|name, value| !name.starts_with("raftmq_disk_used_percent") || *value <= 75.0);
+    disk.fill();
+    let broken = exceeding(&cluster, "raftmq_disk_used_percent", 85.0).await;
+    assert_fire(&healthy, &broken, &[], 6, &["DiskFillsUp", "DiskFull"]);
+    disk.empty();
+    cluster.finish().await;
+}

@@ -1,0 +1,142 @@
+//! Configuration files and environments as operators have them.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::process::Command;
+
+use tests::{Cluster, binaries, mqadmin, process};
+
+use super::{assert_contains, send, stored};
+
+/// Whether `broker -c FILE --print-config` succeeds, and its output.
+fn print_config(name: &str, contents: impl AsRef<[u8]>) -> (bool, String) {
+    let directory = tempfile::tempdir().expect("a directory");
+    fs::write(directory.path().join(name), contents).expect("write");
+    let output = Command::new(binaries::program("broker"))
+        .current_dir(&directory)
+        .env("RAFTMQ_SERVICE_HOST", "set by Kubernetes")
+        .env("NOT_UTF8", OsStr::from_bytes(b"\xff"))
+        .args(["-c", name, "--print-config"])
+        .output()
+        .expect("it runs");
+    (
+        output.status.success(),
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+    )
+}
+
+#[test]
+fn broker_conf_is_translated_in_any_encoding_without_weakening_durability() {
+    let text = "brokerName = broker-a \r\nbrokerRole=ASYNC_MASTER\r\nflushDiskType: ASYNC_FLUSH\r\n\
+        fileReservedTime 48\r\ndiskMaxUsedSpaceRatio=50\r\nnamesrvAddr=a:1;\\\r\n  b:2\r\n\
+        deleteWhen=04\r\nsendMessageThreadPoolNums=128\r\nmax_delay=1h\r\n";
+    let marked = format!("\u{feff}{text}");
+    let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let gbk_comment = [b"#\xc5\xe4\xd6\xc3\n", text.as_bytes()].concat();
+    for bytes in [text.into(), marked.into_bytes(), utf16, gbk_comment] {
+        let (ok, output) = print_config("broker.conf", bytes);
+        assert!(ok, "{output}");
+        assert_contains(
+            &output,
+            &[
+                "broker_name = \"broker-a\"",
+                "flush = \"sync\"",
+                "retention_time = \"2days\"",
+                "disk_high = 85",
+                "namesrv = \"a:1,b:2\"",
+                "max_delay = \"1h\"",
+                "ignored keys: deleteWhen, sendMessageThreadPoolNums",
+            ],
+        );
+    }
+}
+
+#[test]
+fn errors_name_the_file_the_line_the_key_and_what_to_do() {
+    for (file, line, advice) in [
+        ("broker.conf", "brokerRole=SLAVE", "dLegerPeers"),
+        ("broker.conf", "brokerRole=SYNC_MASTER", "dLegerPeers"),
+        ("broker.conf", "enableDLegerCommitLog=true", "dLegerPeers"),
+        ("broker.conf", "aclEnable=TRUE", "no users"),
+        ("broker.conf", "listenPort=70000", "a port number"),
+        ("broker.conf", "defaultTopicQueueNums=0", "1 to 1024"),
+        ("broker.toml", "flush='SYNC_FLUSH'", "sync or async"),
+        ("broker.toml", "workers=-1", "a whole number"),
+        ("broker.toml", "raft=1", "a table"),
+    ] {
+        let (ok, output) = print_config(file, format!("dev=true\n{line}\n"));
+        assert!(!ok && !output.contains(".rs") && !output.contains("usize"), "{output}");
+        let key = line.split('=').next().expect("a key");
+        assert_contains(&output, &[&format!("{file}:2"), key, advice]);
+    }
+}
+
+#[tokio::test]
+async fn rocketmqs_store_is_left_untouched() {
+    let (store, logs) = (tempfile::tempdir().expect("a directory"), std::env::temp_dir());
+    fs::write(store.path().join("lock"), "lock").expect("write");
+    fs::create_dir(store.path().join("commitlog")).expect("create");
+    let arguments =
+        ["--dev", "--listen", "127.0.0.1:0", "--data-dir", store.path().to_str().expect("UTF-8")];
+    let (_, output) =
+        process::run_to_end(&binaries::program("broker"), &arguments, &logs, mqadmin::SOON).await;
+    assert_contains(&output, &["RocketMQ's commitlog"]);
+    assert_eq!(fs::read_dir(&store).expect("list").count(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_dledger_files_start_a_group() {
+    let cluster = Cluster::of(3).lay_out().await;
+    let file = |name: &str, text: &str| {
+        let path = cluster.scratch.path().join(name);
+        fs::write(&path, format!("\u{feff}{text}")).expect("write");
+        path.display().to_string()
+    };
+    let pair = rcgen::generate_simple_self_signed(["localhost".into()]).expect("a certificate");
+    let shared = format!(
+        "tls.certificates={}\ntls.key_file={}",
+        file("chain.pem", &pair.cert.pem()),
+        file("key.pem", &pair.signing_key.serialize_pem())
+    );
+    let secret = file("secret", "a secret of more than 16 bytes");
+    let nameserver = &cluster.nameservers[0];
+    let address = nameserver.address;
+    let text = format!(
+        "bindAddress={}\nlistenPort={}\nmetrics={}\n{shared}",
+        address.ip(),
+        address.port(),
+        nameserver.metrics
+    );
+    nameserver.process().set_arguments(vec!["-c".into(), file("namesrv.properties", &text).into()]);
+    let peers: Vec<_> = cluster
+        .nodes
+        .iter()
+        .map(|node| format!("n{}-{}", node.id - 1, node.addresses.raft))
+        .collect();
+    for node in &cluster.nodes {
+        let lines = [
+            format!("brokerName={}\nnamesrvAddr={address}\n{shared}", cluster.broker_name),
+            format!(
+                "brokerIP1={}\nlistenPort={}",
+                node.addresses.client.ip(),
+                node.addresses.client.port()
+            ),
+            format!("storePathRootDir={}\nlog.disk_full=100", node.directory().display()),
+            format!("enableDLegerCommitLog=true\ndLegerPeers={}", peers.join(";")),
+            format!("dLegerSelfId=n{}\ncleanFileForciblyEnable=false", node.id - 1),
+            format!("metrics={}\nraft_secret_file={secret}", node.addresses.metrics),
+        ];
+        let path = file(&format!("broker-{}.conf", node.id), &lines.join("\n"));
+        node.process().set_arguments(vec!["-c".into(), path.into()]);
+    }
+    cluster.heal();
+    cluster.topic("orders", 1).await;
+    send(&cluster, &cluster.producer("orders"), 10, |_| {}).await;
+    let (leader, status) = cluster.leader().await;
+    leader.says(0, "byte-order mark").await;
+    leader.kill();
+    cluster.leader_after(status.term).await;
+    assert_eq!(stored(&cluster, "orders").await, [10]);
+    cluster.finish().await;
+}

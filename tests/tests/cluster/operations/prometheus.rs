@@ -1,0 +1,70 @@
+//! Evaluates the shipped alerts with promtool, on two scrapes of a real cluster.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+
+use serde_json::json;
+use tests::{Cluster, binaries, http};
+
+/// The value of every series.
+pub(super) type Scrape = BTreeMap<String, f64>;
+
+pub(super) async fn scrape(cluster: &Cluster) -> Scrape {
+    let brokers =
+        cluster.nodes.iter().filter(|node| node.is_active()).map(|node| node.addresses.metrics);
+    let mut series = Scrape::new();
+    for instance in brokers.chain([cluster.nameservers[0].metrics]) {
+        let page = tests::eventually("a scrape", tests::cluster::ELECTION, async || {
+            http::get_async(instance, "/metrics").await.map_err(|error| error.to_string())
+        })
+        .await;
+        for line in page.lines().filter(|line| !line.starts_with('#')) {
+            let (name, value) = line.rsplit_once(' ').expect("a sample");
+            let (name, labels) = name.split_once('{').unwrap_or((name, "}"));
+            series.insert(
+                format!("{name}{{instance=\"{instance}\",{labels}"),
+                value.parse().expect("a number"),
+            );
+        }
+    }
+    series
+}
+
+/// Replays `before` for 20 minutes and then `after`. Metrics named in `growing` repeat their change
+/// every minute. Each alert must be silent at first, and fire `minutes` after the change.
+pub(super) fn assert_fire(
+    before: &Scrape,
+    after: &Scrape,
+    growing: &[&str],
+    minutes: u32,
+    alerts: &[&str],
+) {
+    let rules = binaries::repository().join("docs/operations/alerts.yml");
+    let input = after.iter().map(|(series, value)| {
+        let old = before.get(series);
+        let grows = growing.iter().any(|name| series.starts_with(name));
+        let step = if grows { value - old.unwrap_or(&0.0) } else { 0.0 };
+        let healthy = old.map_or("_x20".to_owned(), |old| format!("{old}+0x19"));
+        json!({ "series": series, "values": format!("{healthy} {value}{step:+}x{minutes}") })
+    });
+    let checks = alerts.iter().flat_map(|alert| {
+        let expr = format!("max(ALERTS{{alertname=\"{alert}\",alertstate=\"firing\"}})");
+        let (later, firing) = (format!("{}m", 20 + minutes), json!({ "labels": "{}", "value": 1 }));
+        [
+            json!({ "expr": expr, "eval_time": "19m", "exp_samples": [] }),
+            json!({ "expr": expr, "eval_time": later, "exp_samples": [firing] }),
+        ]
+    });
+    let (input, checks): (Vec<_>, Vec<_>) = (input.collect(), checks.collect());
+    let test = json!({ "interval": "1m", "input_series": input, "promql_expr_test": checks });
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    serde_json::to_writer(&file, &json!({ "rule_files": [rules], "tests": [test] }))
+        .expect("write");
+    let mut promtool = Command::new(binaries::target().join("clients/promtool"));
+    let output = promtool
+        .args(["test", "rules"])
+        .arg(file.path())
+        .output()
+        .expect("`make clients` installs promtool");
+    assert!(output.status.success(), "{output:?}");
+}
