@@ -55,7 +55,7 @@ fn idle() {
 }
 
 fn profile() -> &'static str {
-    if cfg!(debug_assertions) { "with assertions" } else { "without assertions" }
+    if cfg!(debug_assertions) { "development build" } else { "shipped build" }
 }
 
 /// Appends, pops and acknowledges `messages`, `per_command` at a time.
