@@ -35,10 +35,14 @@ struct Book {
 
 impl Book {
     /// Nothing overtakes in a message group, which stays where it is.
-    fn deliver(&mut self, broker: &str, batch: &[v2::Message]) {
+    fn deliver(&mut self, batch: &[v2::Message]) {
         let mut before = BTreeSet::new();
         for message in batch {
             let (group, number) = name_of(&message.body);
+            // An idle poll may be answered by another broker group than the one that was asked.
+            let system = message.system_properties.as_ref().expect("system properties");
+            let handle: proto::ReceiptHandle = system.receipt_handle().parse().expect("a handle");
+            let broker = handle.broker.as_str();
             let placed = self.placed.entry(group).or_insert_with(|| broker.to_owned());
             assert_eq!(placed, broker, "message group {group} has moved");
             let left = self.left.entry(group).or_default();
@@ -110,7 +114,7 @@ async fn produce(rpcs: Vec<Rpc>, scene: Arc<Scene>, group: u32) {
     }
 }
 
-/// Consumes in order what one broker group has.
+/// Consumes in order, asking one broker group.
 async fn consume(rpcs: Vec<Rpc>, scene: Arc<Scene>, broker: String) {
     let (mut at, mut calls) = (0, 0);
     while !scene.finished.load(Ordering::Relaxed) {
@@ -122,7 +126,7 @@ async fn consume(rpcs: Vec<Rpc>, scene: Arc<Scene>, broker: String) {
             continue;
         };
         calls += 1;
-        scene.book().deliver(&broker, &batch);
+        scene.book().deliver(&batch);
         for message in &batch {
             let (group, number) = name_of(&message.body);
             scene.book().left.entry(group).or_default().insert(number);
