@@ -112,20 +112,33 @@ impl RocketMq {
         process
     }
 
+    async fn mqadmin(&self, command: &str) {
+        let _turn = self.admin.lock().await;
+        let line =
+            format!("tools.command.MQAdminStartup {command} -n 127.0.0.1:9876 -b 127.0.0.1:10911");
+        let mqadmin = self.java(&command.replace(' ', "_"), &line);
+        // It takes seconds to exit after its work.
+        eventually(command, TIMEOUT, async || {
+            if mqadmin.log().contains("success") { Ok(()) } else { Err(mqadmin.tail()) }
+        })
+        .await;
+    }
+
+    /// Creates a consumer group: the proxy refuses consumers of an unknown one.
+    pub async fn group(&self, name: &str) {
+        self.mqadmin(&format!("updateSubGroup -g {name}")).await;
+    }
+
     /// Creates a topic with Apache's mqadmin, and waits for its route.
     ///
     /// # Panics
     /// When that fails.
     pub async fn topic(&self, name: &str, queues: u32, accepts: MessageType) {
-        let _turn = self.admin.lock().await;
-        let flags =
-            format!("-t {name} -r {queues} -w {queues} -a +message.type={}", accepts.as_str_name());
-        let line = format!(
-            "tools.command.MQAdminStartup updateTopic -n 127.0.0.1:9876 -b 127.0.0.1:10911 {flags}"
-        );
-        let mut mqadmin = self.java(name, &line);
-        mqadmin.exit(TIMEOUT).await.expect("mqadmin ends");
-        assert!(mqadmin.log().contains("success"), "{}", mqadmin.log());
+        let kind = accepts.as_str_name();
+        self.mqadmin(&format!(
+            "updateTopic -t {name} -r {queues} -w {queues} -a +message.type={kind}"
+        ))
+        .await;
         let rpc = Rpc::new(PROXY.parse().expect("an address"));
         eventually("the topic has a route", TIMEOUT, async || {
             rpc.query_route(name).await.map_err(|e| e.to_string())

@@ -96,6 +96,7 @@ fn the_sdk_and_mqbench_work_with_apache_rocketmq() {
         };
         futures::future::join_all(features::features(&stage)).await;
 
+        server.group("mqbench").await;
         server.topic("bench", 2, proto::v2::MessageType::Normal).await;
         let (mqbench, scratch) =
             (tests::binaries::program("mqbench"), tests::scratch::Scratch::new());

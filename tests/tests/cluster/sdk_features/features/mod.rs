@@ -63,9 +63,19 @@ impl Stage<'_> {
         let topic = self.own(name);
         match self.server {
             Server::RaftMq(cluster) => cluster.topic_of(&topic, 2, accepts).await,
-            Server::Apache(server) => server.topic(&topic, 2, accepts).await,
+            Server::Apache(server) => {
+                server.group(&topic).await;
+                server.topic(&topic, 2, accepts).await;
+            }
         }
         topic
+    }
+
+    /// RaftMQ creates consumer groups on first use.
+    async fn group(&self, name: &str) {
+        if let Server::Apache(server) = self.server {
+            server.group(name).await;
+        }
     }
 
     fn config(&self) -> ClientConfig {
@@ -88,6 +98,7 @@ impl Stage<'_> {
 
     /// Everything that a topic holds, by a group of this name.
     async fn drain(&self, group: &str, topic: &str, count: usize) -> Vec<MessageView> {
+        self.group(group).await;
         let got = Got::default();
         let consumer = PushConsumer::builder(self.config(), group).subscribe(topic, "*");
         let consumer = got.listen(consumer).await;

@@ -204,6 +204,9 @@ pub(super) async fn a_payment_is_made_once(stage: &Stage<'_>) {
 pub(super) async fn filters_hold(stage: &Stage<'_>) {
     let topic = &stage.topic("filters").await;
     let producer = stage.producer(topic).build().await.expect("it starts");
+    for group in ["by-tag", "by-sql"] {
+        stage.group(&stage.own(group)).await;
+    }
     let consumer = |group: &str, filter: FilterExpression| {
         let group = stage.own(group);
         let consumer = SimpleConsumer::builder(stage.config(), group).subscribe(topic, filter);
