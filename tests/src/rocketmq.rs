@@ -27,7 +27,8 @@ waitTimeMillsInSendQueue=5000
 mappedFileSizeCommitLog=67108864
 ";
 const PROXY_CONF: &str = r#"{"rocketMQClusterName": "DefaultCluster", "namesrvAddr": "127.0.0.1:9876",
-"localServeAddr": "127.0.0.1", "remotingAccessAddr": "127.0.0.1"}"#;
+"localServeAddr": "127.0.0.1", "remotingAccessAddr": "127.0.0.1",
+    "grpcClientConsumerMinLongPollingTimeoutMillis": 100}"#;
 
 /// Downloads the jars if necessary, and returns their class path.
 ///
