@@ -12,9 +12,10 @@ use proto::{
 use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
-    Config, Directory, Hops, Local, answers::Answers, channels::Channels,
-    consumer_groups::ConsumerGroups, forward::Forwarder, registry::Registry, session,
-    suspects::Suspects, topics::Learned,
+    Config, Directory, Hops, Local,
+    clients::{registry::Registry, session},
+    forward::{answers::Answers, channels::Channels, forwarder::Forwarder},
+    routing::{consumer_groups::ConsumerGroups, suspects::Suspects, topics::Learned},
 };
 
 /// An access point. Clones share everything; its sessions end with the last clone.

@@ -17,7 +17,10 @@ use proto::admin::{
 use proto::limits::GRPC_BYTES;
 use tonic::{Request, Status, transport::Channel};
 
-use crate::{Caller, Local, channels::Lane, operation::Operation, retry::Failure};
+use crate::{
+    Caller, Local,
+    forward::{channels::Lane, operation::Operation, retry::Failure},
+};
 
 /// Refuses a change of which an attempt before may have been made: another one may have followed it
 /// since, which is what this one is refused for.

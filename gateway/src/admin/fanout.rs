@@ -27,10 +27,12 @@ use tonic::{Request, Response, Status, metadata::MetadataMap};
 use super::{calls, merge, merge::Answers};
 use crate::{
     Caller, Directory, GroupView, HOLD, Hops, NoLocal,
-    channels::Channels,
-    forward::{Forwarder, Passage},
-    operation::Operation,
-    retry::Repeat,
+    forward::{
+        channels::Channels,
+        forwarder::{Forwarder, Passage},
+        operation::Operation,
+        retry::Repeat,
+    },
     status::Refusal,
 };
 

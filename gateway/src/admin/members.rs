@@ -9,7 +9,7 @@ use proto::{
 };
 
 use super::{AdminFanout, calls, fanout::chosen};
-use crate::{Caller, Directory, retry::Repeat};
+use crate::{Caller, Directory, forward::retry::Repeat};
 
 impl<D: Directory> AdminFanout<D> {
     /// Made twice it is made once, so that a change which its leader did not live to answer is

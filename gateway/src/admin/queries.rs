@@ -18,7 +18,11 @@ use super::{
     fanout::{chosen, rejected},
     merge::Answers,
 };
-use crate::{Caller, Directory, operation::Operation, retry::Repeat, status::Refusal};
+use crate::{
+    Caller, Directory,
+    forward::{operation::Operation, retry::Repeat},
+    status::Refusal,
+};
 
 impl<D: Directory> AdminFanout<D> {
     pub(super) async fn reset(

@@ -15,7 +15,7 @@ use proto::{
 };
 
 use super::{AdminFanout, calls, fanout::chosen, merge, merge::Answers};
-use crate::{Caller, Directory, retry::Repeat};
+use crate::{Caller, Directory, forward::retry::Repeat};
 
 /// Settings on their way to one new group at a time.
 const SHARED_AT_ONCE: usize = 32;

@@ -20,8 +20,10 @@ use super::{
 };
 use crate::{
     Caller, Directory, TopicRoute,
-    operation::{DescribeTopic, TopicQuestion},
-    retry::Repeat,
+    forward::{
+        operation::{DescribeTopic, TopicQuestion},
+        retry::Repeat,
+    },
     status::Refusal,
 };
 

@@ -10,7 +10,9 @@ use proto::{ConsumerGroup, session::GroupSettings};
 use tracing::warn;
 
 use crate::{
-    Caller, Directory, Local, forward::Forwarder, operation::DescribeGroup, status::Refusal,
+    Caller, Directory, Local,
+    forward::{forwarder::Forwarder, operation::DescribeGroup},
+    status::Refusal,
 };
 
 /// How long an answer counts. Changes are also announced, so this covers lost announcements.

@@ -27,12 +27,13 @@ use tracing::{debug, info};
 
 use crate::{
     Directory, Local,
-    channels::Lane,
-    clients::News,
-    forward::wait,
+    clients::{
+        settings,
+        table::News,
+        telemetry::{consumer_group, language, settings_command},
+    },
+    forward::{channels::Lane, forwarder::wait},
     gateway::Inner,
-    settings,
-    telemetry::{consumer_group, language, settings_command},
 };
 
 /// How often leaders are told who is alive.

@@ -12,9 +12,11 @@ use tracing::debug;
 
 use crate::{
     Caller, Directory, Hops, Local,
-    channels::Channels,
-    operation::{Operation, classify},
-    retry::{Attempts, Failure, Next, Repeat, Target},
+    forward::{
+        channels::Channels,
+        operation::{Operation, classify},
+        retry::{Attempts, Failure, Next, Repeat, Target},
+    },
     status::Refusal,
 };
 

@@ -11,10 +11,12 @@ use tonic::metadata::MetadataMap;
 
 use crate::{
     Caller, Directory, Gateway, Local, PullStream, TopicRoute,
-    forward::Passage,
-    operation::offsets::{GetOffset, ListMembers, PullMessage, QueryOffset, UpdateOffset},
-    retry::Repeat,
-    route::group_of,
+    forward::{
+        forwarder::Passage,
+        operation::offsets::{GetOffset, ListMembers, PullMessage, QueryOffset, UpdateOffset},
+        retry::Repeat,
+    },
+    routing::route::group_of,
     status::Refusal,
 };
 

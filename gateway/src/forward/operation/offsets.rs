@@ -13,7 +13,10 @@ use proto::{
 use tonic::{Request, Status, transport::Channel};
 
 use super::{Operation, begun, classify, messaging, sessions, unary};
-use crate::{Caller, Local, PullStream, channels::Lane, retry::Failure};
+use crate::{
+    Caller, Local, PullStream,
+    forward::{channels::Lane, retry::Failure},
+};
 
 /// Done when the first part of the answer is here; until then it may be asked of another node.
 #[derive(Debug)]

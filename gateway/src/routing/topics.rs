@@ -12,9 +12,11 @@ use tonic::metadata::MetadataMap;
 
 use crate::{
     Caller, Directory, Local, TopicRoute,
-    forward::{Forwarder, Passage, wait},
-    operation::{DescribeTopic, TopicQuestion},
-    retry::Repeat,
+    forward::{
+        forwarder::{Forwarder, Passage, wait},
+        operation::{DescribeTopic, TopicQuestion},
+        retry::Repeat,
+    },
     status::Refusal,
 };
 

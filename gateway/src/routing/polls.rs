@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use crate::{Directory, Gateway, Local, forward::Passage, operation::Operation, status::Refusal};
+use crate::{
+    Directory, Gateway, Local,
+    forward::{forwarder::Passage, operation::Operation},
+    status::Refusal,
+};
 
 /// How long a node that stops looks for a leader on behalf of a poll.
 const LAST_LOOK: Duration = Duration::from_millis(500);

@@ -17,10 +17,12 @@ use tonic::{Code, ConnectError, Request, Status, transport::Channel};
 
 use crate::{
     Caller, Local, Miss, ReceiveStream, TopicRoute,
-    answer::{Answer, Call},
-    answers::Answers,
-    channels::Lane,
-    retry::Failure,
+    forward::{
+        answer::{Answer, Call},
+        answers::Answers,
+        channels::Lane,
+        retry::Failure,
+    },
     status::Refusal,
 };
 

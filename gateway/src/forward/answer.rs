@@ -17,7 +17,7 @@ use proto::{
 use tonic::Status;
 use tracing::debug;
 
-use crate::{ReceiveStream, answers::Answers};
+use crate::{ReceiveStream, forward::answers::Answers};
 
 /// A call that was made, or is about to be. When it is dropped the leader is told how it ended.
 pub(crate) struct Call {

@@ -14,7 +14,7 @@ use proto::{
 
 use crate::{
     GroupView, RouteMode, TopicRoute,
-    endpoints::{of_text, to_text},
+    routing::endpoints::{of_text, to_text},
 };
 
 /// Separates the broker group from the node id in the names that split routes give to replicas. No

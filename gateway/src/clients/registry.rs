@@ -9,7 +9,7 @@ use proto::{ClientId, v2::TelemetryCommand};
 use tokio::sync::watch;
 use tracing::debug;
 
-use crate::clients::{Clients, Full, Identity, Outbound, StreamId};
+use crate::clients::table::{Clients, Full, Identity, Outbound, StreamId};
 
 /// [`Clients`] behind a lock, with a signal for the sessions.
 #[derive(Debug)]

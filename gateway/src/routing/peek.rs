@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 use proto::{SendMessageRequest, Topic, v2};
 
-use crate::{retry::Repeat, status::Refusal};
+use crate::{forward::retry::Repeat, status::Refusal};
 
 /// `v2.Message` with most fields left out; the decoder skips those.
 #[derive(Clone, PartialEq, Message)]

@@ -8,7 +8,7 @@ use hyper::{Request, StatusCode, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
 use tokio::{net::TcpStream, time::timeout};
 
-use crate::endpoints;
+use crate::routing::endpoints;
 
 /// RocketMQ's.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -20,16 +20,21 @@ use proto::{
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller, Dialled, Directory, Gateway, Local, RouteMode, TopicRoute, acks, endpoints,
-    forward::Passage,
-    operation::{
-        AckMessage, ChangeInvisibleDuration, EndTransaction, ForwardToDeadLetterQueue, Operation,
-        RecallMessage, SendMessage,
+    Caller, Dialled, Directory, Gateway, Local, RouteMode, TopicRoute,
+    forward::{
+        forwarder::Passage,
+        operation::{
+            AckMessage, ChangeInvisibleDuration, EndTransaction, ForwardToDeadLetterQueue,
+            Operation, RecallMessage, SendMessage,
+        },
+        retry::Repeat,
     },
-    peek::peek,
-    placement::{fifo_queue, rotation, turn_of},
-    retry::Repeat,
-    route::Asker,
+    routing::{
+        acks, endpoints,
+        peek::peek,
+        placement::{fifo_queue, rotation, turn_of},
+        route::Asker,
+    },
     status::{self, Refusal},
 };
 

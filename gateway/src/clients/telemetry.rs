@@ -17,9 +17,11 @@ use tracing::debug;
 
 use crate::{
     Caller, Directory, Local,
-    clients::{Identity, Outbound},
+    clients::{
+        settings,
+        table::{Identity, Outbound},
+    },
     gateway::Inner,
-    settings,
     status::{self, Refusal},
 };
 

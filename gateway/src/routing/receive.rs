@@ -17,10 +17,12 @@ use tonic::metadata::MetadataMap;
 
 use crate::{
     Caller, Directory, Gateway, Local, ReceiveStream,
-    forward::Passage,
-    operation::{ReceiveMessage, ReceiveRequest},
-    retry::Repeat,
-    route::group_of,
+    forward::{
+        forwarder::Passage,
+        operation::{ReceiveMessage, ReceiveRequest},
+        retry::Repeat,
+    },
+    routing::route::group_of,
     status::{self, Refusal},
 };
 

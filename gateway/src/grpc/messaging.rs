@@ -25,8 +25,8 @@ use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use crate::{
     Caller, Directory, Gateway, Local, Miss, PullStream, ReceiveStream,
+    clients::telemetry,
     status::{self, Refusal},
-    telemetry,
 };
 
 /// A request taken apart.

@@ -1,0 +1,14 @@
+//! The broker group that serves a request, and the routes that clients are given.
+
+pub(crate) mod acks;
+pub(crate) mod consumer_groups;
+pub(crate) mod endpoints;
+pub(crate) mod peek;
+pub(crate) mod placement;
+pub(crate) mod polls;
+pub(crate) mod pulls;
+pub(crate) mod receive;
+pub(crate) mod requests;
+pub(crate) mod route;
+pub(crate) mod suspects;
+pub(crate) mod topics;
