@@ -2,8 +2,9 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
+use heck::ToSnakeCase;
 use prost::Message;
-use prost_types::FileDescriptorSet;
+use prost_types::{FileDescriptorSet, MethodDescriptorProto};
 
 /// The messages that clients see.
 const V2: [&str; 3] = [
@@ -11,15 +12,17 @@ const V2: [&str; 3] = [
     "apache/rocketmq/v2/service.proto",
     "apache/rocketmq/v2/admin.proto",
 ];
+const ADMIN: &str = "raftmq/admin.proto";
 /// What our own processes say to each other.
-const OURS: [&str; 7] = [
+const OURS: [&str; 8] = [
     "raftmq/raft.proto",
     "raftmq/registry.proto",
     "raftmq/session.proto",
-    "raftmq/admin.proto",
+    ADMIN,
     "raftmq/produce.proto",
     "raftmq/replicas.proto",
     "raftmq/backup.proto",
+    "raftmq/users.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -28,12 +31,22 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("descriptors.bin"), all.encode_to_vec())?;
 
-    // In two goes, because types that `extern_path` maps to a module are not generated. The first
-    // needs to see the types of v2 and leaves an empty file for them, which the second replaces.
+    // In several passes, because types that `extern_path` maps to a module are not generated: a
+    // pass leaves an incomplete file for them, which a later one replaces.
     tonic_prost_build::configure()
         .bytes(".")
         .extern_path(".apache.rocketmq.v2", "crate::v2")
+        .extern_path(".raftmq.admin.v1", "crate::admin")
+        .skip_debug([".raftmq.users.v1.Secret"])
         .compile_fds(all.clone())?;
+    // With default methods, so that a new RPC breaks no implementation of the service.
+    let admin = protox::compile([ADMIN], ["protos"])?;
+    fs::write(out.join("admin_rpcs.rs"), admin_rpcs(&admin))?;
+    tonic_prost_build::configure()
+        .bytes(".")
+        .extern_path(".apache.rocketmq.v2", "crate::v2")
+        .generate_default_stubs(true)
+        .compile_fds(admin)?;
     tonic_prost_build::configure()
         .bytes(".")
         .extern_path(".apache.rocketmq.v2.SendMessageRequest", "crate::SendMessageRequest")
@@ -49,6 +62,22 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".apache.rocketmq.v2.Message.system_properties")
         .compile_fds(without(all, &OURS))?;
     Ok(())
+}
+
+/// The source of a macro that lists the RPCs of the admin service.
+fn admin_rpcs(set: &FileDescriptorSet) -> String {
+    let file = set.file.iter().find(|file| file.name() == ADMIN).expect("it was compiled");
+    let rpc = |method: &MethodDescriptorProto| {
+        let (name, function) = (method.name(), method.name().to_snake_case());
+        format!("{name} {function}({name}Request) -> {name}Response;\n")
+    };
+    let rpcs: String = file.service[0].method.iter().map(rpc).collect();
+    format!(
+        "/// Calls a macro with `Name name(NameRequest) -> NameResponse;` for each RPC of\n\
+         /// `raftmq.admin.v1.Admin`.\n\
+         #[macro_export]\n\
+         macro_rules! with_admin_rpcs {{ ($then:ident) => {{ $then! {{\n{rpcs}}} }}; }}\n"
+    )
 }
 
 fn without(mut all: FileDescriptorSet, names: &[&str]) -> FileDescriptorSet {

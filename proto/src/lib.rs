@@ -4,6 +4,7 @@
 //! and are trusted from then on.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
+pub mod acl;
 mod answers;
 pub mod backup;
 pub mod clock;
@@ -106,6 +107,13 @@ ours! {
     /// `raftmq.backup.v1`: copies of a broker group for safe-keeping.
     backup_rpc, "raftmq.backup.v1"
 }
+
+ours! {
+    /// `raftmq.users.v1`: users and their policies.
+    users, "raftmq.users.v1"
+}
+
+include!(concat!(env!("OUT_DIR"), "/admin_rpcs.rs"));
 
 /// Every message and service above as a serialized `google.protobuf.FileDescriptorSet`.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

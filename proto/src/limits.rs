@@ -86,6 +86,17 @@ pub const FILTER_DEPTH: usize = 64;
 /// Bytes of a receipt handle as text.
 pub const RECEIPT_HANDLE_BYTES: usize = 1024;
 
+// Users.
+
+/// Characters of a user's name, its access key.
+pub const USER_NAME_CHARS: usize = 128;
+/// Bytes of a user's secret key.
+pub const SECRET_KEY_BYTES: usize = 1024;
+/// Bytes of one user with its policies: about 25,000 of them.
+pub const USER_BYTES: usize = MIB;
+/// Bytes of all users of a cluster, the names of deleted ones included.
+pub const ALL_USERS_BYTES: usize = 16 * MIB;
+
 // The widest names, with room for numbers and checksum, must fit a handle, a third larger as text.
 const _: () = assert!((BROKER_NAME_CHARS + GROUP_TOPIC_CHARS + 64) * 4 / 3 < RECEIPT_HANDLE_BYTES);
 const _: () = assert!(

@@ -151,6 +151,11 @@ const GROUP_TOPIC_PREFIXES: [&str; 2] = ["%RETRY%", DEAD_LETTERS];
 /// What the topic for the dead letters of a consumer group begins with.
 const DEAD_LETTERS: &str = "%DLQ%";
 
+/// The consumer group whose retries or dead letters a topic holds; `None` for other topics.
+pub fn owning_group(topic: &str) -> Option<&str> {
+    GROUP_TOPIC_PREFIXES.iter().find_map(|prefix| topic.strip_prefix(prefix))
+}
+
 fn check_topic(text: &str) -> Result<(), Flaw> {
     let of_a_group = GROUP_TOPIC_PREFIXES.iter().any(|prefix| text.starts_with(prefix));
     let max = if of_a_group { limits::GROUP_TOPIC_CHARS } else { limits::TOPIC_CHARS };
