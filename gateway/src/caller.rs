@@ -1,6 +1,7 @@
 //! Who asks, from where, and until when.
 
 use std::{
+    borrow::Cow,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     time::{Duration, Instant},
 };
@@ -17,7 +18,10 @@ use tonic::{
     metadata::{AsciiMetadataValue, MetadataMap},
 };
 
-use crate::listener::Arrival;
+use crate::{
+    auth::{Access, Declared, Denial},
+    listener::Arrival,
+};
 
 /// What a request says about itself outside of its message.
 #[derive(Debug, Clone)]
@@ -45,6 +49,8 @@ pub struct Caller {
     pub operator: Option<AsciiMetadataValue>,
     /// What an admin call is limited to.
     pub scope: Scope,
+    /// The principal and its permissions; `None` while `auth.mode` is off, and for this node itself.
+    pub access: Option<Access>,
 }
 
 /// How long a caller without a deadline of its own is served.
@@ -63,8 +69,10 @@ impl Caller {
         let metadata = request.metadata();
         let timeout = text(metadata, "grpc-timeout").and_then(parse_timeout);
         let arrival = request.extensions().get::<Arrival>();
+        let access = request.extensions().get::<Access>();
+        let client_id = |id| access.map_or(Cow::Borrowed(id), |it| it.client_id(id)).parse().ok();
         Self {
-            client_id: text(metadata, header::CLIENT_ID).and_then(|id| id.parse().ok()),
+            client_id: text(metadata, header::CLIENT_ID).and_then(client_id),
             language: text(metadata, header::LANGUAGE).map_or(Language::Unspecified, language),
             version: text(metadata, header::CLIENT_VERSION).unwrap_or_default().to_owned(),
             peer: arrival.and_then(|arrival| arrival.peer).unwrap_or(UNSPECIFIED),
@@ -75,6 +83,7 @@ impl Caller {
             call: metadata.contains_key(hop::HOP).then(|| hop::call(metadata)).flatten(),
             operator: metadata.get(operator::PROOF).cloned(),
             scope: Scope::read(metadata),
+            access: access.cloned(),
         }
     }
 
@@ -92,6 +101,28 @@ impl Caller {
             call: None,
             operator: None,
             scope: Scope::default(),
+            access: None,
+        }
+    }
+
+    /// Checks that the caller may make this request. Until then, the caller is routed nowhere.
+    ///
+    /// # Errors
+    /// It may not.
+    pub fn authorize<R: Declared>(&mut self, request: &R) -> Result<(), Denial> {
+        self.access.as_mut().map_or(Ok(()), |it| it.authorize(R::OPERATION, request.permissions()))
+    }
+
+    /// Checks that the caller may open a stream, whose requests are authorized one by one.
+    pub(crate) fn authorize_stream(&mut self, operation: &'static str) -> Result<(), Denial> {
+        self.access.as_mut().map_or(Ok(()), |access| access.authorize(operation, Vec::new()))
+    }
+
+    /// Returns when the caller loses the permissions that it was last authorized for.
+    pub(crate) async fn revoked(&self) -> Denial {
+        match &self.access {
+            Some(access) => access.revoked().await,
+            None => std::future::pending().await,
         }
     }
 

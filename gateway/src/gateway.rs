@@ -12,7 +12,8 @@ use proto::{
 use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
-    Config, Directory, Hops, Local,
+    Config, Directory, Hops, Local, Security,
+    auth::Authorizer,
     clients::{registry::Registry, session},
     forward::{answers::Answers, channels::Channels, forwarder::Forwarder},
     routing::{consumer_groups::ConsumerGroups, suspects::Suspects, topics::Learned},
@@ -26,6 +27,7 @@ pub struct Gateway<L, D> {
 
 pub(crate) struct Inner<L, D> {
     pub(crate) config: Config,
+    pub(crate) authorizer: Option<Arc<Authorizer>>,
     pub(crate) forwarder: Forwarder<L, D>,
     pub(crate) registry: Registry,
     pub(crate) answers: Arc<Answers>,
@@ -49,14 +51,21 @@ impl<L: Local, D: Directory> Gateway<L, D> {
     /// Opens sessions to the leaders that the directory knows, now and later. Must be called within
     /// a tokio runtime.
     pub fn start(config: Config, local: L, directory: D) -> Self {
+        Self::start_secured(&Security::default(), config, local, directory)
+    }
+
+    /// The same with this server's security: it follows the leaders' users too. Serve it behind
+    /// [`crate::Admission`].
+    pub fn start_secured(security: &Security, config: Config, local: L, directory: D) -> Self {
         let inner = Arc::new(Inner {
+            authorizer: security.authorizer().cloned(),
             registry: Registry::new(config.clients_max),
             answers: Arc::new(Answers::new(config.boot_id)),
             config,
             forwarder: Forwarder {
                 local,
                 directory,
-                channels: Channels::default(),
+                channels: Channels::new(security.transport().clone()),
                 hops: Hops::default(),
             },
             topics: Learned::default(),

@@ -4,8 +4,9 @@
 //!
 //! | module | does |
 //! |---|---|
-//! | [`listener`] | accepts connections |
+//! | [`listener`] | accepts connections: PROXY protocol, TLS, node authentication |
 //! | `grpc` | protocol adapter: decodes the request and its credentials, encodes the response |
+//! | [`auth`] | authenticates the caller, authorizes the request |
 //! | `routing`, [`admin`] | chooses the broker groups that serve it |
 //! | `forward`, [`local`] | runs it on their leaders: another node, or this one |
 //!
@@ -15,10 +16,13 @@
 //! |---|---|
 //! | [`directory`] | leaders and topics, learned from NameServers and from the node itself |
 //! | `clients` | connected clients, and the sessions that report them to leaders |
+//! | [`transport`] | certificates, the cluster secret, and connections to other nodes |
+//! | `audit` | the log and counters of refusals and administrative changes |
 //! | [`status`] | the RocketMQ codes of the gateway's own refusals |
 //! | `process` | settings, logging and metrics endpoints |
 //!
 //! What always holds:
+//! - with access control on, a request that was not authorized is not routed;
 //! - a request is forwarded once at most;
 //! - a request that may have been executed never ends as *not done*;
 //! - every wait has a bound, and ends early when the directory changes;
@@ -26,6 +30,8 @@
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
 pub mod admin;
+mod audit;
+pub mod auth;
 mod caller;
 mod clients;
 mod config;
@@ -37,19 +43,22 @@ pub mod listener;
 pub mod local;
 mod process;
 mod routing;
+mod security;
 pub mod status;
+pub mod transport;
 
 pub use self::{
-    admin::{AdminFanout, AdminSwitch, OfficialAdmin},
+    admin::{AdminFanout, AdminSwitch, OfficialAdmin, Protected},
     caller::{Caller, DEADLINE_MAX, NO_DEADLINE},
     clients::settings,
     config::{CLIENTS_MAX, Config, HOLD, RouteMode, UnknownRouteMode},
     directory::{Directory, GroupView, MemberView, RemoteDirectory, Shared, TopicRoute},
     forward::hops::Hops,
     gateway::Gateway,
-    grpc::server,
+    grpc::{admission::Admission, rules::is_administrative_change, server},
     listener::{Io, TlsConfig},
     local::{Local, Miss, NoLocal, PullStream, ReceiveStream},
     process::{layers, log_level::LogLevel, logging, off_thread::off_thread, otlp, pages},
     routing::{endpoints::Dialled, placement::fifo_queue},
+    security::{Security, SecurityConfig, SecurityError},
 };

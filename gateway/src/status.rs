@@ -14,7 +14,7 @@ use proto::{
 };
 use tonic::Status;
 
-use crate::Miss;
+use crate::{Miss, auth::Denial};
 
 /// Why the gateway answers by itself and not well.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -64,7 +64,10 @@ pub enum Refusal {
     /// Outcome unknown.
     #[error("no answer from broker group {group} in time; outcome unknown")]
     Timeout { group: BrokerName },
-    /// The caller is no operator.
+    /// This node refuses the caller.
+    #[error(transparent)]
+    Denied(#[from] Denial),
+    /// The leader refuses the caller.
     #[error("broker group {group}: {message}")]
     Unauthenticated { group: BrokerName, message: String },
     /// Outcome unknown, as far as the gateway can tell.
@@ -85,7 +88,8 @@ impl Refusal {
             Self::RecallHandle(_) => Code::BadRequest,
             Self::TopicNotFound(_) => Code::TopicNotFound,
             Self::NoReadableQueue => Code::Forbidden,
-            Self::Unauthenticated { .. } => Code::Unauthorized,
+            Self::Denied(Denial::NoUsers) => Code::HaNotAvailable,
+            Self::Unauthenticated { .. } | Self::Denied(_) => Code::Unauthorized,
             Self::NoSuchQueue => Code::BadRequest,
             Self::TooManyClients { .. } => Code::TooManyRequests,
             Self::PollEnded => Code::MessageNotFound,
@@ -104,7 +108,9 @@ impl Refusal {
     /// How the request ended.
     fn fate(&self) -> Fate {
         match self {
+            Self::Denied(Denial::NoUsers) => Fate::NotDone,
             Self::ClientIdRequired
+            | Self::Denied(_)
             | Self::InvalidName(_)
             | Self::Filter(_)
             | Self::NoMessage
@@ -160,6 +166,15 @@ pub fn of_admin(error: &admin::Error) -> v2::Status {
         Fate::Unknown | Fate::Unspecified => Code::InternalServerError,
     };
     v2::Status { code: code.into(), message: error.message.clone() }
+}
+
+/// A denial for a call whose response has no place for it.
+pub(crate) fn denied(denial: &Denial) -> Status {
+    if *denial == Denial::NoUsers {
+        hop::not_done(&denial.to_string(), None)
+    } else {
+        Status::unauthenticated(denial.to_string())
+    }
 }
 
 /// What a node answers to another node that asked it for what it cannot do.

@@ -2,17 +2,21 @@
 //!
 //! A call is forwarded once at most: whoever receives it with the mark serves it or refuses it.
 
+use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
+use prost::Message;
 use tonic::{
     Code, Status,
     metadata::{AsciiMetadataValue, MetadataMap},
 };
 
-use crate::{BrokerName, InvalidName};
+use crate::{BrokerName, InvalidName, users::Grant};
 
 /// On a request: the broker that the sender takes for the leader.
 pub const HOP: &str = "x-raftmq-hop";
 /// On a receive call: names it, see [`CallId`].
 pub const CALL: &str = "x-raftmq-call";
+/// On a request: the client's principal and the permissions that it needs, a [`Grant`] in Base64.
+pub const GRANT: &str = "x-raftmq-grant";
 /// On a refusal: how the request ended; `not-done` or `unknown`.
 pub const FATE: &str = "x-raftmq-fate";
 /// On a refusal: `host:port` of the leader's client port.
@@ -39,6 +43,17 @@ pub fn call(request: &MetadataMap) -> Option<CallId> {
     let (access_point, number) = request.get(CALL)?.to_str().ok()?.split_once('-')?;
     let hex = |digits| u64::from_str_radix(digits, 16).ok();
     Some(CallId { access_point: hex(access_point)?, number: hex(number)? })
+}
+
+/// Adds a client's grant to a forwarded request.
+pub fn put_grant(request: &mut MetadataMap, grant: &Grant) {
+    let text = STANDARD_NO_PAD.encode(grant.encode_to_vec());
+    request.insert(GRANT, ascii(&text).expect("Base64 is ASCII"));
+}
+
+/// Reads the value of [`GRANT`].
+pub fn grant(value: &[u8]) -> Option<Grant> {
+    Grant::decode(&*STANDARD_NO_PAD.decode(value).ok()?).ok()
 }
 
 /// How a request ended that got no answer in RocketMQ's own words.

@@ -1,7 +1,8 @@
-//! A bound on connections: one too many is closed before it can ask for anything.
+//! Connections to a port: a bound on their number, and who is at their other end.
 
 use std::{
     io,
+    net::SocketAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -20,6 +21,36 @@ use tracing::debug;
 pub struct Counted<I> {
     io: I,
     _slot: OwnedSemaphorePermit,
+}
+
+/// The other end of a connection, as a [`Port`](crate::Port) has established it.
+#[derive(Debug, Clone, Copy)]
+pub struct Peer {
+    pub address: Option<SocketAddr>,
+    /// It is a node of the cluster. Such a peer needs no secret of the group.
+    pub authenticated: bool,
+}
+
+/// A connection whose calls carry its [`Peer`].
+#[derive(Debug)]
+pub struct Identified<I> {
+    io: I,
+    peer: Peer,
+}
+
+impl<I> Identified<I> {
+    /// `io` leads to `peer`.
+    pub fn new(io: I, peer: Peer) -> Self {
+        Self { io, peer }
+    }
+}
+
+impl<I> Connected for Identified<I> {
+    type ConnectInfo = Peer;
+
+    fn connect_info(&self) -> Peer {
+        self.peer
+    }
 }
 
 /// Lets at most `bound` connections be open at a time.
@@ -51,45 +82,57 @@ impl<I: Connected> Connected for Counted<I> {
     }
 }
 
-impl<I: AsyncRead + Unpin> AsyncRead for Counted<I> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_read(context, buffer)
-    }
+macro_rules! delegate_io {
+    ($wrapper:ident) => {
+        impl<I: AsyncRead + Unpin> AsyncRead for $wrapper<I> {
+            fn poll_read(
+                mut self: Pin<&mut Self>,
+                context: &mut Context<'_>,
+                buffer: &mut ReadBuf<'_>,
+            ) -> Poll<io::Result<()>> {
+                Pin::new(&mut self.io).poll_read(context, buffer)
+            }
+        }
+
+        impl<I: AsyncWrite + Unpin> AsyncWrite for $wrapper<I> {
+            fn poll_write(
+                mut self: Pin<&mut Self>,
+                context: &mut Context<'_>,
+                bytes: &[u8],
+            ) -> Poll<io::Result<usize>> {
+                Pin::new(&mut self.io).poll_write(context, bytes)
+            }
+
+            fn poll_flush(
+                mut self: Pin<&mut Self>,
+                context: &mut Context<'_>,
+            ) -> Poll<io::Result<()>> {
+                Pin::new(&mut self.io).poll_flush(context)
+            }
+
+            fn poll_shutdown(
+                mut self: Pin<&mut Self>,
+                context: &mut Context<'_>,
+            ) -> Poll<io::Result<()>> {
+                Pin::new(&mut self.io).poll_shutdown(context)
+            }
+
+            fn poll_write_vectored(
+                mut self: Pin<&mut Self>,
+                context: &mut Context<'_>,
+                slices: &[io::IoSlice<'_>],
+            ) -> Poll<io::Result<usize>> {
+                Pin::new(&mut self.io).poll_write_vectored(context, slices)
+            }
+
+            fn is_write_vectored(&self) -> bool {
+                self.io.is_write_vectored()
+            }
+        }
+    };
 }
-
-impl<I: AsyncWrite + Unpin> AsyncWrite for Counted<I> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(context, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(context)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write_vectored(context, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.io.is_write_vectored()
-    }
-}
+delegate_io!(Counted);
+delegate_io!(Identified);
 
 #[cfg(test)]
 mod tests {

@@ -1,24 +1,15 @@
 //! The calls to one leader.
 
-use proto::admin::{
-    ChangeMembershipRequest, ChangeMembershipResponse, ChangeRequest, ChangeResponse,
-    DescribeTopicRequest, DescribeTopicResponse, Error, GroupProgressRequest,
-    GroupProgressResponse, ListConnectionsRequest, ListConnectionsResponse, ListGroupsRequest,
-    ListGroupsResponse, ListInFlightRequest, ListInFlightResponse, ListQuotasRequest,
-    ListQuotasResponse, ListTimersRequest, ListTimersResponse, ListTopicsRequest,
-    ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse, PutGroupRequest,
-    PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
-    QueryMessagesResponse, RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest,
-    RedriveDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
-    ResolveTransactionRequest, ResolveTransactionResponse, TrackMessageRequest,
-    TrackMessageResponse, TransferLeaderRequest, TransferLeaderResponse, admin_client::AdminClient,
-    error::Fate,
+use proto::{
+    admin::{self, Error, admin_client::AdminClient, error::Fate},
+    limits::GRPC_BYTES,
+    users::{self, user_records_client::UserRecordsClient},
 };
-use proto::limits::GRPC_BYTES;
 use tonic::{Request, Status, transport::Channel};
 
 use crate::{
     Caller, Local,
+    auth::Declared,
     forward::{channels::Lane, operation::Operation, retry::Failure},
 };
 
@@ -33,8 +24,9 @@ fn may_be_made(error: Error) -> Error {
 }
 
 macro_rules! call {
-    ($name:ident, $rpc:ident, $request:ident, $response:ident $(, $doubted:ident)?) => {
+    ($name:ident, $client:ident::$rpc:ident($request:ty) -> $response:ty, $doubted:expr) => {
         #[derive(Debug)]
+        #[allow(dead_code, reason = "some RPCs are never forwarded")]
         pub(super) struct $name;
 
         impl Operation for $name {
@@ -42,10 +34,11 @@ macro_rules! call {
             type Response = $response;
             const LANE: Lane = Lane::Unary;
 
-            $(fn doubted(mut answer: Self::Response) -> Self::Response {
-                answer.error = answer.error.map($doubted);
+            fn doubted(mut answer: Self::Response) -> Self::Response {
+                let doubt: fn(&mut $response) = $doubted;
+                doubt(&mut answer);
                 answer
-            })?
+            }
 
             /// A leader is always called over the network, also when it is this very node: it tells
             /// what it does itself from what it passes on by the mark of the hop.
@@ -61,48 +54,34 @@ macro_rules! call {
                 channel: Channel,
                 request: Request<Self::Request>,
             ) -> Result<Self::Response, Status> {
-                let mut client = AdminClient::new(channel).max_decoding_message_size(GRPC_BYTES);
+                let mut client = $client::new(channel).max_decoding_message_size(GRPC_BYTES);
                 Ok(client.$rpc(request).await?.into_inner())
             }
         }
     };
 }
 
-call!(PutTopic, put_topic, PutTopicRequest, PutTopicResponse, may_be_made);
-call!(ListTopics, list_topics, ListTopicsRequest, ListTopicsResponse);
-call!(DescribeTopicQueues, describe_topic, DescribeTopicRequest, DescribeTopicResponse);
-call!(PutGroup, put_group, PutGroupRequest, PutGroupResponse, may_be_made);
-call!(ListGroups, list_groups, ListGroupsRequest, ListGroupsResponse);
-call!(GroupProgress, group_progress, GroupProgressRequest, GroupProgressResponse);
+macro_rules! admin_calls {
+    // The one response without an error.
+    (@doubted Digest $request:ident) => { |_| () };
+    (@doubted $name:ident $request:ident) => {
+        |answer| if admin::$request::IS_CHANGE {
+            answer.error = answer.error.take().map(may_be_made);
+        }
+    };
+    ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {$(
+        call!(
+            $name,
+            AdminClient::$rpc(admin::$request) -> admin::$response,
+            admin_calls!(@doubted $name $request)
+        );
+    )*};
+}
+proto::with_admin_rpcs!(admin_calls);
+
+call!(ReadUsers, UserRecordsClient::read(users::ReadRequest) -> users::Records, |_| ());
 call!(
-    RedriveDeadLetters,
-    redrive_dead_letters,
-    RedriveDeadLettersRequest,
-    RedriveDeadLettersResponse,
-    may_be_made
+    WriteUser,
+    UserRecordsClient::write(users::WriteRequest) -> users::WriteResponse,
+    |answer| answer.error = answer.error.take().map(may_be_made)
 );
-call!(ListConnections, list_connections, ListConnectionsRequest, ListConnectionsResponse);
-call!(ListTransactions, list_transactions, ListTransactionsRequest, ListTransactionsResponse);
-call!(
-    ResolveTransaction,
-    resolve_transaction,
-    ResolveTransactionRequest,
-    ResolveTransactionResponse,
-    may_be_made
-);
-call!(Change, change, ChangeRequest, ChangeResponse, may_be_made);
-call!(ListQuotas, list_quotas, ListQuotasRequest, ListQuotasResponse);
-call!(TransferLeader, transfer_leader, TransferLeaderRequest, TransferLeaderResponse, may_be_made);
-call!(
-    ChangeMembership,
-    change_membership,
-    ChangeMembershipRequest,
-    ChangeMembershipResponse,
-    may_be_made
-);
-call!(RaftStatus, raft_status, RaftStatusRequest, RaftStatusResponse);
-call!(ResetOffsets, reset_offsets, ResetOffsetsRequest, ResetOffsetsResponse, may_be_made);
-call!(QueryMessages, query_messages, QueryMessagesRequest, QueryMessagesResponse);
-call!(ListTimers, list_timers, ListTimersRequest, ListTimersResponse);
-call!(ListInFlight, list_in_flight, ListInFlightRequest, ListInFlightResponse);
-call!(TrackMessage, track_message, TrackMessageRequest, TrackMessageResponse);

@@ -34,6 +34,7 @@ use crate::{
         retry::Repeat,
     },
     status::Refusal,
+    transport::Transport,
 };
 
 /// An administrator waits longer than a producer, but not for ever.
@@ -47,7 +48,12 @@ pub struct AdminFanout<D> {
 impl<D: Directory> AdminFanout<D> {
     /// Finds leaders by this directory.
     pub fn new(directory: D) -> Self {
-        let channels = Channels::default();
+        Self::over(Transport::default(), directory)
+    }
+
+    /// The same, with connections of this transport.
+    pub fn over(transport: Transport, directory: D) -> Self {
+        let channels = Channels::new(transport);
         Self { forwarder: Forwarder { local: NoLocal, directory, channels, hops: Hops::default() } }
     }
 
@@ -184,7 +190,7 @@ pub(super) fn rejected(message: String) -> Error {
 }
 
 /// An administrator's own deadline, if it is nearer than ours.
-fn caller<T>(request: &Request<T>) -> Caller {
+pub(super) fn caller<T>(request: &Request<T>) -> Caller {
     let mut caller = Caller::of(request);
     caller.deadline = caller.deadline.min(std::time::Instant::now() + CALL_WAIT);
     caller
@@ -250,8 +256,7 @@ impl<D: Directory> Admin for AdminFanout<D> {
     ) -> Result<Response<DescribeTopicResponse>, Status> {
         let caller = caller(&request);
         let request = request.into_inner();
-        let answers =
-            self.ask_all::<calls::DescribeTopicQueues>(&caller, request, |a| a.error.take());
+        let answers = self.ask_all::<calls::DescribeTopic>(&caller, request, |a| a.error.take());
         answer!(
             DescribeTopicResponse,
             answers.await.map(|answers| {

@@ -6,9 +6,13 @@ mod fanout;
 mod members;
 mod merge;
 mod official;
+mod protected;
 mod queries;
 mod settings;
 mod switch;
 mod topics;
+mod users;
 
-pub use self::{fanout::AdminFanout, official::OfficialAdmin, switch::AdminSwitch};
+pub use self::{
+    fanout::AdminFanout, official::OfficialAdmin, protected::Protected, switch::AdminSwitch,
+};

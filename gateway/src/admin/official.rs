@@ -196,6 +196,7 @@ fn answer<T>(
 fn again<T, U>(request: &Request<T>, message: U) -> Request<U> {
     let mut ours = Request::new(message);
     *ours.metadata_mut() = request.metadata().clone();
+    *ours.extensions_mut() = request.extensions().clone();
     ours.metadata_mut().remove(hop::HOP);
     ours
 }

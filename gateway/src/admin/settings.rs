@@ -75,7 +75,7 @@ impl<D: Directory> AdminFanout<D> {
             Change::PutRetention(retention) => {
                 let request = DescribeTopicRequest { topic: retention.topic.clone() };
                 let answers = self
-                    .ask_all::<calls::DescribeTopicQueues>(caller, request, |a| a.error.take())
+                    .ask_all::<calls::DescribeTopic>(caller, request, |a| a.error.take())
                     .await?;
                 let known = answers.good.iter().filter_map(|answer| answer.topic.as_ref());
                 let known = known.map(|info| info.retention_version).max().unwrap_or(0);

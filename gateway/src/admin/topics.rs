@@ -191,7 +191,7 @@ impl<D: Directory> AdminFanout<D> {
     ) -> Result<(), Error> {
         let request = DescribeTopicRequest { topic: topic.to_string() };
         let answers =
-            self.ask_all::<calls::DescribeTopicQueues>(caller, request, |a| a.error.take()).await?;
+            self.ask_all::<calls::DescribeTopic>(caller, request, |a| a.error.take()).await?;
         let infos = answers.good.into_iter().filter_map(|answer| answer.topic);
         let Some(info) = merge::topics(infos).into_iter().next() else { return Ok(()) };
         if info.retention_version == 0 {

@@ -95,14 +95,23 @@ pub(crate) async fn keep_all<L: Local, D: Directory>(inner: Arc<Inner<L, D>>) {
     }
 }
 
-/// Keeps a session with one group's leader, for ever.
+/// Keeps a session with one group's leader and follows its users, for ever.
 async fn keep<L: Local, D: Directory>(inner: Arc<Inner<L, D>>, group: BrokerName) {
+    let users = async {
+        if let Some(authorizer) = &inner.authorizer {
+            inner.forwarder.sync_users(&group, authorizer.users()).await;
+        }
+    };
+    tokio::join!(keep_session(&inner, &group), users);
+}
+
+async fn keep_session<L: Local, D: Directory>(inner: &Inner<L, D>, group: &BrokerName) {
     let mut changed = inner.forwarder.directory.changed();
     loop {
         changed.mark_unchanged();
-        let view = inner.forwarder.directory.group(&group);
+        let view = inner.forwarder.directory.group(group);
         if let Some(leader) = view.and_then(|view| view.leader.clone()) {
-            let end = Link { inner: &inner, group: &group, leader: &leader }.run().await;
+            let end = Link { inner, group, leader: &leader }.run().await;
             debug!(%group, %leader, %end, "session ended");
         }
         wait(&mut changed, RETRY_PAUSE).await;
@@ -152,7 +161,7 @@ impl<L: Local, D: Directory> Link<'_, L, D> {
         info!(group = %self.group, leader = %self.leader, "session opened");
         clients_changed.mark_unchanged();
         let everything = inner.registry.lock().everything(Instant::now().into_std());
-        let mut told = tell(&up, everything).await?;
+        let mut told = tell(&up, self.authorized(everything)).await?;
         let mut answers_changed = inner.answers.changed();
         let mut answers_told = self.tell_answers(&up, 0).await?;
         let mut alive_ticks = interval(ALIVE_EVERY);
@@ -172,7 +181,7 @@ impl<L: Local, D: Directory> Link<'_, L, D> {
                 Ok(()) = clients_changed.changed() => {
                     let news = inner.registry.lock().since(told, Instant::now().into_std());
                     let news = news.map_err(|_| End::Behind)?;
-                    told = tell(&up, news).await?;
+                    told = tell(&up, self.authorized(news)).await?;
                 }
                 Ok(()) = answers_changed.changed() => {
                     tokio::time::sleep(COLLECT_ANSWERS).await;
@@ -196,6 +205,15 @@ impl<L: Local, D: Directory> Link<'_, L, D> {
                 }
             }
         }
+    }
+
+    /// Leaves out clients that are authorized only in other clusters of a shared NameServer.
+    fn authorized(&self, mut news: News) -> News {
+        let view = self.inner.forwarder.directory.group(self.group);
+        let cluster = view.as_ref().map_or("", |view| &view.cluster);
+        let clients = self.inner.registry.lock();
+        news.clients.retain(|client| clients.is_authorized_in(&client.client_id, cluster));
+        news
     }
 
     /// Tells how answers ended, if the leader was told of so many. Returns of how many now.

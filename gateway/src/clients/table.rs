@@ -6,6 +6,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -39,6 +40,8 @@ pub(crate) struct Identity {
     pub(crate) language: String,
     pub(crate) version: String,
     pub(crate) address: String,
+    /// The clusters that allow its settings; `None` for all.
+    pub(crate) clusters: Option<Vec<Arc<str>>>,
 }
 
 #[derive(Debug)]
@@ -144,6 +147,14 @@ impl Clients {
         self.entries.get(id)?.identity.as_ref()?.settings.client_type?.try_into().ok()
     }
 
+    /// Whether a client that has introduced itself may be made known in this cluster.
+    pub(crate) fn is_authorized_in(&self, id: &str, cluster: &str) -> bool {
+        let identity = self.entries.get(id).and_then(|entry| entry.identity.as_ref());
+        identity.is_some_and(|identity| {
+            identity.clusters.as_ref().is_none_or(|all| all.iter().any(|name| **name == *cluster))
+        })
+    }
+
     /// Opens a way to the client.
     pub(crate) fn attach(
         &mut self,
@@ -174,6 +185,14 @@ impl Clients {
         self.drop_entry(id);
         let gone = Gone { client_id: id.to_string(), group: group.to_owned(), terminated: true };
         self.tell_departure(Change::Gone(gone));
+    }
+
+    /// The client lost its permissions: leaders forget it until it introduces itself again.
+    pub(crate) fn revoke(&mut self, id: &ClientId) {
+        self.give_up(id);
+        if let Some(entry) = self.entries.get_mut(id) {
+            entry.identity = None;
+        }
     }
 
     /// An answer to a receive call may not have reached the client.

@@ -17,6 +17,7 @@ use tracing::debug;
 
 use crate::{
     Caller, Directory, Local,
+    auth::{Access, Declared, Denial},
     clients::{
         settings,
         table::{Identity, Outbound},
@@ -39,9 +40,10 @@ const GROUP_WAIT: Duration = Duration::from_millis(1500);
 /// Opens the conversation. Returns at once: clients wait for the headers before they speak.
 pub(crate) fn open<L: Local, D: Directory>(
     inner: &Arc<Inner<L, D>>,
-    caller: Caller,
+    mut caller: Caller,
     inbound: Streaming<TelemetryCommand>,
 ) -> Result<Commands, Status> {
+    caller.authorize_stream(Settings::OPERATION).map_err(denied)?;
     let Some(id) = caller.client_id.clone() else {
         return Err(Refusal::ClientIdRequired.to_stream_error());
     };
@@ -52,12 +54,16 @@ pub(crate) fn open<L: Local, D: Directory>(
         .map_err(|full| Status::resource_exhausted(too_many(full.max).to_string()))?;
     let inner = Arc::clone(inner);
     tokio::spawn(async move {
-        converse(&inner, &caller, &id, inbound, &outbound).await;
+        converse(&inner, &mut caller, &id, inbound, &outbound).await;
         inner.registry.detach(&id, stream);
         // Where one stream broke, an answer on another may have gone with it.
         inner.registry.lost(&id);
     });
     Ok(Box::pin(ReceiverStream::new(commands)))
+}
+
+fn denied(denial: Denial) -> Status {
+    Refusal::from(denial).to_stream_error()
 }
 
 fn too_many(max: usize) -> Refusal {
@@ -66,7 +72,7 @@ fn too_many(max: usize) -> Refusal {
 
 async fn converse<L: Local, D: Directory>(
     inner: &Inner<L, D>,
-    caller: &Caller,
+    caller: &mut Caller,
     id: &ClientId,
     mut inbound: Streaming<TelemetryCommand>,
     outbound: &Outbound,
@@ -76,6 +82,12 @@ async fn converse<L: Local, D: Directory>(
         let said = tokio::select! {
             said = inbound.message() => said,
             () = outbound.closed() => return,
+            denial = caller.revoked() => {
+                inner.registry.lock().revoke(id);
+                // A client that does not read sees only the end of the stream.
+                drop(outbound.try_send(Err(denied(denial))));
+                return;
+            }
             _ = closing.wait_for(|closing| *closing) => return,
         };
         let command = match said {
@@ -104,10 +116,11 @@ async fn converse<L: Local, D: Directory>(
 /// Registers the client and tells it what it must know.
 async fn answer<L: Local, D: Directory>(
     inner: &Inner<L, D>,
-    caller: &Caller,
+    caller: &mut Caller,
     id: &ClientId,
     received: Settings,
 ) -> Result<TelemetryCommand, Status> {
+    caller.authorize(&received).map_err(denied)?;
     check_filters(&received).map_err(|refusal| refusal.to_stream_error())?;
     let group = consumer_group(&received).map_err(|refusal| refusal.to_stream_error())?;
     let group = match &group {
@@ -123,6 +136,7 @@ async fn answer<L: Local, D: Directory>(
         language: language.as_str_name().to_owned(),
         version: caller.version.clone(),
         address: caller.peer.to_string(),
+        clusters: caller.access.as_ref().and_then(Access::clusters),
     };
     inner
         .registry

@@ -11,10 +11,11 @@ use proto::{
     registry::{SnapshotRequest, SnapshotResponse, registry_client::RegistryClient},
 };
 use tokio::{sync::watch, task::JoinSet, time::timeout};
-use tonic::transport::Endpoint;
+use tonic::{Status, transport::Endpoint};
 use tracing::{debug, info, warn};
 
 use super::{Directory, GroupView, Shared, TopicRoute, table::Table};
+use crate::transport::Transport;
 
 /// The node's own group, among the sources.
 const OWN: &str = "own";
@@ -48,6 +49,7 @@ pub struct RemoteDirectory {
 
 #[derive(Debug)]
 struct Inner {
+    transport: Transport,
     table: Mutex<Table>,
     shared: Shared,
     /// Counts the times that a NameServer was reached; see [`RemoteDirectory::reached`].
@@ -57,7 +59,13 @@ struct Inner {
 impl RemoteDirectory {
     /// Starts to follow the NameServers. Must be called within a tokio runtime.
     pub fn start(config: RemoteDirectoryConfig) -> Self {
+        Self::start_over(Transport::default(), config)
+    }
+
+    /// The same, with connections of this transport.
+    pub fn start_over(transport: Transport, config: RemoteDirectoryConfig) -> Self {
         let inner = Arc::new(Inner {
+            transport,
             table: Mutex::default(),
             shared: Shared::default(),
             reached: watch::Sender::new(0),
@@ -139,12 +147,11 @@ async fn follow(inner: Arc<Inner>, address: String, cluster: String) {
 async fn watch_once(inner: &Inner, address: &str, cluster: &str) -> Result<(), String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| error.to_string())?
-        .connect_timeout(CONNECT_WAIT)
-        .tcp_nodelay(true);
-    let channel = timeout(CONNECT_WAIT, endpoint.connect())
+        .connect_timeout(CONNECT_WAIT);
+    let channel = timeout(CONNECT_WAIT, inner.transport.connect(&endpoint))
         .await
         .map_err(|_| "connect timed out".to_owned())?
-        .map_err(|error| error.to_string())?;
+        .map_err(|error| Status::from_error(error.into()).message().to_owned())?;
     let mut client = RegistryClient::new(channel).max_decoding_message_size(GRPC_BYTES);
     let request = SnapshotRequest { cluster: cluster.to_owned() };
     let mut stream = timeout(CONNECT_WAIT, client.watch(request))

@@ -13,6 +13,8 @@ use tokio::{sync::OnceCell, time::timeout};
 use tonic::transport::{Channel, Endpoint};
 use tracing::debug;
 
+use crate::transport::Transport;
+
 /// Which of the two connections to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Lane {
@@ -43,8 +45,9 @@ const ADDRESSES_MAX: usize = 1024;
 pub(crate) struct NotConnected;
 
 /// A pool with at most one connection per address and lane.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Channels {
+    transport: Transport,
     slots: Mutex<HashMap<(String, Lane), Arc<Slot>>>,
 }
 
@@ -55,6 +58,10 @@ struct Slot {
 }
 
 impl Channels {
+    pub(crate) fn new(transport: Transport) -> Self {
+        Self { transport, slots: Mutex::default() }
+    }
+
     /// The connection to this `host:port`, made now if there is none. Callers that come together
     /// share one attempt.
     pub(crate) async fn get(&self, address: &str, lane: Lane) -> Result<Channel, NotConnected> {
@@ -65,7 +72,7 @@ impl Channels {
         if slot.is_refused(Instant::now()) {
             return Err(NotConnected);
         }
-        let made = slot.channel.get_or_try_init(|| slot.connect(address)).await;
+        let made = slot.channel.get_or_try_init(|| slot.connect(&self.transport, address)).await;
         made.cloned()
     }
 
@@ -88,13 +95,13 @@ impl Channels {
 }
 
 impl Slot {
-    async fn connect(&self, address: &str) -> Result<Channel, NotConnected> {
+    async fn connect(&self, transport: &Transport, address: &str) -> Result<Channel, NotConnected> {
         // Those who waited for an attempt that failed do not each start their own.
         if self.is_refused(Instant::now()) {
             return Err(NotConnected);
         }
         let connected = match endpoint(address) {
-            Ok(endpoint) => match timeout(CONNECT_WAIT, endpoint.connect()).await {
+            Ok(endpoint) => match timeout(CONNECT_WAIT, transport.connect(&endpoint)).await {
                 Ok(connected) => connected,
                 Err(_) => {
                     debug!(%address, "connect timed out");
@@ -126,7 +133,6 @@ impl Slot {
 fn endpoint(address: &str) -> Result<Endpoint, tonic::transport::Error> {
     Ok(Endpoint::from_shared(format!("http://{address}"))?
         .connect_timeout(CONNECT_WAIT)
-        .tcp_nodelay(true)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .http2_keep_alive_interval(PING_EVERY)

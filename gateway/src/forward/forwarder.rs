@@ -5,13 +5,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proto::{BrokerName, hop, operator};
+use proto::{BrokerName, header, hop, operator};
 use tokio::{sync::watch, time::timeout_at};
 use tonic::{Request, metadata::MetadataMap};
 use tracing::debug;
 
 use crate::{
     Caller, Directory, Hops, Local,
+    auth::Access,
     forward::{
         channels::Channels,
         operation::{Operation, classify},
@@ -84,6 +85,9 @@ impl<L: Local, D: Directory> Forwarder<L, D> {
         loop {
             // Looked at before the attempt, so that no change in between is missed.
             changed.mark_unchanged();
+            if let Some(access) = &caller.access {
+                access.confirm().map_err(|denial| attempts.rejected(denial.into()))?;
+            }
             let view = self.directory.group(group);
             let Some(target) = attempts.target(own, view.as_deref()) else {
                 let pause = attempts.pause(Instant::now())?;
@@ -200,7 +204,7 @@ impl<L: Local, D: Directory> Forwarder<L, D> {
     }
 
     /// Returns once another node than this one leads the group in a higher term.
-    async fn superseded(&self, group: &BrokerName, address: &str, term: u64) {
+    pub(super) async fn superseded(&self, group: &BrokerName, address: &str, term: u64) {
         let mut changed = self.directory.changed();
         loop {
             changed.mark_unchanged();
@@ -242,6 +246,15 @@ fn with_metadata<T>(passage: &Passage<'_>, message: T) -> Request<T> {
     }
     if let Some(proof) = &passage.caller.operator {
         metadata.insert(operator::PROOF, proof.clone());
+    }
+    if let Some(grant) = passage.caller.access.as_ref().and_then(Access::grant) {
+        hop::put_grant(&mut metadata, &grant);
+        metadata.remove(header::AUTHORIZATION);
+        // The id as the user's own.
+        match passage.caller.client_id.as_ref().and_then(|id| id.as_str().parse().ok()) {
+            Some(id) => metadata.insert(header::CLIENT_ID, id),
+            None => metadata.remove(header::CLIENT_ID),
+        };
     }
     hop::mark(&mut metadata, passage.group);
     let mut request = Request::from_parts(metadata, tonic::Extensions::default(), message);

@@ -7,3 +7,4 @@ pub(crate) mod forwarder;
 pub(crate) mod hops;
 pub(crate) mod operation;
 pub(crate) mod retry;
+mod user_sync;

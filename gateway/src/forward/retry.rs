@@ -181,13 +181,18 @@ impl Attempts {
             }
             Failure::Unauthenticated { message } => {
                 let group = self.group.clone();
-                return Next::GiveUp(Refusal::Unauthenticated { group, message });
+                return Next::GiveUp(self.rejected(Refusal::Unauthenticated { group, message }));
             }
             Failure::Answered { message } => {
                 return Next::GiveUp(Refusal::Upstream { group: self.group.clone(), message });
             }
         }
         if self.may_go_on(since, now) { Next::Again } else { self.give_up(now) }
+    }
+
+    /// A rejection says that nothing was done, which holds only if no earlier attempt may have been.
+    pub(crate) fn rejected(&self, refusal: Refusal) -> Refusal {
+        if self.tainted { Refusal::Lost { group: self.group.clone() } } else { refusal }
     }
 
     /// How long to wait for a change before the next round, or how it ends.

@@ -4,7 +4,10 @@
 //! A client always gets gRPC OK and a status in the payload. Only a node that forwarded gets a gRPC
 //! error, so that it can tell a refusal from an answer.
 
-use futures::{StreamExt, stream};
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use proto::{
     BrokerName, SendMessageRequest, header, hop,
     v2::{
@@ -25,6 +28,7 @@ use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use crate::{
     Caller, Directory, Gateway, Local, Miss, PullStream, ReceiveStream,
+    auth::{Access, Declared, Denial},
     clients::telemetry,
     status::{self, Refusal},
 };
@@ -37,36 +41,43 @@ struct Asked<T> {
     message: T,
 }
 
-impl<T> Asked<T> {
-    fn of(request: Request<T>) -> Self {
-        let caller = Caller::of(&request);
+impl<T: Declared> Asked<T> {
+    /// The only way to a request's message, so that no RPC goes without authorization.
+    fn authorized(request: Request<T>) -> Result<Self, Refusal> {
+        let mut caller = Caller::of(&request);
         let (metadata, extensions, message) = request.into_parts();
-        Self { caller, metadata, dialled: extensions.get().cloned(), message }
-    }
-
-    /// Every client names itself, but for the calls that do not need it.
-    fn identified(self) -> Result<Self, Refusal> {
-        if self.caller.client_id.is_none() { Err(Refusal::ClientIdRequired) } else { Ok(self) }
+        caller.authorize(&message)?;
+        Ok(Self { caller, metadata, dialled: extensions.get().cloned(), message })
     }
 }
 
-/// Answers a refusal in the payload of a response.
+/// Puts a refusal into the payload of a response.
 macro_rules! payload {
     ($response:ident { $($field:ident),* }, $answer:expr) => {
-        Ok(Response::new($answer.unwrap_or_else(|refusal| $response {
+        Ok(Response::new($answer.unwrap_or_else(|refusal: Refusal| $response {
             status: Some(refusal.to_payload()),
             $($field: Default::default(),)*
         })))
     };
 }
 
-/// An RPC that this version does not have.
-macro_rules! not_implemented {
-    ($response:ident { $($field:ident),* }, $rpc:literal) => {
-        Ok(Response::new($response {
-            status: Some(Refusal::NotImplemented { rpc: $rpc }.to_payload()),
-            $($field: Default::default(),)*
-        }))
+/// A unary RPC that a leader performs: `$local` if it was forwarded here, else routed by `$route`.
+macro_rules! unary {
+    ($gateway:ident, $request:ident, $local:ident, $route:ident) => {
+        match Asked::authorized($request) {
+            Ok(Asked { caller, metadata, message, .. }) if caller.hop => {
+                $gateway.check_hop(&metadata)?;
+                Ok($gateway
+                    .local()
+                    .$local(&caller, message)
+                    .await
+                    .map_err(|miss| refused(&miss))?)
+            }
+            Ok(Asked { caller, metadata, message, .. }) => {
+                $gateway.$route(&caller, &metadata, message).await
+            }
+            Err(refusal) => Err(refusal),
+        }
     };
 }
 
@@ -82,6 +93,17 @@ impl<L: Local, D: Directory> Gateway<L, D> {
             }
             (None, _) => Ok(()),
         }
+    }
+
+    /// Sends to the broker group that the metadata names, if it names one.
+    async fn send_as_named(
+        &self,
+        caller: &Caller,
+        metadata: &MetadataMap,
+        request: SendMessageRequest,
+    ) -> Result<SendMessageResponse, Refusal> {
+        let wanted = metadata.get(header::BROKER_NAME).and_then(|name| name.to_str().ok());
+        self.send(caller, metadata, wanted.unwrap_or_default(), request).await
     }
 
     fn heard(&self, caller: &Caller) {
@@ -101,41 +123,54 @@ impl<L: Local, D: Directory> MessagingService for Gateway<L, D> {
         &self,
         request: Request<QueryRouteRequest>,
     ) -> Result<Response<QueryRouteResponse>, Status> {
-        let asked = Asked::of(request);
-        let answer = self.route(&asked.caller, asked.dialled.as_ref(), asked.message).await;
-        payload!(QueryRouteResponse { message_queues }, answer)
+        let answer = async {
+            let asked = Asked::authorized(request)?;
+            self.route(&asked.caller, asked.dialled.as_ref(), asked.message).await
+        };
+        payload!(QueryRouteResponse { message_queues }, answer.await)
     }
 
     async fn query_assignment(
         &self,
         request: Request<QueryAssignmentRequest>,
     ) -> Result<Response<QueryAssignmentResponse>, Status> {
-        let asked = Asked::of(request);
-        let answer = self.assignments(&asked.caller, asked.dialled.as_ref(), asked.message).await;
-        payload!(QueryAssignmentResponse { assignments }, answer)
+        let answer = async {
+            let asked = Asked::authorized(request)?;
+            self.assignments(&asked.caller, asked.dialled.as_ref(), asked.message).await
+        };
+        payload!(QueryAssignmentResponse { assignments }, answer.await)
     }
 
     async fn heartbeat(
         &self,
         request: Request<HeartbeatRequest>,
     ) -> Result<Response<HeartbeatResponse>, Status> {
-        let asked = Asked::of(request);
-        self.heard(&asked.caller);
         // One client's recovery sends a heartbeat without any metadata and waits for an OK.
-        Ok(Response::new(HeartbeatResponse { status: Some(self.heartbeat_status(&asked.message)) }))
+        let status = if request.metadata().contains_key(header::CLIENT_ID) {
+            Asked::authorized(request).map(|asked| {
+                self.heard(&asked.caller);
+                self.heartbeat_status(&asked.message)
+            })
+        } else {
+            Ok(self.heartbeat_status(request.get_ref()))
+        };
+        payload!(HeartbeatResponse {}, status.map(|it| HeartbeatResponse { status: Some(it) }))
     }
 
     async fn notify_client_termination(
         &self,
         request: Request<NotifyClientTerminationRequest>,
     ) -> Result<Response<NotifyClientTerminationResponse>, Status> {
-        let Asked { caller, message, .. } = Asked::of(request);
-        if let Some(id) = &caller.client_id {
-            let group = message.group.as_ref();
-            let group = proto::ConsumerGroup::from_resource(group).ok();
-            self.inner.registry.terminate(id, group.as_ref().map_or("", |group| group.as_str()));
-        }
-        Ok(Response::new(NotifyClientTerminationResponse { status: Some(status::ok()) }))
+        let answer = Asked::authorized(request).map(|Asked { caller, message, .. }| {
+            if let Some(id) = &caller.client_id {
+                let group = proto::ConsumerGroup::from_resource(message.group.as_ref()).ok();
+                self.inner
+                    .registry
+                    .terminate(id, group.as_ref().map_or("", |group| group.as_str()));
+            }
+            NotifyClientTerminationResponse { status: Some(status::ok()) }
+        });
+        payload!(NotifyClientTerminationResponse {}, answer)
     }
 
     type TelemetryStream = telemetry::Commands;
@@ -153,14 +188,7 @@ impl<L: Local, D: Directory> MessagingService for Gateway<L, D> {
         &self,
         request: Request<SendMessageRequest>,
     ) -> Result<Response<SendMessageResponse>, Status> {
-        let Asked { caller, metadata, message, .. } = Asked::of(request);
-        if caller.hop {
-            self.check_hop(&metadata)?;
-            let answer = self.local().send_message(&caller, message).await;
-            return answer.map(Response::new).map_err(|miss| refused(&miss));
-        }
-        let wanted = metadata.get(header::BROKER_NAME).and_then(|name| name.to_str().ok());
-        let answer = self.send(&caller, &metadata, wanted.unwrap_or_default(), message).await;
+        let answer = unary!(self, request, send_message, send_as_named);
         payload!(SendMessageResponse { entries }, answer)
     }
 
@@ -170,39 +198,35 @@ impl<L: Local, D: Directory> MessagingService for Gateway<L, D> {
         &self,
         request: Request<ReceiveMessageRequest>,
     ) -> Result<Response<Self::ReceiveMessageStream>, Status> {
-        let asked = Asked::of(request);
-        if asked.caller.hop {
-            self.check_hop(&asked.metadata)?;
-            let answer = self.local().receive_message(&asked.caller, asked.message).await;
-            return answer.map(Response::new).map_err(|miss| refused(&miss));
-        }
-        self.heard(&asked.caller);
-        let asked = match asked.identified() {
+        let Asked { caller, metadata, message, .. } = match Asked::authorized(request) {
             Ok(asked) => asked,
             Err(refusal) => return Ok(Response::new(only(&refusal))),
         };
+        let access = caller.access.clone();
+        if caller.hop {
+            self.check_hop(&metadata)?;
+            let answer = self.local().receive_message(&caller, message).await;
+            return Ok(until_revoked(access, answer.map_err(|miss| refused(&miss))?, failing));
+        }
+        self.heard(&caller);
+        if caller.client_id.is_none() {
+            return Ok(Response::new(only(&Refusal::ClientIdRequired)));
+        }
         // The headers go out at once; some clients wait for them. Dropping the stream drops the
         // request wherever it is.
         let gateway = self.clone();
         let answer = stream::once(async move {
-            let Asked { caller, metadata, message, .. } = asked;
             let answer = gateway.receive(&caller, &metadata, message).await;
             answer.unwrap_or_else(|refusal| only(&refusal))
         });
-        Ok(Response::new(Box::pin(answer.flatten())))
+        Ok(until_revoked(access, Box::pin(answer.flatten()), |denial| only(&denial.into())))
     }
 
     async fn ack_message(
         &self,
         request: Request<AckMessageRequest>,
     ) -> Result<Response<AckMessageResponse>, Status> {
-        let Asked { caller, metadata, message, .. } = Asked::of(request);
-        if caller.hop {
-            self.check_hop(&metadata)?;
-            let answer = self.local().ack_message(&caller, message).await;
-            return answer.map(Response::new).map_err(|miss| refused(&miss));
-        }
-        let answer = self.ack(&caller, &metadata, message).await;
+        let answer = unary!(self, request, ack_message, ack);
         payload!(AckMessageResponse { entries }, answer)
     }
 
@@ -210,14 +234,8 @@ impl<L: Local, D: Directory> MessagingService for Gateway<L, D> {
         &self,
         request: Request<ChangeInvisibleDurationRequest>,
     ) -> Result<Response<ChangeInvisibleDurationResponse>, Status> {
-        let Asked { caller, metadata, message, .. } = Asked::of(request);
-        if caller.hop {
-            self.check_hop(&metadata)?;
-            let answer = self.local().change_invisible_duration(&caller, message).await;
-            return answer.map(Response::new).map_err(|miss| refused(&miss));
-        }
-        let handle = message.receipt_handle.clone();
-        let answer = self.change_invisible(&caller, &metadata, message).await;
+        let handle = request.get_ref().receipt_handle.clone();
+        let answer = unary!(self, request, change_invisible_duration, change_invisible);
         // A client that replaces its handle by the one in the answer must not lose it.
         Ok(Response::new(answer.unwrap_or_else(|refusal| ChangeInvisibleDurationResponse {
             status: Some(refusal.to_payload()),
@@ -229,13 +247,7 @@ impl<L: Local, D: Directory> MessagingService for Gateway<L, D> {
         &self,
         request: Request<EndTransactionRequest>,
     ) -> Result<Response<EndTransactionResponse>, Status> {
-        let Asked { caller, metadata, message, .. } = Asked::of(request);
-        if caller.hop {
-            self.check_hop(&metadata)?;
-            let answer = self.local().end_transaction(&caller, message).await;
-            return answer.map(Response::new).map_err(|miss| refused(&miss));
-        }
-        let answer = self.end(&caller, &metadata, message).await;
+        let answer = unary!(self, request, end_transaction, end);
         payload!(EndTransactionResponse {}, answer)
     }
 
@@ -243,13 +255,7 @@ impl<L: Local, D: Directory> MessagingService for Gateway<L, D> {
         &self,
         request: Request<ForwardMessageToDeadLetterQueueRequest>,
     ) -> Result<Response<ForwardMessageToDeadLetterQueueResponse>, Status> {
-        let Asked { caller, metadata, message, .. } = Asked::of(request);
-        if caller.hop {
-            self.check_hop(&metadata)?;
-            let answer = self.local().forward_message_to_dead_letter_queue(&caller, message).await;
-            return answer.map(Response::new).map_err(|miss| refused(&miss));
-        }
-        let answer = self.give_up(&caller, &metadata, message).await;
+        let answer = unary!(self, request, forward_message_to_dead_letter_queue, give_up);
         payload!(ForwardMessageToDeadLetterQueueResponse {}, answer)
     }
 
@@ -257,34 +263,23 @@ impl<L: Local, D: Directory> MessagingService for Gateway<L, D> {
         &self,
         request: Request<RecallMessageRequest>,
     ) -> Result<Response<RecallMessageResponse>, Status> {
-        let Asked { caller, metadata, message, .. } = Asked::of(request);
-        if caller.hop {
-            self.check_hop(&metadata)?;
-            let answer = self.local().recall_message(&caller, message).await;
-            return answer.map(Response::new).map_err(|miss| refused(&miss));
-        }
-        let answer = self.recall(&caller, &metadata, message).await;
+        let answer = unary!(self, request, recall_message, recall);
         payload!(RecallMessageResponse { message_id }, answer)
     }
 
     async fn sync_lite_subscription(
         &self,
-        _: Request<SyncLiteSubscriptionRequest>,
+        request: Request<SyncLiteSubscriptionRequest>,
     ) -> Result<Response<SyncLiteSubscriptionResponse>, Status> {
-        not_implemented!(SyncLiteSubscriptionResponse {}, "SyncLiteSubscription")
+        let missing = Refusal::NotImplemented { rpc: "SyncLiteSubscription" };
+        payload!(SyncLiteSubscriptionResponse {}, Asked::authorized(request).and(Err(missing)))
     }
 
     async fn update_offset(
         &self,
         request: Request<UpdateOffsetRequest>,
     ) -> Result<Response<UpdateOffsetResponse>, Status> {
-        let Asked { caller, metadata, message, .. } = Asked::of(request);
-        if caller.hop {
-            self.check_hop(&metadata)?;
-            let answer = self.local().update_offset(&caller, message).await;
-            return answer.map(Response::new).map_err(|miss| refused(&miss));
-        }
-        let answer = self.update_offset(&caller, &metadata, message).await;
+        let answer = unary!(self, request, update_offset, update_offset);
         payload!(UpdateOffsetResponse {}, answer)
     }
 
@@ -292,13 +287,7 @@ impl<L: Local, D: Directory> MessagingService for Gateway<L, D> {
         &self,
         request: Request<GetOffsetRequest>,
     ) -> Result<Response<GetOffsetResponse>, Status> {
-        let Asked { caller, metadata, message, .. } = Asked::of(request);
-        if caller.hop {
-            self.check_hop(&metadata)?;
-            let answer = self.local().get_offset(&caller, message).await;
-            return answer.map(Response::new).map_err(|miss| refused(&miss));
-        }
-        let answer = self.get_offset(&caller, &metadata, message).await;
+        let answer = unary!(self, request, get_offset, get_offset);
         payload!(GetOffsetResponse { offset }, answer)
     }
 
@@ -306,13 +295,7 @@ impl<L: Local, D: Directory> MessagingService for Gateway<L, D> {
         &self,
         request: Request<QueryOffsetRequest>,
     ) -> Result<Response<QueryOffsetResponse>, Status> {
-        let Asked { caller, metadata, message, .. } = Asked::of(request);
-        if caller.hop {
-            self.check_hop(&metadata)?;
-            let answer = self.local().query_offset(&caller, message).await;
-            return answer.map(Response::new).map_err(|miss| refused(&miss));
-        }
-        let answer = self.query_offset(&caller, &metadata, message).await;
+        let answer = unary!(self, request, query_offset, query_offset);
         payload!(QueryOffsetResponse { offset }, answer)
     }
 
@@ -322,22 +305,46 @@ impl<L: Local, D: Directory> MessagingService for Gateway<L, D> {
         &self,
         request: Request<PullMessageRequest>,
     ) -> Result<Response<Self::PullMessageStream>, Status> {
-        let Asked { caller, metadata, message, .. } = Asked::of(request);
+        let asked = request.get_ref().offset;
+        let Asked { caller, metadata, message, .. } = match Asked::authorized(request) {
+            Ok(asked) => asked,
+            Err(refusal) => return Ok(Response::new(pulled_nothing(&refusal, asked))),
+        };
+        let access = caller.access.clone();
         if caller.hop {
             self.check_hop(&metadata)?;
             let answer = self.local().pull_message(&caller, message).await;
-            return answer.map(Response::new).map_err(|miss| refused(&miss));
+            return Ok(until_revoked(access, answer.map_err(|miss| refused(&miss))?, failing));
         }
         self.heard(&caller);
         // The headers go out at once. Dropping the stream drops the request wherever it is.
         let gateway = self.clone();
         let answer = stream::once(async move {
-            let asked = message.offset;
             let answer = gateway.pull(&caller, &metadata, message).await;
             answer.unwrap_or_else(|refusal| pulled_nothing(&refusal, asked))
         });
-        Ok(Response::new(Box::pin(answer.flatten())))
+        let refusal = move |denial: Denial| pulled_nothing(&denial.into(), asked);
+        Ok(until_revoked(access, Box::pin(answer.flatten()), refusal))
     }
+}
+
+type Parts<T> = BoxStream<'static, Result<T, Status>>;
+
+/// A long poll that ends with `refusal` when its caller loses the permission.
+fn until_revoked<T: Send + 'static>(
+    access: Option<Access>,
+    parts: Parts<T>,
+    refusal: impl FnOnce(Denial) -> Parts<T> + Send + 'static,
+) -> Response<Parts<T>> {
+    Response::new(match access {
+        Some(access) => access.guard(parts, refusal),
+        None => parts,
+    })
+}
+
+/// A denial for the node that forwarded a poll.
+fn failing<T: Send + 'static>(denial: Denial) -> Parts<T> {
+    Box::pin(stream::once(async move { Err(status::denied(&denial)) }))
 }
 
 /// An answer to PullMessage without messages; the client goes on where it is.

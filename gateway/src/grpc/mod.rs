@@ -1,6 +1,8 @@
 //! The gRPC adapter: turns calls into operations of the [`crate::Gateway`], and their results into
 //! responses.
 
+pub(crate) mod admission;
 mod messaging;
 mod produce;
+pub(crate) mod rules;
 pub mod server;

@@ -11,7 +11,10 @@ use proto::{
 };
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
-use crate::{Caller, Directory, Gateway, Local, status::Refusal};
+use crate::{
+    Caller, Directory, Gateway, Local,
+    status::{self, Refusal},
+};
 
 /// Sends of one stream that are unanswered at a time. Further ones are not read.
 const UNDER_WAY: usize = 4096;
@@ -30,7 +33,8 @@ impl<L: Local, D: Directory> produce_server::Produce for Gateway<L, D> {
         &self,
         request: Request<Streaming<Sends>>,
     ) -> Result<Response<Self::OpenStream>, Status> {
-        let caller = Caller::of(&request);
+        let mut caller = Caller::of(&request);
+        caller.authorize_stream("Produce").map_err(|denial| status::denied(&denial))?;
         if caller.client_id.is_none() {
             return Err(Refusal::ClientIdRequired.to_stream_error());
         }
@@ -65,7 +69,11 @@ async fn send<L: Local, D: Directory>(
     let wait = if asked.is_zero() { WAIT } else { asked.min(WAIT) };
     caller.deadline = std::time::Instant::now() + wait;
     let request = SendMessageRequest { messages: one.messages };
-    let answer = gateway.send(&caller, &metadata, &one.broker_name, request).await;
+    let answer = async {
+        caller.authorize(&request)?;
+        gateway.send(&caller, &metadata, &one.broker_name, request).await
+    };
+    let answer = answer.await;
     let response = answer.unwrap_or_else(|refusal| SendMessageResponse {
         status: Some(refusal.to_payload()),
         entries: Vec::new(),

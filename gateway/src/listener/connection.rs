@@ -1,4 +1,4 @@
-//! A connection, whatever its encryption.
+//! An accepted connection.
 
 use std::{
     io,
@@ -9,62 +9,49 @@ use std::{
 
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
     sync::OwnedSemaphorePermit,
 };
-use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
+
+use crate::transport::Stream;
 
 /// How a connection came in. Every request on it carries this among its extensions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Arrival {
     /// Which of the node's listeners took it, from 0 in the order in which they were given.
     pub listener: usize,
-    /// The other end; `None` when the connection broke at once.
+    /// The other end; behind a trusted balancer, its client.
     pub peer: Option<SocketAddr>,
     /// This end.
     pub local: Option<SocketAddr>,
+    /// The other end knows the cluster secret.
+    pub node: bool,
 }
 
-/// A connection that is ready for HTTP/2. Its place among the connections is free again when it is
-/// dropped.
+/// A connection that is ready for its first request. Its place among the connections is free again
+/// when it is dropped.
 #[derive(Debug)]
 pub struct Io {
-    inner: Inner,
-    listener: usize,
+    stream: Stream,
+    /// Bytes that were read to recognize the protocol, and are read again.
+    unread: Vec<u8>,
+    arrival: Arrival,
     _slot: OwnedSemaphorePermit,
 }
 
-#[derive(Debug)]
-enum Inner {
-    Plain(TcpStream),
-    // The TLS state is ten times the size of the other variant.
-    Tls(Box<TlsStream<TcpStream>>),
-}
-
 impl Io {
-    pub(super) fn plain(socket: TcpStream, listener: usize, slot: OwnedSemaphorePermit) -> Self {
-        Self { inner: Inner::Plain(socket), listener, _slot: slot }
-    }
-
-    pub(super) fn tls(
-        stream: TlsStream<TcpStream>,
-        listener: usize,
+    pub(super) fn new(
+        stream: Stream,
+        unread: Vec<u8>,
+        arrival: Arrival,
         slot: OwnedSemaphorePermit,
     ) -> Self {
-        Self { inner: Inner::Tls(Box::new(stream)), listener, _slot: slot }
+        Self { stream, unread, arrival, _slot: slot }
     }
 
-    /// The client's address; `None` once the connection is broken.
+    /// The client's address.
     pub fn peer(&self) -> Option<SocketAddr> {
-        self.socket().peer_addr().ok()
-    }
-
-    fn socket(&self) -> &TcpStream {
-        match &self.inner {
-            Inner::Plain(socket) => socket,
-            Inner::Tls(stream) => stream.get_ref().0,
-        }
+        self.arrival.peer
     }
 }
 
@@ -72,8 +59,7 @@ impl Connected for Io {
     type ConnectInfo = Arrival;
 
     fn connect_info(&self) -> Arrival {
-        let local = self.socket().local_addr().ok();
-        Arrival { listener: self.listener, peer: self.peer(), local }
+        self.arrival
     }
 }
 
@@ -83,10 +69,12 @@ impl AsyncRead for Io {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_read(cx, buf),
-            Inner::Tls(stream) => Pin::new(stream).poll_read(cx, buf),
+        if self.unread.is_empty() {
+            return Pin::new(&mut self.stream).poll_read(cx, buf);
         }
+        let bytes = self.unread.len().min(buf.remaining());
+        buf.put_slice(self.unread.drain(..bytes).as_slice());
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -96,24 +84,15 @@ impl AsyncWrite for Io {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_write(cx, buf),
-            Inner::Tls(stream) => Pin::new(stream).poll_write(cx, buf),
-        }
+        Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_flush(cx),
-            Inner::Tls(stream) => Pin::new(stream).poll_flush(cx),
-        }
+        Pin::new(&mut self.stream).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_shutdown(cx),
-            Inner::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
-        }
+        Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 
     fn poll_write_vectored(
@@ -121,16 +100,10 @@ impl AsyncWrite for Io {
         cx: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_write_vectored(cx, parts),
-            Inner::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
-        }
+        Pin::new(&mut self.stream).poll_write_vectored(cx, parts)
     }
 
     fn is_write_vectored(&self) -> bool {
-        match &self.inner {
-            Inner::Plain(socket) => socket.is_write_vectored(),
-            Inner::Tls(stream) => stream.is_write_vectored(),
-        }
+        self.stream.is_write_vectored()
     }
 }

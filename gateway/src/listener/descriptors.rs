@@ -18,8 +18,8 @@ pub fn raise_open_file_limit() {
 }
 
 /// As many of the `wanted` client connections as the limit of open files leaves room for.
-pub(super) fn connection_limit(wanted: usize) -> usize {
-    let open_files = getrlimit(Resource::Nofile).current.unwrap_or(u32::MAX.into());
+pub(crate) fn connection_limit(wanted: usize) -> usize {
+    let open_files = open_files();
     let free = open_files.saturating_sub(RESERVED + open_files / PEER_DESCRIPTOR_SHARE);
     let allowed = usize::try_from(free.max(MIN_CONNECTIONS)).unwrap_or(usize::MAX).min(wanted);
     if allowed < wanted {
@@ -31,4 +31,13 @@ pub(super) fn connection_limit(wanted: usize) -> usize {
         );
     }
     allowed
+}
+
+/// The connections that the Raft port may have.
+pub(crate) fn peer_connection_limit() -> usize {
+    usize::try_from(open_files() / PEER_DESCRIPTOR_SHARE).unwrap_or(usize::MAX)
+}
+
+fn open_files() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u32::MAX.into())
 }

@@ -4,7 +4,8 @@
 
 mod connection;
 mod descriptors;
-mod tls;
+mod greeting;
+mod proxy_protocol;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -14,21 +15,22 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
     time::timeout,
 };
-use tokio_rustls::TlsAcceptor;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{debug, warn};
 
 pub use self::{
     connection::{Arrival, Io},
     descriptors::raise_open_file_limit,
-    tls::{TlsConfig, TlsError},
 };
+pub(crate) use self::{
+    descriptors::{connection_limit, peer_connection_limit},
+    greeting::Greeter,
+};
+use crate::transport::Transport;
+pub use crate::transport::{TlsConfig, TlsError};
 
-/// A connection that has not shown what it is by then is closed.
-const FIRST_BYTE_WAIT: Duration = Duration::from_secs(10);
-
-/// A TLS handshake that takes longer is given up.
-const HANDSHAKE_WAIT: Duration = Duration::from_secs(10);
+/// A connection that is not ready for its first request by then is closed.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Connections that may be undecided or in their handshake at once; more wait in the kernel.
 const UNDECIDED_MAX: usize = 1024;
@@ -41,9 +43,6 @@ const READY_MAX: usize = 64;
 
 /// Pause after the process ran out of file descriptors, so as not to spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// What the first byte of every TLS connection is: a handshake record.
-const TLS_HANDSHAKE: u8 = 0x16;
 
 /// Accepts connections at each of the listeners and gives those that are ready for HTTP/2. The
 /// stream never ends and never fails; what goes wrong with one connection ends that connection.
@@ -61,15 +60,25 @@ pub fn incoming_at_most(
     tls: TlsConfig,
     connections: usize,
 ) -> impl Stream<Item = io::Result<Io>> + Send + 'static {
+    let greeter = Greeter { transport: Transport::with_certificate(tls), ..Greeter::default() };
+    accept(listeners, greeter, connection_limit(connections))
+}
+
+/// The same by the rules of `greeter`, for at most `connections` at a time.
+pub(crate) fn accept(
+    listeners: Vec<TcpListener>,
+    greeter: Greeter,
+    connections: usize,
+) -> ReceiverStream<io::Result<Io>> {
     let (ready, stream) = mpsc::channel(READY_MAX);
-    let slots = Arc::new(Semaphore::new(descriptors::connection_limit(connections)));
+    let slots = Arc::new(Semaphore::new(connections));
     let undecided = Arc::new(Semaphore::new(UNDECIDED_MAX));
-    let tls = tls.into_acceptor();
+    let greeter = Arc::new(greeter);
     for (number, listener) in listeners.into_iter().enumerate() {
         let accepting = Accepting {
             listener,
             number,
-            tls: tls.clone(),
+            greeter: Arc::clone(&greeter),
             ready: ready.clone(),
             slots: Arc::clone(&slots),
             undecided: Arc::clone(&undecided),
@@ -84,7 +93,7 @@ struct Accepting {
     listener: TcpListener,
     /// Its place among the listeners of this node.
     number: usize,
-    tls: TlsAcceptor,
+    greeter: Arc<Greeter>,
     ready: mpsc::Sender<io::Result<Io>>,
     slots: Arc<Semaphore>,
     undecided: Arc<Semaphore>,
@@ -115,9 +124,10 @@ impl Accepting {
             debug!(%peer, "connection closed: there are too many");
             return;
         };
-        let (tls, ready, number) = (self.tls.clone(), self.ready.clone(), self.number);
+        let (greeter, ready, number) = (Arc::clone(&self.greeter), self.ready.clone(), self.number);
         tokio::spawn(async move {
-            match decide(socket, tls, number, slot).await {
+            let greeted = timeout(GREETING_TIMEOUT, Box::pin(greeter.greet(socket, number, slot)));
+            match greeted.await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 // Fails only when the server is gone, and then nobody is served.
                 Ok(io) => drop(ready.send(Ok(io)).await),
                 Err(error) => {
@@ -137,24 +147,4 @@ fn is_exhausted(error: &io::Error) -> bool {
             | io::ErrorKind::ConnectionReset
             | io::ErrorKind::Interrupted
     )
-}
-
-/// Looks at the first byte and does the TLS handshake if it is one.
-async fn decide(
-    socket: TcpStream,
-    tls: TlsAcceptor,
-    number: usize,
-    slot: OwnedSemaphorePermit,
-) -> io::Result<Io> {
-    socket.set_nodelay(true)?;
-    let mut first = [0_u8; 1];
-    let read = timeout(FIRST_BYTE_WAIT, socket.peek(&mut first)).await??;
-    if read == 0 {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    if first[0] != TLS_HANDSHAKE {
-        return Ok(Io::plain(socket, number, slot));
-    }
-    let stream = timeout(HANDSHAKE_WAIT, tls.accept(socket)).await??;
-    Ok(Io::tls(stream, number, slot))
 }

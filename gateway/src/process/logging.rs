@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use proto::text::escaped;
 use tracing_subscriber::{EnvFilter, filter::ParseError, reload};
 
-use crate::LogLevel;
+use crate::{LogLevel, audit};
 
 /// Starts the process's log, as text or JSON, and returns the handle that changes its level.
 ///
@@ -13,7 +13,7 @@ use crate::LogLevel;
 /// `filter` is not valid.
 pub fn start(filter: &str, json: bool) -> Result<LogLevel, ParseError> {
     let lines = tracing_subscriber::fmt()
-        .with_env_filter(EnvFilter::try_new(filter)?)
+        .with_env_filter(with_audit(filter)?)
         .with_ansi(false)
         .with_writer(|| OneLine(io::stderr()))
         // A failed write would be reported on the same stderr, by a call that panics.
@@ -31,9 +31,14 @@ pub fn start(filter: &str, json: bool) -> Result<LogLevel, ParseError> {
     Ok(level)
 }
 
+/// The audit log stays on at any level, unless the filter names it.
+fn with_audit(directives: &str) -> Result<EnvFilter, ParseError> {
+    EnvFilter::try_new(format!("{}=info,{directives}", audit::TARGET))
+}
+
 fn changeable<S: 'static>(filter: &str, handle: reload::Handle<EnvFilter, S>) -> LogLevel {
     LogLevel::new(filter, move |directives| {
-        let filter = EnvFilter::try_new(directives).map_err(|error| error.to_string())?;
+        let filter = with_audit(directives).map_err(|error| error.to_string())?;
         handle.reload(filter).map_err(|error| error.to_string())
     })
 }

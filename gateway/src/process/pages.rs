@@ -8,7 +8,8 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{net::TcpListener, sync::Semaphore};
 use tracing::debug;
 
-use crate::off_thread;
+use super::off_thread::off_thread;
+use crate::transport::{Stream, Transport};
 
 /// Scrapers and probes need few; more wait in the kernel's queue.
 const CONNECTIONS: usize = 64;
@@ -33,6 +34,11 @@ pub trait Pages: Send + Sync + 'static {
 
 /// Serves until dropped.
 pub async fn serve(listener: TcpListener, pages: Arc<dyn Pages>) {
+    serve_over(Transport::default(), listener, pages).await;
+}
+
+/// The same over HTTPS as well. Plain HTTP stays in every TLS mode, for probes.
+pub async fn serve_over(transport: Transport, listener: TcpListener, pages: Arc<dyn Pages>) {
     let slots = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
         let slot = Arc::clone(&slots).acquire_owned().await.expect("never closed");
@@ -44,9 +50,18 @@ pub async fn serve(listener: TcpListener, pages: Arc<dyn Pages>) {
                 continue;
             }
         };
-        let pages = Arc::clone(&pages);
+        let (pages, keys) = (Arc::clone(&pages), transport.keys());
         tokio::spawn(async move {
             let _slot = slot;
+            let secured = async {
+                match &keys.server {
+                    Some(tls) if Stream::is_tls(&stream).await? => {
+                        tls.http1_acceptor().accept(stream).await.map(Stream::tls)
+                    }
+                    _ => Ok(Stream::Plain(stream)),
+                }
+            };
+            let Ok(Ok(stream)) = tokio::time::timeout(HEADER_WAIT, secured).await else { return };
             let service = service_fn(move |request| {
                 let pages = Arc::clone(&pages);
                 async move { Ok::<_, Infallible>(answer(request, pages).await) }

@@ -15,7 +15,8 @@ use prost::Message as _;
 pub use self::{action::Actions, address::AddressRange, pattern::Pattern};
 use crate::{
     limits,
-    users::{Account, Permission, Policy, Secret, permission::Kind},
+    name::owning_group,
+    users::{Account, Permission, Policy, Record, Secret, permission::Kind},
 };
 
 /// A user or policy that cannot be stored. The text never holds a secret key.
@@ -118,6 +119,14 @@ impl Permission {
         Self { kind: Kind::Cluster.into(), name: String::new(), actions: actions.0 }
     }
 
+    /// For a retry or dead-letter topic, the same on the consumer group that it belongs to. As in
+    /// RocketMQ, a member of the group may also write there.
+    pub fn on_owning_group(&self) -> Option<Self> {
+        let publishes = self.actions & Actions::PUB.0 != 0;
+        let actions = Actions(self.actions | if publishes { Actions::SUB.0 } else { 0 });
+        owning_group(&self.name).map(|group| Self::group(group, actions))
+    }
+
     /// No policy gives this one.
     pub fn super_user() -> Self {
         Self::default()
@@ -137,6 +146,8 @@ impl fmt::Display for Permission {
         }
     }
 }
+
+impl Eq for Record {}
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -3,11 +3,10 @@
 //! that has none in common with this one is refused, whatever it asks.
 //!
 //! The code is `HMAC-SHA256(secret, method, from, to, broker, group, nonce)`, each field preceded
-//! by its length. It keeps strangers and misconfigured nodes out. It does not hide or protect what
-//! travels: a network that others can read or write needs a tunnel.
+//! by its length. It keeps strangers and misconfigured nodes out. It can be replayed; the broker's
+//! port prevents that with a handshake on each connection, and adds TLS.
 
 use std::fmt::Write as _;
-use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use hmac::{Hmac, KeyInit, Mac};
@@ -16,6 +15,7 @@ use sha2::Sha256;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
+use crate::connections::Peer;
 use crate::{GroupId, NodeId, Secret};
 
 const FROM: &str = "raftmq-from";
@@ -143,17 +143,13 @@ impl Credentials {
     /// and not a loopback address. `FAILED_PRECONDITION`: meant for another node or group, or of a
     /// release that this one cannot talk to, see [`mismatch`].
     pub(crate) fn admit<T>(&self, request: &Request<T>, method: Method) -> Result<NodeId, Status> {
-        let peer = request.remote_addr().map(|addr| addr.ip());
+        let plain = || Peer { address: request.remote_addr(), authenticated: false };
+        let peer = request.extensions().get().copied().unwrap_or_else(plain);
         self.judge(request.metadata(), peer, method)
     }
 
     #[allow(clippy::result_large_err, reason = "tonic's own error type")]
-    fn judge(
-        &self,
-        metadata: &MetadataMap,
-        peer: Option<IpAddr>,
-        method: Method,
-    ) -> Result<NodeId, Status> {
+    fn judge(&self, metadata: &MetadataMap, peer: Peer, method: Method) -> Result<NodeId, Status> {
         let claim = Claim::read(metadata, method)?;
         self.check_secret(&claim, metadata, peer)?;
         let from = claim.from.parse().map_err(|_invalid| Status::invalid_argument(FROM))?;
@@ -179,7 +175,7 @@ impl Credentials {
         &self,
         claim: &Claim,
         metadata: &MetadataMap,
-        peer: Option<IpAddr>,
+        peer: Peer,
     ) -> Result<(), Status> {
         let code = metadata.get(CODE).and_then(|code| code.to_str().ok());
         match (&self.secret, code) {
@@ -187,7 +183,8 @@ impl Credentials {
             (Some(_), Some(_)) => Err(Status::unauthenticated("another secret")),
             (Some(_), None) => Err(Status::unauthenticated("this node asks for a secret")),
             (None, Some(_)) => Err(Status::unauthenticated("this node has no secret")),
-            (None, None) if peer.is_some_and(|peer| peer.is_loopback()) => Ok(()),
+            (None, None) if peer.authenticated => Ok(()),
+            (None, None) if peer.address.is_some_and(|peer| peer.ip().is_loopback()) => Ok(()),
             (None, None) => Err(Status::permission_denied(
                 "without a shared secret only peers on loopback addresses are accepted",
             )),
@@ -331,12 +328,18 @@ fn unhex(text: &str) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
     use tonic::Code;
 
     use super::*;
 
-    const LOOPBACK: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST));
-    const REMOTE: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1)));
+    const LOOPBACK: Peer = at(Ipv4Addr::LOCALHOST);
+    const REMOTE: Peer = at(Ipv4Addr::new(192, 0, 2, 1));
+
+    const fn at(ip: Ipv4Addr) -> Peer {
+        Peer { address: Some(SocketAddr::new(IpAddr::V4(ip), 1)), authenticated: false }
+    }
 
     fn node(id: u64, secret: Option<&str>, group: Option<u128>) -> Credentials {
         let cell = Arc::new(OnceLock::new());
@@ -347,7 +350,7 @@ mod tests {
         Credentials::new(NodeId(id), "broker-a", secret, cell)
     }
 
-    fn call(from: &Credentials, to: &Credentials, peer: Option<IpAddr>) -> Result<NodeId, Code> {
+    fn call(from: &Credentials, to: &Credentials, peer: Peer) -> Result<NodeId, Code> {
         let mut request = Request::new(());
         from.sign(&mut request, to.node, Method::Append);
         to.judge(request.metadata(), peer, Method::Append).map_err(|status| status.code())
@@ -363,11 +366,12 @@ mod tests {
     }
 
     #[test]
-    fn without_a_secret_only_loopback_is_admitted() {
+    fn without_a_secret_only_loopback_and_authenticated_nodes_are_admitted() {
         let (one, two) = (node(1, None, Some(7)), node(2, None, Some(7)));
         assert_eq!(call(&one, &two, LOOPBACK), Ok(NodeId(1)));
         assert_eq!(call(&one, &two, REMOTE), Err(Code::PermissionDenied));
-        assert_eq!(call(&one, &two, None), Err(Code::PermissionDenied));
+        assert_eq!(call(&one, &two, Peer { address: None, ..REMOTE }), Err(Code::PermissionDenied));
+        assert_eq!(call(&one, &two, Peer { authenticated: true, ..REMOTE }), Ok(NodeId(1)));
     }
 
     #[test]

@@ -5,7 +5,17 @@ use std::collections::BTreeMap;
 /// Environment variables of ours start so; `__` separates table and key.
 const PREFIX: &str = "RAFTMQ_";
 /// Ours by prefix, but not settings: the name of the file, and the variables of mqadmin.
-const NOT_SETTINGS: [&str; 3] = ["RAFTMQ_CONFIG", "RAFTMQ_SECRET_FILE", "RAFTMQ_TIME_ZONE"];
+const NOT_SETTINGS: [&str; 9] = [
+    "RAFTMQ_CONFIG",
+    "RAFTMQ_SECRET_FILE",
+    "RAFTMQ_TIME_ZONE",
+    "RAFTMQ_CREDENTIALS_FILE",
+    "RAFTMQ_ACCESS_KEY",
+    "RAFTMQ_SECRET_KEY",
+    "RAFTMQ_TLS_CA_FILE",
+    "RAFTMQ_TLS_CERTIFICATE_FILE",
+    "RAFTMQ_TLS_KEY_FILE",
+];
 /// RocketMQ's own variable, honoured everywhere: all NameServers of the cluster.
 const NAME_SERVERS: &str = "NAMESRV_ADDR";
 

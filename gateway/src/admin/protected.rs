@@ -1,0 +1,88 @@
+//! Authorizes every admin call, audits changes, and filters listings.
+
+use std::{any::Any, fmt::Debug};
+
+use proto::{
+    acl::Actions,
+    admin::{self, admin_server::Admin},
+    users::Permission,
+};
+use tonic::{Request, Response, Status};
+
+use crate::{
+    auth::{Access, Declared},
+    status,
+};
+
+/// Any of these on a topic or consumer group makes it appear in listings.
+const VISIBLE: Actions = Actions::LIST.or(Actions::GET).or(Actions::CREATE).or(Actions::UPDATE);
+
+/// An admin service behind access control.
+#[derive(Debug)]
+pub struct Protected<A>(pub A);
+
+macro_rules! protect {
+    ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {
+        #[tonic::async_trait]
+        impl<A: Admin> Admin for Protected<A> {
+            $(async fn $rpc(
+                &self,
+                request: Request<admin::$request>,
+            ) -> Result<Response<admin::$response>, Status> {
+                protect(request, |request| self.0.$rpc(request)).await
+            })*
+        }
+    };
+}
+proto::with_admin_rpcs!(protect);
+
+async fn protect<
+    R: Declared + Debug,
+    T: Any + Debug,
+    F: Future<Output = Result<Response<T>, Status>>,
+>(
+    mut request: Request<R>,
+    call: impl FnOnce(Request<R>) -> F,
+) -> Result<Response<T>, Status> {
+    let Some(mut access) = request.extensions_mut().remove::<Access>() else {
+        return call(request).await;
+    };
+    access
+        .authorize(R::OPERATION, request.get_ref().permissions())
+        .map_err(|denial| status::denied(&denial))?;
+    request.extensions_mut().insert(access.clone());
+    let change = R::IS_CHANGE.then(|| access.audit_change(request.get_ref()));
+    let mut result = call(request).await;
+    if let Some(change) = change {
+        change.end(&result.as_ref().map(Response::get_ref).map_err(Status::message));
+    }
+    // A listing that another call makes on its way stays complete.
+    if let Ok(response) = &mut result
+        && access.operation() == R::OPERATION
+    {
+        filter(response.get_mut(), &access);
+    }
+    result
+}
+
+fn filter(response: &mut dyn Any, access: &Access) {
+    let sees_topic = |name: &str| access.may(&Permission::topic(name, VISIBLE));
+    let sees_group = |name: &str| access.may(&Permission::group(name, VISIBLE));
+    if let Some(list) = response.downcast_mut::<admin::ListTopicsResponse>() {
+        list.topics.retain(|info| info.config.as_ref().is_some_and(|it| sees_topic(&it.topic)));
+    } else if let Some(list) = response.downcast_mut::<admin::ListGroupsResponse>() {
+        list.groups.retain(|config| sees_group(&config.group));
+    } else if let Some(list) = response.downcast_mut::<admin::ListConnectionsResponse>()
+        && !access.may(&Permission::cluster(Actions::GET))
+    {
+        list.conflicts.clear();
+        list.connections.retain_mut(|client| {
+            client.topics.retain(|topic, _| sees_topic(topic));
+            if client.group.is_empty() {
+                !client.topics.is_empty()
+            } else {
+                sees_group(&client.group)
+            }
+        });
+    }
+}

@@ -1,0 +1,126 @@
+//! What a change makes of a user.
+
+use proto::{
+    acl::{self, InvalidAcl, Pattern},
+    users::{Account, Policy, change_user_request::Change},
+};
+
+/// Why a change is refused.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum EditError {
+    #[error(transparent)]
+    Invalid(#[from] InvalidAcl),
+    #[error("the user exists; updateUser changes it")]
+    Exists,
+    #[error("no such user")]
+    NotFound,
+}
+
+/// The account after `change`; `None` for no user. Applying it again changes nothing more.
+pub(super) fn edited(
+    before: Option<&Account>,
+    change: Change,
+) -> Result<Option<Account>, EditError> {
+    let existing = || before.cloned().ok_or(EditError::NotFound);
+    let after = match change {
+        Change::Delete(_) => return Ok(None),
+        Change::Create(new) if before.is_some() => {
+            let old = existing()?;
+            if (&old.secret, old.super_user, old.disabled)
+                != (&new.secret, new.super_user, new.disabled)
+            {
+                return Err(EditError::Exists);
+            }
+            with_policies(old, &new.policies)?
+        }
+        Change::Create(mut new) | Change::Replace(mut new) => {
+            let policies = std::mem::take(&mut new.policies);
+            with_policies(new, &policies)?
+        }
+        Change::Update(update) => {
+            let old = existing()?;
+            Account {
+                secret: update.secret.or(old.secret),
+                super_user: update.super_user.unwrap_or(old.super_user),
+                disabled: update.disabled.unwrap_or(old.disabled),
+                policies: old.policies,
+            }
+        }
+        Change::PutPolicies(put) => with_policies(existing()?, &put.policies)?,
+        Change::DeletePolicies(delete) => {
+            let spelled = |resource: &String| resource.parse().map(|it: Pattern| it.to_string());
+            let gone = delete.resources.iter().map(spelled).collect::<Result<Vec<_>, _>>()?;
+            let mut account = existing()?;
+            account.policies.retain(|policy| !gone.is_empty() && !gone.contains(&policy.resource));
+            account
+        }
+    };
+    acl::check_account(&after)?;
+    Ok(Some(after))
+}
+
+fn with_policies(mut account: Account, policies: &[Policy]) -> Result<Account, InvalidAcl> {
+    let mut new = policies.iter().map(acl::normalized).collect::<Result<Vec<_>, _>>()?;
+    new.sort_by(|a, b| a.resource.cmp(&b.resource));
+    account
+        .policies
+        .retain(|old| new.binary_search_by(|new| new.resource.cmp(&old.resource)).is_err());
+    account.policies.extend(new);
+    account.policies.sort_by(|a, b| a.resource.cmp(&b.resource));
+    Ok(account)
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::users::{Policies, Resources, Secret, UserUpdate};
+
+    use super::*;
+
+    fn account(key: &str, policies: &[(&str, &str)]) -> Account {
+        let policy = |(resource, action): &(&str, &str)| Policy {
+            resource: (*resource).into(),
+            actions: vec![(*action).into()],
+            ..Policy::default()
+        };
+        let policies = policies.iter().map(policy).collect();
+        Account { secret: Some(Secret { key: key.into() }), policies, ..Account::default() }
+    }
+
+    #[test]
+    fn each_change_keeps_what_it_does_not_name_and_can_be_repeated() {
+        let both = [("Group:g", "Sub"), ("Topic:t", "Pub")];
+        let before = account("k", &both);
+        let put = Policies { policies: account("", &[("topic:t", "sub")]).policies };
+        let delete =
+            |names: &[&str]| Resources { resources: names.iter().map(|n| (*n).into()).collect() };
+        let rotate =
+            UserUpdate { secret: Some(Secret { key: "new".into() }), ..UserUpdate::default() };
+        for (change, expected) in [
+            (Change::Create(account("k", &[])), Some(before.clone())),
+            (Change::Replace(account("r", &[])), Some(account("r", &[]))),
+            (Change::Update(rotate), Some(account("new", &both))),
+            (Change::PutPolicies(put), Some(account("k", &[both[0], ("Topic:t", "Sub")]))),
+            (Change::DeletePolicies(delete(&["group:g"])), Some(account("k", &both[1..]))),
+            (Change::DeletePolicies(delete(&[])), Some(account("k", &[]))),
+            (Change::Delete(true), None),
+        ] {
+            let after = edited(Some(&before), change.clone()).unwrap();
+            assert_eq!(after, expected, "{change:?}");
+            assert_eq!(edited(after.as_ref(), change).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn a_change_that_does_not_fit_is_refused() {
+        let before = account("k", &[]);
+        assert_eq!(
+            edited(Some(&before), Change::Create(account("other", &[]))),
+            Err(EditError::Exists)
+        );
+        assert_eq!(edited(None, Change::Update(UserUpdate::default())), Err(EditError::NotFound));
+        assert!(matches!(
+            edited(None, Change::Create(account("", &[]))),
+            Err(EditError::Invalid(_))
+        ));
+    }
+}

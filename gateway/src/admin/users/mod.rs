@@ -1,0 +1,195 @@
+//! `raftmq.users.v1.Users`: reads a user from every broker group of the cluster, and writes the
+//! changed record back to all of them.
+//!
+//! A group takes a record only if it has none newer than the one that the change was made to. Groups
+//! are written in name order, so of two concurrent changes one is made again on top of the other.
+
+mod edit;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::{
+    BrokerName, acl,
+    admin::{Error, error::Fate},
+    clock,
+    users::{
+        ChangeUserRequest, ChangeUserResponse, ListUsersRequest, ListUsersResponse, ReadRequest,
+        Record, WriteRequest, change_user_request::Change, users_server::Users,
+    },
+};
+use tonic::{Request, Response, Status};
+
+use super::{
+    AdminFanout, calls,
+    fanout::{caller, rejected},
+};
+use crate::{
+    Caller, Directory,
+    auth::{Access, Declared},
+    forward::retry::Repeat,
+    status,
+};
+
+/// Attempts of a change that meets concurrent ones.
+const ATTEMPTS: usize = 16;
+
+/// What the broker groups of one cluster have.
+struct Found {
+    cluster: String,
+    /// The newest record of each user.
+    records: BTreeMap<String, Record>,
+    reached: Vec<BrokerName>,
+    /// One line for each of the other groups.
+    failures: Vec<String>,
+}
+
+impl<D: Directory> AdminFanout<D> {
+    async fn read_users(&self, caller: &Caller, name: &str) -> Result<Found, Error> {
+        let groups = self.groups(caller).await?;
+        let clusters: BTreeSet<String> =
+            groups.iter().filter_map(|group| self.cluster_of(group)).collect();
+        if clusters.len() > 1 {
+            return Err(rejected(format!(
+                "users belong to one cluster; choose one of {clusters:?} with -c"
+            )));
+        }
+        let cluster = clusters.into_iter().next().unwrap_or_default();
+        let mut found =
+            Found { cluster, records: BTreeMap::new(), reached: Vec::new(), failures: Vec::new() };
+        let mut last_error = None;
+        let request = ReadRequest { name: name.to_owned() };
+        for (group, response) in self.ask::<calls::ReadUsers>(caller, groups, request).await {
+            match response {
+                Ok(response) => {
+                    response.records.into_iter().for_each(|record| found.add(record));
+                    found.reached.push(group);
+                }
+                Err(error) => {
+                    found.failures.push(error.message.clone());
+                    last_error = Some(error);
+                }
+            }
+        }
+        last_error.filter(|_| found.reached.is_empty()).map_or(Ok(found), Err)
+    }
+
+    /// Returns whether the user was as requested already.
+    async fn edit_user(
+        &self,
+        caller: &Caller,
+        access: &Access,
+        name: &str,
+        change: &Change,
+    ) -> Result<bool, Error> {
+        acl::check_user_name(name).map_err(|error| rejected(error.to_string()))?;
+        let mut unchanged = true;
+        'attempt: for _ in 0..ATTEMPTS {
+            let mut found = self.read_users(caller, name).await?;
+            // A group that is down may have the user, and one that is new may not have it yet.
+            if let Some(known) = access.users().record(&found.cluster, name) {
+                found.add(Record::clone(&known));
+            }
+            let before = found.records.remove(name).unwrap_or_default();
+            let account = edit::edited(before.account.as_ref(), change.clone())
+                .map_err(|error| rejected(format!("user {name}: {error}")))?;
+            if name == access.user()
+                && !account.as_ref().is_some_and(|it| it.super_user && !it.disabled)
+            {
+                return Err(rejected(
+                    "a super user cannot delete, disable or demote itself".to_owned(),
+                ));
+            }
+            let base_version = before.version;
+            let mut record = Record { name: name.to_owned(), version: base_version, account };
+            if record.account != before.account {
+                record.version = clock::wall_now().0.max(base_version + 1);
+                unchanged = false;
+            }
+            // Each of these leaders has authorized the caller, whose own key may now be changing.
+            let node = Caller::this_node(caller.deadline);
+            let request = WriteRequest { record: Some(record), base_version };
+            for (written, group) in found.reached.iter().enumerate() {
+                let response = self
+                    .call::<calls::WriteUser>(&node, group, Repeat::Safe, request.clone())
+                    .await;
+                match response
+                    .and_then(|response| response.error.map_or(Ok(response.conflict), Err))
+                {
+                    Ok(true) => continue 'attempt,
+                    Ok(false) => {}
+                    Err(error) if written == 0 => return Err(error),
+                    Err(error) => found.failures.push(error.message),
+                }
+            }
+            return found.error(Fate::Unknown).map_or(Ok(unchanged), Err);
+        }
+        let message = format!("user {name} was changed concurrently {ATTEMPTS} times; try again");
+        Err(Error { fate: Fate::Unknown.into(), message })
+    }
+}
+
+impl Found {
+    fn add(&mut self, record: Record) {
+        if self.records.get(&record.name).is_none_or(|known| known.version < record.version) {
+            self.records.insert(record.name.clone(), record);
+        }
+    }
+
+    fn error(&self, fate: Fate) -> Option<Error> {
+        let message = format!(
+            "not every broker group was reached; those that were pass their users on when it is back: {}",
+            self.failures.join("; ")
+        );
+        (!self.failures.is_empty()).then_some(Error { fate: fate.into(), message })
+    }
+}
+
+/// Users are protected in audit mode too: a user that is planted then would outlast it.
+fn authorized<R: Declared>(request: &Request<R>) -> Result<(Caller, Access), Status> {
+    let mut caller = caller(request);
+    let off = "auth.mode is off on this node; users need audit or enforce on every node";
+    let mut access = caller.access.take().ok_or_else(|| Status::failed_precondition(off))?;
+    access.enforce();
+    access
+        .authorize(R::OPERATION, request.get_ref().permissions())
+        .map_err(|denial| status::denied(&denial))?;
+    caller.access = Some(access.clone());
+    Ok((caller, access))
+}
+
+#[tonic::async_trait]
+impl<D: Directory> Users for AdminFanout<D> {
+    async fn change_user(
+        &self,
+        request: Request<ChangeUserRequest>,
+    ) -> Result<Response<ChangeUserResponse>, Status> {
+        let (caller, access) = authorized(&request)?;
+        let request = request.into_inner();
+        let audited = access.audit_change(&request);
+        let changed = match &request.change {
+            Some(change) => self.edit_user(&caller, &access, &request.name, change).await,
+            None => Err(rejected("the change is missing".to_owned())),
+        };
+        let response = ChangeUserResponse { unchanged: changed == Ok(true), error: changed.err() };
+        audited.end(&response);
+        Ok(Response::new(response))
+    }
+
+    async fn list_users(
+        &self,
+        request: Request<ListUsersRequest>,
+    ) -> Result<Response<ListUsersResponse>, Status> {
+        let (caller, _) = authorized(&request)?;
+        let without_secret = |mut record: Record| {
+            record.account.as_mut()?.secret = None;
+            Some(record)
+        };
+        Ok(Response::new(match self.read_users(&caller, &request.get_ref().name).await {
+            Ok(found) => ListUsersResponse {
+                error: found.error(Fate::NotDone),
+                users: found.records.into_values().filter_map(without_secret).collect(),
+            },
+            Err(error) => ListUsersResponse { error: Some(error), users: Vec::new() },
+        }))
+    }
+}

@@ -1,0 +1,339 @@
+//! The principal of one request and the permissions that the request needs.
+
+use std::{borrow::Cow, fmt, net::IpAddr, pin::Pin, sync::Arc, time::Duration};
+
+use futures::{Stream, StreamExt, future::Either, stream};
+use proto::{
+    acl,
+    users::{Grant, Permission, permission::Kind},
+};
+
+use super::{Authorizer, UserStore, store::User};
+use crate::audit::{Reason, Subject};
+
+/// Characters of a request or a response in the audit log.
+const AUDIT_TEXT_CHARS: usize = 2000;
+
+/// Why a request is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Denial {
+    #[error("authentication failed: the request is not signed; set an access key and a secret key")]
+    NoCredentials,
+    #[error("authentication failed: the signature cannot be read")]
+    Malformed,
+    #[error("authentication failed: unknown access key or wrong secret key")]
+    WrongCredentials,
+    #[error("authentication failed: the user is disabled")]
+    Disabled,
+    #[error(
+        "authentication failed: the client's clock is off by more than auth.max_clock_skew ({max:?}), or its zone is not in auth.client_utc_offsets"
+    )]
+    ClockSkew { max: Duration },
+    /// Passes once a leader is reached.
+    #[error(
+        "this node knows no users yet: it has reached no leader, or no broker has auth.initial_user_file"
+    )]
+    NoUsers,
+    #[error("no permission: user {user} needs {permission}")]
+    Forbidden { user: String, permission: Permission },
+    #[error("only nodes with the cluster secret (auth.secret_file) may make this request")]
+    NotANode,
+    #[error("no permission is declared for this request")]
+    Undeclared,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Principal {
+    /// A node of the cluster, which may do anything.
+    Node,
+    User {
+        name: Arc<str>,
+        key_id: u64,
+    },
+    Unknown {
+        claimed: String,
+        why: Denial,
+    },
+}
+
+/// See the module.
+#[derive(Clone)]
+pub struct Access {
+    authorizer: Arc<Authorizer>,
+    principal: Principal,
+    source: IpAddr,
+    operation: Cow<'static, str>,
+    /// `None` until the request was authorized.
+    permissions: Option<Arc<[Permission]>>,
+    /// A denial takes effect.
+    enforced: bool,
+    /// Another node received the request and declared its permissions.
+    forwarded: bool,
+    /// The generation of the users that it was authorized by.
+    generation: u64,
+}
+
+impl Access {
+    pub(super) fn new(authorizer: &Arc<Authorizer>, principal: Principal, source: IpAddr) -> Self {
+        Self {
+            authorizer: Arc::clone(authorizer),
+            principal,
+            source: source.to_canonical(),
+            operation: Cow::Borrowed(""),
+            permissions: None,
+            enforced: authorizer.enforce,
+            forwarded: false,
+            generation: 0,
+        }
+    }
+
+    pub(super) fn into_forwarded(
+        mut self,
+        operation: String,
+        permissions: Vec<Permission>,
+    ) -> Result<Self, Denial> {
+        (self.operation, self.permissions) = (operation.into(), Some(permissions.into()));
+        self.forwarded = true;
+        self.generation = self.users().generation();
+        // In audit mode, the access point has logged it.
+        if self.enforced {
+            self.check().or_else(|denial| self.deny(denial))?;
+        }
+        Ok(self)
+    }
+
+    /// Checks that the principal has all of `permissions`.
+    ///
+    /// # Errors
+    /// It has not, and that is enforced. The refusal is in the audit log either way.
+    pub fn authorize(
+        &mut self,
+        operation: impl Into<Cow<'static, str>>,
+        mut permissions: Vec<Permission>,
+    ) -> Result<(), Denial> {
+        if self.forwarded {
+            return Ok(());
+        }
+        // A dead-letter or retry topic holds what its consumer group was sent.
+        let owners = permissions.iter().filter(|permission| permission.kind() == Kind::Topic);
+        let owners: Vec<_> = owners.filter_map(Permission::on_owning_group).collect();
+        permissions.extend(owners);
+        (self.operation, self.permissions) = (operation.into(), Some(permissions.into()));
+        self.generation = self.users().generation();
+        self.check().or_else(|denial| self.deny(denial))
+    }
+
+    /// Makes denials take effect in audit mode too.
+    pub(crate) fn enforce(&mut self) {
+        self.enforced = true;
+    }
+
+    /// Refuses an operation whatever the policies say.
+    pub(crate) fn refuse(&mut self, operation: String, denial: Denial) -> Result<(), Denial> {
+        self.operation = operation.into();
+        self.deny(denial)
+    }
+
+    /// Checks that the request was authorized, and still is.
+    ///
+    /// # Errors
+    /// As for [`Self::authorize`].
+    pub fn confirm(&self) -> Result<(), Denial> {
+        if !self.enforced
+            || (self.permissions.is_some() && self.generation == self.users().generation())
+        {
+            return Ok(());
+        }
+        self.check().or_else(|denial| self.deny(denial))
+    }
+
+    /// Returns when the request is no longer authorized.
+    pub async fn revoked(&self) -> Denial {
+        let mut table = self.users().table.subscribe();
+        loop {
+            if let Err(denial) = self.confirm() {
+                return denial;
+            }
+            table.changed().await.expect("the authorizer holds the sender");
+        }
+    }
+
+    /// The items of `stream` while the request is authorized, then those of `refusal`.
+    pub(crate) fn guard<T: Send + 'static, R: Stream<Item = T> + Send + 'static>(
+        self,
+        stream: impl Stream<Item = T> + Send + 'static,
+        refusal: impl FnOnce(Denial) -> R + Send + 'static,
+    ) -> Pin<Box<dyn Stream<Item = T> + Send>> {
+        let revoked = Box::pin(async move { refusal(self.revoked().await) });
+        let parts = stream::unfold(Some(Box::pin(stream).take_until(revoked)), |state| async {
+            let mut stream = state?;
+            match stream.next().await {
+                Some(item) => Some((Either::Left(stream::iter([item])), Some(stream))),
+                None => Some((Either::Right(stream.take_result()?), None)),
+            }
+        });
+        Box::pin(parts.flatten())
+    }
+
+    /// Whether a listing may show what takes this permission.
+    pub(crate) fn may(&self, permission: &Permission) -> bool {
+        !self.enforced || self.decide(std::slice::from_ref(permission), None).is_ok()
+    }
+
+    /// The clusters in which the request is authorized; `None` for all.
+    pub(crate) fn clusters(&self) -> Option<Vec<Arc<str>>> {
+        let permissions = self.permissions.as_deref().filter(|_| self.enforced)?;
+        let mut clusters: Vec<_> = self.users().table.borrow().clusters.keys().cloned().collect();
+        clusters.retain(|cluster| self.decide(permissions, Some(cluster)).is_ok());
+        Some(clusters)
+    }
+
+    /// The id under which a client is known. Clients choose theirs freely, so in enforce mode each
+    /// user has ids of its own, `user:id`, and cannot pass for another user's client.
+    pub fn client_id<'a>(&self, claimed: &'a str) -> Cow<'a, str> {
+        match &self.principal {
+            Principal::User { name, .. }
+                if self.enforced && !self.forwarded && !claimed.trim().is_empty() =>
+            {
+                [name, ":", claimed].concat().into()
+            }
+            _ => claimed.into(),
+        }
+    }
+
+    /// For the leader, when the request is forwarded; `None` for a node's own request.
+    pub(crate) fn grant(&self) -> Option<Grant> {
+        let (user, key_id) = match &self.principal {
+            Principal::Node => return None,
+            Principal::User { name, key_id } => (name.to_string(), *key_id),
+            Principal::Unknown { .. } => (String::new(), 0),
+        };
+        let permissions = self
+            .permissions
+            .as_deref()
+            .map_or_else(|| vec![Permission::super_user()], <[_]>::to_vec);
+        let (source, operation) = (self.source.to_string(), self.operation.to_string());
+        Some(Grant { user, key_id, source, operation, permissions })
+    }
+
+    /// Begins an administrative change, for the audit log of the node that received it.
+    pub(crate) fn audit_change(&self, request: &dyn fmt::Debug) -> AuditedChange<'_> {
+        let outcome = "unknown: the caller left".to_owned();
+        AuditedChange { access: self, request: audit_text(request), outcome }
+    }
+
+    /// The user's name as claimed; empty for a node, and without credentials.
+    pub fn user(&self) -> &str {
+        match &self.principal {
+            Principal::Node => "",
+            Principal::User { name, .. } => name,
+            Principal::Unknown { claimed, .. } => claimed,
+        }
+    }
+
+    /// The client's request, which may have led to the one at hand.
+    pub(crate) fn operation(&self) -> &str {
+        &self.operation
+    }
+
+    pub(crate) fn users(&self) -> &UserStore {
+        self.authorizer.users()
+    }
+
+    fn subject(&self) -> Subject<'_> {
+        Subject { user: self.user(), source: self.source, operation: &self.operation }
+    }
+
+    fn deny(&self, denial: Denial) -> Result<(), Denial> {
+        let reason = match denial {
+            Denial::Forbidden { .. } | Denial::Undeclared => Reason::Authorization,
+            Denial::NotANode => Reason::Node,
+            _ => Reason::Authentication,
+        };
+        self.authorizer.audit.refused(self.subject(), reason, &denial, self.enforced);
+        if self.enforced { Err(denial) } else { Ok(()) }
+    }
+
+    fn check(&self) -> Result<(), Denial> {
+        match (&self.principal, &self.permissions) {
+            (Principal::Node, _) => Ok(()),
+            (_, Some(permissions)) => self.decide(permissions, None),
+            (_, None) => Err(Denial::Undeclared),
+        }
+    }
+
+    /// `Ok` if one cluster, or the `only` one, gives the principal all of `permissions`. A
+    /// NameServer may serve several; the leader that gets the request knows only its own.
+    fn decide(&self, permissions: &[Permission], only: Option<&str>) -> Result<(), Denial> {
+        let (name, key_id) = match &self.principal {
+            Principal::Node => return Ok(()),
+            Principal::User { name, key_id } => (name, *key_id),
+            Principal::Unknown { why, .. } => return Err(why.clone()),
+        };
+        let table = self.users().table.borrow();
+        let mut denial =
+            if table.clusters.is_empty() { Denial::NoUsers } else { Denial::WrongCredentials };
+        for (cluster, users) in &table.clusters {
+            if only.is_none_or(|only| only == &**cluster)
+                && let Some(user) = users.get(name).filter(|user| user.key_id == key_id)
+            {
+                match decide_for(user, permissions, cluster, self.source) {
+                    Ok(()) => return Ok(()),
+                    Err(why) => denial = why,
+                }
+            }
+        }
+        Err(denial)
+    }
+}
+
+/// Written to the audit log when dropped, so that a cancelled change is recorded too.
+pub(crate) struct AuditedChange<'a> {
+    access: &'a Access,
+    request: String,
+    outcome: String,
+}
+
+impl AuditedChange<'_> {
+    pub(crate) fn end(mut self, outcome: &dyn fmt::Debug) {
+        self.outcome = audit_text(outcome);
+    }
+}
+
+impl Drop for AuditedChange<'_> {
+    fn drop(&mut self) {
+        let Self { access, request, outcome } = self;
+        if !access.forwarded {
+            access.authorizer.audit.changed(access.subject(), request, outcome);
+        }
+    }
+}
+
+fn audit_text(value: &dyn fmt::Debug) -> String {
+    format!("{value:?}").chars().take(AUDIT_TEXT_CHARS).collect()
+}
+
+fn decide_for(
+    user: &User,
+    permissions: &[Permission],
+    cluster: &str,
+    source: IpAddr,
+) -> Result<(), Denial> {
+    let account = user.record.account.as_ref().ok_or(Denial::WrongCredentials)?;
+    if account.disabled {
+        return Err(Denial::Disabled);
+    }
+    let lacks = |permission: &&Permission| {
+        !account.super_user && !acl::allows(&user.rules, permission, cluster, source)
+    };
+    permissions.iter().find(lacks).map_or(Ok(()), |permission| {
+        Err(Denial::Forbidden { user: user.record.name.clone(), permission: permission.clone() })
+    })
+}
+
+impl fmt::Debug for Access {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.subject().fmt(f)
+    }
+}

@@ -1,0 +1,115 @@
+//! Authenticates callers.
+
+use std::{
+    net::IpAddr,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
+
+use hmac::{Hmac, KeyInit, Mac};
+use proto::{clock, limits, users::Grant};
+use sha1::Sha1;
+
+use super::{Access, Denial, UserStore, access::Principal, clock::ClockRule};
+use crate::audit::Audit;
+
+/// Signatures of unknown users are checked against this, so that they take as long as others.
+static NOBODY: LazyLock<Hmac<Sha1>> =
+    LazyLock::new(|| Hmac::new_from_slice(&[]).expect("HMAC takes keys of any length"));
+
+/// RocketMQ's signature, in either protocol: HMAC-SHA1 of `content` under the user's secret key.
+#[derive(Debug, Clone, Copy)]
+pub struct Signature<'a> {
+    pub user: &'a str,
+    pub content: &'a [&'a [u8]],
+    pub code: &'a [u8],
+    /// The time among the content, where the protocol has one.
+    pub time: Option<&'a str>,
+}
+
+/// The access control of one process, in mode `audit` or `enforce`.
+#[derive(Debug)]
+pub struct Authorizer {
+    pub(super) enforce: bool,
+    clock: ClockRule,
+    users: UserStore,
+    pub(super) audit: Arc<Audit>,
+}
+
+impl Authorizer {
+    pub(crate) fn new(enforce: bool, clock: ClockRule, audit: Arc<Audit>) -> Arc<Self> {
+        Arc::new(Self { enforce, clock, users: UserStore::default(), audit })
+    }
+
+    /// The users that it goes by.
+    pub fn users(&self) -> &UserStore {
+        &self.users
+    }
+
+    /// False on a node that has just started: a client should wait for [`Self::until_ready`].
+    pub fn is_ready(&self) -> bool {
+        !self.enforce || self.users.table.borrow().confirmed
+    }
+
+    /// Returns once a leader has sent users, or after `within`.
+    pub async fn until_ready(&self, within: Duration) {
+        let mut table = self.users.table.subscribe();
+        drop(tokio::time::timeout(within, table.wait_for(|table| table.confirmed)).await);
+    }
+
+    /// A client. A failure is kept in the result, and reported when a request is authorized.
+    pub fn authenticate(
+        self: &Arc<Self>,
+        signature: Result<Signature<'_>, Denial>,
+        source: IpAddr,
+    ) -> Access {
+        let principal = match signature {
+            Ok(signature) => self.verify(signature).unwrap_or_else(|why| {
+                let claimed = signature.user.chars().take(limits::USER_NAME_CHARS).collect();
+                Principal::Unknown { claimed, why }
+            }),
+            Err(why) => Principal::Unknown { claimed: String::new(), why },
+        };
+        Access::new(self, principal, source)
+    }
+
+    /// Another node, on its own behalf.
+    pub(crate) fn node(self: &Arc<Self>, source: IpAddr) -> Access {
+        Access::new(self, Principal::Node, source)
+    }
+
+    /// Another node, on behalf of a client.
+    pub(crate) fn forwarded(self: &Arc<Self>, grant: Grant) -> Result<Access, Denial> {
+        let Grant { user, key_id, source, operation, permissions } = grant;
+        let principal = if user.is_empty() {
+            Principal::Unknown { claimed: user, why: Denial::NoCredentials }
+        } else {
+            Principal::User { name: user.into(), key_id }
+        };
+        let source = source.parse().map_err(|_| Denial::Malformed)?;
+        Access::new(self, principal, source).into_forwarded(operation, permissions)
+    }
+
+    fn verify(&self, signature: Signature<'_>) -> Result<Principal, Denial> {
+        let fits = |key: &Hmac<Sha1>| {
+            let mac = signature.content.iter().fold(key.clone(), Mac::chain_update);
+            mac.verify_slice(signature.code).is_ok()
+        };
+        let table = self.users.table.borrow();
+        if table.clusters.is_empty() {
+            return Err(Denial::NoUsers);
+        }
+        let found = table.clusters.values().find_map(|users| {
+            let user = users
+                .get_key_value(signature.user)
+                .filter(|(_, user)| user.record.account.is_some());
+            let fits = fits(user.map_or(&NOBODY, |(_, user)| &user.key));
+            user.filter(|_| fits)
+        });
+        let (name, user) = found.ok_or(Denial::WrongCredentials)?;
+        if signature.time.is_some_and(|time| !self.clock.accepts(time, clock::wall_now())) {
+            return Err(Denial::ClockSkew { max: self.clock.max_skew });
+        }
+        Ok(Principal::User { name: Arc::clone(name), key_id: user.key_id })
+    }
+}

@@ -1,0 +1,21 @@
+//! Access control, independent of the protocol.
+//!
+//! An adapter passes a request's signature to [`Authorizer::authenticate`], which gives an
+//! [`Access`], and then the request to [`crate::Caller::authorize`]. The permissions that a request
+//! needs are [`Declared`] by its type. They travel with it to the leader, which checks them again.
+
+mod access;
+mod authorizer;
+mod clock;
+mod config;
+mod declared;
+pub mod keys;
+mod store;
+
+pub use self::{
+    access::{Access, Denial},
+    authorizer::{Authorizer, Signature},
+    config::{AuthConfig, AuthMode, InvalidSetting, read_initial_user},
+    declared::Declared,
+    store::UserStore,
+};

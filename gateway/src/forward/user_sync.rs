@@ -1,0 +1,61 @@
+//! Keeps an access point's users in step with the leader of one broker group.
+
+use std::{sync::Arc, time::Duration};
+
+use proto::{
+    BrokerName,
+    limits::GRPC_BYTES,
+    users::{WatchRequest, user_records_client::UserRecordsClient},
+};
+use tonic::Status;
+use tracing::debug;
+
+use super::{
+    channels::Lane,
+    forwarder::{Forwarder, wait},
+};
+use crate::{Directory, GroupView, Local, auth::UserStore};
+
+/// Before the next attempt, unless the directory changes first.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+impl<L: Local, D: Directory> Forwarder<L, D> {
+    /// Runs until dropped. While the group has no leader, its last records stay in use.
+    pub(crate) async fn sync_users(&self, group: &BrokerName, users: &UserStore) {
+        let mut changed = self.directory.changed();
+        loop {
+            changed.mark_unchanged();
+            if let Some(view) = self.directory.group(group)
+                && let Some(leader) = &view.leader
+            {
+                tokio::select! {
+                    Err(status) = self.watch_users(&view, leader, users) => {
+                        debug!(%group, %leader, %status, "user sync ended");
+                    }
+                    () = self.superseded(group, leader, view.term) => continue,
+                }
+            }
+            wait(&mut changed, RETRY_PAUSE).await;
+        }
+    }
+
+    /// Ends only with an error.
+    async fn watch_users(
+        &self,
+        group: &GroupView,
+        leader: &str,
+        users: &UserStore,
+    ) -> Result<(), Status> {
+        let channel = self.channels.get(leader, Lane::Streams).await;
+        let channel = channel.map_err(|_not_connected| Status::unavailable("not connected"))?;
+        let mut client = UserRecordsClient::new(channel).max_decoding_message_size(GRPC_BYTES);
+        let mut updates = client.watch(WatchRequest {}).await?.into_inner();
+        let mut complete = true;
+        while let Some(update) = updates.message().await? {
+            let records = update.records.into_iter().map(Arc::new).collect();
+            users.put(Some(group.broker_name.clone()), &group.cluster, records, complete);
+            complete = false;
+        }
+        Err(Status::unavailable("no longer the leader"))
+    }
+}

@@ -1,0 +1,63 @@
+//! How each RPC is authorized. One that is missing here is refused.
+
+use proto::{acl::Actions, admin, users::Permission};
+
+use crate::auth::Declared;
+
+const OFFICIAL_ADMIN: &str = "apache.rocketmq.v2.Admin";
+const ADMIN: &str = "raftmq.admin.v1.Admin";
+const REGISTRY: &str = "raftmq.registry.v1.Registry";
+
+#[derive(Debug)]
+pub(super) enum Rule {
+    /// For authenticated nodes only.
+    Node,
+    /// The service authorizes the decoded request, which is [`Declared`].
+    ByRequest,
+    /// The same permission for every request.
+    Read(Permission),
+    /// The same, for a call that changes or copies something.
+    Change(Permission),
+}
+
+/// The rule for `/package.Service/Method`.
+pub(super) fn rule(path: &str) -> Option<Rule> {
+    Some(match split(path)? {
+        (OFFICIAL_ADMIN, "ChangeLogLevel") => Rule::Change(Permission::cluster(Actions::UPDATE)),
+        (
+            "apache.rocketmq.v2.MessagingService"
+            | "raftmq.produce.v1.Produce"
+            | "raftmq.users.v1.Users"
+            | ADMIN
+            | OFFICIAL_ADMIN,
+            _,
+        ) => Rule::ByRequest,
+        ("raftmq.session.v1.Sessions" | "raftmq.users.v1.UserRecords", _)
+        | (REGISTRY, "Register" | "Unregister") => Rule::Node,
+        (REGISTRY, "Snapshot" | "Watch") | ("raftmq.replicas.v1.Replicas", "Mark" | "Read") => {
+            Rule::Read(Permission::cluster(Actions::GET))
+        }
+        // A backup holds every message and every secret key.
+        ("raftmq.backup.v1.Backup", _) => Rule::Change(Permission::super_user()),
+        _ => return None,
+    })
+}
+
+/// Whether the RPC at this path changes what others rely on, or copies everything. Changes of users
+/// are not among them: they always take a super user.
+pub fn is_administrative_change(path: &str) -> bool {
+    macro_rules! changes {
+        ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {
+            match split(path) {
+                $(Some((ADMIN, stringify!($name))) => admin::$request::IS_CHANGE,)*
+                Some((OFFICIAL_ADMIN, "ResetGroupOffset")) => true,
+                _ => matches!(rule(path), Some(Rule::Change(_))),
+            }
+        };
+    }
+    proto::with_admin_rpcs!(changes)
+}
+
+fn split(path: &str) -> Option<(&str, &str)> {
+    path.strip_prefix('/')?.split_once('/')
+}

@@ -1,0 +1,91 @@
+//! What precedes the first request on a connection, each part optional: a PROXY protocol header,
+//! the TLS handshake, the node handshake.
+
+use std::{io, net::SocketAddr, sync::Arc};
+
+use proto::acl::AddressRange;
+use tokio::{io::AsyncReadExt, net::TcpStream, sync::OwnedSemaphorePermit};
+
+use super::{Arrival, Io, proxy_protocol};
+use crate::{
+    audit::{Audit, Reason, Subject},
+    transport::{MAGIC, Stream, TlsMode, Transport},
+};
+
+/// The rules of one port.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Greeter {
+    pub(crate) transport: Transport,
+    pub(crate) audit: Arc<Audit>,
+    /// The addresses from which a PROXY protocol header is believed.
+    pub(crate) proxies: Vec<AddressRange>,
+    /// The port is not for clients.
+    pub(crate) nodes_only: bool,
+}
+
+impl Greeter {
+    pub(super) async fn greet(
+        &self,
+        mut socket: TcpStream,
+        listener: usize,
+        slot: OwnedSemaphorePermit,
+    ) -> io::Result<Io> {
+        socket.set_nodelay(true)?;
+        let (mut peer, local) = (socket.peer_addr()?, socket.local_addr()?);
+        let mut unread = Vec::new();
+        if self.proxies.iter().any(|proxy| proxy.contains(peer.ip()))
+            && matches!(Stream::first_byte(&socket).await?, b'P' | b'\r')
+        {
+            unread.resize(proxy_protocol::START_BYTES, 0);
+            socket.read_exact(&mut unread).await?;
+            if proxy_protocol::is_header(&unread) {
+                let start = std::mem::take(&mut unread);
+                peer = proxy_protocol::read_source(start, &mut socket).await?.unwrap_or(peer);
+            }
+        }
+        let keys = self.transport.keys();
+        let is_tls = unread.is_empty() && Stream::is_tls(&socket).await?;
+        let mut stream = match keys.server.as_ref().filter(|_| is_tls) {
+            Some(tls) => {
+                let accepted = tls.acceptor().accept(socket).await;
+                Stream::tls(accepted.map_err(|error| self.refuse(peer, Reason::Tls, error))?)
+            }
+            None if self.transport.settings().tls_mode == TlsMode::Optional => {
+                Stream::Plain(socket)
+            }
+            None => {
+                let error = io::Error::other("plaintext, but tls.mode requires TLS");
+                return Err(self.refuse(peer, Reason::Tls, error));
+            }
+        };
+        if unread.is_empty() {
+            unread.push(stream.read_u8().await?);
+        }
+        let node = unread[0] == MAGIC[0];
+        if node {
+            unread.clear();
+            let secret = keys.secret.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+            secret.respond(&mut stream).await.map_err(|e| self.refuse(peer, Reason::Node, e))?;
+        } else if self.nodes_only && keys.secret.is_some() {
+            let error = io::Error::other("the Raft port is for nodes with the cluster secret");
+            if self.transport.settings().require_secret {
+                return Err(self.refuse(peer, Reason::Node, error));
+            }
+            self.audit.refused(connecting(peer), Reason::Node, &error, false);
+        }
+        let arrival = Arrival { listener, peer: Some(peer), local: Some(local), node };
+        Ok(Io::new(stream, unread, arrival, slot))
+    }
+
+    /// Records that a connection is closed, unless the peer left by itself.
+    fn refuse(&self, peer: SocketAddr, reason: Reason, error: io::Error) -> io::Error {
+        if !matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) {
+            self.audit.refused(connecting(peer), reason, &error, true);
+        }
+        error
+    }
+}
+
+fn connecting(peer: SocketAddr) -> Subject<'static> {
+    Subject { user: "", source: peer.ip(), operation: "connect" }
+}

@@ -1,0 +1,155 @@
+//! Builds a server's transport, access control and audit log from its settings.
+
+use std::{
+    io,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use futures::Stream;
+use prometheus_client::registry::Registry;
+use proto::acl::AddressRange;
+use tokio::net::TcpListener;
+use tracing::warn;
+
+use crate::{
+    audit::Audit,
+    auth::{AuthConfig, AuthMode, Authorizer, InvalidSetting, keys},
+    listener::{self, Greeter, Io},
+    transport::{self, TlsMode, Transport, TransportError},
+};
+
+/// The security settings of a server. An empty path is one that is not set.
+#[derive(Debug, Clone, Copy)]
+pub struct SecurityConfig<'a> {
+    pub auth: &'a AuthConfig,
+    pub tls_mode: TlsMode,
+    pub certificate_file: &'a Path,
+    pub key_file: &'a Path,
+    pub ca_file: &'a Path,
+}
+
+impl SecurityConfig<'_> {
+    /// Checks the settings against each other; reads no file.
+    ///
+    /// # Errors
+    /// The first that cannot be used.
+    pub fn validate(&self) -> Result<(), InvalidSetting> {
+        self.auth.clock_rule()?;
+        self.auth.proxies()?;
+        if self.auth.mode != AuthMode::Off && given(&self.auth.secret_file).is_none() {
+            let why = "needed unless auth.mode is off; mqadmin initSecurity creates one";
+            return Err(InvalidSetting::new(keys::SECRET_FILE.name, "", why));
+        }
+        let why = match given(self.ca_file) {
+            None if self.tls_mode != TlsMode::Optional => {
+                "needed unless tls.mode is optional, to verify other nodes"
+            }
+            Some(_) if given(self.certificate_file).is_none() => {
+                "needs tls.certificate_file and tls.key_file, issued by this CA"
+            }
+            _ => return Ok(()),
+        };
+        Err(InvalidSetting::new(keys::TLS_CA_FILE.name, &self.ca_file.to_string_lossy(), why))
+    }
+}
+
+fn given(path: &Path) -> Option<PathBuf> {
+    (!path.as_os_str().is_empty()).then(|| path.to_owned())
+}
+
+/// Security cannot be set up.
+#[derive(Debug, thiserror::Error)]
+pub enum SecurityError {
+    #[error(transparent)]
+    Setting(#[from] InvalidSetting),
+    #[error(transparent)]
+    Transport(#[from] TransportError),
+    #[error("install the handler for SIGHUP")]
+    Signal(#[from] io::Error),
+}
+
+/// The security of one server. The default is none.
+#[derive(Debug, Clone, Default)]
+pub struct Security {
+    transport: Transport,
+    authorizer: Option<Arc<Authorizer>>,
+    audit: Arc<Audit>,
+    proxies: Vec<AddressRange>,
+}
+
+impl Security {
+    /// `addresses` are the `host:port` by which the server is dialled.
+    ///
+    /// # Errors
+    /// A setting is invalid, or one of the files cannot be used.
+    pub fn load(config: SecurityConfig<'_>, addresses: Vec<String>) -> Result<Self, SecurityError> {
+        config.validate()?;
+        let (is_on, enforce) =
+            (config.auth.mode != AuthMode::Off, config.auth.mode == AuthMode::Enforce);
+        let transport = Transport::load(transport::Settings {
+            tls_mode: config.tls_mode,
+            certificate: given(config.certificate_file).zip(given(config.key_file)),
+            addresses,
+            ca_file: given(config.ca_file),
+            // A node that checks no client must not pass for one that does.
+            secret_file: given(&config.auth.secret_file).filter(|_| is_on),
+            require_secret: enforce,
+        })?;
+        let (audit, clock) = (Arc::<Audit>::default(), config.auth.clock_rule()?);
+        let authorizer = is_on.then(|| Authorizer::new(enforce, clock, Arc::clone(&audit)));
+        Ok(Self { transport, authorizer, audit, proxies: config.auth.proxies()? })
+    }
+
+    /// For connections to other nodes.
+    pub fn transport(&self) -> &Transport {
+        &self.transport
+    }
+
+    /// `None` while `auth.mode` is off.
+    pub fn authorizer(&self) -> Option<&Arc<Authorizer>> {
+        self.authorizer.as_ref()
+    }
+
+    /// Adds the audit counters to a server's metrics.
+    pub fn register_metrics(&self, registry: &mut Registry) {
+        self.audit.register(registry);
+    }
+
+    /// Accepts clients and nodes, as [`listener::incoming_at_most`] does.
+    pub fn incoming(
+        &self,
+        listeners: Vec<TcpListener>,
+        connections: usize,
+    ) -> impl Stream<Item = io::Result<Io>> + Send + use<> {
+        let addresses = listeners.iter().filter_map(|listener| listener.local_addr().ok());
+        let exposed: Vec<SocketAddr> =
+            addresses.filter(|address| !address.ip().is_loopback()).collect();
+        if !self.transport.settings().require_secret && !exposed.is_empty() {
+            warn!(
+                listen = ?exposed,
+                "auth.mode is not enforce: any client that reaches this port can read and write every topic"
+            );
+        }
+        let greeter = Greeter { proxies: self.proxies.clone(), ..self.greeter() };
+        listener::accept(listeners, greeter, listener::connection_limit(connections))
+    }
+
+    /// Accepts connections on a port that is only for nodes.
+    pub fn incoming_peers(
+        &self,
+        listener: TcpListener,
+    ) -> impl Stream<Item = io::Result<Io>> + Send + use<> {
+        let greeter = Greeter { nodes_only: true, ..self.greeter() };
+        listener::accept(vec![listener], greeter, listener::peer_connection_limit())
+    }
+
+    fn greeter(&self) -> Greeter {
+        Greeter {
+            transport: self.transport.clone(),
+            audit: Arc::clone(&self.audit),
+            ..Greeter::default()
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Connections to other nodes.
+
+use std::{io, time::Duration};
+
+use futures::future::BoxFuture;
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
+use tokio::{net::TcpStream, time::timeout};
+use tokio_rustls::TlsConnector;
+use tonic::transport::{Channel, Endpoint, Error, Uri};
+use tower::{Service, service_fn};
+use tracing::warn;
+
+use super::{Keys, Stream, TlsMode, Transport};
+
+/// For TCP, TLS and the node handshake together, unless the endpoint allows less.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+type Dialling = BoxFuture<'static, io::Result<TokioIo<Stream>>>;
+
+impl Transport {
+    /// A channel to a node that connects when it is first used, and again after it broke.
+    pub fn channel(&self, node: &Endpoint) -> Channel {
+        node.connect_with_connector_lazy(self.connector())
+    }
+
+    /// The same, connected now.
+    pub(crate) async fn connect(&self, node: &Endpoint) -> Result<Channel, Error> {
+        node.connect_with_connector(self.connector()).await
+    }
+
+    fn connector(
+        &self,
+    ) -> impl Service<Uri, Response = TokioIo<Stream>, Error = io::Error, Future = Dialling> + use<>
+    {
+        let transport = self.clone();
+        service_fn(move |uri: Uri| -> Dialling {
+            let transport = transport.clone();
+            Box::pin(
+                async move { timeout(DIAL_TIMEOUT, transport.dial(&uri)).await?.map(TokioIo::new) },
+            )
+        })
+    }
+
+    async fn dial(&self, uri: &Uri) -> io::Result<Stream> {
+        let keys = self.keys();
+        let mut stream = self.open(uri, &keys).await?;
+        let Some(secret) = &keys.secret else { return Ok(stream) };
+        match secret.initiate(&mut stream).await {
+            Ok(()) => Ok(stream),
+            Err(error) if self.settings().require_secret => Err(error),
+            Err(error) => {
+                let stream = self.open(uri, &keys).await?;
+                warn!(peer = %uri, %error, "connected to a node without authentication");
+                Ok(stream)
+            }
+        }
+    }
+
+    async fn open(&self, uri: &Uri, keys: &Keys) -> io::Result<Stream> {
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let tcp = async || {
+            let socket = TcpStream::connect((host, uri.port_u16().unwrap_or_default())).await?;
+            socket.set_nodelay(true).map(|()| socket)
+        };
+        let socket = tcp().await?;
+        let Some(config) = keys.client.clone() else { return Ok(Stream::Plain(socket)) };
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        match TlsConnector::from(config).connect(name, socket).await {
+            Ok(stream) => Ok(Stream::tls(stream)),
+            Err(error) if self.settings().tls_mode != TlsMode::Optional => Err(error),
+            Err(error) => {
+                let socket = tcp().await?;
+                warn!(peer = %uri, %error, "TLS failed; connected to a node in plaintext");
+                Ok(Stream::Plain(socket))
+            }
+        }
+    }
+}

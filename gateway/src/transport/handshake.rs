@@ -1,0 +1,166 @@
+//! The node handshake: both ends of a new connection show that they know the cluster secret.
+//!
+//! ```text
+//! dialler   MAGIC | nonce 32
+//! acceptor  MAGIC | nonce 32
+//! dialler   HMAC-SHA256(secret, "dialler"  | both nonces | TLS channel binding)
+//! acceptor  HMAC-SHA256(secret, "acceptor" | both nonces | TLS channel binding)
+//! ```
+//!
+//! Each end's nonce is fresh, so a recorded handshake is useless, and no clock is involved. HTTP/2
+//! follows on the same connection.
+
+use std::{fmt, io, path::Path};
+
+use hmac::{Hmac, KeyInit, Mac};
+use sha2::Sha256;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::Stream;
+
+/// No other protocol on our ports starts with its first byte.
+pub(crate) const MAGIC: [u8; 8] = *b"RAFTMQ\0\x01";
+
+/// A shorter secret could be guessed.
+const SECRET_BYTES_MIN: usize = 16;
+
+type Block = [u8; 32];
+
+/// The lines of the secret file. A node dials with the first and accepts any, so that the secret
+/// can be rotated.
+pub(crate) struct ClusterSecret(Vec<Vec<u8>>);
+
+impl ClusterSecret {
+    pub(super) fn read(path: &Path) -> Result<Self, String> {
+        Self::parse(&std::fs::read(path).map_err(|error| error.to_string())?)
+    }
+
+    fn parse(file: &[u8]) -> Result<Self, String> {
+        let lines = proto::text::without_byte_order_mark(file).split(|byte| *byte == b'\n');
+        let lines = lines.map(<[u8]>::trim_ascii).filter(|line| !line.is_empty());
+        let secrets: Vec<Vec<u8>> = lines.map(<[u8]>::to_vec).collect();
+        if secrets.is_empty() || secrets.iter().any(|secret| secret.len() < SECRET_BYTES_MIN) {
+            return Err(format!(
+                "expected one secret a line, of at least {SECRET_BYTES_MIN} bytes"
+            ));
+        }
+        Ok(Self(secrets))
+    }
+
+    /// The dialler's side. `Unsupported`: the peer has no secret. `PermissionDenied`: another one.
+    pub(super) async fn initiate(&self, stream: &mut Stream) -> io::Result<()> {
+        let ours: Block = rand::random();
+        send(stream, &[&MAGIC[..], &ours].concat()).await?;
+        let theirs = read_nonce(stream).await.map_err(|_| {
+            io::Error::new(io::ErrorKind::Unsupported, "the peer has no cluster secret in use")
+        })?;
+        let transcript = [ours, theirs, stream.channel_binding()?];
+        send(stream, &mac(&self.0[0], "dialler", &transcript).finalize().into_bytes()).await?;
+        let code = read_block(stream).await.map_err(|_| mismatch())?;
+        mac(&self.0[0], "acceptor", &transcript).verify_slice(&code).map_err(|_| mismatch())
+    }
+
+    /// The acceptor's side, after the first byte was read.
+    pub(crate) async fn respond(&self, stream: &mut Stream) -> io::Result<()> {
+        let theirs = read_nonce(&mut AsyncReadExt::chain(&MAGIC[..1], &mut *stream)).await?;
+        let ours: Block = rand::random();
+        send(stream, &[&MAGIC[..], &ours].concat()).await?;
+        let transcript = [theirs, ours, stream.channel_binding()?];
+        let code = read_block(stream).await?;
+        let fits =
+            |secret: &&Vec<u8>| mac(secret, "dialler", &transcript).verify_slice(&code).is_ok();
+        let secret = self.0.iter().find(fits).ok_or_else(mismatch)?;
+        send(stream, &mac(secret, "acceptor", &transcript).finalize().into_bytes()).await
+    }
+}
+
+fn mac(secret: &[u8], role: &str, transcript: &[Block; 3]) -> Hmac<Sha256> {
+    let mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC takes keys of any length");
+    mac.chain_update(role).chain_update(transcript.as_flattened())
+}
+
+fn mismatch() -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, "the peer's auth.secret_file differs")
+}
+
+async fn send(stream: &mut Stream, bytes: &[u8]) -> io::Result<()> {
+    stream.write_all(bytes).await?;
+    stream.flush().await
+}
+
+async fn read_nonce(stream: &mut (impl AsyncReadExt + Unpin)) -> io::Result<Block> {
+    if stream.read_u64().await?.to_be_bytes() != MAGIC {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    read_block(stream).await
+}
+
+async fn read_block(stream: &mut (impl AsyncReadExt + Unpin)) -> io::Result<Block> {
+    let mut block = Block::default();
+    stream.read_exact(&mut block).await?;
+    Ok(block)
+}
+
+impl fmt::Debug for ClusterSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ClusterSecret(..)")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    const OLD: &str = "the old cluster secret";
+    const NEW: &str = "the new cluster secret";
+
+    fn secret(file: &str) -> ClusterSecret {
+        ClusterSecret::parse(file.as_bytes()).unwrap()
+    }
+
+    async fn pair() -> (Stream, Stream) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let dialler = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        (Stream::Plain(dialler), Stream::Plain(listener.accept().await.unwrap().0))
+    }
+
+    async fn accepts(file: &str, mut stream: Stream) -> bool {
+        stream.read_u8().await.unwrap();
+        secret(file).respond(&mut stream).await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn both_ends_need_a_common_secret_and_the_dialler_uses_its_first() {
+        let both = format!("\u{feff}{OLD}\r\n{NEW}\r\n");
+        for (dials, listens, works) in
+            [(OLD, OLD, true), (NEW, &both, true), (&both, OLD, true), (&both, NEW, false)]
+        {
+            let (mut dialler, acceptor) = pair().await;
+            let dialling = secret(dials);
+            let (dialled, accepted) =
+                tokio::join!(dialling.initiate(&mut dialler), accepts(listens, acceptor));
+            assert_eq!((dialled.is_ok(), accepted), (works, works), "{dials:?} to {listens:?}");
+        }
+        assert!(ClusterSecret::parse(b"short").is_err() && ClusterSecret::parse(b"\n").is_err());
+    }
+
+    #[tokio::test]
+    async fn a_recorded_handshake_is_refused() {
+        let (mut dialler, acceptor) = pair().await;
+        let record = async {
+            let hello = [&MAGIC[..], &[7; 32]].concat();
+            send(&mut dialler, &hello).await.unwrap();
+            let transcript = [[7; 32], read_nonce(&mut dialler).await.unwrap(), [0; 32]];
+            let code = mac(OLD.as_bytes(), "dialler", &transcript).finalize().into_bytes();
+            send(&mut dialler, &code).await.unwrap();
+            [&hello[..], &code].concat()
+        };
+        let (recorded, accepted) = tokio::join!(record, accepts(OLD, acceptor));
+        assert!(accepted);
+        let (mut dialler, acceptor) = pair().await;
+        send(&mut dialler, &recorded).await.unwrap();
+        assert!(!accepts(OLD, acceptor).await);
+    }
+}
