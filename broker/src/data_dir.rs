@@ -1,8 +1,9 @@
 //! The data directory: created, and held by one process at a time.
 
 use std::{
-    fs::{File, OpenOptions, TryLockError},
+    fs::{File, OpenOptions, Permissions, TryLockError},
     io,
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
@@ -52,6 +53,13 @@ const ROCKETMQ_FILES: [&str; 4] = ["commitlog", "consumequeue", "checkpoint", "a
 const CONDEMNED: &str = "state.damaged";
 /// What else may be there: a file system has this one at its root.
 const LOST_FOUND: &str = "lost+found";
+
+/// Lets nobody but the owner into a data directory, which holds secret keys once there are users.
+pub(crate) fn make_private(path: &Path) -> Result<(), DataDirError> {
+    let action = "restrict to its owner the data directory";
+    std::fs::set_permissions(path, Permissions::from_mode(0o700))
+        .map_err(|source| DataDirError::Io { action, path: path.to_owned(), source })
+}
 
 impl DataDir {
     /// Creates the directory if need be and locks it.

@@ -10,6 +10,7 @@
 //! | [`delivery`] | the rim: who waits, what is proposed, how much is in progress |
 //! | [`sessions`], [`tasks`], [`leadership`] | who is connected, and what only the leader does |
 //! | [`registration`], [`directory`] | what NameServers and this node's access point know of it |
+//! | `security` | TLS and the node handshake for Raft; users from other broker groups |
 //! | [`pages`], [`metrics`] | what operators see |
 //! | [`restore`] | a replica from a backup, while nothing runs |
 //!
@@ -39,6 +40,7 @@ pub mod ops;
 pub mod pages;
 pub mod registration;
 pub mod restore;
+mod security;
 pub mod server;
 pub mod sessions;
 pub mod state;

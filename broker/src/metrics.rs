@@ -456,6 +456,11 @@ impl Metrics {
             .expect("a String takes any text");
         page
     }
+
+    /// Adds the counters of the audit log.
+    pub(crate) fn add_security(&self, security: &gateway::Security) {
+        security.register_metrics(&mut self.registry.lock().expect("no holder panics"));
+    }
 }
 
 impl fmt::Debug for Metrics {

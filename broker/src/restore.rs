@@ -10,7 +10,7 @@ use proto::BrokerName;
 use raft::{NodeId, RestoreStep};
 
 use crate::config::{Peers, Size};
-use crate::data_dir::DataDir;
+use crate::data_dir::{self, DataDir};
 
 /// Between two lines about how far it is.
 const TELL_EVERY: Duration = Duration::from_secs(1);
@@ -50,6 +50,8 @@ impl Restore {
             "{} holds a state: restore into a directory of its own",
             self.data_dir.display()
         );
+        // The backup may hold secret keys.
+        data_dir::make_private(&self.data_dir)?;
         let node = NodeId(self.node_id);
         let name = self.broker_name.as_str();
         let config = raft::Config::new(node, name, peers, "", data_dir.raft());

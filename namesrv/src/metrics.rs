@@ -71,6 +71,11 @@ impl Default for Metrics {
 }
 
 impl Metrics {
+    /// Adds the counters of the audit log.
+    pub(crate) fn add_security(&self, security: &gateway::Security) {
+        security.register_metrics(&mut self.registry.lock().expect("no holder panics"));
+    }
+
     /// A broker reported.
     pub(crate) fn reported(&self, taken: bool) {
         let counter = if taken { &self.taken } else { &self.refused };

@@ -1,13 +1,16 @@
 //! Builds a NameServer and runs it until it is told to stop.
 
-use std::{future::Future, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
 use gateway::{
-    AdminFanout, Gateway, LogLevel, NoLocal, OfficialAdmin, Shared, TlsConfig, listener, otlp,
+    AdminFanout, Admission, Gateway, LogLevel, NoLocal, OfficialAdmin, Protected, Security,
+    SecurityError, Shared, listener, otlp,
     pages::{self, Pages},
+    transport::TransportError,
 };
 use proto::{
-    admin::admin_server::AdminServer, limits::GRPC_BYTES, registry::registry_server::RegistryServer,
+    admin::admin_server::AdminServer, limits::GRPC_BYTES,
+    registry::registry_server::RegistryServer, users::users_server::UsersServer,
 };
 use serde_json::json;
 use tokio::{net::TcpListener, sync::oneshot, task::JoinSet, time::timeout};
@@ -36,6 +39,17 @@ pub enum Error {
     Tls { what: String },
     #[error("serve: {0}")]
     Serve(#[from] tonic::transport::Error),
+    #[error(transparent)]
+    Security(SecurityError),
+}
+
+impl From<SecurityError> for Error {
+    fn from(error: SecurityError) -> Self {
+        match error {
+            SecurityError::Transport(TransportError::Tls(error)) => error.into(),
+            error => Self::Security(error),
+        }
+    }
 }
 
 impl From<listener::TlsError> for Error {
@@ -52,7 +66,7 @@ pub struct NameServer {
     /// Each in its place.
     listeners: Vec<TcpListener>,
     pages: Option<TcpListener>,
-    tls: TlsConfig,
+    security: Security,
     log: LogLevel,
 }
 
@@ -67,8 +81,9 @@ impl NameServer {
             "" => None,
             address => Some(listen(address).await?),
         };
-        let tls = certificate(&config)?;
-        Ok(Self { config, listeners, pages, tls, log: LogLevel::default() })
+        let addresses = config.listeners().into_iter().map(str::to_owned).collect();
+        let security = Security::load(config.security(), addresses)?;
+        Ok(Self { config, listeners, pages, security, log: LogLevel::default() })
     }
 
     /// In a process whose log level can be changed.
@@ -94,7 +109,10 @@ impl NameServer {
         let state = Arc::new(State::new(boot_id));
         let metrics = Arc::new(Metrics::default());
         let gateway = self.gateway(boot_id, &state)?;
+        let (security, transport) = (&self.security, self.security.transport());
+        metrics.add_security(security);
         let mut tasks = JoinSet::new();
+        tasks.spawn(transport.reload_on_hangup().map_err(SecurityError::from)?);
         tasks.spawn({
             let state = Arc::clone(&state);
             async move { state.expire().await }
@@ -120,19 +138,23 @@ impl NameServer {
             tasks.spawn(otlp::run(endpoint, self.config.otlp.interval, node, page));
         }
         if let Some(pages) = self.pages {
-            tasks.spawn(pages::serve(pages, shown));
+            tasks.spawn(pages::serve_over(transport.clone(), pages, shown));
         }
         let registry = RegistryServer::new(RegistryService::new(Arc::clone(&state), metrics))
             .max_decoding_message_size(GRPC_BYTES);
-        let admin = Arc::new(AdminFanout::new(Arc::clone(state.directory())));
+        let fanout = || AdminFanout::over(transport.clone(), Arc::clone(state.directory()));
+        let admin = Arc::new(Protected(fanout()));
+        let incoming = security.incoming(self.listeners, listener::CONNECTIONS_MAX);
         let (stopping, stopped) = oneshot::channel::<()>();
         let serve = gateway::server::builder()
+            .layer(Admission::new(security))
             .add_service(gateway.service())
             .add_service(gateway.produce_service())
             .add_service(OfficialAdmin::new(Arc::clone(&admin), self.log).into_service())
             .add_service(registry)
+            .add_service(UsersServer::new(fanout()))
             .add_service(AdminServer::from_arc(admin))
-            .serve_with_incoming_shutdown(listener::incoming(self.listeners, self.tls), async {
+            .serve_with_incoming_shutdown(incoming, async {
                 // An error means that the sender is gone, which is a reason to stop, too.
                 stopped.await.unwrap_or(());
             });
@@ -157,7 +179,7 @@ impl NameServer {
         let mut config = gateway::Config::new(format!("namesrv {listen} {boot_id:016x}"), boot_id);
         config.route_mode = self.config.route_mode()?;
         config.clients_max = self.config.limits.clients;
-        Ok(Gateway::start(config, NoLocal, Arc::clone(state.directory())))
+        Ok(Gateway::start_secured(&self.security, config, NoLocal, Arc::clone(state.directory())))
     }
 }
 
@@ -173,23 +195,6 @@ async fn listen(address: &str) -> Result<TcpListener, Error> {
     TcpListener::bind(address)
         .await
         .map_err(|source| Error::Listen { address: address.to_owned(), source })
-}
-
-/// From the files if there are any, else one for the names by which this machine may be dialled.
-fn certificate(config: &Config) -> Result<TlsConfig, Error> {
-    let (chain, key): (&PathBuf, &PathBuf) = (&config.tls.certificates, &config.tls.key);
-    if !chain.as_os_str().is_empty() {
-        return Ok(TlsConfig::from_files(chain, key)?);
-    }
-    let mut names: Vec<String> = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
-    for address in config.listeners() {
-        let host = address.rsplit_once(':').map_or("", |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        if !names.iter().any(|name| name == host) {
-            names.push(host.to_owned());
-        }
-    }
-    Ok(TlsConfig::self_signed(&names)?)
 }
 
 /// What the pages are made of.

@@ -19,7 +19,8 @@ pub(crate) use transactions::{verdict_byte, verdict_of};
 
 use super::{
     Ack, Again, Append, Backoff, ChangeInvisible, Command, GroupConfig, Handle, Mark, NewMessage,
-    Pick, Pop, PutGroup, PutTopic, RaiseLevel, Release, Renew, TopicConfig, level, ordered_codec,
+    Pick, Pop, PutGroup, PutTopic, PutUser, RaiseLevel, Release, Renew, TopicConfig, level,
+    ordered_codec,
 };
 
 /// The first byte of a command. Persisted: never reuse one.
@@ -62,6 +63,7 @@ pub(super) mod tag {
     pub(super) const MARK: u8 = 90;
     pub(in super::super) const RAISE_LEVEL: u8 = 95;
     pub(super) const PUT_LIVE_SETTING: u8 = 105;
+    pub(in super::super) const PUT_USER: u8 = 110;
     /// In no release: stands for a command of the next one where that matters.
     pub(in super::super) const NEXT: u8 = 99;
 }
@@ -115,6 +117,8 @@ pub enum DecodeError {
     UnknownValue { field: &'static str, value: u8 },
     #[error("an append without messages")]
     NoMessages,
+    #[error("the user record cannot be decoded")]
+    User,
 }
 
 impl From<TryGetError> for DecodeError {
@@ -170,6 +174,7 @@ impl Command {
             Self::ParkTransactions(c) => transactions::park_transactions(&mut out, c),
             Self::Carry(c) => return retention::carry(out, c),
             Self::ExpireTransactions(c) => retention::expire_transactions(&mut out, c),
+            Self::PutUser(c) => c.encode(&mut out),
             Self::Mark(Mark) => out.put_u8(tag::MARK),
             Self::RaiseLevel(c) => {
                 out.put_u8(tag::RAISE_LEVEL);
@@ -222,6 +227,7 @@ impl Command {
             tag::PARK_TRANSACTIONS => Self::ParkTransactions(input.park_transactions()?),
             tag::CARRY => Self::Carry(input.carry()?),
             tag::EXPIRE_TRANSACTIONS => Self::ExpireTransactions(input.expire_transactions()?),
+            tag::PUT_USER => Self::PutUser(PutUser::decode(&mut input)?),
             tag::MARK => Self::Mark(Mark),
             tag::RAISE_LEVEL => Self::RaiseLevel(input.raise_level()?),
             tag => return Err(DecodeError::UnknownTag { tag }),
@@ -413,7 +419,7 @@ pub(super) fn count_u16(n: usize) -> u16 {
 }
 
 /// What is left of the bytes.
-pub(super) struct Input(Bytes);
+pub(super) struct Input(pub(super) Bytes);
 
 impl Input {
     /// `done`, if nothing is left.

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use super::codec::tag;
 
 /// What this release understands. `docs/protocol/commands.md` lists the commands of each level.
-pub const LEVEL: u32 = 2;
+pub const LEVEL: u32 = 3;
 
 /// From this level on, messages share in-flight records, and each consumer group has its own budget.
 pub(crate) const SHARED_RECORDS: u32 = 2;
@@ -43,6 +43,7 @@ pub(crate) fn since(tag: u8) -> u32 {
     match tag {
         tag::NEXT => LEVEL + 1,
         tag::DEAD_LETTER_EXPIRED | tag::REDRIVE_TO_GROUP => 2,
+        tag::PUT_USER => 3,
         _ => 1,
     }
 }
@@ -68,6 +69,9 @@ mod tests {
         let error = Command::decode(bytes).unwrap_err();
         assert_eq!(error, DecodeError::NewerLevel { found: level, supported: LEVEL });
         let text = error.to_string();
-        assert!(text.contains("level 3") && text.contains("up to 2"), "{text}");
+        assert!(
+            text.contains(&format!("level {level}")) && text.contains(&format!("up to {LEVEL}")),
+            "{text}"
+        );
     }
 }

@@ -19,6 +19,7 @@ mod retention;
 mod setting;
 mod timers;
 mod transactions;
+mod users;
 
 use bytes::Bytes;
 use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
@@ -50,6 +51,7 @@ pub use timers::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId};
 pub use transactions::{
     AppendHalf, CheckTransactions, EndTransaction, Orphan, ParkTransactions, Resolver, Verdict,
 };
+pub use users::PutUser;
 
 /// A change of the state, as proposed. Whether and how it takes effect is decided when it is
 /// applied, and told by its [`Outcome`].
@@ -93,6 +95,7 @@ pub enum Command {
     RaiseLevel(RaiseLevel),
     DeadLetterExpired(DeadLetterExpired),
     RedriveToGroup(RedriveToGroup),
+    PutUser(PutUser),
 }
 
 /// Creates a topic, or replaces its settings. Answered by [`Outcome::TopicPut`].

@@ -256,6 +256,8 @@ pub enum Rejection {
     TooManyTransactions { max: u32 },
     #[error("the offsets to hand out are not ascending within their range")]
     BadPick,
+    #[error("the users of this cluster exceed {max_bytes} bytes")]
+    TooManyUsers { max_bytes: usize },
 }
 
 /// Something that happened to the state, for the leader's rim to react to. Followers ignore it.
@@ -277,4 +279,6 @@ pub enum Effect {
     GroupChanged { group: ConsumerGroup },
     /// A setting of the brokers was changed. Followers do not ignore it.
     LiveSettingChanged,
+    /// A user was changed, or a snapshot replaced them all. Followers do not ignore it.
+    UsersChanged,
 }

@@ -46,7 +46,7 @@ pub(super) fn translate(
     given.splice(..0, file.take_native(KEYS));
     let is_given = |key: &str| given.iter().any(|setting| setting.key == key);
     let mut translation = Translation { file, settings: Vec::new(), warnings: Vec::new() };
-    translation.access_control()?;
+    translation.access_control(is_given("auth.mode"))?;
     translation.plain_values()?;
     translation.durability()?;
     translation.metrics()?;
@@ -82,12 +82,12 @@ impl Translation {
         Ok((entry.parse::<bool>("true or false")? == value).then_some(entry))
     }
 
-    fn access_control(&mut self) -> Result<(), LayerError> {
+    fn access_control(&mut self, has_auth_mode: bool) -> Result<(), LayerError> {
         for key in ["aclEnable", "authenticationEnabled", "authorizationEnabled"] {
-            if let Some(entry) = self.flag(key, true)? {
+            if let Some(entry) = self.flag(key, true)?.filter(|_| !has_auth_mode) {
                 return Err(refuse(
                     &entry,
-                    "there are no users, so every client would be let in. Restrict the network, set admin.secret_file and remove this key",
+                    "there are no users, so every client would be let in. Add the settings that mqadmin initSecurity prints (auth.mode=enforce), then create users with mqadmin importAcl or createUser",
                 ));
             }
         }

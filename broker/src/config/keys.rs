@@ -1,6 +1,9 @@
 //! The documentation of every key.
 
-use gateway::layers::{Keys, key};
+use gateway::{
+    auth::keys as security,
+    layers::{Keys, key},
+};
 
 /// All settings, in the order in which `--print-config` shows them: plain keys first, then tables.
 pub(super) const KEYS: Keys = Keys(&[
@@ -25,7 +28,7 @@ pub(super) const KEYS: Keys = Keys(&[
     ),
     key(
         "raft_secret_file",
-        "File with the secret that the group's replicas share.\nWithout one, only peers on the loopback interface are accepted.",
+        "File with the secret that the group's replicas share.\nWithout it or auth.secret_file, only peers on the loopback interface are accepted.",
     ),
     key("dev", "A group of one that is its own access point and creates topics on use."),
     key(
@@ -60,8 +63,14 @@ pub(super) const KEYS: Keys = Keys(&[
     ),
     key(
         "admin.secret_file",
-        "File with the operators' secret. Administration that changes or copies something then takes\nit. Without one, everybody who reaches the client port may.",
+        "File with the operators' secret. Administration that changes or copies something then takes\nit. It applies in addition to auth.mode.",
     ),
+    security::MODE,
+    security::SECRET_FILE,
+    security::INITIAL_USER_FILE,
+    security::MAX_CLOCK_SKEW,
+    security::CLIENT_UTC_OFFSETS,
+    security::TRUSTED_PROXIES,
     key("raft.heartbeat_interval", "Between two heartbeats of the leader."),
     key(
         "raft.election_timeout_min",
@@ -102,6 +111,8 @@ pub(super) const KEYS: Keys = Keys(&[
     key("log.disk_reserve", "Free space of a disk that is plenty: with it neither bound counts."),
     key("tls.certificate_file", "PEM certificate chain to show. Empty: a new self-signed one."),
     key("tls.key_file", "PEM private key of the certificate."),
+    security::TLS_CA_FILE,
+    security::TLS_MODE,
     key("limits.connections", "Client connections; further ones are closed at once."),
     key("limits.long_polls", "Receive calls that wait at a time; more get TOO_MANY_REQUESTS."),
     key("limits.send_bytes", "Bytes of sends in progress; more get TOO_MANY_REQUESTS."),

@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::fault::Hold;
 use commitlog::Bug;
-use gateway::otlp::Endpoint;
+use gateway::{SecurityConfig, auth::AuthConfig, otlp::Endpoint, transport::TlsMode};
 use raft::DiskFault;
 
 /// Queues of a topic that comes into being by its first use.
@@ -62,6 +62,7 @@ pub struct Config {
     pub route: RouteConfig,
     pub read: ReadConfig,
     pub admin: AdminConfig,
+    pub auth: AuthConfig,
     pub raft: RaftConfig,
     pub log: LogConfig,
     pub tls: TlsFiles,
@@ -158,12 +159,14 @@ pub struct LogConfig {
     pub disk_reserve: Size,
 }
 
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[allow(missing_docs, reason = "the documentation users read is in keys.rs, one line a key")]
 pub struct TlsFiles {
     pub certificate_file: PathBuf,
     pub key_file: PathBuf,
+    pub ca_file: PathBuf,
+    pub mode: TlsMode,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -286,7 +289,8 @@ impl Default for Config {
                 disk_full: 90,
                 disk_reserve: Size::mib(16 << 10),
             },
-            tls: TlsFiles { certificate_file: PathBuf::new(), key_file: PathBuf::new() },
+            tls: TlsFiles::default(),
+            auth: AuthConfig::default(),
             limits: Limits {
                 connections: 10_000,
                 long_polls: 20_000,
@@ -364,6 +368,11 @@ impl Config {
             "" => Ok(None),
             text => text.parse().map(Some),
         }
+    }
+
+    pub(crate) fn security(&self) -> SecurityConfig<'_> {
+        let TlsFiles { certificate_file, key_file, ca_file, mode } = &self.tls;
+        SecurityConfig { auth: &self.auth, tls_mode: *mode, certificate_file, key_file, ca_file }
     }
 
     /// The address that others are told to reach each listener at.

@@ -89,7 +89,7 @@ impl LocalAdmin {
 }
 
 /// What the caller is told of a failure. `Err` for what another node may do better.
-fn told(error: &Error) -> Result<WireError, Status> {
+pub(super) fn told(error: &Error) -> Result<WireError, Status> {
     if let Err(missed) = status::answer(error) {
         return Err(gateway::status::refusal(&missed));
     }

@@ -15,24 +15,6 @@ use tonic::{Status, body::Body};
 use tower::{Layer, Service};
 use tracing::warn;
 
-/// `service/method` of each such call.
-const GUARDED: [&str; 14] = [
-    "/raftmq.admin.v1.Admin/PutTopic",
-    "/raftmq.admin.v1.Admin/PutGroup",
-    "/raftmq.admin.v1.Admin/RedriveDeadLetters",
-    "/raftmq.admin.v1.Admin/Change",
-    "/raftmq.admin.v1.Admin/TransferLeader",
-    "/raftmq.admin.v1.Admin/ResolveTransaction",
-    "/raftmq.admin.v1.Admin/ResetOffsets",
-    "/raftmq.admin.v1.Admin/ChangeMembership",
-    "/raftmq.admin.v1.Admin/Drain",
-    "/raftmq.admin.v1.Admin/MakeSnapshot",
-    "/raftmq.backup.v1.Backup/Mark",
-    "/raftmq.backup.v1.Backup/Take",
-    "/apache.rocketmq.v2.Admin/ChangeLogLevel",
-    "/apache.rocketmq.v2.Admin/ResetGroupOffset",
-];
-
 /// Lets everything pass while there is no secret.
 #[derive(Debug, Clone)]
 pub struct Guard {
@@ -51,7 +33,7 @@ impl Guard {
     fn admit(&self, request: &http::Request<Body>) -> Result<(), Status> {
         let Some(secret) = &self.secret else { return Ok(()) };
         let path = request.uri().path();
-        if !GUARDED.contains(&path) {
+        if !gateway::is_administrative_change(path) {
             return Ok(());
         }
         let proof = request.headers().get(PROOF).map(|proof| proof.to_str().unwrap_or_default());
@@ -100,6 +82,24 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The calls that the release guards.
+    const GUARDED: [&str; 14] = [
+        "/raftmq.admin.v1.Admin/PutTopic",
+        "/raftmq.admin.v1.Admin/PutGroup",
+        "/raftmq.admin.v1.Admin/RedriveDeadLetters",
+        "/raftmq.admin.v1.Admin/Change",
+        "/raftmq.admin.v1.Admin/TransferLeader",
+        "/raftmq.admin.v1.Admin/ResolveTransaction",
+        "/raftmq.admin.v1.Admin/ResetOffsets",
+        "/raftmq.admin.v1.Admin/ChangeMembership",
+        "/raftmq.admin.v1.Admin/Drain",
+        "/raftmq.admin.v1.Admin/MakeSnapshot",
+        "/raftmq.backup.v1.Backup/Mark",
+        "/raftmq.backup.v1.Backup/Take",
+        "/apache.rocketmq.v2.Admin/ChangeLogLevel",
+        "/apache.rocketmq.v2.Admin/ResetGroupOffset",
+    ];
 
     /// Calls of these services that anybody may make: they only look.
     const OPEN: [&str; 20] = [
@@ -158,6 +158,7 @@ mod tests {
             let method = path.rsplit('/').next().expect("a method");
             let guarded = GUARDED.contains(&path.as_str());
             assert!(guarded != OPEN.contains(&method), "{path}");
+            assert_eq!(gateway::is_administrative_change(&path), guarded, "{path}");
         }
     }
 

@@ -20,6 +20,7 @@ mod replicas;
 mod send_message;
 mod sessions;
 pub mod status;
+mod user_records;
 
 pub use admin::LocalAdmin;
 pub use backup::BackupService;
@@ -27,3 +28,4 @@ pub use guard::Guard;
 pub use local::Edge;
 pub use replicas::ReplicaService;
 pub use sessions::SessionService;
+pub(crate) use user_records::UserRecordService;

@@ -41,7 +41,7 @@ impl SessionService {
 }
 
 /// Access points are nodes: they are told the fate, not a RocketMQ code.
-fn refuse(error: &Error) -> Status {
+pub(super) fn refuse(error: &Error) -> Status {
     gateway::status::refusal(&miss(error))
 }
 

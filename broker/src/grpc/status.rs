@@ -152,6 +152,7 @@ fn rejection_code(rejection: Rejection) -> Code {
         | Rejection::TooManyTopics { .. }
         | Rejection::TooManyGroups { .. }
         | Rejection::TooManyQuotas { .. }
+        | Rejection::TooManyUsers { .. }
         | Rejection::TooManyLiveSettings { .. } => Code::Forbidden,
         Rejection::TransactionNotFound
         | Rejection::TransactionCommitted

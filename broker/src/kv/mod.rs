@@ -51,6 +51,7 @@ pub mod timer;
 pub mod timer_counts;
 pub mod topic;
 pub mod topic_standing;
+pub(crate) mod user;
 
 use std::fmt;
 use std::ops::ControlFlow;
@@ -215,6 +216,7 @@ mod prefix {
     pub(super) const RETAINED_MARK: u8 = 0x3e;
     pub(super) const SETTING: u8 = 0x44;
     pub(super) const LIVE_SETTING: u8 = 0x45;
+    pub(super) const USER: u8 = 0x46;
     pub(super) const LEVEL: u8 = 0x5f;
 }
 
@@ -251,6 +253,7 @@ pub fn kind(family: Family, key: &[u8]) -> &'static str {
         prefix::RETAINED_MARK => "retained-mark",
         prefix::SETTING => "setting",
         prefix::LIVE_SETTING => "live-setting",
+        prefix::USER => "user",
         _ => "unknown",
     }
 }

@@ -26,6 +26,7 @@ mod standing;
 mod timers;
 mod topics;
 mod transactions;
+mod users;
 mod view;
 
 use std::{

@@ -2,8 +2,13 @@
 
 mod retention;
 mod timers;
+mod users;
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    sync::{Arc, OnceLock},
+};
 
 use prost::Message as _;
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
@@ -28,6 +33,7 @@ use crate::{
 };
 
 pub use retention::Head;
+use users::UsersHook;
 
 /// Changes of consumer groups that an access point may be behind by.
 const GROUP_CHANGES_KEPT: usize = 256;
@@ -40,6 +46,8 @@ pub struct Signals {
     topics: watch::Sender<u64>,
     groups: broadcast::Sender<ConsumerGroup>,
     live_settings: watch::Sender<u64>,
+    users: watch::Sender<u64>,
+    on_users: OnceLock<UsersHook>,
     checks: Alarm,
     timers: Alarm,
 }
@@ -51,11 +59,23 @@ impl Signals {
         let groups = broadcast::Sender::new(GROUP_CHANGES_KEPT);
         let live_settings = watch::Sender::new(0);
         let (checks, timers) = (Alarm::default(), Alarm::default());
-        Arc::new(Signals { waiting, readers, topics, groups, live_settings, checks, timers })
+        let (users, on_users) = (watch::Sender::new(0), OnceLock::new());
+        Arc::new(Signals {
+            waiting,
+            readers,
+            topics,
+            groups,
+            live_settings,
+            users,
+            on_users,
+            checks,
+            timers,
+        })
     }
 
     /// Passes on what an apply did.
     pub fn tell(&self, effects: &[Effect]) {
+        let mut users_changed = false;
         for effect in effects {
             match effect {
                 Effect::Appended { topic, queue } => {
@@ -83,7 +103,12 @@ impl Signals {
                 Effect::LiveSettingChanged => {
                     self.live_settings.send_modify(|count| *count += 1);
                 }
+                Effect::UsersChanged => users_changed = true,
             }
+        }
+        if users_changed {
+            self.on_users.get().inspect(|hook| hook.run());
+            self.users.send_modify(|count| *count += 1);
         }
     }
 }

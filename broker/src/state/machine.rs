@@ -168,6 +168,8 @@ impl StateMachine for Machine {
         if Bug::B18.is_sown() {
             state.forget_older_half();
         }
+        drop(state);
+        (self.on_effects)(&[Effect::UsersChanged]);
         Ok(())
     }
 }

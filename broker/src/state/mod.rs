@@ -50,6 +50,7 @@ mod timers;
 mod topics;
 mod transactions;
 mod transactions_view;
+mod users;
 mod view;
 
 use std::collections::BTreeMap;
@@ -87,6 +88,7 @@ use tails::Tails;
 use timers::Timers;
 use topics::Topics;
 use transactions::Transactions;
+use users::Users;
 
 /// After this much the store is flushed, so that no crash leaves more to be applied again: that
 /// must take well under 0.6 s even when the last flush did not get through.
@@ -125,6 +127,7 @@ pub struct State {
     quotas: Quotas,
     settings: SettingVersions,
     live_settings: LiveSettings,
+    users: Users,
     /// The feature level, see `command::level`.
     level: u32,
     timers: Timers,
@@ -230,6 +233,7 @@ impl State {
             quotas: Quotas::load(&*kv)?,
             settings: SettingVersions::load(&*kv)?,
             live_settings: LiveSettings::load(&*kv)?,
+            users: Users::load(&*kv)?,
             level,
             timers: Timers::load(&*kv)?,
             retained,
@@ -389,6 +393,7 @@ impl State {
             Command::PutSetting(c) => self.put_setting(c),
             Command::RetireTopic(c) => self.retire_topic(c),
             Command::PutLiveSetting(c) => self.put_live_setting(c),
+            Command::PutUser(c) => self.put_user(c),
             Command::AppendDelayed(c) => self.append_delayed(at, &c, end),
             Command::Fire(c) => self.fire(at, c)?,
             Command::Recall(c) => self.recall(at, &c)?,
@@ -529,6 +534,7 @@ fn work(command: &Command) -> usize {
         | Command::PutSetting(_)
         | Command::RetireTopic(_)
         | Command::PutLiveSetting(_)
+        | Command::PutUser(_)
         | Command::Mark(_)
         | Command::RaiseLevel(_)
         | Command::Recall(_)

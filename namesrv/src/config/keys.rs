@@ -1,6 +1,9 @@
 //! The documentation of every key.
 
-use gateway::layers::{Keys, key};
+use gateway::{
+    auth::keys as security,
+    layers::{Keys, key},
+};
 
 /// All settings in the order in which they are printed: plain keys first, then tables.
 pub(super) const KEYS: Keys = Keys(&[
@@ -18,11 +21,19 @@ pub(super) const KEYS: Keys = Keys(&[
         "route.mode",
         "What routes name. access-point: the address that the client dialled; split: producers\nspread over the replicas; direct: the leader.",
     ),
+    security::MODE,
+    security::SECRET_FILE,
+    security::INITIAL_USER_FILE,
+    security::MAX_CLOCK_SKEW,
+    security::CLIENT_UTC_OFFSETS,
+    security::TRUSTED_PROXIES,
     key(
         "tls.certificates",
         "PEM file with the certificate chain. Empty: one is made at each start.",
     ),
     key("tls.key", "PEM file with its private key."),
+    security::TLS_CA_FILE,
+    security::TLS_MODE,
     key("limits.clients", "Clients that this access point keeps a registration of."),
     key("tracing.filter", "Which log lines: error, warn, info, debug, trace, or per module."),
     key("tracing.format", "Log lines on stderr: text or json."),

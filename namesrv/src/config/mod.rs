@@ -10,7 +10,9 @@ mod load;
 
 use std::{path::PathBuf, time::Duration};
 
-use gateway::{RouteMode, layers::LayerError, otlp};
+use gateway::{
+    RouteMode, SecurityConfig, auth::AuthConfig, layers::LayerError, otlp, transport::TlsMode,
+};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
@@ -27,6 +29,7 @@ pub struct Config {
     pub addresses: String,
     pub workers: usize,
     pub route: RouteConfig,
+    pub auth: AuthConfig,
     pub tls: TlsFiles,
     pub limits: Limits,
     pub tracing: TracingConfig,
@@ -40,11 +43,13 @@ pub struct RouteConfig {
 }
 
 /// Empty paths: a certificate made at start.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsFiles {
     pub certificates: PathBuf,
     pub key: PathBuf,
+    pub ca_file: PathBuf,
+    pub mode: TlsMode,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,7 +81,8 @@ impl Default for Config {
             addresses: String::new(),
             workers: 2,
             route: RouteConfig { mode: RouteMode::default().to_string() },
-            tls: TlsFiles { certificates: PathBuf::new(), key: PathBuf::new() },
+            auth: AuthConfig::default(),
+            tls: TlsFiles::default(),
             limits: Limits { clients: gateway::CLIENTS_MAX },
             tracing: TracingConfig { filter: "info".to_owned(), format: "text".to_owned() },
             // RocketMQ's interval.
@@ -149,7 +155,12 @@ impl Config {
         if files.iter().filter(|path| path.as_os_str().is_empty()).count() == 1 {
             return Err(ConfigError::HalfTls);
         }
-        Ok(())
+        self.security().validate().or_else(|error| invalid(error.key, &error.value, &error.why))
+    }
+
+    pub(crate) fn security(&self) -> SecurityConfig<'_> {
+        let TlsFiles { certificates: certificate_file, key: key_file, ca_file, mode } = &self.tls;
+        SecurityConfig { auth: &self.auth, tls_mode: *mode, certificate_file, key_file, ca_file }
     }
 
     /// How routes are presented.

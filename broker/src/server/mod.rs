@@ -7,26 +7,27 @@
 //! Stop: hand leadership over; go on forwarding while clients and other nodes learn of it; end
 //! polls and streams; close the log and the state.
 
+mod error;
+mod listeners;
+
 use std::{
     collections::BTreeMap,
-    io,
     path::{Path, PathBuf},
     sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 
 use gateway::{
-    AdminSwitch, Gateway, LogLevel, OfficialAdmin, RemoteDirectory, TlsConfig,
+    AdminFanout, AdminSwitch, Admission, Gateway, LogLevel, OfficialAdmin, Protected,
+    RemoteDirectory, Security, SecurityError,
     directory::RemoteDirectoryConfig,
-    listener, otlp,
+    otlp,
     pages::{self, Pages},
 };
 use proto::{
-    admin::admin_server::AdminServer,
-    backup_rpc::backup_server::BackupServer,
-    operator::{OperatorSecret, SecretError},
-    session::sessions_server::SessionsServer,
-    wire,
+    admin::admin_server::AdminServer, backup_rpc::backup_server::BackupServer,
+    operator::OperatorSecret, session::sessions_server::SessionsServer,
+    users::users_server::UsersServer, wire,
 };
 use raft::{Group, NodeId, Secret, Startup};
 use tokio::{
@@ -37,19 +38,24 @@ use tokio::{
 };
 use tracing::{info, warn};
 
+pub use self::error::ServerError;
+use self::listeners::{Listeners, bind, local_addr};
 use crate::{
     command::level,
     config::{Config, Flush, Loaded, RouteMode},
-    data_dir::{DataDir, DataDirError},
+    data_dir::{self, DataDir},
     delivery::{Readers, Waiting},
     directory,
-    grpc::{BackupService, Edge, Guard, LocalAdmin, ReplicaService, SessionService},
+    grpc::{
+        BackupService, Edge, Guard, LocalAdmin, ReplicaService, SessionService, UserRecordService,
+    },
     kv, leadership,
     lobby::Lobby,
     metrics::{Base, Metrics, rates},
     ops::{Broker, ReplicaDisk, Settings, Signals, Space, View},
     pages::NodePages,
     registration::Registration,
+    security::{self, SecuredPlatform, UserKeeper},
     state::Machine,
 };
 
@@ -64,82 +70,6 @@ const CLOSE_WAIT: Duration = Duration::from_secs(15);
 /// Calls that were cut off let go of the state soon.
 const STORE_CLOSE_WAIT: Duration = Duration::from_secs(2);
 const STORE_CLOSE_LOOK: Duration = Duration::from_millis(5);
-
-/// The broker could not start, or had to stop.
-#[derive(Debug, thiserror::Error)]
-pub enum ServerError {
-    /// The data directory cannot be used.
-    #[error(transparent)]
-    DataDir(#[from] DataDirError),
-    /// A port is taken, or an address is not ours.
-    #[error("listen on {address} ({key})")]
-    Listen {
-        /// The setting.
-        key: &'static str,
-        /// Its value.
-        address: String,
-        /// Why not.
-        source: io::Error,
-    },
-    /// The secret cannot be read.
-    #[error("read raft_secret_file {path}")]
-    Secret {
-        /// The file.
-        path: PathBuf,
-        /// Why not.
-        source: io::Error,
-    },
-    /// The operators' secret cannot be used.
-    #[error("read admin.secret_file {path}")]
-    OperatorSecret {
-        /// The file.
-        path: PathBuf,
-        /// Why not.
-        source: SecretError,
-    },
-    /// The certificate cannot be used.
-    #[error("set up TLS")]
-    Tls(#[from] listener::TlsError),
-    /// The state cannot be opened.
-    #[error("open the state in {path}")]
-    State {
-        /// Its directory.
-        path: PathBuf,
-        /// Why not.
-        source: kv::Error,
-    },
-    /// The state is damaged and cannot be removed.
-    #[error("remove the damaged state in {path}")]
-    RemoveState {
-        /// Its directory.
-        path: PathBuf,
-        /// Why not.
-        source: io::Error,
-    },
-    /// The state was found damaged. The next start does without it.
-    #[error("the state in {path} is damaged")]
-    StateDamaged {
-        /// Its directory.
-        path: PathBuf,
-    },
-    /// Consensus cannot start.
-    #[error("start replication")]
-    Raft(#[from] raft::Error),
-    /// Consensus had to stop: a failed disk, or peers that refuse this node.
-    #[error("replication failed")]
-    Failed(#[source] Arc<raft::Error>),
-    /// The gRPC server ended by itself.
-    #[error("serve clients")]
-    Serve(#[source] tonic::transport::Error),
-}
-
-impl ServerError {
-    /// Whether the node stops because it was removed from its group.
-    pub fn is_removal(&self) -> bool {
-        matches!(self, ServerError::Failed(error)
-            if matches!(**error, raft::Error::Refused(raft::Refusal::Removed { .. })))
-    }
-}
 
 /// A broker that serves.
 #[derive(Debug)]
@@ -205,10 +135,17 @@ impl Server {
         let startup = Startup::default();
         let lobby = Lobby::new(&config.broker_name, config.node_id, startup.clone());
         let mut tasks = JoinSet::new();
+        let security = Security::load(config.security(), client_addresses.clone())?;
+        let transport = security.transport();
+        tasks.spawn(transport.reload_on_hangup().map_err(SecurityError::from)?);
         if let Some(listener) = pages_listener {
-            tasks.spawn(pages::serve(listener, Arc::clone(&lobby) as Arc<dyn Pages>));
+            let lobby = Arc::clone(&lobby) as Arc<dyn Pages>;
+            tasks.spawn(pages::serve_over(transport.clone(), listener, lobby));
         }
-        let tls = tls(&config, &client_addresses)?;
+        let initial_user = security::initial_user(&config).map_err(SecurityError::from)?;
+        if security.authorizer().is_some() {
+            data_dir::make_private(&config.data_dir)?;
+        }
         let guard = guard(&config.admin.secret_file)?;
 
         let waiting = Arc::new(Waiting::new(config.limits.long_polls));
@@ -220,6 +157,8 @@ impl Server {
         let replayed_from = state.read().applied().map_or(0, |log_id| log_id.index.0);
         let mut raft_config = raft_config(&config, &data_dir, &client_addresses)?;
         raft_config.startup = startup;
+        let (system, secured) = (raft_config.platform, security.clone());
+        raft_config.platform = Arc::new(SecuredPlatform { system, security: secured });
         let platform = Arc::clone(&raft_config.platform);
         let group = Group::start(raft_config, machine).await?;
         let view = View::new(state, group.reader(), group.clock(), signals);
@@ -227,15 +166,21 @@ impl Server {
             cluster: config.cluster.clone(),
             node_id: config.broker_name.clone(),
         }));
+        metrics.add_security(&security);
+        security::publish_users(&view, &security, &config);
         let settings = Settings::new(loaded, advertised.clone());
         let broker = Broker::new(settings, group, view, waiting, metrics);
 
-        let directory = Arc::new(RemoteDirectory::start(RemoteDirectoryConfig {
-            name_servers: config.namesrv.0.clone(),
-            cluster: config.cluster.clone(),
-        }));
+        let directory = Arc::new(RemoteDirectory::start_over(
+            transport.clone(),
+            RemoteDirectoryConfig {
+                name_servers: config.namesrv.0.clone(),
+                cluster: config.cluster.clone(),
+            },
+        ));
         let boot_id = rand::random();
-        let gateway = Gateway::start(
+        let gateway = Gateway::start_secured(
+            &security,
             gateway_config(&config, advertised, boot_id),
             Edge::new(Arc::clone(&broker)),
             Arc::clone(&directory),
@@ -257,6 +202,11 @@ impl Server {
         tasks.spawn(Arc::clone(&broker).follow_live_settings());
         tasks.spawn(look_at_rates(Arc::clone(&broker)));
         tasks.spawn(keep_replayed(Arc::clone(&broker), replayed_from));
+        if let Some(authorizer) = security.authorizer().cloned() {
+            let (broker, directory) = (Arc::clone(&broker), Arc::clone(&directory));
+            let cluster = config.cluster.clone();
+            tasks.spawn(UserKeeper { broker, authorizer, directory, cluster, initial_user }.run());
+        }
         tasks.spawn(directory::inform(Arc::clone(&broker), config.cluster.clone(), directory));
         if let Some(endpoint) = config.otlp_endpoint().expect("validated") {
             let node = otlp::Node {
@@ -270,7 +220,7 @@ impl Server {
         }
         let (stop_serving, stopped) = oneshot::channel();
         let serving =
-            serve(&config, &gateway, &broker, (log, guard), (listeners.ports, tls), stopped);
+            serve(&config, &gateway, &broker, (log, guard), (listeners.ports, &security), stopped);
         report_start(&broker, client_addr, replayed_from, started);
         Ok(Server {
             broker,
@@ -399,62 +349,6 @@ async fn hand_over(broker: &Broker) -> bool {
             false
         }
     }
-}
-
-async fn bind(key: &'static str, address: &str) -> Result<TcpListener, ServerError> {
-    let failed = |source| ServerError::Listen { key, address: address.to_owned(), source };
-    TcpListener::bind(address).await.map_err(failed)
-}
-
-fn local_addr(
-    key: &'static str,
-    address: &str,
-    listener: &TcpListener,
-) -> Result<std::net::SocketAddr, ServerError> {
-    let failed = |source| ServerError::Listen { key, address: address.to_owned(), source };
-    listener.local_addr().map_err(failed)
-}
-
-/// The ports that clients connect to, each in its place.
-struct Listeners {
-    ports: Vec<TcpListener>,
-    bound: Vec<std::net::SocketAddr>,
-    /// What others are told.
-    advertised: Vec<String>,
-}
-
-impl Listeners {
-    async fn bind(config: &Config) -> Result<Self, ServerError> {
-        let (mut ports, mut bound, mut advertised) = (Vec::new(), Vec::new(), Vec::new());
-        for (address, told) in config.listen.0.iter().zip(config.advertised()) {
-            let port = bind("listen", address).await?;
-            let at = local_addr("listen", address, &port)?;
-            // Port 0 asks for any port: what is told is the one that it became.
-            advertised.push(match told.rsplit_once(':') {
-                Some((host, "0")) => format!("{host}:{}", at.port()),
-                _ => told.clone(),
-            });
-            ports.push(port);
-            bound.push(at);
-        }
-        Ok(Self { ports, bound, advertised })
-    }
-}
-
-fn tls(config: &Config, advertised: &[String]) -> Result<TlsConfig, ServerError> {
-    let tls = &config.tls;
-    if !tls.certificate_file.as_os_str().is_empty() {
-        return Ok(TlsConfig::from_files(&tls.certificate_file, &tls.key_file)?);
-    }
-    let mut names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
-    for address in advertised {
-        let host = address.rsplit_once(':').map_or(&**address, |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        if !names.iter().any(|name| name == host) {
-            names.push(host.to_owned());
-        }
-    }
-    Ok(TlsConfig::self_signed(&names)?)
 }
 
 /// What opening the state came to.
@@ -617,25 +511,30 @@ fn serve(
     gateway: &Gateway<Edge, Arc<RemoteDirectory>>,
     broker: &Arc<Broker>,
     (log, guard): (LogLevel, Guard),
-    (ports, tls): (Vec<TcpListener>, TlsConfig),
+    (ports, security): (Vec<TcpListener>, &Security),
     stopped: oneshot::Receiver<()>,
 ) -> JoinHandle<Result<(), tonic::transport::Error>> {
     let flush = match config.flush {
         Flush::Sync => "sync",
         Flush::Async => "async",
     };
-    let directory = Arc::clone(gateway.directory());
+    let (directory, transport) = (gateway.directory(), security.transport());
     let admin = LocalAdmin::new(Arc::clone(broker), config.cluster.clone(), flush);
-    let admin = Arc::new(AdminSwitch::new(admin, directory));
+    let admin =
+        Arc::new(Protected(AdminSwitch::over(transport.clone(), admin, Arc::clone(directory))));
+    let users = AdminFanout::over(transport.clone(), Arc::clone(directory));
     let backups = BackupService::new(Arc::clone(broker), config.cluster.clone());
-    let incoming = listener::incoming_at_most(ports, tls, config.limits.connections);
+    let incoming = security.incoming(ports, config.limits.connections);
     let router = gateway::server::builder()
         .layer(guard)
+        .layer(Admission::new(security))
         .add_service(gateway.service())
         .add_service(gateway.produce_service())
         .add_service(OfficialAdmin::new(Arc::clone(&admin), log).into_service())
         .add_service(SessionsServer::new(SessionService::new(Arc::clone(broker))))
         .add_service(ReplicaService::new(Arc::clone(broker)))
+        .add_service(UsersServer::new(users))
+        .add_service(UserRecordService::server(Arc::clone(broker)))
         .add_service(BackupServer::new(backups))
         .add_service(AdminServer::from_arc(admin));
     tokio::spawn(router.serve_with_incoming_shutdown(incoming, async {

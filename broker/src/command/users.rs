@@ -1,0 +1,33 @@
+//! Users and their policies.
+
+use bytes::{BufMut, BytesMut};
+use prost::Message;
+use proto::users::Record;
+
+use super::codec::{DecodeError, Input, tag};
+
+/// Stores a user, or that it was deleted. Answered by [`super::Outcome::Done`].
+///
+/// A record that is not newer than the stored one changes nothing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PutUser {
+    pub record: Record,
+    /// The version that the change was made to. The command is rejected if another record with a
+    /// higher one is stored, so that a concurrent change is not overwritten.
+    pub base_version: u64,
+}
+
+impl PutUser {
+    pub(super) fn encode(&self, out: &mut BytesMut) {
+        out.put_u8(tag::PUT_USER);
+        out.put_u64(self.base_version);
+        self.record.encode_length_delimited(out).expect("the buffer grows");
+    }
+
+    pub(super) fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let base_version = input.u64()?;
+        let record =
+            Record::decode_length_delimited(&mut input.0).map_err(|_| DecodeError::User)?;
+        Ok(Self { record, base_version })
+    }
+}

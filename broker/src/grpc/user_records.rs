@@ -1,0 +1,111 @@
+//! `raftmq.users.v1.UserRecords`: this group's users, secret keys included, for other nodes.
+
+use std::{collections::HashMap, sync::Arc};
+
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
+use gateway::listener::Arrival;
+use proto::{
+    limits::GRPC_BYTES,
+    users::{
+        ReadRequest, Record, Records, WatchRequest, WriteRequest, WriteResponse,
+        user_records_server::{UserRecords, UserRecordsServer},
+    },
+};
+use tokio::sync::watch;
+use tonic::{Request, Response, Status};
+
+use super::{
+    admin::{deadline, told},
+    sessions::refuse,
+};
+use crate::{Error, command::Rejection, ops::Broker};
+
+#[derive(Debug)]
+pub(crate) struct UserRecordService(Arc<Broker>);
+
+impl UserRecordService {
+    pub(crate) fn server(broker: Arc<Broker>) -> UserRecordsServer<Self> {
+        UserRecordsServer::new(Self(broker)).max_decoding_message_size(GRPC_BYTES)
+    }
+}
+
+/// In every mode: the others let any caller pass for a node.
+fn from_node<T>(request: Request<T>) -> Result<T, Status> {
+    match request.extensions().get::<Arrival>() {
+        Some(arrival) if arrival.node => Ok(request.into_inner()),
+        _ => Err(Status::unauthenticated(
+            "users are only for nodes with the same auth.secret_file and an auth.mode other than off",
+        )),
+    }
+}
+
+#[tonic::async_trait]
+impl UserRecords for UserRecordService {
+    async fn read(&self, request: Request<ReadRequest>) -> Result<Response<Records>, Status> {
+        let ReadRequest { name } = from_node(request)?;
+        let all = self.0.read_users(deadline()).await.map_err(|error| refuse(&error))?;
+        let wanted = all.into_iter().filter(|record| name.is_empty() || record.name == name);
+        Ok(Response::new(Records { records: wanted.map(Arc::unwrap_or_clone).collect() }))
+    }
+
+    async fn write(
+        &self,
+        request: Request<WriteRequest>,
+    ) -> Result<Response<WriteResponse>, Status> {
+        let WriteRequest { record, base_version } = from_node(request)?;
+        let written = self.0.put_user(record.unwrap_or_default(), base_version, deadline()).await;
+        Ok(Response::new(match written {
+            Ok(()) => WriteResponse::default(),
+            Err(Error::Rejected(Rejection::StaleVersion { .. })) => {
+                WriteResponse { error: None, conflict: true }
+            }
+            Err(error) => WriteResponse { error: Some(told(&error)?), conflict: false },
+        }))
+    }
+
+    type WatchStream = BoxStream<'static, Result<Records, Status>>;
+
+    async fn watch(
+        &self,
+        request: Request<WatchRequest>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        from_node(request)?;
+        let (broker, changed) = (Arc::clone(&self.0), self.0.view().users_changed());
+        // A leader that was deposed must not replace newer records with its own.
+        let all = broker.read_users(deadline()).await.map_err(|error| refuse(&error))?;
+        let mut watcher = Watcher { broker, changed, sent: HashMap::new() };
+        let first = stream::iter([Ok(watcher.unsent(&all))]);
+        Ok(Response::new(first.chain(stream::unfold(watcher, Watcher::next)).boxed()))
+    }
+}
+
+struct Watcher {
+    broker: Arc<Broker>,
+    changed: watch::Receiver<u64>,
+    /// The version of each record that the other node has.
+    sent: HashMap<String, u64>,
+}
+
+impl Watcher {
+    async fn next(mut self) -> Option<(Result<Records, Status>, Self)> {
+        let (mut role, mut stopping) = (self.broker.role(), self.broker.stopping());
+        tokio::select! {
+            biased;
+            Ok(()) = self.changed.changed() => {}
+            _ = role.wait_for(|role| !role.is_leader()) => return None,
+            _ = stopping.wait_for(|stopping| *stopping) => return None,
+        }
+        let all = self.broker.view().users();
+        Some((Ok(self.unsent(&all)), self))
+    }
+
+    fn unsent(&mut self, all: &[Arc<Record>]) -> Records {
+        let new = all.iter().filter(|record| self.sent.get(&record.name) != Some(&record.version));
+        let records: Vec<Record> = new.map(|record| Record::clone(record)).collect();
+        self.sent.extend(records.iter().map(|record| (record.name.clone(), record.version)));
+        Records { records }
+    }
+}

@@ -1,0 +1,61 @@
+//! The users in this node's state.
+
+use std::{fmt, sync::Arc};
+
+use proto::users::Record;
+use tokio::sync::watch;
+
+use super::View;
+use crate::state::State;
+
+/// See [`View::on_users`].
+pub(super) struct UsersHook(Box<dyn Fn() + Send + Sync>);
+
+impl UsersHook {
+    pub(super) fn run(&self) {
+        self.0();
+    }
+}
+
+impl fmt::Debug for UsersHook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("UsersHook")
+    }
+}
+
+fn records(state: &State) -> Vec<Arc<Record>> {
+    state.users().values().cloned().collect()
+}
+
+impl View {
+    /// Every record, deleted users included.
+    pub(crate) fn users(&self) -> Vec<Arc<Record>> {
+        records(&self.state.read())
+    }
+
+    /// 0 for a user that never existed.
+    pub(crate) fn user_version(&self, name: &str) -> u64 {
+        self.state.read().users().get(name).map_or(0, |record| record.version)
+    }
+
+    /// Changes when the users do.
+    pub(crate) fn users_changed(&self) -> watch::Receiver<u64> {
+        self.signals.users.subscribe()
+    }
+
+    /// Calls `take` with every record now and after each change, before that change is acknowledged.
+    /// A node that has become the leader so never goes by older users than its state's.
+    ///
+    /// # Panics
+    /// It was called before.
+    pub(crate) fn on_users(&self, take: impl Fn(Vec<Arc<Record>>) + Send + Sync + 'static) {
+        let state = self.state.clone();
+        let hook = move || {
+            // Held throughout, so that older records cannot overtake newer ones.
+            let state = state.read();
+            take(records(&state));
+        };
+        self.signals.on_users.set(UsersHook(Box::new(hook))).expect("set once");
+        self.signals.on_users.get().inspect(|hook| hook.run());
+    }
+}

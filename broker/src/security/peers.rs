@@ -1,0 +1,77 @@
+//! TLS and the node handshake for Raft's connections and for registration.
+
+use std::{ffi::OsString, io, path::Path, sync::Arc};
+
+use commitlog::{CommitLog, Disk, Identity, Recovered};
+use futures::{FutureExt, StreamExt, future::BoxFuture};
+use gateway::{Io, Security};
+use raft::{
+    Platform, Port,
+    connections::{Identified, Peer},
+};
+use tokio::net::TcpListener;
+use tonic::transport::{
+    Channel, Endpoint, Error as TransportError,
+    server::{Connected, Router},
+};
+
+/// The operating system, with this server's security on the network.
+#[derive(Debug)]
+pub(crate) struct SecuredPlatform {
+    pub(crate) system: Arc<dyn Platform>,
+    pub(crate) security: Security,
+}
+
+impl Platform for SecuredPlatform {
+    fn listen<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Port>>> {
+        Box::pin(async move {
+            let listener = TcpListener::bind(addr).await?;
+            Ok(Box::new(SecuredPort { listener, security: self.security.clone() }) as Box<dyn Port>)
+        })
+    }
+
+    fn channel(&self, peer: &Endpoint) -> Channel {
+        self.security.transport().channel(peer)
+    }
+
+    fn dial<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<()>> {
+        self.system.dial(addr)
+    }
+
+    fn log_files(&self, dir: &Path) -> io::Result<Vec<OsString>> {
+        self.system.log_files(dir)
+    }
+
+    fn log_disk(&self, dir: &Path) -> io::Result<Arc<dyn Disk>> {
+        self.system.log_disk(dir)
+    }
+
+    fn open_log(
+        &self,
+        config: commitlog::Config,
+        disk: Arc<dyn Disk>,
+        identity: Identity,
+    ) -> Result<(CommitLog, Recovered), commitlog::Error> {
+        self.system.open_log(config, disk, identity)
+    }
+}
+
+struct SecuredPort {
+    listener: TcpListener,
+    security: Security,
+}
+
+impl Port for SecuredPort {
+    fn serve(
+        self: Box<Self>,
+        calls: Router,
+        stop: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, Result<(), TransportError>> {
+        let identify = |io: Io| {
+            let arrival = io.connect_info();
+            Identified::new(io, Peer { address: arrival.peer, authenticated: arrival.node })
+        };
+        let incoming = self.security.incoming_peers(self.listener).map(move |io| io.map(identify));
+        calls.serve_with_incoming_shutdown(incoming, stop).boxed()
+    }
+}

@@ -1,0 +1,46 @@
+//! Opens the broker's ports.
+
+use tokio::net::TcpListener;
+
+use super::ServerError;
+use crate::config::Config;
+
+pub(super) async fn bind(key: &'static str, address: &str) -> Result<TcpListener, ServerError> {
+    let failed = |source| ServerError::Listen { key, address: address.to_owned(), source };
+    TcpListener::bind(address).await.map_err(failed)
+}
+
+pub(super) fn local_addr(
+    key: &'static str,
+    address: &str,
+    listener: &TcpListener,
+) -> Result<std::net::SocketAddr, ServerError> {
+    let failed = |source| ServerError::Listen { key, address: address.to_owned(), source };
+    listener.local_addr().map_err(failed)
+}
+
+/// The ports that clients connect to, each in its place.
+pub(super) struct Listeners {
+    pub(super) ports: Vec<TcpListener>,
+    pub(super) bound: Vec<std::net::SocketAddr>,
+    /// What others are told.
+    pub(super) advertised: Vec<String>,
+}
+
+impl Listeners {
+    pub(super) async fn bind(config: &Config) -> Result<Self, ServerError> {
+        let (mut ports, mut bound, mut advertised) = (Vec::new(), Vec::new(), Vec::new());
+        for (address, told) in config.listen.0.iter().zip(config.advertised()) {
+            let port = bind("listen", address).await?;
+            let at = local_addr("listen", address, &port)?;
+            // Port 0 asks for any port: what is told is the one that it became.
+            advertised.push(match told.rsplit_once(':') {
+                Some((host, "0")) => format!("{host}:{}", at.port()),
+                _ => told.clone(),
+            });
+            ports.push(port);
+            bound.push(at);
+        }
+        Ok(Self { ports, bound, advertised })
+    }
+}

@@ -1,0 +1,111 @@
+//! Users and their policies. The state keeps them; the gateway evaluates them.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use prost::Message;
+use proto::{limits::ALL_USERS_BYTES, users::Record};
+
+use super::{State, digest::Fold};
+use crate::{
+    command::{Effect, Outcome, PutUser, Rejection},
+    kv::{self, Kv},
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Users {
+    by_name: BTreeMap<String, Arc<Record>>,
+    /// Of all records, encoded.
+    bytes: usize,
+}
+
+impl Users {
+    pub(super) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+        let records = kv::user::load(kv)?;
+        let bytes = records.iter().map(Message::encoded_len).sum();
+        let by_name = records.into_iter().map(|record| (record.name.clone(), Arc::new(record)));
+        Ok(Self { by_name: by_name.collect(), bytes })
+    }
+
+    /// Leaves the secret keys out: more users may see a digest than a key.
+    pub(super) fn fold(&self, fold: Fold) -> Fold {
+        self.by_name.values().fold(fold, |fold, record| {
+            let mut record = Record::clone(record);
+            if let Some(account) = &mut record.account {
+                account.secret = None;
+            }
+            fold.bytes(&record.encode_to_vec())
+        })
+    }
+}
+
+impl State {
+    /// The records of all users by name, deleted ones included.
+    #[must_use]
+    pub fn users(&self) -> &BTreeMap<String, Arc<Record>> {
+        &self.users.by_name
+    }
+
+    pub(super) fn put_user(&mut self, PutUser { record, base_version }: PutUser) -> Outcome {
+        let stored = self.users.by_name.get(&record.name);
+        let (current, freed) = stored.map_or((0, 0), |it| (it.version, it.encoded_len()));
+        if current > base_version && stored.is_some_and(|stored| **stored != record) {
+            return Outcome::Rejected(Rejection::StaleVersion { current });
+        }
+        if record.version <= current {
+            return Outcome::Done;
+        }
+        // Only a change that adds is refused: a user can always be disabled or deleted.
+        let bytes = self.users.bytes - freed + record.encoded_len();
+        let is_enabled = record.account.as_ref().is_some_and(|account| !account.disabled);
+        if is_enabled && bytes > ALL_USERS_BYTES.max(self.users.bytes) {
+            return Outcome::Rejected(Rejection::TooManyUsers { max_bytes: ALL_USERS_BYTES });
+        }
+        kv::user::put(&mut self.change.batch, &record);
+        self.users.bytes = bytes;
+        self.users.by_name.insert(record.name.clone(), Arc::new(record));
+        self.change.effects.push(Effect::UsersChanged);
+        Outcome::Done
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::users::{Account, Secret};
+
+    use super::{super::script::Script, *};
+    use crate::command::Command;
+
+    fn put(name: &str, (base_version, version): (u64, u64), key_bytes: Option<usize>) -> Command {
+        let secret = |bytes| Some(Secret { key: "k".repeat(bytes) });
+        let account =
+            key_bytes.map(|bytes| Account { secret: secret(bytes), ..Account::default() });
+        Command::PutUser(PutUser {
+            record: Record { name: name.into(), version, account },
+            base_version,
+        })
+    }
+
+    #[test]
+    fn a_change_to_an_outdated_record_cannot_bring_a_user_back() {
+        let mut script = Script::new();
+        assert_eq!(script.does(put("ak", (0, 5), Some(1))), Outcome::Done);
+        assert_eq!(script.does(put("ak", (5, 6), None)), Outcome::Done);
+        let digest = script.state.digest();
+        let mut script = script.restarted();
+        assert_eq!(script.state.digest(), digest);
+        assert_eq!(script.does(put("ak", (5, 6), None)), Outcome::Done, "a repeated call");
+        let stale = Outcome::Rejected(Rejection::StaleVersion { current: 6 });
+        assert_eq!(script.does(put("ak", (5, 9), Some(2))), stale);
+        assert_eq!(script.state.users()["ak"].account, None);
+    }
+
+    #[test]
+    fn at_the_limit_users_can_be_deleted_but_not_added() {
+        let mut script = Script::new();
+        assert_eq!(script.does(put("a", (0, 1), Some(ALL_USERS_BYTES - 100))), Outcome::Done);
+        let full = Outcome::Rejected(Rejection::TooManyUsers { max_bytes: ALL_USERS_BYTES });
+        assert_eq!(script.does(put("b", (0, 1), Some(100))), full);
+        assert_eq!(script.does(put("a", (1, 2), None)), Outcome::Done);
+        assert_eq!(script.does(put("b", (0, 1), Some(100))), Outcome::Done);
+    }
+}
