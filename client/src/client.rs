@@ -11,10 +11,10 @@ use std::{
 use proto::{ClientId, header, v2};
 use tokio::{
     sync::{Notify, mpsc, watch},
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tonic::{Request, Response, Status, metadata::MetadataValue};
-use tracing::debug;
+use tracing::{debug, warn};
 
 use crate::{
     ClientConfig, Error, Fate, FilterExpression,
@@ -35,6 +35,8 @@ const TOPICS: usize = 4096;
 const ORPHANS: usize = 256;
 /// How much longer than its server a client waits: the answer has to travel.
 const TRAVEL: Duration = Duration::from_millis(500);
+/// Between warnings about denied background calls.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// One member of the cluster, as the cluster sees it.
 pub(crate) struct Client {
@@ -44,6 +46,8 @@ pub(crate) struct Client {
     pub(crate) role: watch::Sender<Role>,
     /// What the server decided; `None` until it has.
     pub(crate) told: watch::Sender<Option<ServerSettings>>,
+    /// Why a Telemetry stream failed last.
+    pub(crate) session_error: watch::Sender<Option<Error>>,
     pub(crate) orphans: mpsc::Sender<Orphan>,
     /// Asks for routes to be refreshed now.
     pub(crate) refresh: Notify,
@@ -55,6 +59,7 @@ pub(crate) struct Client {
     groups: Mutex<Health>,
     routes: Mutex<HashMap<String, Arc<Route>>>,
     sessions: Mutex<HashMap<Address, watch::Sender<bool>>>,
+    last_warning: Mutex<Option<Instant>>,
     stop: watch::Sender<bool>,
 }
 
@@ -83,6 +88,8 @@ impl Client {
             pool,
             role: watch::Sender::new(role),
             told: watch::Sender::new(None),
+            session_error: watch::Sender::new(None),
+            last_warning: Mutex::default(),
             orphans,
             refresh: Notify::new(),
             topology: RwLock::default(),
@@ -111,13 +118,35 @@ impl Client {
     async fn introduced(&self) -> Result<(), Error> {
         let wait = self.config.request_timeout * 2;
         let mut told = self.told.subscribe();
-        let answered = timeout(wait, told.wait_for(Option::is_some)).await;
-        match answered {
-            Ok(_) => Ok(()),
-            Err(_) => {
-                let address = self.access_points().first().map(ToString::to_string);
-                Err(Error::Timeout { address: address.unwrap_or_default(), waited: wait })
+        let mut failed = self.session_error.subscribe();
+        let denied = |error: &Option<Error>| error.as_ref().is_some_and(Error::is_access_denied);
+        tokio::select! {
+            biased;
+            _ = told.wait_for(Option::is_some) => return Ok(()),
+            error = failed.wait_for(denied) => {
+                if let Some(error) = error.ok().and_then(|error| error.clone()) {
+                    return Err(error);
+                }
             }
+            () = sleep(wait) => {}
+        }
+        // Such as a certificate that is not trusted.
+        let broken = self.session_error.borrow().clone();
+        Err(broken.filter(|error| error.fate() == Fate::NotDone).unwrap_or_else(|| {
+            let address = self.access_points().first().map(ToString::to_string);
+            Error::Timeout { address: address.unwrap_or_default(), waited: wait }
+        }))
+    }
+
+    /// For a background call, whose error reaches no caller.
+    pub(crate) fn warn_if_denied(&self, error: &Error) {
+        if !error.is_access_denied() {
+            return;
+        }
+        let mut last = lock(&self.last_warning);
+        if last.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+            *last = Some(Instant::now());
+            warn!(%error, "access denied; retrying until it is granted");
         }
     }
 
@@ -184,7 +213,7 @@ impl Client {
             headers.insert(header::NAMESPACE, namespace);
         }
         if let Some(credentials) = &self.config.credentials {
-            credentials.sign(headers, proto::clock::wall_now());
+            credentials.sign(headers);
         }
         request.set_timeout(deadline);
         request

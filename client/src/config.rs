@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::{ClientId, v2};
 
 use crate::{
-    ConfigError, Credentials, Discovery, Error, Tls,
+    ClientCertificate, ConfigError, Credentials, Discovery, Error, Tls,
     address::{self, Address},
     ids,
 };
@@ -24,6 +24,7 @@ pub struct ClientConfig {
     pub(crate) namespace: String,
     pub(crate) credentials: Option<Credentials>,
     pub(crate) tls: Tls,
+    pub(crate) client_certificate: Option<ClientCertificate>,
     pub(crate) request_timeout: Duration,
     pub(crate) connect_timeout: Duration,
     pub(crate) heartbeat: Duration,
@@ -60,6 +61,7 @@ impl ClientConfig {
             namespace: String::new(),
             credentials: None,
             tls: Tls::Off,
+            client_certificate: None,
             request_timeout: REQUEST_TIMEOUT,
             connect_timeout: CONNECT_TIMEOUT,
             heartbeat: HEARTBEAT,
@@ -87,6 +89,13 @@ impl ClientConfig {
     #[must_use]
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = tls;
+        self
+    }
+
+    /// For servers that require mutual TLS. Needs [`Self::tls`]. Default: none.
+    #[must_use]
+    pub fn client_certificate(mut self, certificate: ClientCertificate) -> Self {
+        self.client_certificate = Some(certificate);
         self
     }
 

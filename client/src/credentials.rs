@@ -28,10 +28,17 @@ impl Credentials {
         self
     }
 
-    /// Adds the headers that prove the identity at this moment. A key that is not ASCII cannot be
-    /// sent, and the server will say that it is missing.
-    pub(crate) fn sign(&self, headers: &mut MetadataMap, now: Timestamp) {
-        let time = compact_utc(now);
+    /// The user's name.
+    #[must_use]
+    pub fn access_key(&self) -> &str {
+        &self.access_key
+    }
+
+    /// Signs a gRPC request of the caller's own with the current time. Servers bound the age of a
+    /// signature, so each request needs a new one. A key that is not ASCII cannot be sent, and the
+    /// server will say that it is missing.
+    pub fn sign(&self, headers: &mut MetadataMap) {
+        let time = compact_utc(proto::clock::wall_now());
         let signature = self.signature(&time);
         let authorization = format!(
             "MQv2-HMAC-SHA1 Credential={}, SignedHeaders=x-mq-date-time, Signature={signature}",
@@ -48,7 +55,9 @@ impl Credentials {
         let mut mac = Hmac::<Sha1>::new_from_slice(self.secret_key.as_bytes())
             .expect("HMAC takes keys of any length");
         mac.update(text.as_bytes());
-        mac.finalize().into_bytes().iter().map(|byte| format!("{byte:02X}")).collect()
+        let digit = |nibble: u8| char::from(b"0123456789ABCDEF"[usize::from(nibble)]);
+        let code = mac.finalize().into_bytes();
+        code.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
     }
 }
 

@@ -198,11 +198,27 @@ impl Error {
         }
     }
 
+    /// Whether the server refused the credentials, or the user lacks a permission.
+    #[must_use]
+    pub fn is_access_denied(&self) -> bool {
+        match self {
+            // Not `Forbidden`: that is a topic or group that is closed to everybody.
+            Self::Refused { code, .. } => *code == Code::Unauthorized,
+            Self::Transport { status, .. } => matches!(
+                status.code(),
+                tonic::Code::Unauthenticated | tonic::Code::PermissionDenied
+            ),
+            Self::AfterUnknown { last } => last.is_access_denied(),
+            _ => false,
+        }
+    }
+
     /// Whether the trouble is with the address and not with the request, so that another address
     /// may do better.
     pub(crate) fn blames_address(&self) -> bool {
         match self {
-            Self::Transport { .. } | Self::Timeout { .. } | Self::Malformed { .. } => true,
+            Self::Transport { .. } => !self.is_access_denied(),
+            Self::Timeout { .. } | Self::Malformed { .. } => true,
             Self::Refused { code, .. } => matches!(
                 code,
                 Code::HaNotAvailable | Code::InternalServerError | Code::ProxyTimeout

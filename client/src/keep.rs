@@ -11,7 +11,7 @@ use proto::{
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 use tracing::{debug, info};
 
-use crate::{Error, Fate, address::Address, client::Client, error::check};
+use crate::{Error, Fate, address::Address, client::Client, error::check, session::FOR_EVER};
 
 /// Refreshes that failing calls ask for are this far apart.
 const BETWEEN_REFRESHES: Duration = Duration::from_millis(300);
@@ -131,7 +131,7 @@ async fn watch(client: &Client, address: &Address) -> Result<(), Error> {
     let silent = |_| Error::Timeout { address: address.to_string(), waited: TOPOLOGY_SILENCE };
     let mut registry = RegistryClient::new(client.pool.channel(address)?)
         .max_decoding_message_size(limits::GRPC_BYTES);
-    let asked = registry.watch(SnapshotRequest::default());
+    let asked = registry.watch(client.request(SnapshotRequest::default(), FOR_EVER));
     let opened = timeout(client.config.request_timeout, asked).await.map_err(silent)?;
     let mut said = opened.map_err(failed)?.into_inner();
     while let Some(said) =

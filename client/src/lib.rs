@@ -56,4 +56,4 @@ pub use producer::{
 };
 pub use propagation::Propagation;
 pub use route::MessageQueue;
-pub use tls::Tls;
+pub use tls::{ClientCertificate, Tls, Transport};

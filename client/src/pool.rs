@@ -1,20 +1,11 @@
 //! Connections by address: made on first use, kept, re-made by themselves when they break.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Mutex, time::Duration};
 
-use hyper_util::rt::TokioIo;
 use proto::{limits, v2::messaging_service_client::MessagingServiceClient};
-use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tonic::transport::{Channel, Endpoint, Uri};
-use tower::service_fn;
+use tonic::transport::{Channel, Endpoint};
 
-use crate::{ClientConfig, ConfigError, Error, address::Address};
+use crate::{ClientConfig, ConfigError, Error, Transport, address::Address};
 
 /// Enough that a batch of large messages is not held up by flow control.
 const WINDOW_BYTES: u32 = 8 << 20;
@@ -34,13 +25,13 @@ pub(crate) type Messaging = MessagingServiceClient<Channel>;
 pub(crate) struct Pool {
     channels: Mutex<HashMap<Address, Channel>>,
     connect_timeout: Duration,
-    tls: Option<Arc<rustls::ClientConfig>>,
+    transport: Transport,
 }
 
 impl Pool {
     pub(crate) fn new(config: &ClientConfig) -> Result<Self, Error> {
-        let (tls, connect_timeout) = (config.tls.config()?, config.connect_timeout);
-        Ok(Self { channels: Mutex::default(), connect_timeout, tls })
+        let transport = Transport::new(&config.tls, config.client_certificate.as_ref())?;
+        Ok(Self { channels: Mutex::default(), connect_timeout: config.connect_timeout, transport })
     }
 
     pub(crate) fn messaging(&self, address: &Address) -> Result<Messaging, Error> {
@@ -75,18 +66,6 @@ impl Pool {
             .http2_keep_alive_interval(PING)
             .keep_alive_timeout(PONG)
             .keep_alive_while_idle(true);
-        let Some(tls) = &self.tls else { return Ok(endpoint.connect_lazy()) };
-        let name = ServerName::try_from(address.host().to_owned())
-            .map_err(|_| ConfigError::Address { text: address.as_str().to_owned() })?;
-        let connector = TlsConnector::from(Arc::clone(tls));
-        let address = address.clone();
-        Ok(endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
-            let (connector, name, address) = (connector.clone(), name.clone(), address.clone());
-            async move {
-                let stream = TcpStream::connect(address.as_str()).await?;
-                stream.set_nodelay(true)?;
-                Ok::<_, std::io::Error>(TokioIo::new(connector.connect(name, stream).await?))
-            }
-        })))
+        Ok(self.transport.connect_lazy(&endpoint))
     }
 }

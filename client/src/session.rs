@@ -11,10 +11,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tracing::debug;
 
-use crate::{Error, address::Address, client::Client, settings::ServerSettings};
+use crate::{Error, address::Address, client::Client, error::check, settings::ServerSettings};
 
 /// Telemetry has no deadline of its own; the protocol wants one all the same.
-const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
+pub(crate) const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Before a stream that broke is opened again.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Settings are told again this often, as official clients do.
@@ -40,6 +40,8 @@ pub(crate) async fn keep(client: Arc<Client>, address: Address, mut stop: watch:
         };
         if let Err(error) = end {
             debug!(%address, %error, "telemetry stream broke");
+            client.warn_if_denied(&error);
+            client.session_error.send_replace(Some(error));
         }
         tokio::select! {
             () = sleep(PAUSE) => {}
@@ -74,6 +76,10 @@ async fn converse(client: &Arc<Client>, address: &Address) -> Result<(), Error> 
             said = down.message() => {
                 match said.map_err(|status| Error::transport(address.as_str(), status))? {
                     Some(command) => {
+                        let verdict = check(address.as_str(), command.status.as_ref());
+                        if let Some(denied) = verdict.err().filter(Error::is_access_denied) {
+                            return Err(denied);
+                        }
                         if let Some(answer) = heard(client, address, command) {
                             // Answers are not worth waiting for: the server asks again.
                             let _ = up.try_send(answer);

@@ -1,15 +1,21 @@
 //! Connections under TLS.
 
-use std::sync::Arc;
+use std::{fmt, io, sync::Arc};
 
+use hyper_util::rt::TokioIo;
+use proto::text::without_byte_order_mark;
 use rustls::{
     ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     crypto::CryptoProvider,
-    pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
 };
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsConnector, client::TlsStream};
+use tonic::transport::{Channel, Endpoint, Uri};
+use tower::service_fn;
 
-use crate::{ConfigError, Error};
+use crate::{ConfigError, Error, address::Address};
 
 /// Whether connections are under TLS, and whom they trust.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,35 +38,122 @@ impl Tls {
     /// # Errors
     /// The roots hold no certificate, or one that is none.
     pub fn config(&self) -> Result<Option<Arc<ClientConfig>>, Error> {
+        self.config_with(None)
+    }
+
+    fn config_with(
+        &self,
+        certificate: Option<&ClientCertificate>,
+    ) -> Result<Option<Arc<ClientConfig>>, Error> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|error| refused(&error))?;
-        let mut config = match self {
-            Self::Off => return Ok(None),
-            Self::Unverified => builder
-                .dangerous()
-                .with_custom_certificate_verifier(Arc::new(Anything(provider)))
-                .with_no_client_auth(),
-            Self::Roots { pem } => {
-                builder.with_root_certificates(roots(pem)?).with_no_client_auth()
+        let builder = match self {
+            Self::Off if certificate.is_some() => {
+                return Err(refused(&"a client certificate is set, but TLS is off"));
             }
+            Self::Off => return Ok(None),
+            Self::Unverified => {
+                builder.dangerous().with_custom_certificate_verifier(Arc::new(Anything(provider)))
+            }
+            Self::Roots { pem } => builder.with_root_certificates(roots(pem)?),
+        };
+        let mut config = match certificate {
+            None => builder.with_no_client_auth(),
+            Some(ClientCertificate { chain, key }) => builder
+                .with_client_auth_cert(chain.clone(), key.clone_key())
+                .map_err(|error| refused(&format!("client certificate and key: {error}")))?,
         };
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Some(Arc::new(config)))
     }
 }
 
-fn roots(pem: &[u8]) -> Result<RootCertStore, Error> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(proto::text::without_byte_order_mark(pem)) {
-        let certificate = certificate.map_err(|error| refused(&error))?;
-        roots.add(certificate).map_err(|error| refused(&error))?;
-    }
-    if roots.is_empty() { Err(refused(&"no certificate in the PEM text")) } else { Ok(roots) }
+/// The client's certificate chain and private key, for servers that require mutual TLS.
+#[derive(Clone)]
+pub struct ClientCertificate {
+    chain: Vec<CertificateDer<'static>>,
+    key: Arc<PrivateKeyDer<'static>>,
 }
 
-fn refused(reason: &dyn std::fmt::Display) -> Error {
+impl ClientCertificate {
+    /// From a chain, the leaf first, and its unencrypted private key.
+    ///
+    /// # Errors
+    /// The chain holds no certificate, or the key no private key.
+    pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, Error> {
+        // The parser's error may quote a line of the key.
+        let key = PrivateKeyDer::from_pem_slice(without_byte_order_mark(key))
+            .map_err(|_| refused(&"no unencrypted private key in the PEM text"))?;
+        Ok(Self { chain: certificates(chain)?, key: Arc::new(key) })
+    }
+}
+
+impl fmt::Debug for ClientCertificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ClientCertificate(..)")
+    }
+}
+
+/// Opens gRPC channels with the SDK's TLS set-up, for calls that the SDK does not make itself.
+/// Endpoints are `http://host:port` with and without TLS. The default is plaintext.
+#[derive(Clone, Debug, Default)]
+pub struct Transport(Option<Arc<ClientConfig>>);
+
+impl Transport {
+    /// # Errors
+    /// The roots are invalid, the key is not the certificate's, or there is a certificate without
+    /// TLS.
+    pub fn new(tls: &Tls, certificate: Option<&ClientCertificate>) -> Result<Self, Error> {
+        tls.config_with(certificate).map(Self)
+    }
+
+    /// # Errors
+    /// The connection or the TLS handshake fails.
+    pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
+        let Some(config) = self.0.clone() else { return endpoint.connect().await };
+        let connector = service_fn(move |uri| handshake(Arc::clone(&config), uri));
+        endpoint.connect_with_connector(connector).await
+    }
+
+    /// A channel that connects on first use.
+    pub(crate) fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
+        let Some(config) = self.0.clone() else { return endpoint.connect_lazy() };
+        let connector = service_fn(move |uri| handshake(Arc::clone(&config), uri));
+        endpoint.connect_with_connector_lazy(connector)
+    }
+}
+
+async fn handshake(
+    config: Arc<ClientConfig>,
+    uri: Uri,
+) -> io::Result<TokioIo<TlsStream<TcpStream>>> {
+    let authority = uri.authority().map_or("", |authority| authority.as_str());
+    let address: Address = authority.parse().map_err(io::Error::other)?;
+    let name = ServerName::try_from(address.host().to_owned()).map_err(io::Error::other)?;
+    let stream = TcpStream::connect(address.as_str()).await?;
+    stream.set_nodelay(true)?;
+    let stream = TlsConnector::from(config).connect(name, stream).await;
+    let failed = |error: io::Error| io::Error::new(error.kind(), format!("TLS handshake: {error}"));
+    stream.map(TokioIo::new).map_err(failed)
+}
+
+fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let all = CertificateDer::pem_slice_iter(without_byte_order_mark(pem));
+    let all: Vec<_> = all.collect::<Result<_, _>>().map_err(|error| refused(&error))?;
+    if all.is_empty() { Err(refused(&"no certificate in the PEM text")) } else { Ok(all) }
+}
+
+fn roots(pem: &[u8]) -> Result<RootCertStore, Error> {
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates(pem)? {
+        roots.add(certificate).map_err(|error| refused(&error))?;
+    }
+    Ok(roots)
+}
+
+fn refused(reason: &dyn fmt::Display) -> Error {
     ConfigError::Tls { reason: reason.to_string() }.into()
 }
 
@@ -114,5 +207,18 @@ mod tests {
         assert!(Tls::Roots { pem: b"hello".to_vec() }.config().is_err());
         assert!(Tls::Off.config().unwrap().is_none());
         assert!(Tls::Unverified.config().unwrap().is_some());
+    }
+
+    #[test]
+    fn a_client_certificate_needs_tls_and_a_key_that_is_never_shown() {
+        let pem = |kind| format!("-----BEGIN {kind}-----\nhush\n-----END {kind}-----\n");
+        let (chain, key) = (pem("CERTIFICATE"), pem("PRIVATE KEY"));
+        let swapped = ClientCertificate::from_pem(key.as_bytes(), chain.as_bytes()).unwrap_err();
+        assert!(swapped.to_string().contains("private key"), "{swapped}");
+        let certificate = ClientCertificate::from_pem(chain.as_bytes(), key.as_bytes()).unwrap();
+        assert_eq!(format!("{certificate:?}"), "ClientCertificate(..)");
+        let error = |tls| Transport::new(&tls, Some(&certificate)).unwrap_err().to_string();
+        assert!(error(Tls::Off).contains("TLS is off"));
+        assert!(error(Tls::Unverified).contains("client certificate and key"));
     }
 }

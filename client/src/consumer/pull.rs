@@ -380,7 +380,10 @@ impl Inner {
                         info!(%topic, queues = placed.len(), "queues assigned");
                     }
                 }
-                Err(error) => debug!(%topic, %error, "assignments not asked for anew"),
+                Err(error) => {
+                    debug!(%topic, %error, "assignments not asked for anew");
+                    client.warn_if_denied(&error);
+                }
             }
         }
         self.changed.notify_waiters();

@@ -71,7 +71,7 @@ impl ReadAhead {
     /// way; can be dropped and called again.
     ///
     /// # Errors
-    /// When the application's own store fails. Other failures are waited out.
+    /// When the application's own store fails, or access is denied. Other failures are waited out.
     pub(super) async fn next(&mut self, reader: &Reader) -> Result<Vec<MessageView>, Error> {
         let (reading, pulled) = match self.pulls.join_next_with_id().await {
             None => pending().await,
@@ -99,6 +99,7 @@ impl ReadAhead {
                 }
             }
             Err(error @ Error::Application { .. }) => return Err(error),
+            Err(error) if error.is_access_denied() => return Err(error),
             Err(error) => debug!(%queue, %error, "pull failed"),
         }
         Ok(Vec::new())

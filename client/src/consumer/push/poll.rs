@@ -60,6 +60,7 @@ async fn scan(shared: &Arc<Shared>, polls: &mut HashMap<Polled, watch::Sender<bo
             Ok(assigned) => assigned,
             Err(error) => {
                 debug!(%topic, %error, "assignments not asked for anew");
+                shared.client.warn_if_denied(&error);
                 continue;
             }
         };
@@ -143,7 +144,9 @@ async fn poll(shared: &Arc<Shared>, placed: &Placed, filter: &FilterExpression) 
 
 async fn pause_after(shared: &Shared, placed: &Placed, error: &Error) {
     debug!(queue = %placed.queue, %error, "poll failed");
+    shared.client.warn_if_denied(error);
     let pause = match error {
+        _ if error.is_access_denied() => PAUSE,
         Error::Transport { .. } | Error::Timeout { .. } => SHORT_PAUSE,
         _ => PAUSE,
     };

@@ -16,7 +16,8 @@ use proto::{SendMessageRequest, v2};
 use raftmq_client::Code;
 use tokio::{net::TcpListener, runtime::Runtime, sync::mpsc};
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Status, transport::Server as Tonic};
+use tonic::{Status, codegen::http, transport::Server as Tonic};
+use tower::util::MapRequestLayer;
 
 mod produce;
 mod service;
@@ -63,6 +64,8 @@ pub struct State {
     pub terminated: usize,
     pub client_ids: Vec<String>,
     pub headers: Vec<tonic::metadata::MetadataMap>,
+    /// The path of every request, also of unknown services, and whether it was signed.
+    pub signed: Vec<(String, bool)>,
     pub fifo: bool,
     pub attempts: i32,
     pub backoff: Vec<Duration>,
@@ -121,8 +124,15 @@ impl Server {
         let messaging = v2::messaging_service_server::MessagingServiceServer::new(service.clone());
         let produce =
             streams.then(|| proto::produce::produce_server::ProduceServer::new(service.clone()));
+        let record = MapRequestLayer::new(move |request: http::Request<tonic::body::Body>| {
+            let signed = request.headers().contains_key(proto::header::AUTHORIZATION);
+            let mut state = service.state.lock().expect("no holder panics");
+            state.signed.push((request.uri().path().to_owned(), signed));
+            request
+        });
         runtime.spawn(async move {
-            let served = Tonic::builder().add_service(messaging).add_optional_service(produce);
+            let served =
+                Tonic::builder().layer(record).add_service(messaging).add_optional_service(produce);
             let _ = served.serve_with_incoming(TcpListenerStream::new(listener)).await;
         });
         Self { address: address.to_string(), state, runtime: Some(runtime) }

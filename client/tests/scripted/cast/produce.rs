@@ -19,7 +19,10 @@ impl Produce for Service {
         request: Request<Streaming<Sends>>,
     ) -> Result<Response<Self::OpenStream>, Status> {
         let service = self.clone();
-        self.state.lock().expect("no holder panics").called("open");
+        let script = self.state.lock().expect("no holder panics").called("open");
+        if let Some(Script::Lost(code)) = script {
+            return Err(Status::new(code, "scripted"));
+        }
         let sends = request.into_inner().take_while(|sends| std::future::ready(sends.is_ok()));
         let sends = sends.flat_map(|sends| stream::iter(sends.unwrap_or_default().sends));
         let held = self.clone();

@@ -217,11 +217,19 @@ impl MessagingService for Service {
         let (commands, outgoing) = mpsc::channel(16);
         let id = request.metadata().get("x-mq-client-id").and_then(|id| id.to_str().ok());
         let id = id.unwrap_or_default().to_owned();
-        self.with(|state| {
+        let script = self.with(|state| {
             state.client_ids.push(id);
             state.commands.push(commands.clone());
-            state.called("telemetry");
+            state.called("telemetry")
         });
+        match script {
+            Some(Script::Code(code)) => {
+                let refusal = v2::TelemetryCommand { status: Some(status(code)), command: None };
+                return Ok(Response::new(Box::pin(stream::iter([Ok(refusal)]))));
+            }
+            Some(Script::Lost(code)) => return Err(Status::new(code, "scripted")),
+            Some(Script::Silence) | None => {}
+        }
         let (service, mut incoming) = (self.clone(), request.into_inner());
         tokio::spawn(async move {
             while let Ok(Some(command)) = incoming.message().await {
