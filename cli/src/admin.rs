@@ -11,8 +11,9 @@ use proto::scope::Scope;
 use tonic::{Request, Response, Status, transport::Channel};
 
 use self::operator::Operator;
-use crate::{connect, failure::Failure, output::Report};
+use crate::{failure::Failure, output::Report, security::SecurityArgs};
 
+mod acl;
 mod allocate;
 mod attributes;
 mod backoff;
@@ -20,6 +21,7 @@ mod backup;
 mod balance;
 mod broker_config;
 mod catch_up;
+mod certificates;
 mod change;
 mod clone_offsets;
 mod cluster;
@@ -31,7 +33,9 @@ mod consumer_group;
 mod consumer_status;
 mod dead_letters;
 mod export;
+mod import_acl;
 mod in_flight;
+mod init_security;
 mod invocation;
 mod local_cluster;
 mod log_level;
@@ -41,6 +45,7 @@ mod messages;
 mod nodes;
 mod offsets;
 mod operator;
+mod plain_acl;
 mod progress;
 mod raft_status;
 mod replicas;
@@ -53,6 +58,7 @@ mod stats;
 mod timers;
 mod topic;
 mod transaction;
+mod users;
 mod when;
 mod write_permission;
 
@@ -92,19 +98,27 @@ pub struct Args {
     pub command: Command,
 }
 
-/// Carries out one command.
+/// Carries out one command, unsigned and in plaintext. [`Invocation`] adds credentials and TLS.
 pub async fn run(args: Args) -> Result<Report> {
-    run_in(args, None).await
+    run_in(args, None, None).await
 }
 
-async fn run_in(args: Args, cluster: Option<&str>) -> Result<Report> {
+async fn run_in(
+    args: Args,
+    cluster: Option<&str>,
+    security: Option<&SecurityArgs>,
+) -> Result<Report> {
     match args.command {
         Command::Completion(command) => return command.run(),
         Command::LocalCluster(command) => return command.run(args.json).await,
+        Command::InitSecurity(command) => return command.run(),
+        Command::IssueCertificate(command) => return command.run(),
+        Command::ImportAcl(command) if command.dry_run => return command.preview(),
         _ => {}
     }
-    let operator = Operator::new(args.secret_file.as_deref())?;
-    let (channel, address) = connect::dial(&args.namesrv).await?;
+    let connector = security.map(SecurityArgs::connector).transpose()?.unwrap_or_default();
+    let operator = Operator::new(args.secret_file.as_deref(), connector)?;
+    let (channel, address) = operator.connector.dial(&args.namesrv).await?;
     let session = Session::new(channel, address, operator).within(cluster).await?;
     args.command.run(&session, &args.namesrv, args.json).await
 }

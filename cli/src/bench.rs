@@ -6,9 +6,9 @@
 use std::net::SocketAddr;
 
 use anyhow::Result;
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::output::Report;
+use crate::{connect::Connector, output::Report, security::SecurityArgs};
 
 mod ceiling;
 mod connection;
@@ -98,19 +98,55 @@ pub enum Command {
     },
 }
 
-/// Carries out one command.
+/// Carries out one command, unsigned and in plaintext. [`Invocation`] adds credentials and TLS.
 pub async fn run(args: Args) -> Result<Report> {
+    run_with(args, &Connector::default()).await
+}
+
+/// The command line with the flags for credentials and TLS.
+#[derive(Debug)]
+pub struct Invocation {
+    args: Args,
+    security: SecurityArgs,
+}
+
+impl Invocation {
+    /// This process's. Ends the process, with a text, when it cannot be parsed.
+    pub fn of_process() -> Self {
+        let matches = SecurityArgs::added_to(Args::command()).get_matches();
+        let args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        let security =
+            SecurityArgs::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        Self { args, security }
+    }
+
+    /// Whether the output is JSON.
+    pub fn as_json(&self) -> bool {
+        self.args.json
+    }
+
+    /// Carries the command out.
+    pub async fn run(self) -> Result<Report> {
+        run_with(self.args, &self.security.connector()?).await
+    }
+}
+
+async fn run_with(args: Args, connector: &Connector) -> Result<Report> {
     match args.command {
         Command::Produce { load, ceiling, latency } => {
             let load = if latency { load.one_at_a_time() } else { load };
-            scenario::produce(&load, &ceiling, args.json).await
+            scenario::produce(connector, &load, &ceiling, args.json).await
         }
-        Command::Consume { load, consume } => scenario::consume(&load, &consume, args.json).await,
-        Command::Both { load, consume } => scenario::both(&load, &consume, args.json).await,
+        Command::Consume { load, consume } => {
+            scenario::consume(connector, &load, &consume, args.json).await
+        }
+        Command::Both { load, consume } => {
+            scenario::both(connector, &load, &consume, args.json).await
+        }
         Command::SendToReceive { load, round_trip } => {
-            scenario::send_to_receive(&load, &round_trip).await
+            scenario::send_to_receive(connector, &load, &round_trip).await
         }
-        Command::Hop { load, hop } => scenario::hop(&load, &hop, args.json).await,
+        Command::Hop { load, hop } => scenario::hop(connector, &load, &hop, args.json).await,
         Command::Echo { listen, as_child } => echo::serve_until_interrupted(listen, as_child).await,
     }
 }

@@ -1,9 +1,13 @@
 //! Connections to access points.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
-use tonic::transport::{Channel, Endpoint};
+use raftmq_client::{ClientCertificate, ClientConfig, Credentials, Tls, Transport};
+use tonic::{
+    Request,
+    transport::{Channel, Endpoint},
+};
 
 /// How long one address may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -17,22 +21,14 @@ pub fn addresses(list: &str) -> Vec<&str> {
     list.split([';', ',']).map(str::trim).filter(|address| !address.is_empty()).collect()
 }
 
-/// Connects to the first address of the list that accepts, and says which it was.
+/// Connects in plaintext to the first address of the list that accepts, and says which it was.
 pub async fn dial(list: &str) -> Result<(Channel, String)> {
-    let mut refusals = Vec::new();
-    for address in addresses(list) {
-        match dial_one(address).await {
-            Ok(channel) => return Ok((channel, address.to_owned())),
-            Err(error) => refusals.push(format!("{error:#}")),
-        }
-    }
-    if refusals.is_empty() {
-        bail!("no address given; an address is HOST:PORT, for instance 127.0.0.1:9876");
-    }
-    bail!(
-        "{}; is a NameServer or a broker listening there? (for `broker --dev`, give -n 127.0.0.1:8081)",
-        refusals.join("; ")
-    )
+    Connector::default().dial(list).await
+}
+
+/// Connects to `HOST:PORT` over plaintext HTTP/2.
+pub async fn dial_one(address: &str) -> Result<Channel> {
+    Connector::default().dial_one(address).await
 }
 
 /// The socket addresses of `HOST:PORT`; none if it does not resolve in time.
@@ -41,16 +37,93 @@ pub(crate) async fn resolve(address: &str) -> Vec<std::net::SocketAddr> {
     found.into_iter().flatten().flatten().collect()
 }
 
-/// Connects to `HOST:PORT` over plaintext HTTP/2.
-pub async fn dial_one(address: &str) -> Result<Channel> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .with_context(|| format!("{address:?} is not an address such as 127.0.0.1:9876"))?
-        .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_nodelay(true)
-        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-        .initial_stream_window_size(WINDOW_BYTES)
-        .initial_connection_window_size(WINDOW_BYTES);
-    endpoint.connect().await.with_context(|| format!("connect to {address}"))
+/// Opens connections and signs requests. The default is anonymous and plaintext.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Connector {
+    credentials: Option<Arc<Credentials>>,
+    tls: Option<Arc<(Tls, Option<ClientCertificate>)>>,
+    transport: Transport,
+}
+
+impl Connector {
+    pub(crate) fn new(
+        credentials: Option<Credentials>,
+        tls: Tls,
+        certificate: Option<ClientCertificate>,
+    ) -> Result<Self> {
+        let transport = Transport::new(&tls, certificate.as_ref())?;
+        let tls = Some(Arc::new((tls, certificate)));
+        Ok(Self { credentials: credentials.map(Arc::new), tls, transport })
+    }
+
+    /// The same user without TLS.
+    pub(crate) fn plaintext(&self) -> Self {
+        Self { credentials: self.credentials.clone(), ..Self::default() }
+    }
+
+    /// The user that requests are signed as.
+    pub(crate) fn user(&self) -> Option<&str> {
+        self.credentials.as_deref().map(Credentials::access_key)
+    }
+
+    /// A request that is signed with the current time.
+    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(credentials) = &self.credentials {
+            credentials.sign(request.metadata_mut());
+        }
+        request
+    }
+
+    /// The same credentials and TLS set-up for the SDK.
+    pub(crate) fn client_config(&self, list: &str) -> Result<ClientConfig> {
+        let mut config = ClientConfig::new(list)?;
+        if let Some(credentials) = self.credentials.as_deref() {
+            config = config.credentials(credentials.clone());
+        }
+        if let Some((tls, certificate)) = self.tls.as_deref().cloned() {
+            config = config.tls(tls);
+            if let Some(certificate) = certificate {
+                config = config.client_certificate(certificate);
+            }
+        }
+        Ok(config)
+    }
+
+    /// Connects to the first address of the list that accepts, and says which it was.
+    pub(crate) async fn dial(&self, list: &str) -> Result<(Channel, String)> {
+        let mut refusals = Vec::new();
+        for address in addresses(list) {
+            match self.dial_one(address).await {
+                Ok(channel) => return Ok((channel, address.to_owned())),
+                Err(error) => refusals.push(format!("{error:#}")),
+            }
+        }
+        if refusals.is_empty() {
+            bail!("no address given; an address is HOST:PORT, for instance 127.0.0.1:9876");
+        }
+        let refusals = refusals.join("; ");
+        if refusals.contains("TLS handshake") {
+            bail!(
+                "{refusals}; the server needs a certificate for that host from --tls-ca-file's CA"
+            );
+        }
+        bail!(
+            "{refusals}; is a NameServer or a broker listening there? (for `broker --dev`, give -n 127.0.0.1:8081)"
+        )
+    }
+
+    pub(crate) async fn dial_one(&self, address: &str) -> Result<Channel> {
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))
+            .with_context(|| format!("{address:?} is not an address such as 127.0.0.1:9876"))?
+            .connect_timeout(CONNECT_TIMEOUT)
+            .tcp_nodelay(true)
+            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(WINDOW_BYTES);
+        let connected = Box::pin(self.transport.connect(&endpoint)).await;
+        connected.with_context(|| format!("connect to {address}"))
+    }
 }
 
 #[cfg(test)]

@@ -50,11 +50,24 @@ impl Failure {
                 Code::InvalidArgument
                 | Code::NotFound
                 | Code::FailedPrecondition
+                | Code::PermissionDenied
                 | Code::Unauthenticated,
                 None,
             ) => Self::Rejected(text),
-            _ => Self::Unknown(format!("{text} ({:?})", status.code())),
+            _ => Self::Unknown(format!("{text} ({:?}){}", status.code(), broken_by(status))),
         }
+    }
+}
+
+/// The cause of a broken connection. A server that requires TLS, or a client certificate, shows it
+/// only by closing the connection.
+fn broken_by(status: &Status) -> String {
+    let causes = std::iter::successors(std::error::Error::source(status), |cause| cause.source());
+    match causes.last() {
+        Some(cause) if !matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded) => {
+            format!(": {cause} (if the server requires TLS, check the --tls flags)")
+        }
+        _ => String::new(),
     }
 }
 

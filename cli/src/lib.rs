@@ -8,4 +8,6 @@ pub mod bench;
 pub mod connect;
 pub mod failure;
 pub mod output;
+mod security;
 pub mod terminal;
+mod yaml;

@@ -4,10 +4,11 @@ use anyhow::Result;
 use clap::Subcommand;
 
 use super::{
-    Session, allocate, backup, balance, broker_config, change, clone_offsets, cluster, completion,
-    connections, consume_message, consumer_group, consumer_status, dead_letters, export, in_flight,
-    local_cluster, log_level, members, messages, offsets, raft_status, replicas, route,
-    send_message, send_time, snapshot, stats, timers, topic, transaction, write_permission,
+    Session, acl, allocate, backup, balance, broker_config, change, clone_offsets, cluster,
+    completion, connections, consume_message, consumer_group, consumer_status, dead_letters,
+    export, import_acl, in_flight, init_security, local_cluster, log_level, members, messages,
+    offsets, raft_status, replicas, route, send_message, send_time, snapshot, stats, timers, topic,
+    transaction, users, write_permission,
 };
 use crate::output::Report;
 
@@ -181,6 +182,45 @@ pub enum Command {
     /// Writes the settings of brokers as JSON.
     #[command(name = "exportConfigs")]
     ExportConfigs(export::Configs),
+    /// Creates a user.
+    #[command(name = "createUser")]
+    CreateUser(users::Create),
+    /// Changes a user's password, type or status.
+    #[command(name = "updateUser")]
+    UpdateUser(users::Update),
+    /// Deletes a user with its policies.
+    #[command(name = "deleteUser")]
+    DeleteUser(users::Delete),
+    /// Shows a user, without its password.
+    #[command(name = "getUser")]
+    GetUser(users::Get),
+    /// Lists the users.
+    #[command(name = "listUser")]
+    ListUser(users::List),
+    /// Allows or denies actions, replacing the user's policies on the same resources.
+    #[command(name = "createAcl")]
+    CreateAcl(acl::Put),
+    /// The same as createAcl.
+    #[command(name = "updateAcl")]
+    UpdateAcl(acl::Put),
+    /// Deletes a user's policies on some resources, or all of them.
+    #[command(name = "deleteAcl")]
+    DeleteAcl(acl::Delete),
+    /// Shows a user's policies.
+    #[command(name = "getAcl")]
+    GetAcl(acl::Get),
+    /// Lists the policies of all users.
+    #[command(name = "listAcl")]
+    ListAcl(acl::List),
+    /// Creates or replaces a user for each account of a plain_acl.yml (ACL 1.0).
+    #[command(name = "importAcl")]
+    ImportAcl(import_acl::Import),
+    /// Generates the cluster secret, the first user, a CA and certificates.
+    #[command(name = "initSecurity")]
+    InitSecurity(init_security::Init),
+    /// Issues another certificate from the CA that initSecurity generated.
+    #[command(name = "issueCertificate")]
+    IssueCertificate(init_security::Issue),
     /// Runs two NameServers and three brokers on this machine until Ctrl-C.
     #[command(name = "localCluster")]
     LocalCluster(local_cluster::LocalCluster),
@@ -195,6 +235,7 @@ impl Command {
         namesrv: &str,
         as_json: bool,
     ) -> Result<Report> {
+        let client_config = || session.operator.connector.client_config(namesrv);
         match self {
             Self::UpdateTopic(command) => command.run(session).await,
             Self::DeleteTopic(command) => command.run(session).await,
@@ -207,8 +248,8 @@ impl Command {
             Self::WipeWritePerm(command) => command.run(session).await,
             Self::AddWritePerm(command) => command.run(session).await,
             Self::TopicRoute(command) => command.run(session).await,
-            Self::SendMessage(command) => command.run(namesrv).await,
-            Self::ConsumeMessage(command) => command.run(namesrv).await,
+            Self::SendMessage(command) => command.run(client_config()?).await,
+            Self::ConsumeMessage(command) => command.run(client_config()?).await,
             Self::ClusterList(command) => command.run(session).await,
             Self::UpdateSubGroup(command) => command.run(session).await,
             Self::GetConsumerConfig(command) => command.run(session).await,
@@ -247,11 +288,24 @@ impl Command {
             Self::PopInflight(command) => command.run(session).await,
             Self::CloneGroupOffset(command) => command.run(session).await,
             Self::SnapshotNow(command) => command.run(session).await,
-            Self::CheckMsgSendRt(command) => command.run(namesrv).await,
+            Self::CheckMsgSendRt(command) => command.run(client_config()?).await,
             Self::AllocateMq(command) => command.run(session).await,
             Self::TopicClusterList(command) => command.run(session).await,
             Self::ExportConfigs(command) => command.run(session).await,
             Self::ExportMetadata(command) => command.run(session).await,
+            Self::CreateUser(command) => command.run(session).await,
+            Self::UpdateUser(command) => command.run(session).await,
+            Self::DeleteUser(command) => command.run(session).await,
+            Self::GetUser(command) => command.run(session).await,
+            Self::ListUser(command) => command.run(session).await,
+            Self::CreateAcl(command) => command.run(session).await,
+            Self::UpdateAcl(command) => command.run(session).await,
+            Self::DeleteAcl(command) => command.run(session).await,
+            Self::GetAcl(command) => command.run(session).await,
+            Self::ListAcl(command) => command.run(session).await,
+            Self::ImportAcl(command) => command.run(session).await,
+            Self::InitSecurity(command) => command.run(),
+            Self::IssueCertificate(command) => command.run(),
             Self::LocalCluster(command) => command.run(as_json).await,
             Self::Completion(command) => command.run(),
         }

@@ -56,8 +56,7 @@ pub struct Consume {
 
 impl Consume {
     /// Reads without consuming: nothing is committed or held.
-    pub(super) async fn run(self, namesrv: &str) -> Result<Report> {
-        let config = ClientConfig::new(namesrv)?;
+    pub(super) async fn run(self, config: ClientConfig) -> Result<Report> {
         let consumer = PullConsumer::builder(config, self.group.as_str()).begin(Begin::First);
         let consumer = consumer.build().await.map_err(|error| failure(&error))?;
         let read = self.read(&consumer).await;

@@ -13,7 +13,7 @@ use super::{
     Args, manual, rocketmq, run_in,
     when::{self, When},
 };
-use crate::output::Report;
+use crate::{output::Report, security::SecurityArgs};
 
 const TIME_ZONE: &str = "timeZone";
 const CLUSTER: &str = "clusterName";
@@ -65,7 +65,8 @@ impl Invocation {
                     flags.ids().filter_map(|id| flags.try_get_one::<When>(id.as_str()).ok()?);
                 times.for_each(|time| time.warn_if_ambiguous());
             }
-            run_in(self.args(), self.cluster()).await
+            let security = SecurityArgs::from_arg_matches(&self.matches)?;
+            run_in(self.args(), self.cluster(), Some(&security)).await
         };
         when::ZONE.scope(zone, Box::pin(run)).await
     }
@@ -121,7 +122,7 @@ pub(super) fn command() -> clap::Command {
         .allow_hyphen_values(true)
         .value_parser(when::parse_zone)
         .help("Zone of times: local, UTC, +08:00 or Asia/Shanghai [default: UTC]");
-    Args::command().arg(zone).mut_subcommands(|command| {
+    SecurityArgs::added_to(Args::command().arg(zone)).mut_subcommands(|command| {
         let mut command = rocketmq::with_flags(command);
         if SCOPED.contains(&command.get_name()) {
             let is_free = command.get_arguments().all(|arg| arg.get_short() != Some('c'));

@@ -48,7 +48,7 @@ impl Change {
         }
         let mut report = Report::new(json!({ "nodes": nodes }));
         for node in nodes {
-            let channel = connect::dial_one(node).await?;
+            let channel = operator.connector.dial_one(node).await?;
             let request = ChangeLogLevelRequest { level: self.level.to_wire().into() };
             let request = operator.request(request);
             let answer = AdminClient::new(channel).change_log_level(request).await;

@@ -19,7 +19,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{Session, catch_up::CatchUp, raft_status};
-use crate::{connect, failure::Failure, output::Report};
+use crate::{failure::Failure, output::Report};
 
 /// Before a change that was not done is tried again.
 const RETRY: Duration = Duration::from_millis(500);
@@ -271,7 +271,7 @@ impl Drain {
         };
         // The mark is the node's own, so it is asked itself.
         let address = &member.client_address;
-        let channel = connect::dial_one(address).await?;
+        let channel = session.operator.connector.dial_one(address).await?;
         let broker_name = broker.to_string();
         let request = session.operator.request(DrainRequest { broker_name, node_id, on });
         let answer = AdminClient::new(channel).drain(request).await;

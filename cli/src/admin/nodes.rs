@@ -5,7 +5,7 @@ use clap::Args;
 use proto::admin::GroupStatus;
 
 use super::{Session, cluster};
-use crate::{connect, failure::Failure};
+use crate::failure::Failure;
 
 /// Without either: every broker.
 #[derive(Debug, Default, Args)]
@@ -78,7 +78,7 @@ impl Chosen {
 impl Node {
     /// A session with this very node, for who has the other one.
     pub(super) async fn session(&self, through: &Session) -> Result<Session> {
-        let channel = connect::dial_one(&self.address).await?;
+        let channel = through.operator.connector.dial_one(&self.address).await?;
         Ok(Session::new(channel, self.address.clone(), through.operator.clone()))
     }
 

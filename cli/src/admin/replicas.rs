@@ -13,13 +13,9 @@ use proto::{
     },
 };
 use serde_json::{Value, json};
-use tonic::Request;
 
-use super::{CALL_TIMEOUT, Session, progress, raft_status};
-use crate::{
-    connect,
-    output::{Report, Rows},
-};
+use super::{Session, operator::Operator, progress, raft_status};
+use crate::output::{Report, Rows};
 
 const NOT_COMPARED: &str = "not compared";
 /// How long a replica may be silent while it reads one segment.
@@ -69,7 +65,7 @@ impl Verify {
             group.members =
                 nodes.map(|node| known(node.node_id).cloned().unwrap_or(node)).collect();
             group.leader_id = status.leader_id;
-            let (index, replicas) = self.read(group, &read).await?;
+            let (index, replicas) = self.read(&session.operator, group, &read).await?;
             let verdicts = compare(&replicas);
             for (replica, verdict) in replicas.iter().zip(&verdicts) {
                 let digest = match &replica.digest {
@@ -100,34 +96,47 @@ impl Verify {
         Ok(if equal { report } else { report.failing(why) })
     }
 
-    async fn read(&self, group: &GroupStatus, bar: &ProgressBar) -> Result<(u64, Vec<Replica>)> {
+    async fn read(
+        &self,
+        operator: &Operator,
+        group: &GroupStatus,
+        bar: &ProgressBar,
+    ) -> Result<(u64, Vec<Replica>)> {
         let leader = group.members.iter().find(|node| node.node_id == group.leader_id);
         let leader = leader.with_context(|| format!("{} has no leader", group.broker_name))?;
-        let mut client = ReplicasClient::new(connect::dial_one(&leader.client_address).await?);
-        let mut request = Request::new(MarkRequest {});
-        request.set_timeout(CALL_TIMEOUT);
+        let mut client =
+            ReplicasClient::new(operator.connector.dial_one(&leader.client_address).await?);
+        let request = operator.request(MarkRequest {});
         let index = client.mark(request).await.context("mark a place in the log")?;
         let index = index.into_inner().index;
-        let all = group.members.iter().map(|node| self.read_one(node, index, bar));
+        let all = group.members.iter().map(|node| self.read_one(operator, node, index, bar));
         Ok((index, futures::future::join_all(all).await))
     }
 
-    async fn read_one(&self, node: &NodeStatus, index: u64, bar: &ProgressBar) -> Replica {
+    async fn read_one(
+        &self,
+        operator: &Operator,
+        node: &NodeStatus,
+        index: u64,
+        bar: &ProgressBar,
+    ) -> Replica {
         let mut segments = BTreeMap::new();
-        let digest = self.read_into(node, index, &mut segments, bar).await;
+        let digest = self.read_into(operator, node, index, &mut segments, bar).await;
         let (node, address) = (node.node_id, node.client_address.clone());
         Replica { node, address, digest, segments }
     }
 
     async fn read_into(
         &self,
+        operator: &Operator,
         node: &NodeStatus,
         index: u64,
         segments: &mut BTreeMap<u64, Segment>,
         bar: &ProgressBar,
     ) -> Result<String> {
-        let channel = connect::dial_one(&node.client_address).await?;
-        let request = ReadRequest { index, digest_only: self.digest_only };
+        let channel = operator.connector.dial_one(&node.client_address).await?;
+        let request =
+            operator.lasting_request(ReadRequest { index, digest_only: self.digest_only });
         let call = ReplicasClient::new(channel).read(request).await;
         let mut parts =
             call.map_err(|status| anyhow::anyhow!("{}", status.message()))?.into_inner();

@@ -17,30 +17,22 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("cleanExpiredCQ", "not needed: what a topic no longer keeps leaves the queues with it"),
     ("cleanUnusedTopic", "not needed: deleteTopic removes all that a topic had"),
     ("clusterRT", "checkMsgSendRT shows how long sends take"),
-    ("copyAcl", ACCESS),
-    ("copyUser", ACCESS),
-    ("createAcl", ACCESS),
-    ("createUser", ACCESS),
-    ("deleteAcl", ACCESS),
+    ("copyAcl", NO_COPY),
+    ("copyUser", NO_COPY),
     ("deleteExpiredCommitLog", "not needed: old messages go by themselves, see updateTopic"),
     ("deleteKvConfig", NO_KV),
-    ("deleteUser", ACCESS),
     ("dumpCompactionLog", "there are no compacted topics"),
     ("electMaster", "transferLeader -b BROKER -i NODE has another replica lead"),
     ("exportMetadataInRocksDB", "exportMetadata, or backup for everything"),
     ("exportMetrics", "brokerStatus --json and statsAll --json; Prometheus reads /metrics"),
     ("exportPopRecord", "popInflight -g GROUP lists deliveries that are not acknowledged"),
-    ("getAcl", ACCESS),
     ("getBrokerEpoch", "raftStatus -b BROKER shows the term, and how far each replica has come"),
     ("getColdDataFlowCtrInfo", NO_COLD),
     ("getControllerConfig", NO_CONTROLLER),
     ("getControllerMetaData", NO_CONTROLLER),
     ("getNamesrvConfig", "namesrv --print-config, with the flags and the file that it runs with"),
     ("getSyncStateSet", "raftStatus -b BROKER shows which replicas have caught up"),
-    ("getUser", ACCESS),
     ("haStatus", "raftStatus -b BROKER shows how far each replica has come"),
-    ("listAcl", ACCESS),
-    ("listUser", ACCESS),
     ("producer", "producerConnection lists the producers of all brokers"),
     ("queryCq", "queryMsgByOffset -t TOPIC -b BROKER -i QUEUE -o OFFSET shows what is there"),
     ("remappingStaticTopic", NO_STATIC),
@@ -52,7 +44,6 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("setCommitLogReadAheadMode", "there is nothing to set: the log is read as it is needed"),
     ("setConsumeMode", "not needed: each consumer asks for what it wants, and progress is one"),
     ("startMonitoring", "docs/operations/alerts.yml has rules for Prometheus"),
-    ("updateAcl", ACCESS),
     ("updateColdDataFlowCtrGroupConfig", NO_COLD),
     ("updateControllerConfig", NO_CONTROLLER),
     ("updateKvConfig", NO_KV),
@@ -61,11 +52,9 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("updateStaticTopic", NO_STATIC),
     ("updateSubGroupList", "updateSubGroup, once for each"),
     ("updateTopicList", "updateTopic, once for each"),
-    ("updateUser", ACCESS),
 ];
 
-const ACCESS: &str =
-    "there are no users: a secret keeps administration, see --secret-file and admin.secret_file";
+const NO_COPY: &str = "not needed: users and policies reach every broker of the cluster";
 const NO_KV: &str = "NameServers keep nothing: settings are those of topics, groups and brokers";
 const NO_COLD: &str = "reading old messages has no limit of its own; updateQuota -g GROUP has one";
 const NO_CONTROLLER: &str = "there is no controller: replicas elect their leader, see raftStatus";

@@ -10,9 +10,8 @@ use proto::{
     },
 };
 use serde_json::{Value, json};
-use tonic::Request;
 
-use super::{CALL_TIMEOUT, Session};
+use super::Session;
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -28,9 +27,9 @@ impl Route {
     /// What a client is told that asks the same address.
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let topic = Resource { name: self.topic.to_string(), ..Resource::default() };
-        let mut request =
-            Request::new(QueryRouteRequest { topic: Some(topic), ..Default::default() });
-        request.set_timeout(CALL_TIMEOUT);
+        let request = session
+            .operator
+            .request(QueryRouteRequest { topic: Some(topic), ..Default::default() });
         let mut client = MessagingServiceClient::new(session.channel.clone());
         let answer = client.query_route(request).await;
         let answer =

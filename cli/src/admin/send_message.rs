@@ -47,11 +47,11 @@ fn property(text: &str) -> Result<(String, String), String> {
 
 impl Send {
     /// As any producer would, with its retries.
-    pub(super) async fn run(self, namesrv: &str) -> Result<Report> {
+    pub(super) async fn run(self, config: ClientConfig) -> Result<Report> {
         if self.body.is_empty() {
             bail!("a message has a body; give one by -p");
         }
-        let producer = Producer::builder(ClientConfig::new(namesrv)?).topic(self.topic.as_str());
+        let producer = Producer::builder(config).topic(self.topic.as_str());
         let producer = producer.build().await.map_err(|error| failure(&error))?;
         let topic = self.topic.clone();
         let receipt = producer.send(self.message()).await.map_err(|error| failure(&error));

@@ -28,8 +28,8 @@ pub struct Check {
 
 impl Check {
     /// The first send, which finds the route, is timed by itself.
-    pub(super) async fn run(self, namesrv: &str) -> Result<Report> {
-        let producer = Producer::builder(ClientConfig::new(namesrv)?).topic(self.topic.as_str());
+    pub(super) async fn run(self, config: ClientConfig) -> Result<Report> {
+        let producer = Producer::builder(config).topic(self.topic.as_str());
         let producer = producer.build().await.map_err(|error| failure(&error))?;
         let body = "x".repeat(usize::try_from(self.size)?);
         let bar = progress::bar("sends", self.amount);

@@ -11,13 +11,14 @@ use proto::{
 use tonic::{Code, Request, Status, metadata::AsciiMetadataValue, transport::Channel};
 
 use super::{streamed::Pipe, template::Run};
-use crate::connect;
+use crate::connect::Connector;
 
 /// One client: a connection and the id that its requests carry.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
     pub(super) rpc: MessagingServiceClient<Channel>,
     channel: Channel,
+    connector: Connector,
     pipe: Option<Pipe>,
     id: AsciiMetadataValue,
     timeout: Duration,
@@ -26,15 +27,16 @@ pub(super) struct Client {
 impl Client {
     /// Opens this many connections to one address of the list, and says which.
     pub(super) async fn open(
+        connector: &Connector,
         list: &str,
         count: usize,
         run: Run,
         timeout: Duration,
     ) -> Result<(Vec<Self>, String)> {
-        let (first, address) = connect::dial(list).await?;
+        let (first, address) = connector.dial(list).await?;
         let mut channels = vec![first];
         while channels.len() < count {
-            channels.push(connect::dial_one(&address).await?);
+            channels.push(connector.dial_one(&address).await?);
         }
         let client = |(n, channel): (usize, Channel)| {
             let id = format!("mqbench@{}@{:016x}@{n}", std::process::id(), run.id());
@@ -42,7 +44,7 @@ impl Client {
                 .max_decoding_message_size(limits::GRPC_BYTES)
                 .max_encoding_message_size(limits::GRPC_BYTES);
             let id = id.parse().expect("digits and signs");
-            Self { rpc, channel, pipe: None, id, timeout }
+            Self { rpc, channel, connector: connector.clone(), pipe: None, id, timeout }
         };
         Ok((channels.into_iter().enumerate().map(client).collect(), address))
     }
@@ -53,7 +55,7 @@ impl Client {
     }
 
     pub(super) fn request_within<T>(&self, body: T, timeout: Duration) -> Request<T> {
-        let mut request = Request::new(body);
+        let mut request = self.connector.request(body);
         request.metadata_mut().insert(header::CLIENT_ID, self.id.clone());
         request.metadata_mut().insert(header::LANGUAGE, AsciiMetadataValue::from_static("RUST"));
         request.set_timeout(timeout);
@@ -92,7 +94,10 @@ impl Client {
         let open = async {
             let mut replies =
                 self.rpc.clone().telemetry(self.request_without_end(commands)).await?.into_inner();
-            replies.message().await?;
+            let status = replies.message().await?.and_then(|reply| reply.status);
+            if let Some(denied) = status.filter(|status| status.code() == v2::Code::Unauthorized) {
+                return Err(Status::unauthenticated(denied.message));
+            }
             tokio::spawn(async move { while let Ok(Some(_)) = replies.message().await {} });
             Ok::<(), Status>(())
         };
@@ -136,7 +141,10 @@ impl Client {
                 "there is no topic {topic}: create it with `mqadmin updateTopic -t {topic}`, or \
                  let mqbench do it with --create-topic 8"
             ),
-            Err(code) => bail!("the route of topic {topic} was refused: {code}"),
+            Err(code) => {
+                let reason = answer.status.unwrap_or_default().message;
+                bail!("the route of topic {topic} was refused: {code}: {reason}")
+            }
         }
     }
 }

@@ -15,7 +15,7 @@ use serde::Serialize;
 use tonic::Request;
 
 use super::load::{Flush, LoadArgs};
-use crate::{connect, failure::Failure};
+use crate::{connect::Connector, failure::Failure};
 
 /// No question to the cluster waits longer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,14 +36,14 @@ impl Facts {
     }
 
     /// What the cluster tells, or else what the flags say.
-    pub(super) async fn gather(address: &str, load: &LoadArgs) -> Self {
+    pub(super) async fn gather(connector: &Connector, address: &str, load: &LoadArgs) -> Self {
         // Another product, or an echo, has no such service; the flags are for that.
-        let groups = broker_groups(address).await.unwrap_or_default();
+        let groups = broker_groups(connector, address).await.unwrap_or_default();
         let voters = |group: &GroupStatus| group.members.iter().filter(|node| node.voter).count();
         let replicas = groups.iter().map(voters).min().and_then(|n| u32::try_from(n).ok());
         let mut flush = Vec::new();
         for group in &groups {
-            flush.push(flush_of(group).await);
+            flush.push(flush_of(connector, group).await);
         }
         Self {
             replicas: replicas.filter(|&n| n > 0).or(load.replicas),
@@ -65,12 +65,12 @@ fn summary(known: &[String], flag: Option<Flush>) -> String {
 }
 
 /// A broker's flush mode; one of its own replicas knows it, others may not.
-async fn flush_of(group: &GroupStatus) -> String {
+async fn flush_of(connector: &Connector, group: &GroupStatus) -> String {
     if !group.flush.is_empty() {
         return group.flush.clone();
     }
     let Some(leader) = leader_address(group) else { return String::new() };
-    let groups = broker_groups(leader).await.unwrap_or_default();
+    let groups = broker_groups(connector, leader).await.unwrap_or_default();
     let own = groups.into_iter().find(|own| own.broker_name == group.broker_name);
     own.map(|own| own.flush).unwrap_or_default()
 }
@@ -83,19 +83,28 @@ pub(super) fn leader_address(group: &GroupStatus) -> Option<&str> {
 }
 
 /// The broker groups that the node at this address knows.
-pub(super) async fn broker_groups(address: &str) -> Result<Vec<GroupStatus>> {
-    let mut client = AdminClient::new(connect::dial_one(address).await?);
-    let answer = client.cluster_status(request(ClusterStatusRequest {})).await;
+pub(super) async fn broker_groups(
+    connector: &Connector,
+    address: &str,
+) -> Result<Vec<GroupStatus>> {
+    let mut client = AdminClient::new(connector.dial_one(address).await?);
+    let answer = client.cluster_status(request(connector, ClusterStatusRequest {})).await;
     let answer = answer.map_err(|status| Failure::of_status(&status, address))?.into_inner();
     Failure::of(answer.error)?;
     Ok(answer.groups)
 }
 
 /// Creates the topic on all brokers unless it exists.
-pub(super) async fn ensure_topic(address: &str, topic: &Topic, queues: u32) -> Result<()> {
-    let mut client = AdminClient::new(connect::dial_one(address).await?);
+pub(super) async fn ensure_topic(
+    connector: &Connector,
+    address: &str,
+    topic: &Topic,
+    queues: u32,
+) -> Result<()> {
+    let mut client = AdminClient::new(connector.dial_one(address).await?);
     let refused = |status| Failure::of_status(&status, address);
-    let known = client.list_topics(request(ListTopicsRequest {})).await.map_err(refused)?;
+    let known =
+        client.list_topics(request(connector, ListTopicsRequest {})).await.map_err(refused)?;
     let known = known.into_inner();
     Failure::of(known.error).context("list the topics")?;
     let is_it = |config: &TopicConfig| config.topic == topic.as_str();
@@ -109,21 +118,24 @@ pub(super) async fn ensure_topic(address: &str, topic: &Topic, queues: u32) -> R
         accepts: vec![v2::MessageType::Normal as i32],
     };
     let put = PutTopicRequest { config: Some(config), ..Default::default() };
-    let answer = client.put_topic(request(put)).await.map_err(refused)?.into_inner();
+    let answer = client.put_topic(request(connector, put)).await.map_err(refused)?.into_inner();
     Failure::of(answer.error).with_context(|| format!("create topic {topic}"))?;
     Ok(())
 }
 
-fn request<T>(body: T) -> Request<T> {
-    let mut request = Request::new(body);
+fn request<T>(connector: &Connector, body: T) -> Request<T> {
+    let mut request = connector.request(body);
     request.set_timeout(CALL_TIMEOUT);
     request
 }
 
 /// The leader of the only broker group, and another node of it.
-pub(super) async fn leader_and_other(address: &str) -> Result<(String, String)> {
+pub(super) async fn leader_and_other(
+    connector: &Connector,
+    address: &str,
+) -> Result<(String, String)> {
     const SAY: &str = "say which with --leader and --access-point";
-    let groups = broker_groups(address).await.context(SAY)?;
+    let groups = broker_groups(connector, address).await.context(SAY)?;
     let [group] = groups.as_slice() else {
         bail!("{address} knows {} brokers, not one; {SAY}", groups.len());
     };

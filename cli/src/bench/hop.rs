@@ -4,6 +4,7 @@ use anyhow::Result;
 use clap::Args;
 
 use super::facts;
+use crate::connect::Connector;
 
 #[derive(Clone, Debug, Args)]
 pub struct HopArgs {
@@ -17,10 +18,14 @@ pub struct HopArgs {
 
 impl HopArgs {
     /// The leader, and a node that forwards.
-    pub(super) async fn find(&self, endpoint: &str) -> Result<(String, String)> {
+    pub(super) async fn find(
+        &self,
+        connector: &Connector,
+        endpoint: &str,
+    ) -> Result<(String, String)> {
         match (&self.leader, &self.access_point) {
             (Some(leader), Some(access_point)) => Ok((leader.clone(), access_point.clone())),
-            _ => facts::leader_and_other(endpoint).await,
+            _ => facts::leader_and_other(connector, endpoint).await,
         }
     }
 }

@@ -24,7 +24,7 @@ use super::{
     round_trip::{self, RoundTripArgs},
     template::Run,
 };
-use crate::output::Report;
+use crate::{connect::Connector, output::Report};
 
 /// How long a new topic may take to appear in the routes.
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,11 +40,11 @@ struct Target {
 }
 
 impl Target {
-    async fn prepare(load: &LoadArgs) -> Result<Self> {
+    async fn prepare(connector: &Connector, load: &LoadArgs) -> Result<Self> {
         load.check()?;
         let run = Run::new();
         let (mut clients, address) =
-            Client::open(&load.endpoint, load.connections, run, load.timeout).await?;
+            Client::open(connector, &load.endpoint, load.connections, run, load.timeout).await?;
         if load.streamed {
             for client in &mut clients {
                 client.stream().await?;
@@ -53,11 +53,11 @@ impl Target {
         let queues = match load.create_topic {
             None => clients[0].route(&load.topic).await?,
             Some(queues) => {
-                facts::ensure_topic(&address, &load.topic, queues.get()).await?;
+                facts::ensure_topic(connector, &address, &load.topic, queues.get()).await?;
                 wait_for_route(&clients[0], load).await?
             }
         };
-        let facts = Facts::gather(&address, load).await;
+        let facts = Facts::gather(connector, &address, load).await;
         Ok(Self { address, clients, queues, facts, run })
     }
 
@@ -92,11 +92,12 @@ async fn wait_for_route(client: &Client, load: &LoadArgs) -> Result<Vec<v2::Mess
 }
 
 pub(super) async fn produce(
+    connector: &Connector,
     load: &LoadArgs,
     ceiling: &CeilingArgs,
     as_json: bool,
 ) -> Result<Report> {
-    let target = Target::prepare(load).await?;
+    let target = Target::prepare(connector, load).await?;
     let progress = Progress::new(as_json);
     let mut figures = Figures::new(disk::measure(&load.disk).await?);
     let produced = target.produce(load, &progress).await?;
@@ -105,7 +106,10 @@ pub(super) async fn produce(
     if let Some(ceiling) = Ceiling::find(ceiling).await? {
         let load =
             LoadArgs { endpoint: ceiling.address.clone(), create_topic: None, ..load.clone() };
-        let echo = Target { facts: Facts::of_an_echo(), ..Target::prepare(&load).await? };
+        let echo = Target {
+            facts: Facts::of_an_echo(),
+            ..Target::prepare(&connector.plaintext(), &load).await?
+        };
         let highest = echo.produce(&load, &progress).await?;
         let highest = echo.figure("send to an echo", &load, &highest);
         figures.push(highest.clone());
@@ -114,9 +118,14 @@ pub(super) async fn produce(
     Ok(figures.into_report())
 }
 
-pub(super) async fn consume(load: &LoadArgs, args: &ConsumeArgs, as_json: bool) -> Result<Report> {
+pub(super) async fn consume(
+    connector: &Connector,
+    load: &LoadArgs,
+    args: &ConsumeArgs,
+    as_json: bool,
+) -> Result<Report> {
     args.check()?;
-    let target = Target::prepare(load).await?;
+    let target = Target::prepare(connector, load).await?;
     let mut figures = Figures::new(disk::measure(&load.disk).await?);
     for client in &target.clients {
         client.subscribe(&args.group, &load.topic).await?;
@@ -150,11 +159,17 @@ pub(super) async fn consume(load: &LoadArgs, args: &ConsumeArgs, as_json: bool) 
     Ok(figures.into_report())
 }
 
-pub(super) async fn both(load: &LoadArgs, args: &ConsumeArgs, as_json: bool) -> Result<Report> {
+pub(super) async fn both(
+    connector: &Connector,
+    load: &LoadArgs,
+    args: &ConsumeArgs,
+    as_json: bool,
+) -> Result<Report> {
     args.check()?;
-    let target = Target::prepare(load).await?;
+    let target = Target::prepare(connector, load).await?;
     let (receiving, _) =
-        Client::open(&target.address, load.connections, target.run, load.timeout).await?;
+        Client::open(connector, &target.address, load.connections, target.run, load.timeout)
+            .await?;
     let mut figures = Figures::new(disk::measure(&load.disk).await?);
     for client in &receiving {
         client.subscribe(&args.group, &load.topic).await?;
@@ -212,12 +227,17 @@ pub(super) async fn both(load: &LoadArgs, args: &ConsumeArgs, as_json: bool) -> 
     Ok(report)
 }
 
-pub(super) async fn send_to_receive(load: &LoadArgs, args: &RoundTripArgs) -> Result<Report> {
+pub(super) async fn send_to_receive(
+    connector: &Connector,
+    load: &LoadArgs,
+    args: &RoundTripArgs,
+) -> Result<Report> {
     args.consume.check()?;
     let load = &load.clone().one_at_a_time();
-    let target = Target::prepare(load).await?;
+    let target = Target::prepare(connector, load).await?;
     // The waiting polls get a connection of their own.
-    let (waiting, _) = Client::open(&target.address, 1, target.run, load.timeout).await?;
+    let (waiting, _) =
+        Client::open(connector, &target.address, 1, target.run, load.timeout).await?;
     let mut figures = Figures::new(disk::measure(&load.disk).await?);
     let began = Instant::now();
     let trips =
@@ -231,14 +251,19 @@ pub(super) async fn send_to_receive(load: &LoadArgs, args: &RoundTripArgs) -> Re
     Ok(figures.into_report())
 }
 
-pub(super) async fn hop(load: &LoadArgs, args: &HopArgs, as_json: bool) -> Result<Report> {
-    let (leader, other) = args.find(&load.endpoint).await?;
+pub(super) async fn hop(
+    connector: &Connector,
+    load: &LoadArgs,
+    args: &HopArgs,
+    as_json: bool,
+) -> Result<Report> {
+    let (leader, other) = args.find(connector, &load.endpoint).await?;
     let progress = Progress::new(as_json);
     let mut figures = Figures::new(disk::measure(&load.disk).await?);
     let mut measured = Vec::new();
     for (what, address) in [("send to the leader", leader), ("send to another node", other)] {
         let load = LoadArgs { endpoint: address, ..load.clone() };
-        let target = Target::prepare(&load).await.context(what)?;
+        let target = Target::prepare(connector, &load).await.context(what)?;
         let produced = target.produce(&load, &progress).await.context(what)?;
         let figure = target.figure(what, &load, &produced);
         figures.push(figure.clone());

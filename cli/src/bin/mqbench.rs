@@ -2,12 +2,11 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use cli::{bench, terminal};
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let args = bench::Args::parse();
-    let as_json = args.json;
-    terminal::finish("mqbench", bench::run(args).await, as_json)
+    let invocation = bench::Invocation::of_process();
+    let as_json = invocation.as_json();
+    terminal::finish("mqbench", invocation.run().await, as_json)
 }

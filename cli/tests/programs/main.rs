@@ -4,4 +4,5 @@ mod cluster;
 mod mqadmin;
 mod mqbench;
 mod mqbench_consume;
+mod security;
 mod shelf;

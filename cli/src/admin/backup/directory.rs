@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -55,6 +55,7 @@ impl Directory {
         for part in [path.to_owned(), path.join(STATE), path.join(LOG)] {
             fs::create_dir_all(&part).with_context(|| format!("create {}", part.display()))?;
         }
+        restrict(path)?;
         let at = path.join(LOCK);
         let lock = OpenOptions::new().create(true).truncate(false).write(true).open(&at);
         let lock = lock.with_context(|| format!("open {}", at.display()))?;
@@ -227,6 +228,22 @@ fn load(dir: &Path) -> Result<Option<Manifest>> {
     }
 }
 
+/// A backup holds secret keys, so only its owner may read it. A directory that also holds other
+/// files keeps its mode: the secrets are in the two subdirectories.
+fn restrict(dir: &Path) -> Result<()> {
+    let mut entries = fs::read_dir(dir).with_context(|| format!("read {}", dir.display()))?;
+    let ours =
+        |name: &std::ffi::OsStr| [STATE, LOG, MANIFEST, FRESH, LOCK].iter().any(|own| name == *own);
+    let exclusive = entries.all(|entry| entry.is_ok_and(|entry| ours(&entry.file_name())));
+    for part in
+        [dir.join(STATE), dir.join(LOG)].into_iter().chain(exclusive.then(|| dir.to_owned()))
+    {
+        fs::set_permissions(&part, fs::Permissions::from_mode(0o700))
+            .with_context(|| format!("make {} readable by its owner alone", part.display()))?;
+    }
+    Ok(())
+}
+
 fn len_of(path: &Path) -> Result<Option<u64>> {
     match fs::metadata(path) {
         Ok(found) => Ok(Some(found.len())),
@@ -316,6 +333,18 @@ mod tests {
         }
         directory.commit(&offer).unwrap();
         received
+    }
+
+    #[test]
+    fn only_the_owner_may_read_a_backup() {
+        let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+        let shared = tempfile::tempdir().unwrap();
+        fs::set_permissions(shared.path(), fs::Permissions::from_mode(0o755)).unwrap();
+        let own = shared.path().join("broker-a");
+        for (dir, expected) in [(own.as_path(), 0o700), (shared.path(), 0o755)] {
+            Directory::open(dir).unwrap();
+            assert_eq!([dir, &dir.join(STATE), &dir.join(LOG)].map(mode), [expected, 0o700, 0o700]);
+        }
     }
 
     #[test]

@@ -16,7 +16,7 @@ use serde_json::json;
 use tonic::transport::Channel;
 
 use super::{Session, operator::Operator};
-use crate::{bench::units::size, connect, failure::Failure, output::Report};
+use crate::{bench::units::size, failure::Failure, output::Report};
 
 mod directory;
 mod take;
@@ -85,7 +85,7 @@ impl Backup {
     /// Whom to copy, and up to where it has to reach.
     async fn source(&self, session: &Session) -> Result<(Channel, String, u64)> {
         if self.without_leader {
-            let channel = connect::dial_one(&session.address).await?;
+            let channel = session.operator.connector.dial_one(&session.address).await?;
             return Ok((channel, session.address.clone(), 0));
         }
         let groups = session.broker_groups().await?;
@@ -122,7 +122,7 @@ impl Backup {
         };
         let mut refusals = Vec::new();
         for node in candidates {
-            match connect::dial_one(&node.client_address).await {
+            match session.operator.connector.dial_one(&node.client_address).await {
                 Ok(channel) => return Ok((channel, node.client_address.clone(), index)),
                 Err(error) => refusals.push(format!("{error:#}")),
             }
@@ -141,7 +141,7 @@ fn member(group: &GroupStatus, id: u64) -> Option<&NodeStatus> {
 
 /// Everything that was acknowledged before this call is in a copy that reaches up to this entry.
 async fn mark(operator: &Operator, leader: &str, broker: &BrokerName) -> Result<u64> {
-    let channel = connect::dial_one(leader).await?;
+    let channel = operator.connector.dial_one(leader).await?;
     let request = operator.request(MarkRequest { broker_name: broker.to_string() });
     let answer = BackupClient::new(channel).mark(request).await;
     let answer = answer.map_err(|status| Failure::of_status(&status, leader));
