@@ -26,7 +26,7 @@ TEST_FLAGS := --test-threads $(TEST_THREADS) $(if $(filter 0,$(shell id -u)),--i
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help demo cluster install test test-long test-clients lint fix check bench bench-clients \
-	bench-long jepsen doc dist package release build programs clients packages packages-clients packages-faults
+	bench-acl bench-long jepsen doc dist package release build programs clients packages packages-clients packages-faults
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -76,6 +76,10 @@ bench: packages ## benchmark a cluster on this machine against a gRPC echo serve
 bench-clients: packages-clients ## benchmark the SDK against the official Rust client
 	$(BUILD_RELEASE) --bin bench_clients
 	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_clients"
+
+bench-acl: packages ## benchmark sends with 10,000 enforced policies against sends without
+	$(BUILD_RELEASE) --bin bench_acl
+	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_acl"
 
 bench-long: packages ## benchmark large logs; half an hour and 45 GiB of disk (SCENARIO=NAME, SCALE=0.01)
 	$(BUILD_RELEASE) --bin bench_long

@@ -68,3 +68,6 @@ fn build() -> PathBuf {
     assert!(status.success(), "the binaries under test do not build");
     target().join("programs")
 }
+
+/// The feature level that these binaries understand.
+pub const LEVEL: u32 = 3;

@@ -246,13 +246,18 @@ impl Cluster {
 
     /// Starts a further broker group of this many replicas and waits for its leader.
     pub async fn add_group(&mut self, brokers: usize) -> &BrokerGroup {
-        let beside = |_| Addresses::beside(self.host.free_port(), self.host);
-        let addresses: Vec<_> = (0..brokers).map(beside).collect();
-        self.describe_group(&addresses);
-        let group = self.groups.last().expect("it was added");
+        let group = self.lay_out_group(brokers);
         group.start();
         group.leader().await;
         group
+    }
+
+    /// Describes a further broker group and starts nothing.
+    pub fn lay_out_group(&mut self, brokers: usize) -> &BrokerGroup {
+        let beside = |_| Addresses::beside(self.host.free_port(), self.host);
+        let addresses: Vec<_> = (0..brokers).map(beside).collect();
+        self.describe_group(&addresses);
+        self.groups.last().expect("it was added")
     }
 
     /// Starts a further replica of the first group, which waits to be added. It is told of every

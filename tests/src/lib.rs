@@ -32,6 +32,7 @@ pub mod producer;
 pub mod rocketmq;
 pub mod scale;
 pub mod scratch;
+pub mod security;
 pub mod tls;
 pub mod wall_clock;
 pub mod written;

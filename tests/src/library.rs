@@ -101,11 +101,25 @@ impl Library {
     /// # Panics
     /// When the client is not installed and cannot be, or does not start.
     pub async fn open(language: Language, access_point: &str, directory: &Path) -> Self {
+        Self::open_with(language, access_point, directory, &[]).await
+    }
+
+    /// The same with these environment variables.
+    ///
+    /// # Panics
+    /// As [`Self::open`].
+    pub async fn open_with(
+        language: Language,
+        access_point: &str,
+        directory: &Path,
+        environment: &[(&str, &str)],
+    ) -> Self {
         let home = directory.join(format!("library-{}", language.name()));
         fs::create_dir_all(&home).expect("a home for the client");
         let errors = home.join("stderr");
         let mut command = language.command();
         command.args(["serve", "--endpoints", access_point]).env("HOME", &home);
+        command.envs(environment.iter().copied());
         let file = fs::File::create(&errors).expect("a log file");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(file);
         let mut child = command.kill_on_drop(true).spawn().expect("the client starts");

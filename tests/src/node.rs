@@ -6,10 +6,11 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use raftmq_client::Credentials;
 
 use crate::address::Host;
 use crate::binaries;
@@ -52,6 +53,8 @@ pub struct Node {
     pub addresses: Addresses,
     directory: PathBuf,
     process: Mutex<Process>,
+    /// For the digest, in a cluster that enforces.
+    credentials: OnceLock<Credentials>,
 }
 
 impl Node {
@@ -73,6 +76,7 @@ impl Node {
             addresses,
             directory,
             process: Mutex::new(Process::new(name, program, all, log)),
+            credentials: OnceLock::new(),
         }
     }
 
@@ -207,9 +211,14 @@ impl Node {
         Rpc::new(self.addresses.client)
     }
 
+    /// Makes [`Self::digest`] sign as this user.
+    pub fn sign_as(&self, user: Credentials) {
+        self.credentials.get_or_init(|| user);
+    }
+
     /// The digest of the state that this node has applied, and up to which index.
     pub async fn digest(&self) -> Result<(u64, String)> {
-        let mut admin = self.rpc().admin();
+        let mut admin = self.rpc().signing(self.credentials.get().cloned()).signed_admin();
         let answer = admin.digest(proto::admin::DigestRequest {}).await?.into_inner();
         Ok((answer.applied_index, answer.digest))
     }

@@ -10,6 +10,9 @@ mod scenarios;
 #[path = "cluster/sdk_features/features/mod.rs"]
 mod features;
 
+#[path = "cluster/security/official.rs"]
+mod signing;
+
 use std::time::Duration;
 
 use jepsen::History;
@@ -81,6 +84,11 @@ async fn the_go_client_works() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_large_library_finds_what_it_expects() {
     scenarios::run(&LARGE).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_clients_sign_and_are_refused_without_permission() {
+    signing::sign_and_are_refused(&LARGE).await;
 }
 
 #[test]

@@ -651,3 +651,18 @@ fn commands_of_level_2() {
     );
     assert_eq!([0x17, 0x18].map(level::since), [2, 2]);
 }
+
+#[test]
+fn commands_of_level_3() {
+    let account = proto::users::Account {
+        secret: Some(proto::users::Secret { key: "s".into() }),
+        super_user: true,
+        ..Default::default()
+    };
+    let record = proto::users::Record { name: "a".into(), version: 9, account: Some(account) };
+    check(
+        &Command::PutUser(PutUser { record, base_version: 8 }),
+        "6e 0000000000000008 0e 0a0161 1009 1a07 0a030a0173 1001",
+    );
+    assert_eq!(level::since(0x6e), 3);
+}

@@ -1,11 +1,14 @@
-//! Commands that touch no message: settings of running brokers, marks, and levels.
+//! Commands that touch no message: settings of running brokers, users, marks, and levels.
 
 use std::collections::BTreeMap;
 
-use broker::command::{Command, Mark, Outcome, PutLiveSetting, RaiseLevel, Rejection, level};
+use broker::command::{
+    Command, Mark, Outcome, PutLiveSetting, PutUser, RaiseLevel, Rejection, level,
+};
 use broker::state::{Digest, State};
 use commitlog::position::LogIndex;
 use proptest::prelude::*;
+use proto::users::{Account, Record};
 
 use crate::model::{At, Model};
 use crate::replica::Replica;
@@ -23,10 +26,30 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
             Command::PutLiveSetting(PutLiveSetting { version, key: key.to_owned(), value })
         });
     let raise = Just(Command::RaiseLevel(RaiseLevel { level: level::LEVEL }));
-    prop_oneof![4 => put, 4 => Just(Command::Mark(Mark)), 6 => raise].prop_map(Step::Administer)
+    let user = ("[ab]", 0..6_u64, 0..3_u64, prop::option::of(any::<bool>())).prop_map(
+        |(name, base_version, step, disabled)| {
+            let account = disabled.map(|disabled| Account { disabled, ..Account::default() });
+            let record = Record { name, version: base_version + step, account };
+            Command::PutUser(PutUser { record, base_version })
+        },
+    );
+    prop_oneof![4 => put, 3 => user, 4 => Just(Command::Mark(Mark)), 6 => raise]
+        .prop_map(Step::Administer)
 }
 
 impl Model {
+    pub(crate) fn put_user(&mut self, c: &PutUser) -> Result<Outcome, Rejection> {
+        let stored = self.users.get(&c.record.name);
+        let current = stored.map_or(0, |record| record.version);
+        if stored != Some(&c.record) && current > c.base_version {
+            return Err(Rejection::StaleVersion { current });
+        }
+        if c.record.version > current {
+            self.users.insert(c.record.name.clone(), c.record.clone());
+        }
+        Ok(Outcome::Done)
+    }
+
     pub(crate) fn put_live_setting(&mut self, c: &PutLiveSetting) -> Result<Outcome, Rejection> {
         let current = self.live_settings.get(&c.key).map_or(0, |(version, _)| *version);
         if c.version < current {
@@ -47,6 +70,7 @@ pub(crate) fn check(state: &State, model: &Model) {
     let expected: Vec<(&String, String)> = model.live_settings.iter().filter_map(value).collect();
     let found: Vec<(&str, &str)> = state.live_settings().collect();
     assert!(found.iter().copied().eq(expected.iter().map(|(key, value)| (&***key, &**value))));
+    assert!(state.users().values().map(|record| &**record).eq(model.users.values()));
     for key in KEYS {
         let expected = model.live_settings.get(key).map_or(0, |(version, _)| *version);
         assert_eq!(state.live_setting_version(key), expected, "{key}");

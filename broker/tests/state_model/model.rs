@@ -97,6 +97,7 @@ pub(crate) struct Model {
     pub(crate) subscribed: BTreeSet<(ConsumerGroup, Topic)>,
     pub(crate) administration: Administration,
     pub(crate) live_settings: LiveSettings,
+    pub(crate) users: BTreeMap<String, proto::users::Record>,
     /// Bytes carried, ever.
     pub(crate) carried: u64,
 }
@@ -148,6 +149,7 @@ impl Model {
             Command::RetireTopic(c) => self.retire_topic(c),
             Command::Mark(_) => Ok(crate::live::mark(at)),
             Command::PutLiveSetting(c) => self.put_live_setting(c),
+            Command::PutUser(c) => self.put_user(c),
             Command::RaiseLevel(_) => {
                 self.shares_records = true;
                 Ok(Outcome::Done)

@@ -49,7 +49,12 @@ function server(basics, report) {
   const clients = new Map();
   const held = [];
 
+  const signing = command => command.access_key && {
+    sessionCredentials: { accessKey: command.access_key, accessSecret: command.secret_key },
+  };
+
   const consuming = command => ({
+    ...signing(command),
     ...given(command, 'configuration', basics),
     ...given(command, 'group', { consumerGroup: command.group }),
     ...given(command, 'subscription', { subscriptions: subscriptions(command) }),
@@ -69,10 +74,7 @@ function server(basics, report) {
         },
       };
       const maxAttempts = command.attempts;
-      const sessionCredentials = command.access_key && {
-        accessKey: command.access_key, accessSecret: command.secret_key,
-      };
-      const options = { ...given(command, 'configuration', basics), sessionCredentials, topic: command.topics, maxAttempts, checker };
+      const options = { ...given(command, 'configuration', basics), ...signing(command), topic: command.topics, maxAttempts, checker };
       return started(command, new Producer(options));
     },
 

@@ -70,10 +70,7 @@ class Server:
     def producer(self, command):
         name, verdict = command["client"], command.get("verdict")
         checker = Checker(self.report, name, verdict) if verdict else None
-        configuration = self.given(command, "configuration", self.configuration)
-        if "access_key" in command:
-            keys = Credentials(command["access_key"], command["secret_key"])
-            configuration = ClientConfiguration(self.endpoints, keys)
+        configuration = self.configured(command)
         producer = Producer(configuration, command.get("topics"), checker=checker, tls_enable=self.tls)
         producer.startup()
         self.clients[name] = producer
@@ -82,10 +79,16 @@ class Server:
     def given(command, part, value):
         return None if command.get("without") == part else value
 
+    def configured(self, command: dict) -> "ClientConfiguration | None":
+        if "access_key" not in command:
+            return self.given(command, "configuration", self.configuration)
+        keys = Credentials(command["access_key"], command["secret_key"])
+        return ClientConfiguration(self.endpoints, keys)
+
     def consuming(self, command):
         kind = FilterType.SQL if command.get("sql") else FilterType.TAG
         subscription = {command["topic"]: FilterExpression(command.get("filter", "*"), kind)}
-        return (self.given(command, "configuration", self.configuration),
+        return (self.configured(command),
                 self.given(command, "group", command["group"]),
                 self.given(command, "subscription", subscription))
 

@@ -165,6 +165,9 @@ pub struct Subscription {
     /// For push consumers: only messages with this body fail.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fail_body: Option<String>,
+    /// It signs its calls with these.
+    #[serde(flatten)]
+    pub keys: Option<Keys>,
     /// The consumer is not given this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub without: Option<Part>,
@@ -180,6 +183,7 @@ impl Subscription {
             filter: "*".to_owned(),
             sql: false,
             await_ms: 5_000,
+            keys: None,
             fail_attempts: 0,
             fail_body: None,
             without: None,

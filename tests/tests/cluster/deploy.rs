@@ -4,7 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use tests::address::Host;
 use tests::binaries::{program, repository};
+use tests::eventually;
+use tests::mqadmin::SOON;
+use tests::node::{Addresses, Node};
+use tests::scratch::Scratch;
 use yaml_rust2::{Yaml, YamlLoader};
 
 fn deploy(file: &str) -> PathBuf {
@@ -82,10 +87,21 @@ fn the_archive_holds_programs_that_run_and_what_they_are_deployed_with() {
 
 /// The settings that a program makes of these arguments.
 fn settings(name: &str, arguments: &[&str]) -> String {
-    let output = Command::new(program(name)).args(arguments).arg("--print-config").output();
-    let output = output.expect("it runs");
+    settings_in(&[], name, arguments)
+}
+
+/// Everything that is shipped enforces access control and requires TLS.
+fn settings_in(environment: &[(&str, &str)], name: &str, arguments: &[&str]) -> String {
+    let mut command = Command::new(program(name));
+    command.envs(environment.iter().copied()).args(arguments).arg("--print-config");
+    let output = command.output().expect("it runs");
     assert!(output.status.success(), "{name} {arguments:?}: {}", said(&output));
-    String::from_utf8(output.stdout).expect("text")
+    let all = String::from_utf8(output.stdout).expect("text");
+    for setting in ["mode = \"enforce\"", "mode = \"required\"", "/cluster.secret\"", "/ca.pem\""] {
+        assert!(all.contains(setting), "{name} {arguments:?} lacks {setting}: {all}");
+    }
+    assert_eq!(all.contains("/admin.yml\""), name == "broker", "{all}");
+    all
 }
 
 #[test]
@@ -115,7 +131,20 @@ fn the_compose_file_starts_programs_with_flags_that_they_know() {
         let command = if own.is_badvalue() { &merged["command"] } else { own };
         let words: Vec<&str> =
             command.as_vec().expect("a command").iter().filter_map(Yaml::as_str).collect();
-        let all = settings(words[0], &words[1..]);
+        let environment: Vec<(&str, &str)> = [&merged["environment"]["<<"], &merged["environment"]]
+            .into_iter()
+            .filter_map(Yaml::as_hash)
+            .flatten()
+            .filter_map(|(variable, value)| Some((variable.as_str()?, value.as_str()?)))
+            .collect();
+        for file in environment.iter().filter_map(|(_, value)| value.strip_prefix("/run/secrets/"))
+        {
+            let mounted = merged["secrets"].as_vec().expect("secrets");
+            assert!(mounted.iter().any(|secret| secret.as_str() == Some(file)), "{name}: {file}");
+            let source = format!("./security/{file}");
+            assert_eq!(compose[0]["secrets"][file]["file"].as_str(), Some(source.as_str()));
+        }
+        let all = settings_in(&environment, words[0], &words[1..]);
         if let Some(id) = name.strip_prefix("broker-") {
             assert!(all.contains(&format!("node_id = {id}")), "{all}");
             assert!(all.contains(&format!("advertise = \"{name}:8081\"")), "{all}");
@@ -135,6 +164,7 @@ fn systemd_takes_the_units() {
         let unit_text = text(unit);
         let there = format!("/opt/raftmq/bin/{name}");
         assert!(unit_text.contains(&there), "{unit_text}");
+        assert!(unit_text.contains("\nExecReload=/bin/kill -HUP $MAINPID\n"), "{unit_text}");
         let path = scratch.path().join(unit);
         fs::write(&path, unit_text.replace(&there, &here)).expect("written");
         let output = Command::new("systemd-analyze").arg("verify").arg(&path).output();
@@ -169,4 +199,70 @@ fn the_image_starts_a_program_of_the_archive() {
     let all = settings(words[0], &words[1..]);
     assert!(all.contains("listen = \"0.0.0.0:8081\""), "{all}");
     assert!(image.contains("USER raftmq") && image.contains("STOPSIGNAL SIGTERM"), "{image}");
+}
+
+/// The generated files and printed settings, with mutual TLS: every way in which the tools connect.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tools_reach_a_broker_that_is_set_up_by_init_security() {
+    let (scratch, host) = (Scratch::new(), Host::reserve());
+    let addresses = Addresses::beside(host.free_port(), host);
+    let address = addresses.client.to_string();
+    let run = |line: &str| {
+        let mut words = line.split_whitespace();
+        let output = Command::new(program(words.next().expect("a program")))
+            .args(words)
+            .current_dir(scratch.path())
+            .env_clear()
+            .envs([("NAMESRV_ADDR", &address), ("RAFTMQ_ENDPOINT", &address)])
+            .output()
+            .expect("it runs");
+        if output.status.success() {
+            Ok(said(&output))
+        } else {
+            Err(format!("{line}: {}", said(&output)))
+        }
+    };
+    let made = run(&format!("mqadmin initSecurity --dir s --hosts {} --json", host.ip())).unwrap();
+    let made: serde_json::Value = serde_json::from_str(&made).expect("JSON");
+    run("mqadmin initSecurity --dir other --hosts localhost").unwrap();
+    run("mqadmin issueCertificate --dir s --name later --client").unwrap();
+    let config = scratch.path().join("broker.toml");
+    fs::write(&config, made["settings"].as_str().expect("settings")).expect("written");
+    let peers = format!("1={}", addresses.raft);
+    let arguments =
+        ["--broker-name", "broker-a", "--raft-peers", &peers, "--set", "tls.mode=mutual"];
+    let arguments = arguments.map(Into::into).into_iter().chain(["--config".into(), config.into()]);
+    let (data, log) = (scratch.path().join("data"), scratch.path().join("broker.log"));
+    let node = Node::new(1, addresses, data, log, arguments.collect());
+    node.start();
+
+    let (user, ca) = ("--credentials-file s/admin.yml", "--tls-ca-file s/ca.pem");
+    let certificate = "--tls-certificate-file s/later.pem --tls-key-file s/later.key";
+    let create = format!("mqadmin updateTopic -t orders -w 1 {user} {ca} {certificate}");
+    eventually("the topic is created", SOON, async || run(&create)).await;
+    for line in [
+        "mqadmin sendMessage -t orders -p hello",
+        "mqadmin consumeMessage -t orders",
+        "mqadmin topicRoute -t orders",
+        "mqadmin brokerStatus",
+        "mqadmin verifyReplicas",
+        "mqadmin drain -b broker-a -i 1 --off",
+        "mqadmin changeLogLevel -l info",
+        "mqadmin backup -b broker-a --to backup",
+        "mqadmin createUser -u app -p hush",
+        "mqbench produce -t orders --streamed --warm-up 0s --duration 1s --in-flight 4 --ceiling",
+    ] {
+        run(&format!("{line} {user} {ca} {certificate}")).unwrap();
+    }
+    run(&format!("mqadmin topicList {user} --tls-unverified {certificate}")).unwrap();
+    for (flags, reason) in [
+        (format!("{ca} {certificate}"), "refused"),
+        (format!("--credentials-file other/admin.yml {ca} {certificate}"), "refused"),
+        (format!("{user} --tls-ca-file other/ca.pem {certificate}"), "UnknownIssuer"),
+        (format!("{user} {ca}"), "TLS"),
+        (user.to_owned(), "TLS"),
+    ] {
+        let error = run(&format!("mqadmin topicList {flags}")).unwrap_err();
+        assert!(error.contains(reason), "{error}");
+    }
 }

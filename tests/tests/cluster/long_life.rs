@@ -7,6 +7,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use tests::binaries::LEVEL;
 use tests::cluster::{CATCH_UP, DRAIN, ELECTION};
 use tests::damage::flip;
 use tests::node::Node;
@@ -84,7 +85,7 @@ async fn is_backed_up(cluster: &Cluster) {
 async fn is_upgraded(cluster: &Cluster) {
     for node in &cluster.nodes {
         let mut newer = cluster.arguments("broker-a", cluster.peers());
-        newer.extend(["--set".into(), "fault.level=3".into()]);
+        newer.extend(["--set".into(), format!("fault.level={}", LEVEL + 1).into()]);
         assert!(node.stop().await.success());
         node.set_arguments(newer);
         node.start();
@@ -93,7 +94,7 @@ async fn is_upgraded(cluster: &Cluster) {
     eventually("the group is at the new level", CATCH_UP, async || {
         let (leader, _) = cluster.leader().await;
         let level = metric(&leader, "raftmq_feature_level").await;
-        if level > 2.0 { Ok(()) } else { Err(level.to_string()) }
+        if level > f64::from(LEVEL) { Ok(()) } else { Err(level.to_string()) }
     })
     .await;
 }

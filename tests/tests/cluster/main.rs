@@ -46,6 +46,7 @@ mod retries;
 mod sdk;
 mod sdk_examples;
 mod sdk_features;
+mod security;
 mod several_groups;
 mod short_polls;
 mod snapshots;

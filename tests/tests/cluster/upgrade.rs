@@ -11,10 +11,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tests::binaries::LEVEL;
 use tests::cluster::{CATCH_UP, ELECTION};
 use tests::node::Node;
 use tests::process::run_to_end;
 use tests::{Cluster, binaries, eventually, http, throughout};
+
+/// The feature level of the newer release.
+const NEXT: u32 = LEVEL + 1;
 
 /// A process that must not start ends soon.
 const REFUSED: Duration = Duration::from_secs(30);
@@ -182,7 +186,7 @@ async fn a_node_that_speaks_only_a_newer_wire_version_is_refused_by_name() {
 /// The arguments of the release that understands `level`.
 fn release(cluster: &Cluster, level: u32) -> Vec<OsString> {
     let mut arguments = cluster.arguments("broker-a", cluster.peers());
-    if level > 2 {
+    if level > LEVEL {
         arguments.extend(["--set".into(), format!("fault.level={level}").into()]);
     }
     arguments
@@ -220,12 +224,12 @@ async fn a_group_is_upgraded_node_by_node_under_load_and_does_not_go_back() {
         sent
     });
     for node in &cluster.nodes[..2] {
-        restarted_as(&cluster, node, 3).await;
+        restarted_as(&cluster, node, NEXT).await;
     }
     // Also with a leader that understands more.
     let (leader, status) = cluster.leader().await;
     if leader.id == cluster.nodes[2].id {
-        restarted_as(&cluster, &leader, 2).await;
+        restarted_as(&cluster, &leader, LEVEL).await;
         cluster.leader_after(status.term).await;
     }
     let (leader, _) = cluster.leader().await;
@@ -233,18 +237,18 @@ async fn a_group_is_upgraded_node_by_node_under_load_and_does_not_go_back() {
     throughout("a mixed group stays at the old level", Duration::from_secs(3), async || {
         for node in &cluster.nodes {
             match level_of(node).await? {
-                2 => {}
+                LEVEL => {}
                 other => return Err(format!("{node:?} is at level {other}")),
             }
         }
         Ok(())
     })
     .await;
-    restarted_as(&cluster, &cluster.nodes[2], 3).await;
+    restarted_as(&cluster, &cluster.nodes[2], NEXT).await;
     eventually("the group is at the new level", CATCH_UP, async || {
         for node in &cluster.nodes {
             match level_of(node).await? {
-                3 => {}
+                NEXT => {}
                 other => return Err(format!("{node:?} is at level {other}")),
             }
         }
@@ -258,10 +262,13 @@ async fn a_group_is_upgraded_node_by_node_under_load_and_does_not_go_back() {
 
     let node = &cluster.nodes[1];
     node.stop().await;
-    node.set_arguments(release(&cluster, 2));
+    node.set_arguments(release(&cluster, LEVEL));
     let said = refused(node).await;
-    assert!(said.contains("feature level 3") && said.contains("up to 2"), "{said}");
-    node.set_arguments(release(&cluster, 3));
+    assert!(
+        said.contains(&format!("feature level {NEXT}")) && said.contains(&format!("up to {LEVEL}")),
+        "{said}"
+    );
+    node.set_arguments(release(&cluster, NEXT));
     node.start();
     cluster.finish_with_everything_received("orders", &["billing"]).await;
 }

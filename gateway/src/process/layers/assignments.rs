@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 /// Environment variables of ours start so; `__` separates table and key.
 const PREFIX: &str = "RAFTMQ_";
 /// Ours by prefix, but not settings: the name of the file, and the variables of mqadmin.
-const NOT_SETTINGS: [&str; 9] = [
+const NOT_SETTINGS: [&str; 10] = [
+    "RAFTMQ_TLS_UNVERIFIED",
     "RAFTMQ_CONFIG",
     "RAFTMQ_SECRET_FILE",
     "RAFTMQ_TIME_ZONE",

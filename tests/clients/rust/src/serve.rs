@@ -97,10 +97,7 @@ impl Server {
         }
         let name = need(command, "client").to_owned();
         let mut client = self.options.client();
-        if let Some(key) = text(command, "access_key") {
-            client.set_access_key(key);
-            client.set_secret_key(need(command, "secret_key"));
-        }
+        sign(&mut client, command);
         let mut producer = match text(command, "verdict") {
             None => Producer::new(options, client)?,
             Some(verdict) => {
@@ -136,6 +133,7 @@ impl Server {
             options.set_consumer_group(need(command, "group"));
         }
         let mut client = self.options.client();
+        sign(&mut client, command);
         client.set_long_polling_timeout(millis(command, "await_ms"));
         let mut consumer = SimpleConsumer::new(options, client)?;
         consumer.start().await?;
@@ -298,4 +296,11 @@ pub async fn serve(options: Options) -> Result<(), crate::Failure> {
     }
     report(started, json!({"event": "done"}));
     Ok(())
+}
+
+fn sign(client: &mut rocketmq::conf::ClientOption, command: &Value) {
+    if let Some(key) = text(command, "access_key") {
+        client.set_access_key(key);
+        client.set_secret_key(need(command, "secret_key"));
+    }
 }

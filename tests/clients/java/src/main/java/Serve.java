@@ -143,7 +143,7 @@ final class Serve {
         var builder = PROVIDER.newSimpleConsumerBuilder()
             .setAwaitDuration(Duration.ofMillis(number(command, "await_ms", 0)));
         if (given(command, "configuration")) {
-            builder.setClientConfiguration(configuration);
+            builder.setClientConfiguration(configuration(command));
         }
         if (given(command, "group")) {
             builder.setConsumerGroup(text(command, "group"));
@@ -159,7 +159,7 @@ final class Serve {
         Map<String, Integer> seen = new ConcurrentHashMap<>();
         var builder = PROVIDER.newPushConsumerBuilder();
         if (given(command, "configuration")) {
-            builder.setClientConfiguration(configuration);
+            builder.setClientConfiguration(configuration(command));
         }
         if (given(command, "group")) {
             builder.setConsumerGroup(text(command, "group"));

@@ -1,0 +1,199 @@
+//! Every RPC of every service, at every kind of node, by every kind of caller.
+
+use std::error::Error as _;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use gateway::transport::{Settings, Transport};
+use raftmq_client::Credentials;
+use tests::security::Secured;
+use tests::{Cluster, eventually};
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Status};
+
+use super::raw::{Call, GROUP, TOPIC, all_calls};
+use super::{DEADLINE, client, until_sent};
+
+/// Parts of the paths that only nodes may call.
+const NODES: [&str; 5] = [".Raft/", ".Sessions/", ".UserRecords/", "/Register", "/Unregister"];
+/// Parts of the paths that only super users may call.
+const SUPER_USERS: [&str; 2] = [".Backup/", "/ChangeUser"];
+/// Any user may call these, and sees what is its own.
+const LISTINGS: [&str; 5] =
+    ["/ListTopics", "/ListGroups", "/ListConnections", "/ListConsumerConnection", "/ClusterStatus"];
+
+/// A long poll or a stream that stays open for so long was not refused.
+const OPEN: Duration = Duration::from_millis(700);
+
+#[derive(Debug, PartialEq)]
+enum Outcome {
+    Refused,
+    /// This kind of node does not have the service.
+    Absent,
+    /// The connection was closed.
+    Closed,
+    Served(Bytes),
+}
+
+fn outcome(result: Result<Bytes, Status>) -> Outcome {
+    // Field 1 of a status, UNAUTHORIZED.
+    const UNAUTHORIZED: &[u8] = b"\x08\xa4\xb9\x02";
+    const TEXTS: [&str; 3] = ["authentication failed", "no permission", "only nodes with"];
+    match result {
+        Ok(response) if contains(&response, UNAUTHORIZED) => Outcome::Refused,
+        Ok(response) => Outcome::Served(response),
+        Err(status) if TEXTS.iter().any(|text| status.message().starts_with(text)) => {
+            Outcome::Refused
+        }
+        Err(status) if status.code() == Code::Unimplemented => Outcome::Absent,
+        Err(status) if status.source().is_some() => Outcome::Closed,
+        Err(status) => Outcome::Served(status.message().to_owned().into()),
+    }
+}
+
+fn contains(bytes: &[u8], part: &[u8]) -> bool {
+    bytes.windows(part.len()).any(|window| window == part)
+}
+
+fn is(call: &Call, parts: &[&str]) -> bool {
+    parts.iter().any(|part| call.path.contains(part))
+}
+
+fn endpoint(address: SocketAddr) -> Endpoint {
+    Endpoint::from_shared(format!("http://{address}")).expect("an address")
+}
+
+async fn made(
+    call: &Call,
+    channel: &Channel,
+    user: Option<&Credentials>,
+    headers: &[(&'static str, &str)],
+) -> Outcome {
+    let made = tokio::time::timeout(DEADLINE, call.make(channel.clone(), user, headers)).await;
+    outcome(made.unwrap_or_else(|_| panic!("{} gives no response", call.path)))
+}
+
+/// A channel with the node handshake under this secret, which is not given up if that fails.
+fn as_node(secret_file: std::path::PathBuf, address: SocketAddr) -> Channel {
+    let mut settings = Settings::default();
+    (settings.secret_file, settings.require_secret) = (Some(secret_file), true);
+    Transport::load(settings).expect("a secret").channel(&endpoint(address))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them() {
+    let secured = Secured::start(Cluster::of(3), &[]).await;
+    let cluster = &secured.cluster;
+    secured.admin(&format!("updateTopic -t {TOPIC} -w 2")).await;
+    secured.admin(&format!("updateSubGroup -g {GROUP}")).await;
+    let tenant = secured.user("tenant", &["Topic:other*", "Group:other*"]).await;
+    let owner = secured.user("owner", &["Topic:orders", "Group:billing", "Cluster:*"]).await;
+    let wrong = Credentials::new("owner", "a guess");
+    let other_secret = secured.file("other.secret");
+    std::fs::write(&other_secret, "the secret of another cluster").expect("a file");
+    let (leader, _) = cluster.leader().await;
+    let follower = cluster.followers().await.remove(0);
+    let nameserver = cluster.nameservers[0].address;
+    let places = [leader.addresses.client, follower.addresses.client, nameserver];
+    for address in places {
+        until_sent(&client(address, &owner), TOPIC).await;
+    }
+    let calls = all_calls();
+    assert!(calls.len() > 75, "{} RPCs", calls.len());
+
+    let state = async || {
+        cluster.replicas_agree().await;
+        (
+            leader.digest().await.expect("a digest"),
+            cluster.nameservers[0].status().await.expect("routes"),
+        )
+    };
+    let before = state().await;
+    for address in places {
+        let channel = endpoint(address).connect_lazy();
+        for call in &calls {
+            let path = &call.path;
+            for user in [None, Some(&wrong), Some(&tenant)] {
+                match made(call, &channel, user, &[]).await {
+                    Outcome::Refused => {}
+                    Outcome::Served(shown)
+                        if user.is_some_and(|it| it.access_key() == "tenant")
+                            && is(call, &LISTINGS) =>
+                    {
+                        let leaks =
+                            [TOPIC, GROUP].iter().any(|name| contains(&shown, name.as_bytes()));
+                        assert!(!leaks, "{path} at {address} shows {shown:?}");
+                    }
+                    other => panic!("{path} at {address} as {user:?}: {other:?}"),
+                }
+            }
+            // Neither a header nor the highest rights make a client a node.
+            let admin = Some(&secured.admin);
+            let posing = made(call, &channel, admin, &[("x-raftmq-hop", "broker-a")]).await;
+            assert_eq!(posing, Outcome::Refused, "{path} at {address} as forwarded");
+            if is(call, &NODES) {
+                assert_eq!(made(call, &channel, admin, &[]).await, Outcome::Refused, "{path}");
+            } else if is(call, &SUPER_USERS) {
+                assert_eq!(
+                    made(call, &channel, Some(&owner), &[]).await,
+                    Outcome::Refused,
+                    "{path}"
+                );
+            }
+        }
+        let stranger = as_node(other_secret.clone(), address);
+        assert_eq!(made(&calls[0], &stranger, None, &[]).await, Outcome::Closed);
+    }
+    let raft_calls = || calls.iter().filter(|call| call.path.contains(".Raft/"));
+    for address in [leader.addresses.raft, follower.addresses.raft] {
+        for call in raft_calls() {
+            for channel in
+                [endpoint(address).connect_lazy(), as_node(other_secret.clone(), address)]
+            {
+                let outcome = made(call, &channel, Some(&secured.admin), &[]).await;
+                assert_eq!(outcome, Outcome::Closed, "{} at {address}", call.path);
+            }
+        }
+    }
+    assert_eq!(state().await, before, "refused calls change nothing");
+    let refusals = leader.metric("raftmq_auth_refusals_total").await.expect("a metric");
+    assert!(refusals > 200.0, "{refusals}");
+    let log = leader.process().log();
+    let audited = |line: &&str| {
+        ["audit", "tenant", "SendMessage", "Pub on Topic:orders"]
+            .iter()
+            .all(|part| line.contains(part))
+    };
+    assert_eq!(log.lines().filter(audited).count(), 1, "{log}");
+
+    let mut served = std::collections::BTreeSet::new();
+    for address in places.into_iter().chain([follower.addresses.raft]) {
+        let (plain, node) =
+            (endpoint(address).connect_lazy(), as_node(secured.file("cluster.secret"), address));
+        let allowed =
+            calls.iter().filter(|call| address != follower.addresses.raft || is(call, &[".Raft/"]));
+        for call in allowed {
+            let user = if is(call, &SUPER_USERS) { &secured.admin } else { &owner };
+            let (channel, user) =
+                if is(call, &NODES) { (&node, None) } else { (&plain, Some(user)) };
+            let response = tokio::time::timeout(OPEN, call.make(channel.clone(), user, &[])).await;
+            match outcome(response.unwrap_or(Ok(Bytes::new()))) {
+                Outcome::Served(_) => drop(served.insert(&call.path)),
+                Outcome::Absent => {}
+                other => panic!("{} at {address} with the right credentials: {other:?}", call.path),
+            }
+        }
+    }
+    assert_eq!(served.len(), calls.len(), "each RPC is served somewhere");
+    eventually("the owner's deletion is in the audit log", DEADLINE, async || {
+        let log = leader.process().log();
+        let parts = ["administrative change", "owner", "DeleteTopic"];
+        log.lines()
+            .any(|line| parts.iter().all(|part| line.contains(part)))
+            .then_some(())
+            .ok_or(log)
+    })
+    .await;
+    secured.cluster.finish().await;
+}

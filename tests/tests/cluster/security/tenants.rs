@@ -1,0 +1,145 @@
+//! What one user holds or learns gives it nothing of another's, and a revocation reaches what is open.
+
+use std::time::Duration;
+
+use proto::v2;
+use tests::rpc::{Rpc, duration, resource};
+use tests::security::Secured;
+use tests::{Cluster, Failure, eventually};
+
+use super::{DEADLINE, UNAUTHORIZED, client, message, until_sent};
+
+const LONG_POLL: Duration = Duration::from_secs(20);
+
+async fn receive(rpc: &Rpc, group: &str, topic: &str) -> Result<Vec<v2::Message>, Failure> {
+    let request = v2::ReceiveMessageRequest {
+        group: Some(resource(group)),
+        message_queue: Some(v2::MessageQueue {
+            topic: Some(resource(topic)),
+            id: -1,
+            ..Default::default()
+        }),
+        batch_size: 1,
+        invisible_duration: Some(duration(Duration::from_secs(60))),
+        ..Default::default()
+    };
+    rpc.receive(request, LONG_POLL).await
+}
+
+fn consumer_settings(group: &str, topic: &str) -> v2::Settings {
+    let entry = v2::SubscriptionEntry { topic: Some(resource(topic)), expression: None };
+    let subscription = v2::Subscription {
+        group: Some(resource(group)),
+        subscriptions: vec![entry],
+        ..Default::default()
+    };
+    v2::Settings {
+        client_type: Some(v2::ClientType::SimpleConsumer.into()),
+        pub_sub: Some(v2::settings::PubSub::Subscription(subscription)),
+        ..Default::default()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn handles_ids_and_dead_letters_give_no_access() {
+    let secured = Secured::start(Cluster::of(1), &[]).await;
+    for topic in ["orders", "other", "payments -a +message.type=TRANSACTION"] {
+        secured.admin(&format!("updateTopic -w 1 -t {topic}")).await;
+    }
+    let through = secured.cluster.nameservers[0].address;
+    let owner = secured
+        .user("owner", &["Topic:orders", "Topic:payments", "Topic:%DLQ%*", "Group:billing*"])
+        .await;
+    let thief = secured.user("thief", &["Topic:other", "Topic:%DLQ%*", "Group:other"]).await;
+    // Both call themselves the same.
+    let [owner, thief] =
+        [owner, thief].map(|user| Rpc::with_id(through, "shared").signing(Some(user)));
+    until_sent(&thief, "other").await;
+    until_sent(&owner, "orders").await;
+
+    let _open = owner.telemetry(consumer_settings("billing", "orders")).await.expect("it starts");
+    let received = receive(&owner, "billing", "orders").await.expect("a message").remove(0);
+    let system = received.system_properties.expect("properties");
+    let handle = system.receipt_handle.expect("a handle");
+    let entry = v2::AckMessageEntry { receipt_handle: handle, ..Default::default() };
+    for (group, topic) in
+        [("billing", "orders"), ("other", "orders"), ("billing", "other"), ("other", "other")]
+    {
+        assert!(thief.ack(group, topic, vec![entry.clone()]).await.is_err(), "{group} {topic}");
+    }
+    thief.notify_client_termination(Some("other")).await.expect("its own group");
+    let held = secured.admin("popInflight -g billing --json").await;
+    assert!(held.contains("owner:shared"), "{held}");
+    let connected = secured.admin("consumerConnection -g billing --json").await;
+    assert!(connected.contains("owner:shared"), "{connected}");
+
+    let mut half = message("payments", "0A");
+    half.system_properties.as_mut().expect("properties").message_type =
+        v2::MessageType::Transaction.into();
+    let id = owner.send(&[half], DEADLINE).await.expect("stored").remove(0).transaction_id;
+    for topic in ["payments", "other"] {
+        assert!(
+            thief.end_transaction(topic, &id, v2::TransactionResolution::Rollback).await.is_err()
+        );
+    }
+    owner
+        .end_transaction("payments", &id, v2::TransactionResolution::Commit)
+        .await
+        .expect("still open");
+
+    owner.give_up("billing", "orders", entry).await.expect("given up");
+    let stolen = receive(&thief, "other", "%DLQ%billing").await.expect_err("not its group");
+    assert!(
+        stolen.code() == UNAUTHORIZED && stolen.to_string().contains("Group:billing"),
+        "{stolen}"
+    );
+    let letters = receive(&owner, "billing-letters", "%DLQ%billing").await.expect("its own");
+    assert_eq!(letters.len(), 1);
+    secured.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revocation_ends_long_polls_and_streams_at_every_node() {
+    let secured = Secured::start(Cluster::of(3), &[]).await;
+    let cluster = &secured.cluster;
+    secured.admin("updateTopic -t orders -w 1").await;
+    for revocation in [
+        "deleteAcl -s User:app -r Topic:orders",
+        "createAcl -s User:app -r Group:* -a Sub -d Deny",
+        "updateUser -u app -s disable",
+        "updateUser -u app -p another-key",
+        "deleteUser -u app",
+    ] {
+        let app = secured.user("app", &["Topic:orders", "Group:billing"]).await;
+        let (mut streams, mut polls) = (Vec::new(), Vec::new());
+        for address in cluster.access_points() {
+            let rpc = client(address, &app);
+            let open = async || {
+                rpc.telemetry(consumer_settings("billing", "orders"))
+                    .await
+                    .map_err(|e| e.to_string())
+            };
+            streams.push(eventually("the stream opens", DEADLINE, open).await.1);
+            polls.push(tokio::spawn(async move { receive(&rpc, "billing", "orders").await }));
+        }
+        let (leader, _) = cluster.leader().await;
+        eventually("all polls wait", DEADLINE, async || {
+            match leader.metric("raftmq_long_polls").await {
+                Ok(4.0) => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        })
+        .await;
+        secured.admin(revocation).await;
+        for poll in polls {
+            // One that ran to its end would be empty instead.
+            let ended = poll.await.expect("no panic");
+            assert_eq!(ended.map_err(|failure| failure.code()), Err(UNAUTHORIZED), "{revocation}");
+        }
+        for mut stream in streams {
+            let ended = tokio::time::timeout(DEADLINE, stream.down.message()).await;
+            assert!(matches!(ended, Ok(Err(_))), "{revocation}: {ended:?}");
+        }
+    }
+    secured.cluster.finish().await;
+}
