@@ -112,6 +112,15 @@ pub(super) async fn brokers_of(session: &Session, cluster: &str) -> Result<Vec<S
     Ok(names)
 }
 
+/// The cluster that all brokers of a `-b` list belong to, if there is one.
+pub(super) async fn common_cluster(session: &Session, list: &str) -> Result<Option<String>> {
+    let names = broker_names(session, list).await?;
+    let groups = session.broker_groups().await?.into_iter();
+    let mut clusters =
+        groups.filter(|group| names.contains(&group.broker_name)).map(|group| group.cluster);
+    Ok(clusters.next().filter(|first| !first.is_empty() && clusters.all(|other| other == *first)))
+}
+
 /// The advertised address of the node that `wanted` resolves to; otherwise `wanted` itself.
 pub(super) async fn advertised<'a>(groups: &'a [GroupStatus], wanted: &'a str) -> &'a str {
     let nodes = groups.iter().flat_map(|group| &group.members);

@@ -1,6 +1,6 @@
 //! updateSubGroup, getConsumerConfig, consumerProgress.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use clap::{ArgAction, Args};
@@ -13,7 +13,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::{Session, backoff, change, when::show};
+use super::{Session, backoff, change, cluster, when::show};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -29,6 +29,9 @@ pub struct Update {
     /// Only in this cluster.
     #[arg(short = 'c', long = "clusterName")]
     cluster: Option<String>,
+    /// Only in the cluster of this broker, given by name or address.
+    #[arg(short = 'b', long = "brokerAddr")]
+    broker: Option<String>,
     /// Whether the group consumes in order.
     #[arg(short = 'o', long = "consumeMessageOrderly", action = ArgAction::Set)]
     orderly: Option<bool>,
@@ -52,7 +55,7 @@ pub struct Update {
 
 impl Update {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        let session = &session.within(self.cluster.as_deref()).await?;
+        let session = &session.within(self.only_cluster(session).await?.as_deref()).await?;
         let old = find(session, &self.group).await?;
         let config = self.config(old.as_ref())?;
         let done = if old.is_some() { "updated" } else { "created" };
@@ -84,6 +87,21 @@ impl Update {
             .await?;
         }
         Ok(Report::new(json).line(text))
+    }
+
+    /// The cluster that `-c` names, or that the broker of `-b` belongs to.
+    async fn only_cluster(&self, session: &Session) -> Result<Option<String>> {
+        let (None, Some(brokers)) = (&self.cluster, &self.broker) else {
+            return Ok(self.cluster.clone());
+        };
+        let groups = session.broker_groups().await?.into_iter();
+        let clusters: BTreeSet<String> =
+            groups.map(|group| group.cluster).filter(|name| !name.is_empty()).collect();
+        // With one cluster any address is accepted, such as RocketMQ's default 127.0.0.1:10911.
+        if clusters.len() < 2 {
+            return Ok(None);
+        }
+        cluster::common_cluster(session, brokers).await
     }
 
     fn config(&self, old: Option<&GroupConfig>) -> Result<GroupConfig> {

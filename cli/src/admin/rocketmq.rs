@@ -95,7 +95,6 @@ use Takes::{Anything, Nothing, Only};
 const CLUSTER: (char, &str) = ('c', "cluster");
 const BROKER: (char, &str) = ('b', "brokerAddr");
 const ONLY_CLUSTER: &str = "only this cluster";
-const ALL_BROKERS: &str = "consumer groups are the same on all brokers";
 const UTF8: &str = "bodies are shown as UTF-8";
 const NO_UNITS: &str = "there are no units";
 
@@ -155,7 +154,6 @@ const FLAGS: &[Flag] = &[
     flag("topicRoute", ('l', "list"), Anything, "it is a list"),
     flag("topicStatus", CLUSTER, Anything, ONLY_CLUSTER),
     flag("updateBrokerConfig", ('a', "updateAllBroker"), Anything, "without -b: all brokers"),
-    flag("updateSubGroup", BROKER, Anything, ALL_BROKERS),
     flag("updateSubGroup", ('q', "retryQueueNums"), Anything, "retries need no queues"),
     flag("updateSubGroup", ('i', "brokerId"), Anything, "consumers read from the leader"),
     flag(

@@ -93,13 +93,7 @@ impl Update {
     /// The cluster that `-c` names, or that all brokers of `-b` belong to.
     async fn only_cluster(&self, session: &Session) -> Result<Option<String>> {
         let Some(brokers) = &self.broker else { return Ok(self.cluster.clone()) };
-        let names = cluster::broker_names(session, brokers).await?;
-        let groups = session.broker_groups().await?.into_iter();
-        let mut clusters =
-            groups.filter(|group| names.contains(&group.broker_name)).map(|group| group.cluster);
-        Ok(clusters
-            .next()
-            .filter(|first| !first.is_empty() && clusters.all(|other| other == *first)))
+        cluster::common_cluster(session, brokers).await
     }
 
     /// What to set; nothing if nothing is given.

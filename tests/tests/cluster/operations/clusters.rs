@@ -37,6 +37,7 @@ async fn commands_and_topics_of_one_cluster_leave_the_other_alone() {
     for change in [
         "updateTopicPerm -c Staging -t t -p 4",
         "updateTopic -b broker-b -t t -w 2",
+        "updateSubGroup -b broker-b -g g -s false -r 1",
         "deleteSubGroup -c Staging -g g --yes",
         "deleteTopic -c Staging -t t --yes",
     ] {
@@ -48,5 +49,7 @@ async fn commands_and_topics_of_one_cluster_leave_the_other_alone() {
     let staging = admin(&cluster, "exportMetadata -c Staging").await;
     assert_eq!(staging, serde_json::json!({ "topics": [], "groups": [], "quotas": [] }));
     assert_eq!(run(&cluster, "updateTopicPerm -c Typo -t t -p 4").await.0, 1);
+    assert_eq!(run(&cluster, "updateSubGroup -b typo -g g -s false").await.0, 1);
+    assert_eq!(production().await, before);
     cluster.finish().await;
 }
