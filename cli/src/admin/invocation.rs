@@ -145,7 +145,9 @@ pub(super) fn command() -> clap::Command {
             .default_missing_value(WATCH_SECONDS)
             .value_parser(value_parser!(u64).range(1..))
             .help("Looks again every so many seconds [without a number: 2], until it is stopped");
-        command.arg(watch)
+        // RocketMQ's name for it.
+        let has_interval = command.get_name() == "clusterList";
+        command.arg(if has_interval { watch.short('i').alias("interval") } else { watch })
     })
 }
 
@@ -191,6 +193,7 @@ mod tests {
         assert_eq!(every("clusterList"), None);
         assert_eq!(every("clusterList --watch"), Some(2));
         assert_eq!(every("clusterList --watch 5"), Some(5));
+        assert_eq!(every("clusterList -i 5"), Some(5));
         assert!(invocation("deleteTopic -t orders --watch").is_err());
     }
 }

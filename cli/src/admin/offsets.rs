@@ -1,6 +1,6 @@
 //! resetOffsetByTime, skipAccumulatedMessage.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::Args;
 use proto::{
     BrokerName, ConsumerGroup, Topic,
@@ -8,7 +8,7 @@ use proto::{
 };
 use serde_json::json;
 
-use super::{Session, consumer_group, members::Consent, when::When};
+use super::{Session, cluster, consumer_group, members::Consent, when::When};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -24,9 +24,9 @@ pub struct Reset {
     #[arg(short = 's', long = "timestamp", allow_hyphen_values = true)]
     #[arg(required_unless_present = "offset")]
     timestamp: Option<When>,
-    /// Only on this broker.
+    /// Only on this broker, given by name or address.
     #[arg(short = 'b', long = "broker")]
-    broker: Option<BrokerName>,
+    broker: Option<String>,
     /// Only this queue.
     #[arg(short = 'q', long = "queue")]
     queue: Option<u32>,
@@ -50,10 +50,14 @@ impl Reset {
                 To::TimeMs(when.timestamp().0)
             }
         };
+        let broker_name = match &self.broker {
+            Some(broker) => broker_name(session, broker).await?,
+            None => String::new(),
+        };
         let request = ResetOffsetsRequest {
             group: self.group.to_string(),
             topic: self.topic.to_string(),
-            broker_name: self.broker.map(|name| name.to_string()).unwrap_or_default(),
+            broker_name,
             queue_id: self.queue,
             to: Some(to),
         };
@@ -64,6 +68,17 @@ impl Reset {
             ))?;
         }
         reset(session, request).await
+    }
+}
+
+/// The name of one broker, which RocketMQ's tool gives by address.
+async fn broker_name(session: &Session, broker: &str) -> Result<String> {
+    if broker.parse::<BrokerName>().is_ok() {
+        return Ok(broker.to_owned());
+    }
+    match cluster::broker_names(session, broker).await?.as_slice() {
+        [name] => Ok(name.clone()),
+        _ => bail!("-b takes one broker"),
     }
 }
 

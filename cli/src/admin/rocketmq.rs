@@ -101,7 +101,6 @@ const NO_UNITS: &str = "there are no units";
 const FLAGS: &[Flag] = &[
     flag("brokerConsumeStats", ('t', "timeoutMillis"), Anything, "each call has its own bound"),
     flag("brokerConsumeStats", ('o', "order"), Anything, "all groups are shown"),
-    flag("clusterList", ('i', "interval"), Nothing, "--watch SECONDS looks again and again"),
     flag("consumerConnection", BROKER, Anything, "every broker knows all consumers"),
     flag("consumerProgress", CLUSTER, Anything, ONLY_CLUSTER),
     flag(

@@ -19,6 +19,7 @@ async fn rocketmqs_command_lines_work_and_text_is_escaped() {
         ("updateTopic -t C -o true", "FIFO"),
         (&format!("updateTopic -t D -b {alias}"), "created"),
         ("updateSubGroup -b 127.0.0.1:10911 -g audit", "created"),
+        (&format!("resetOffsetByTime -g audit -t orders -s now -f -b {alias}"), "broker-a"),
         ("exportConfigs -c DefaultCluster", "log.retention_time"),
         ("topicList -c", "orders"),
         ("sendMessage -t orders -m true -p a\u{1b}[2Jb", "orders"),
