@@ -39,7 +39,8 @@ pub struct Consume {
     /// From this offset of the queue on; else from its beginning.
     #[arg(short = 'o', long = "offset", requires = "queue")]
     offset: Option<i64>,
-    /// Stored at this time or later: now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS (UTC).
+    /// Stored at this time or later: now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS
+    /// (see --timeZone).
     #[arg(short = 's', long = "beginTimestamp", conflicts_with = "offset")]
     begin: Option<When>,
     /// Stored before this time.

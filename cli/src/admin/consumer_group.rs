@@ -13,7 +13,10 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::{Session, backoff, change, cluster, when::show};
+use super::{
+    Session, backoff, change, cluster,
+    when::{heading, show},
+};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -164,7 +167,7 @@ impl Progress {
             "ready",
             "in flight",
             "lag",
-            "last time (UTC)",
+            heading("last time (UTC)"),
         ]);
         let mut json = Vec::new();
         for queue in &queues {

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::{
     Session, topic,
-    when::{When, show},
+    when::{When, heading, show},
 };
 use crate::{
     failure::Failure,
@@ -145,7 +145,8 @@ impl ByOffset {
 /// Which stretch of time, and how many.
 #[derive(Debug, Args)]
 struct Span {
-    /// Stored at this time or later: now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS (UTC).
+    /// Stored at this time or later: now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS
+    /// (see --timeZone).
     #[arg(short = 'b', long = "beginTimestamp")]
     begin: Option<When>,
     /// Stored before this time.
@@ -289,8 +290,8 @@ async fn details(
 fn list(answer: &QueryMessagesResponse, messages: &[StoredMessage], bodies: bool) -> Report {
     let json: Vec<_> = messages.iter().map(message_json).collect();
     let report = Report::new(json!({ "messages": json, "truncated": answer.truncated }));
-    let mut rows =
-        Rows::new(["broker", "queue", "offset", "stored (UTC)", "id", "tag", "keys", "body"]);
+    let header = ["broker", "queue", "offset", "stored (UTC)", "id", "tag", "keys", "body"];
+    let mut rows = Rows::new(header.map(heading));
     for stored in messages {
         let message = message_json(stored);
         let text = |name: &str| message[name].as_str().unwrap_or_default().to_owned();
@@ -363,8 +364,8 @@ fn track_json(track: &MessageTrack) -> Value {
 }
 
 fn track_rows(tracks: &[MessageTrack]) -> Rows {
-    let mut rows =
-        Rows::new(["group", "state", "attempt", "since (UTC)", "due (UTC)", "done (UTC)"]);
+    let header = ["group", "state", "attempt", "since (UTC)", "due (UTC)", "done (UTC)"];
+    let mut rows = Rows::new(header.map(heading));
     for track in tracks {
         let attempt = if track.attempt == 0 { "-".to_owned() } else { track.attempt.to_string() };
         let times = [track.since_ms, track.due_ms, track.done_ms].map(show);

@@ -15,7 +15,7 @@ use super::{
     Session, consumer_group,
     nodes::{self, Chosen, Node},
     progress, topic,
-    when::show,
+    when::{heading, show},
 };
 use crate::{
     failure::Failure,
@@ -273,7 +273,7 @@ impl BrokerConsumeStats {
             "broker offset",
             "consumer offset",
             "lag",
-            "last time (UTC)",
+            heading("last time (UTC)"),
         ];
         let (mut rows, mut json, mut total) = (Rows::new(header), Vec::new(), 0);
         let groups = consumer_group::groups(session).await?;

@@ -22,7 +22,8 @@ use crate::{
 pub struct List {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
-    /// Due at this time or later: now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS (UTC).
+    /// Due at this time or later: now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS
+    /// (see --timeZone).
     #[arg(short = 'b', long = "beginTimestamp")]
     begin: Option<When>,
     /// Due before this time.

@@ -118,6 +118,11 @@ pub(super) fn show(ms: u64) -> String {
     }
 }
 
+/// The heading of a column of times. With `--timeZone` each time carries its own offset.
+pub(super) fn heading(text: &'static str) -> &'static str {
+    if chosen_zone().is_some() { text.trim_end_matches(" (UTC)") } else { text }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -29,6 +29,8 @@ async fn rocketmqs_command_lines_work_and_text_is_escaped() {
         assert!(code == 0 && !output.contains('\u{1b}'), "{line}: {output:?}");
         assert_contains(&output, &[expected]);
     }
+    let (_, table) = run(&cluster, "printMsg -t orders --timeZone +08:00").await;
+    assert!(table.contains("+08:00") && !table.contains("UTC"), "{table}");
     assert_eq!(admin(&cluster, "printMsg -t orders").await["messages"][0]["body"], "a\u{1b}[2Jb");
     cluster.finish().await;
 }
