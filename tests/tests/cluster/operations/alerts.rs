@@ -120,3 +120,40 @@ async fn a_full_disk_raises_alerts() {
     disk.empty();
     cluster.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_syncs_raise_an_alert() {
+    let cluster = Cluster::of(1).lay_out().await;
+    // With -D the broker stays the child process. The delay is in microseconds.
+    let strace = "strace -D -f -qq --seccomp-bpf -o /dev/null -e trace=fdatasync \
+        -e inject=fdatasync:delay_exit=80000";
+    cluster.nodes[0].process().set_prefix(strace.split(' ').map(str::to_owned).collect());
+    cluster.heal();
+    cluster.topic("orders", 1).await;
+    let (before, producer) = (scrape(&cluster).await, cluster.producer("orders"));
+    for _ in 0..5 {
+        send(&cluster, &producer, 1, |_| {}).await;
+    }
+    assert_fire(&before, &scrape(&cluster).await, &["raftmq_log_sync"], 10, &["SlowDisk"]);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_is_far_behind_raises_an_alert() {
+    let cluster = Cluster::of(3).alone().start().await;
+    cluster.topic("orders", 1).await;
+    let (healthy, behind) = (scrape(&cluster).await, cluster.followers().await.remove(0));
+    behind.stop().await;
+    let producer = cluster.producer("orders").with_bodies_of(1 << 20);
+    for _ in 0..65 {
+        send(&cluster, &producer, 4, |_| {}).await;
+    }
+    let mut broken = scrape(&cluster).await;
+    // Paused peers keep it from catching up before it is scraped.
+    cluster.nodes.iter().filter(|node| node.id != behind.id).for_each(|node| node.pause());
+    behind.start();
+    broken.extend(exceeding(&cluster, "raftmq_log_end_offset", 0.0).await);
+    assert_fire(&healthy, &broken, &[], 2, &["ReplicaBehind"]);
+    cluster.heal();
+    cluster.finish().await;
+}
