@@ -8,10 +8,12 @@ pub mod message;
 pub mod outcome;
 pub mod rpc;
 mod settings;
+mod users;
 mod wire;
 
 pub use listener::{Question, listen};
 pub use outcome::Failure;
 pub use rpc::Rpc;
 pub use settings::puller;
+pub use users::PROBED_TOPIC;
 pub use wire::{Known, Wire, wire_resolution};

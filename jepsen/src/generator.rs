@@ -11,6 +11,7 @@ mod presence;
 mod producer;
 mod reader;
 mod teller;
+mod tenant;
 mod visitor;
 
 use rand::rngs::StdRng;
@@ -24,6 +25,7 @@ pub(crate) use producer::DUE_WITHIN;
 pub use producer::{Delays, Producer};
 pub use reader::Reader;
 pub use teller::{Ledger, Questions, Teller};
+pub use tenant::Tenant;
 pub use visitor::Visitor;
 
 use crate::history::{Call, Key, Message, Outcome, Resolution};

@@ -28,7 +28,7 @@ mod plan;
 mod writer;
 
 pub use answer::{Answer, Delivery, Entry};
-pub use call::{Call, Change, Key, Resolution};
+pub use call::{Call, Change, Key, Resolution, Revocation};
 pub use event::{Body, Event, Failure, Process};
 pub use fault::{Fault, Phase};
 pub use line::{Error, events, read};

@@ -8,6 +8,7 @@
 //! unknown outcome may have happened at any time, and a time is compared by the bounds that the
 //! clients saw. So whatever is reported is wrong under every reading of the history.
 
+mod acl;
 mod availability;
 mod coverage;
 mod delay;

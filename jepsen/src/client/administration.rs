@@ -40,7 +40,7 @@ pub(super) async fn parked(rpc: &Rpc) -> Result<Answer, Failure> {
     loop {
         let request =
             admin::ListTransactionsRequest { parked_only: true, after, ..Default::default() };
-        let answer = bounded(rpc.admin().list_transactions(request)).await?;
+        let answer = bounded(rpc.signed_admin().list_transactions(request)).await?;
         refused(answer.error)?;
         let Some(last) = answer.transactions.last() else { break };
         after = last.transaction_id.clone();
@@ -75,7 +75,7 @@ pub(super) async fn write(rpc: &Rpc, register: &str, value: u64) -> Result<Answe
     use admin::change_request::Change;
     // A topic has a queue, and a group tries once, at least.
     let above_none = u32::try_from(value + 1).unwrap_or(u32::MAX);
-    let mut admin = rpc.admin();
+    let mut admin = rpc.signed_admin();
     let error = match Setting::of(register) {
         Setting::Quota => {
             let quota = admin::Quota {
@@ -104,7 +104,7 @@ pub(super) async fn write(rpc: &Rpc, register: &str, value: u64) -> Result<Answe
 }
 
 pub(super) async fn read(rpc: &Rpc, register: &str) -> Result<Answer, Failure> {
-    let mut admin = rpc.admin();
+    let mut admin = rpc.signed_admin();
     let value = match Setting::of(register) {
         Setting::Quota => {
             let answer = bounded(admin.list_quotas(admin::ListQuotasRequest {})).await?;
@@ -141,26 +141,26 @@ fn topic(name: &str, queues: u32) -> admin::PutTopicRequest {
 }
 
 pub(super) async fn extend(rpc: &Rpc, name: &str, queues: u32) -> Result<Answer, Failure> {
-    refused(bounded(rpc.admin().put_topic(topic(name, queues))).await?.error)?;
+    refused(bounded(rpc.signed_admin().put_topic(topic(name, queues))).await?.error)?;
     Ok(Answer::Extend {})
 }
 
 pub(super) async fn add(rpc: &Rpc, element: u64) -> Result<Answer, Failure> {
     let request =
         admin::PutTopicRequest { create_only: true, ..topic(&format!("{LISTED}{element}"), 1) };
-    refused(bounded(rpc.admin().put_topic(request)).await?.error)?;
+    refused(bounded(rpc.signed_admin().put_topic(request)).await?.error)?;
     Ok(Answer::Add {})
 }
 
 pub(super) async fn remove(rpc: &Rpc, element: u64) -> Result<Answer, Failure> {
     use admin::change_request::Change;
     let change = Some(Change::DeleteTopic(format!("{LISTED}{element}")));
-    refused(bounded(rpc.admin().change(admin::ChangeRequest { change })).await?.error)?;
+    refused(bounded(rpc.signed_admin().change(admin::ChangeRequest { change })).await?.error)?;
     Ok(Answer::Remove {})
 }
 
 pub(super) async fn list(rpc: &Rpc) -> Result<Answer, Failure> {
-    let answer = bounded(rpc.admin().list_topics(admin::ListTopicsRequest {})).await?;
+    let answer = bounded(rpc.signed_admin().list_topics(admin::ListTopicsRequest {})).await?;
     refused(answer.error)?;
     let names = answer.topics.iter().filter_map(|t| t.config.as_ref()).map(|c| c.topic.as_str());
     let elements = names.filter_map(|name| name.strip_prefix(LISTED)?.parse().ok()).collect();

@@ -48,7 +48,7 @@ impl Members {
                 return Ok(known.rpc.clone());
             }
         }
-        let rpc = Rpc::with_id(rpc.address(), member);
+        let rpc = rpc.apart(member);
         let (_, telemetry) = rpc.telemetry(consumer(kind, group, topics)).await?;
         let closed = Arc::new(AtomicBool::new(false));
         let reading = tokio::spawn(read(telemetry, Arc::clone(&closed)));
@@ -64,7 +64,7 @@ impl Members {
         member: &str,
         group: &str,
     ) -> Result<(), Failure> {
-        let rpc = Rpc::with_id(rpc.address(), member);
+        let rpc = rpc.apart(member);
         let left = rpc.notify_client_termination(Some(group)).await;
         self.registered.remove(member);
         left

@@ -8,6 +8,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use proto::v2::messaging_service_client::MessagingServiceClient;
 use proto::{admin, v2};
+use raftmq_client::Credentials;
+use tonic::service::{Interceptor, interceptor::InterceptedService};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Streaming};
 
@@ -26,7 +28,21 @@ pub struct Rpc {
     client_id: String,
     address: SocketAddr,
     messaging: MessagingServiceClient<Channel>,
-    admin: admin::admin_client::AdminClient<Channel>,
+    channel: Channel,
+    credentials: Option<Credentials>,
+}
+
+/// Signs each request, if there are credentials.
+#[derive(Debug, Clone)]
+pub struct Signer(Option<Credentials>);
+
+impl Interceptor for Signer {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, tonic::Status> {
+        if let Some(credentials) = &self.0 {
+            credentials.sign(request.metadata_mut());
+        }
+        Ok(request)
+    }
 }
 
 impl Rpc {
@@ -51,8 +67,19 @@ impl Rpc {
         let messaging = MessagingServiceClient::new(channel.clone())
             .max_decoding_message_size(MAX_ANSWER)
             .max_encoding_message_size(MAX_ANSWER);
-        let admin = admin::admin_client::AdminClient::new(channel);
-        Self { client_id: client_id.to_owned(), address, messaging, admin }
+        Self { client_id: client_id.to_owned(), address, messaging, channel, credentials: None }
+    }
+
+    /// Signs with these credentials: everything but the calls of [`Self::admin`].
+    #[must_use]
+    pub fn signing(self, credentials: Option<Credentials>) -> Self {
+        Self { credentials, ..self }
+    }
+
+    /// Another client of the same user, over a connection of its own.
+    #[must_use]
+    pub fn apart(&self, client_id: &str) -> Self {
+        Self::with_id(self.address, client_id).signing(self.credentials.clone())
     }
 
     /// Another client over the same connection, as one process has them.
@@ -78,6 +105,9 @@ impl Rpc {
         headers.insert("x-mq-client-id", self.client_id.parse().expect("ids are ASCII"));
         headers.insert("x-mq-language", "RUST".parse().expect("ASCII"));
         headers.insert("x-mq-client-version", "5.0.7".parse().expect("ASCII"));
+        if let Some(credentials) = &self.credentials {
+            credentials.sign(headers);
+        }
         request.set_timeout(deadline);
         request
     }
@@ -412,10 +442,24 @@ impl Rpc {
         Ok(answer.offset)
     }
 
-    /// The admin service at the same address.
+    /// The admin service at the same address, unsigned.
     #[must_use]
     pub fn admin(&self) -> admin::admin_client::AdminClient<Channel> {
-        self.admin.clone()
+        admin::admin_client::AdminClient::new(self.channel.clone())
+    }
+
+    /// The same with this client's credentials.
+    #[must_use]
+    pub fn signed_admin(
+        &self,
+    ) -> admin::admin_client::AdminClient<InterceptedService<Channel, Signer>> {
+        admin::admin_client::AdminClient::new(self.signed_channel())
+    }
+
+    /// The connection with this client's credentials, for any service.
+    #[must_use]
+    pub fn signed_channel(&self) -> InterceptedService<Channel, Signer> {
+        InterceptedService::new(self.channel.clone(), Signer(self.credentials.clone()))
     }
 }
 

@@ -13,6 +13,7 @@ use super::membership::Members;
 use super::message::{id_of, normal_message, timestamp};
 use super::outcome::Failure;
 use super::rpc::{DEADLINE, Rpc, duration, resource};
+use super::users::{grant, probe, revoke};
 use crate::history::{
     Answer, Call, Change, Delivery, Entry, Key, Message, Plan, Queue, Resolution,
 };
@@ -211,6 +212,9 @@ impl Wire {
             Call::Remove { element, .. } => remove(&rpc, *element).await,
             Call::List { .. } => list(&rpc).await,
             Call::Route { .. } => self.route(&rpc).await,
+            Call::Grant { user } => grant(&rpc, user).await,
+            Call::Revoke { user, by } => revoke(&rpc, user, *by).await,
+            Call::Probe { user, route } => probe(rpc, user, *route).await,
             Call::Check { .. } | Call::Cas { .. } => Err(Failure::Rejected {
                 code: 0,
                 message: "no request of the protocol does this".into(),
@@ -314,7 +318,7 @@ impl Wire {
             max: 1,
             ..Default::default()
         };
-        let answer = bounded(rpc.admin().query_messages(request)).await?;
+        let answer = bounded(rpc.signed_admin().query_messages(request)).await?;
         refused(answer.error)?;
         Ok(Answer::Lookup { offset: answer.messages.first().map(|m| m.offset) })
     }
@@ -500,7 +504,8 @@ impl Wire {
     }
 
     async fn route(&self, rpc: &Rpc) -> Result<Answer, Failure> {
-        let answer = bounded(rpc.admin().cluster_status(admin::ClusterStatusRequest {})).await?;
+        let answer =
+            bounded(rpc.signed_admin().cluster_status(admin::ClusterStatusRequest {})).await?;
         refused(answer.error)?;
         // By its address: its id is another one once it lost its disk.
         let leader = answer.groups.first().and_then(|group| {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, Result, ensure};
+use raftmq_client::Credentials;
 
 use super::disk::Disk;
 use super::member::Member;
@@ -26,6 +27,8 @@ const NAMESERVERS: u8 = 101;
 const BROKER: &str = "broker-a";
 /// Size of a node's disk where it has one of its own.
 const DISK_MIB: u64 = 768;
+/// The access key and secret key of the super user, where access is controlled.
+const ADMIN: (&str, &str) = ("admin", "the-first-user");
 
 /// What to build.
 #[derive(Debug, Clone)]
@@ -42,7 +45,8 @@ pub struct Layout {
     pub own_disks: bool,
     /// Whether disks can lose any part of what was not synced.
     pub torn_disks: bool,
-    /// Keys of the configuration of brokers.
+    /// Keys of the configuration of brokers. `auth.mode` goes to NameServers too, and makes clients
+    /// sign as the super user.
     pub settings: Vec<(String, String)>,
     /// Put before each broker, behind what brings it to its machine.
     pub environment: Vec<Vec<String>>,
@@ -58,6 +62,7 @@ pub struct Cluster {
     recipe: Recipe,
     /// The highest id that was ever given away.
     last_id: AtomicU64,
+    credentials: Option<Credentials>,
 }
 
 /// What all brokers are started with.
@@ -78,21 +83,27 @@ impl Cluster {
         fs::create_dir_all(&layout.logs)?;
         let secret = layout.scratch.join("secret");
         fs::write(&secret, "replicas that are not on one machine need one\n")?;
+        let mut settings = layout.settings.clone();
+        let mode = settings.iter().rfind(|(key, _)| key == "auth.mode");
+        let mut auth: Vec<_> = mode.cloned().into_iter().collect();
+        if !auth.is_empty() {
+            let user = layout.scratch.join("admin.yml");
+            fs::write(&user, format!("accessKey: {}\nsecretKey: {}\n", ADMIN.0, ADMIN.1))?;
+            auth.push(("auth.secret_file".into(), secret.display().to_string()));
+            settings.extend(auth.last().cloned());
+            settings.push(("auth.initial_user_file".into(), user.display().to_string()));
+        }
         let nameservers: Vec<Member> = (0..layout.nameservers)
             .map(|nth| {
                 let machine = NAMESERVERS + nth;
                 switch.plug_in(machine)?;
-                nameserver(layout, switch, machine, nth + 1)
+                nameserver(layout, switch, machine, nth + 1, &auth)
             })
             .collect::<Result<_>>()?;
         let founders = (1..=layout.nodes).map(|id| format!("{id}={}:{RAFT}", switch.address(id)));
         let access: Vec<String> = nameservers.iter().map(|n| n.client.to_string()).collect();
-        let recipe = Recipe {
-            secret,
-            founders: founders.collect(),
-            namesrv: access.join(","),
-            settings: layout.settings.clone(),
-        };
+        let recipe =
+            Recipe { secret, founders: founders.collect(), namesrv: access.join(","), settings };
         let mut nodes = Vec::new();
         for id in 1..=layout.nodes {
             switch.plug_in(id)?;
@@ -104,7 +115,8 @@ impl Cluster {
             nodes.push(node);
         }
         let last_id = AtomicU64::new(FOUNDERS_MAX.into());
-        Ok(Self { switch, nodes, nameservers, recipe, last_id })
+        let credentials = (!auth.is_empty()).then(|| Credentials::new(ADMIN.0, ADMIN.1));
+        Ok(Self { switch, nodes, nameservers, recipe, last_id, credentials })
     }
 
     /// What was on the disk of a node is gone, and a new replica is to come in its place: with an id
@@ -146,7 +158,15 @@ impl Cluster {
     /// Where clients may connect, as the client `id`: brokers first.
     #[must_use]
     pub fn points(&self, id: &str) -> Vec<(String, Rpc)> {
-        self.members().map(|m| (m.name.clone(), Rpc::with_id(m.client, id))).collect()
+        let rpc =
+            |member: &Member| Rpc::with_id(member.client, id).signing(self.credentials.clone());
+        self.members().map(|member| (member.name.clone(), rpc(member))).collect()
+    }
+
+    /// A new client of one node.
+    #[must_use]
+    pub fn rpc(&self, node: &Member) -> Rpc {
+        Rpc::new(node.client).signing(self.credentials.clone())
     }
 
     /// The name of the broker group.
@@ -168,16 +188,25 @@ fn program(layout: &Layout, name: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
-fn nameserver(layout: &Layout, switch: Switch, machine: u8, nth: u8) -> Result<Member> {
+fn nameserver(
+    layout: &Layout,
+    switch: Switch,
+    machine: u8,
+    nth: u8,
+    settings: &[(String, String)],
+) -> Result<Member> {
     let address = switch.address(machine);
     let client = SocketAddr::from((address, NAMESRV));
     let name = format!("ns{nth}");
-    let arguments: Vec<OsString> = vec![
+    let mut arguments: Vec<OsString> = vec![
         "--listen".into(),
         client.to_string().into(),
         "--metrics".into(),
         format!("{address}:5557").into(),
     ];
+    for (key, value) in settings {
+        arguments.extend(["--set".into(), format!("{key}={value}").into()]);
+    }
     let log = layout.logs.join(format!("{name}.log"));
     let program = program(layout, "namesrv")?;
     let member = Member::new((name, 0), client, None, &program, arguments, log);

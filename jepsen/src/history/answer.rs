@@ -107,6 +107,9 @@ pub enum Answer {
     Route {
         leader: Option<String>,
     },
+    Grant {},
+    Revoke {},
+    Probe {},
 }
 
 impl Answer {
@@ -142,6 +145,9 @@ impl Answer {
             Self::Remove {} => "remove",
             Self::List { .. } => "list",
             Self::Route { .. } => "route",
+            Self::Grant {} => "grant",
+            Self::Revoke {} => "revoke",
+            Self::Probe {} => "probe",
         }
     }
 }

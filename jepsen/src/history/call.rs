@@ -27,6 +27,16 @@ pub enum Change {
     Crash,
 }
 
+/// How a user loses its right.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Revocation {
+    DeleteUser,
+    DisableUser,
+    DeletePolicies,
+    ChangeSecret,
+}
+
 /// One request. Clients never repeat one by themselves: a second attempt is a second operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "f", content = "value", rename_all = "snake_case")]
@@ -114,6 +124,12 @@ pub enum Call {
     List { set: String },
     /// Asks which node leads the queues of a topic.
     Route { topic: String },
+    /// Creates or replaces a user, with the right to send.
+    Grant { user: String },
+    /// Takes that right away.
+    Revoke { user: String, by: Revocation },
+    /// A request of that user: a route query, or else a send that no checker follows.
+    Probe { user: String, route: bool },
 }
 
 impl Call {
@@ -149,6 +165,9 @@ impl Call {
             Self::Remove { .. } => "remove",
             Self::List { .. } => "list",
             Self::Route { .. } => "route",
+            Self::Grant { .. } => "grant",
+            Self::Revoke { .. } => "revoke",
+            Self::Probe { .. } => "probe",
         }
     }
 
@@ -167,7 +186,7 @@ impl Call {
             | Self::Assignment { .. }
             | Self::Read { .. }
             | Self::List { .. }
-            | Self::Route { .. } => true,
+            | Self::Probe { .. } | Self::Route { .. } => true,
             Self::Send { .. }
             | Self::Recall { .. }
             // Messages that a lost answer carried are invisible to everyone for a while.
@@ -184,7 +203,7 @@ impl Call {
             | Self::Write { .. }
             | Self::Cas { .. }
             | Self::Add { .. }
-            | Self::Remove { .. } => false,
+            | Self::Remove { .. } | Self::Grant { .. } | Self::Revoke { .. } => false,
         }
     }
 
@@ -219,7 +238,10 @@ impl Call {
             | Self::Add { .. }
             | Self::Remove { .. }
             | Self::List { .. }
-            | Self::Route { .. } => None,
+            | Self::Route { .. }
+            | Self::Grant { .. }
+            | Self::Revoke { .. }
+            | Self::Probe { .. } => None,
         }
     }
 }

@@ -30,15 +30,17 @@ pub enum Workload {
     Broadcast,
     /// Topics, groups and routes.
     Meta,
-    /// All of them at once.
+    /// All of the above at once.
     Mix,
+    /// Rights are granted and revoked while the cluster enforces them.
+    Acl,
 }
 
 impl Workload {
     /// Whether `self` holds what `part` is about.
     #[must_use]
     pub fn includes(self, part: Self) -> bool {
-        self == part || self == Self::Mix
+        self == part || (self == Self::Mix && part != Self::Acl)
     }
 }
 

@@ -151,6 +151,9 @@ kinds! {
     SetResurrected = "set-resurrected",
     /// A route named a node that had not led for too long.
     StaleRoute = "stale-route",
+    // Access control.
+    /// A request succeeded more than 5 s after the revocation of its user's right was acknowledged.
+    RevocationUndone = "revocation-undone",
     // The cluster as a whole.
     /// No send succeeded for longer than this fault allows.
     SlowRecovery = "slow-recovery",

@@ -63,6 +63,9 @@ fn of_call(call: &Call) -> Vec<Subject<'_>> {
             found.push(Subject::Register(set));
         }
         Call::Route { topic } => found.push(Subject::Register(topic)),
+        Call::Grant { user } | Call::Revoke { user, .. } | Call::Probe { user, .. } => {
+            found.push(Subject::Register(user));
+        }
         Call::Poll { .. }
         | Call::MaxOffset { .. }
         | Call::MinOffset { .. }

@@ -3,6 +3,7 @@
 //! Whole histories are judged in `tests/suite`; these are short ones, of which one thing is asked.
 //! Registers are judged by an algorithm, which is compared with its definition.
 
+mod acl;
 mod availability;
 mod coverage;
 mod delay;

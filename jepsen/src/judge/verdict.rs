@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::{Plan, Record, Workload};
 use crate::judge::{
-    Anomaly, Case, Finding, Kind, Recovery, Validity, availability, coverage, delay, fifo,
+    Anomaly, Case, Finding, Kind, Recovery, Validity, acl, availability, coverage, delay, fifo,
     lifecycle, log, max_offset, messages, meta, offset, poll, queue, rebalance, recoveries,
     replicas, txn,
 };
@@ -47,6 +47,7 @@ const READ_BY_OFFSET: &[Workload] = &[
     Workload::Broadcast,
     Workload::Rebalance,
     Workload::Meta,
+    Workload::Acl,
 ];
 
 /// The checkers, with the workloads that call for them; none calls for those that always apply.
@@ -74,6 +75,7 @@ const TABLE: &[(&str, &[Workload], Checker)] = &[
     ("delay", &[Workload::Delay], delay::check),
     ("rebalance", &[Workload::Rebalance], rebalance::check),
     ("meta", &[Workload::Meta], meta::check),
+    ("acl", &[Workload::Acl], acl::check),
 ];
 
 /// The names of the checkers.
@@ -90,6 +92,7 @@ pub const CHECKERS: &[&str] = &[
     "delay",
     "rebalance",
     "meta",
+    "acl",
 ];
 
 /// Judges a run.

@@ -7,10 +7,9 @@ use std::time::{Duration, Instant};
 use proto::backup_rpc::backup_client::BackupClient;
 use proto::backup_rpc::{Begin, TakeRequest, take_request, take_response};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Endpoint;
 
 use super::Tools;
-use crate::db::Member;
+use crate::db::{Cluster, Member};
 
 /// How long a node may take to offer its copy.
 const OFFER: Duration = Duration::from_secs(5);
@@ -26,10 +25,10 @@ pub(super) async fn of_all(tools: &Arc<Tools>) -> usize {
     let until = Instant::now() + STARTS;
     let mut offered = 0;
     for node in &tools.cluster.nodes {
-        let mut has_offered = of(node, tools.cluster.broker_name()).await;
+        let mut has_offered = of(&tools.cluster, node).await;
         while !has_offered && Instant::now() < until {
             tokio::time::sleep(PAUSE).await;
-            has_offered = of(node, tools.cluster.broker_name()).await;
+            has_offered = of(&tools.cluster, node).await;
         }
         offered += usize::from(has_offered);
     }
@@ -37,17 +36,16 @@ pub(super) async fn of_all(tools: &Arc<Tools>) -> usize {
 }
 
 /// Whether a node offers a copy. It is not fetched: what matters is the snapshot that it made.
-pub(super) async fn of(node: &Member, broker_name: &str) -> bool {
-    let offer = tokio::time::timeout(OFFER, offer(node, broker_name)).await;
+pub(super) async fn of(cluster: &Cluster, node: &Member) -> bool {
+    let offer = tokio::time::timeout(OFFER, offer(cluster, node)).await;
     matches!(offer, Ok(Some(())))
 }
 
-async fn offer(node: &Member, broker_name: &str) -> Option<()> {
-    let endpoint = Endpoint::from_shared(format!("http://{}", node.client)).ok()?;
-    let channel = endpoint.connect_timeout(OFFER).connect().await.ok()?;
+async fn offer(cluster: &Cluster, node: &Member) -> Option<()> {
+    let channel = cluster.rpc(node).signed_channel();
     let mut client = BackupClient::new(channel).max_decoding_message_size(MAX_ANSWER);
     let (requests, outbound) = tokio::sync::mpsc::channel(1);
-    let begin = Begin { broker_name: broker_name.to_owned(), ..Default::default() };
+    let begin = Begin { broker_name: cluster.broker_name().to_owned(), ..Default::default() };
     let request = TakeRequest { step: Some(take_request::Step::Begin(begin)) };
     requests.send(request).await.ok()?;
     let mut answers = client.take(ReceiverStream::new(outbound)).await.ok()?.into_inner();

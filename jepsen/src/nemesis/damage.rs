@@ -57,7 +57,7 @@ pub(super) async fn damage(
 ) -> Result<Effect> {
     for place in places {
         // There is a snapshot then, and a state that is not only in memory.
-        backup::of(&tools.cluster.nodes[*place], tools.cluster.broker_name()).await;
+        backup::of(&tools.cluster, &tools.cluster.nodes[*place]).await;
     }
     processes::kill(tools, places).await?;
     let mut effect = Effect { skipped: true, ..Effect::default() };

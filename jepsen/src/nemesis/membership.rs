@@ -15,7 +15,6 @@ use proto::admin::{
 };
 
 use super::{Class, Tools, processes};
-use crate::client::Rpc;
 
 /// How long one change may take, over all its repetitions.
 const PATIENCE: Duration = Duration::from_secs(40);
@@ -27,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 async fn status(tools: &Tools) -> Option<RaftStatusResponse> {
     for node in &tools.cluster.nodes {
         let request = RaftStatusRequest { broker_name: tools.cluster.broker_name().to_owned() };
-        let mut admin = Rpc::new(node.client).admin();
+        let mut admin = tools.cluster.rpc(node).signed_admin();
         let answer = tokio::time::timeout(ANSWER, admin.raft_status(request)).await;
         if let Ok(Ok(answer)) = answer
             && answer.get_ref().error.is_none()
@@ -77,7 +76,7 @@ pub(super) async fn insist(
         let node = &tools.cluster.nodes[turn % tools.cluster.nodes.len()];
         let broker_name = tools.cluster.broker_name().to_owned();
         let request = ChangeMembershipRequest { broker_name, change: Some(change.clone()) };
-        let mut admin = Rpc::new(node.client).admin();
+        let mut admin = tools.cluster.rpc(node).signed_admin();
         match tokio::time::timeout(ANSWER, admin.change_membership(request)).await {
             Ok(Ok(answer)) => {
                 if let Some(error) = answer.into_inner().error {

@@ -28,7 +28,7 @@ const COMES: Duration = Duration::from_secs(2);
 pub fn commands(workload: Workload) -> &'static [&'static str] {
     match workload {
         Workload::Queue => &["Append", "Pop", "Ack", "ChangeInvisible"],
-        Workload::Log | Workload::Idem | Workload::Broadcast => &["Append"],
+        Workload::Log | Workload::Idem | Workload::Broadcast | Workload::Acl => &["Append"],
         Workload::Offset | Workload::Rebalance => &["Append", "CommitOffset"],
         Workload::Fifo => &["Append", "PopFifo", "Ack", "ChangeInvisible"],
         Workload::Txn => &["AppendHalf", "EndTransaction", "Pop", "Ack"],

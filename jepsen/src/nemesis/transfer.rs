@@ -26,7 +26,8 @@ pub(super) async fn storm(tools: &Arc<Tools>, lasts_ms: u64, random: &mut StdRng
         let nodes = &tools.cluster.nodes;
         let (asked, wanted) =
             (random.random_range(0..nodes.len()), random.random_range(0..nodes.len()));
-        to(&Rpc::new(nodes[asked].client), tools.cluster.broker_name(), nodes[wanted].id()).await;
+        to(&tools.cluster.rpc(&nodes[asked]), tools.cluster.broker_name(), nodes[wanted].id())
+            .await;
         tokio::time::sleep(Duration::from_millis(random.random_range(PAUSE))).await;
     }
     Ok(())
@@ -40,7 +41,7 @@ pub(super) async fn hand_to(tools: &Tools, place: usize, patience: Duration) -> 
             return true;
         }
         let node = &tools.cluster.nodes[place];
-        to(&Rpc::new(node.client), tools.cluster.broker_name(), node.id()).await;
+        to(&tools.cluster.rpc(node), tools.cluster.broker_name(), node.id()).await;
         tokio::time::sleep(AGAIN).await;
     }
     false
@@ -49,7 +50,7 @@ pub(super) async fn hand_to(tools: &Tools, place: usize, patience: Duration) -> 
 /// Asks for a leader by its id; whether it now leads.
 pub(crate) async fn to(rpc: &Rpc, broker_name: &str, node_id: u64) -> bool {
     let request = TransferLeaderRequest { broker_name: broker_name.to_owned(), node_id };
-    let mut admin = rpc.admin();
+    let mut admin = rpc.signed_admin();
     let answer = tokio::time::timeout(ANSWER, admin.transfer_leader(request)).await;
     matches!(answer, Ok(Ok(done)) if done.get_ref().error.is_none())
 }

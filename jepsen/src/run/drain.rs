@@ -13,7 +13,7 @@ use super::recorder::Recorder;
 use super::shape::INVISIBLE_MS;
 use super::watch::Watch;
 use super::worker::perform;
-use crate::client::{Known, Rpc, Wire};
+use crate::client::{Known, Wire};
 use crate::db::{Cluster, Member};
 use crate::history::{Answer, Call, Group, Key, Message, Observation, Outcome, Process};
 use crate::nemesis::transfer_to;
@@ -122,7 +122,7 @@ impl End {
             if self.watch.leader().is_some_and(|(leader, _)| leader == place) {
                 return true;
             }
-            let rpc = Rpc::new(self.cluster.nodes[place].client);
+            let rpc = self.cluster.rpc(&self.cluster.nodes[place]);
             transfer_to(&rpc, self.cluster.broker_name(), id).await;
             tokio::time::sleep(4 * PAUSE).await;
         }
@@ -192,7 +192,7 @@ impl End {
             admin::GroupProgressRequest { group: group.name.clone(), topic: String::new() };
         let points = self.cluster.points("end");
         let Some((_, rpc)) = points.first() else { return false };
-        let answer = timeout(ANSWER, rpc.admin().group_progress(request)).await;
+        let answer = timeout(ANSWER, rpc.signed_admin().group_progress(request)).await;
         let Ok(Ok(answer)) = answer else { return false };
         let queues = answer.into_inner().queues;
         queues.len() >= group.keys.len()
@@ -208,7 +208,8 @@ impl End {
     pub(super) async fn compare(&self) -> Result<()> {
         let request = admin::ClusterStatusRequest {};
         for (_, rpc) in self.cluster.points("end") {
-            if let Ok(Ok(answer)) = timeout(ANSWER, rpc.admin().cluster_status(request)).await
+            if let Ok(Ok(answer)) =
+                timeout(ANSWER, rpc.signed_admin().cluster_status(request)).await
                 && let Some(group) = answer.into_inner().groups.first()
             {
                 let voters = group.members.iter().filter(|m| m.voter);
@@ -240,7 +241,7 @@ impl End {
     async fn digests(&self) -> Vec<(String, u64, String)> {
         let mut seen = Vec::new();
         for node in &self.cluster.nodes {
-            let mut admin = Rpc::new(node.client).admin();
+            let mut admin = self.cluster.rpc(node).signed_admin();
             if let Ok(Ok(answer)) = timeout(ANSWER, admin.digest(admin::DigestRequest {})).await {
                 let answer = answer.into_inner();
                 seen.push((node.name.clone(), answer.applied_index, answer.digest));

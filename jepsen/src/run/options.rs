@@ -14,8 +14,8 @@ use crate::nemesis::{Class, SCENARIO, Scenario, Schedule, Target};
 /// A run against a real cluster.
 #[derive(Debug, Clone, Args)]
 pub struct Options {
-    /// What clients do: queue, log, offset, fifo, txn, delay, rebalance, idem, broadcast, meta, or
-    /// several of them: log+offset.
+    /// What clients do: queue, log, offset, fifo, txn, delay, rebalance, idem, broadcast, meta, acl,
+    /// or several of them: log+offset.
     #[arg(long, short, default_value = "log")]
     pub workload: String,
     /// What breaks: classes or packages of `jepsen nemeses`, separated by commas; `none`, `all`;
@@ -109,9 +109,11 @@ impl Options {
             ("idem", Workload::Idem),
             ("broadcast", Workload::Broadcast),
             ("meta", Workload::Meta),
+            ("acl", Workload::Acl),
         ];
         if self.workload == "mix" {
-            return Ok(all.iter().map(|(_, workload)| *workload).collect());
+            let workloads = all.iter().map(|(_, workload)| *workload);
+            return Ok(workloads.filter(|workload| Workload::Mix.includes(*workload)).collect());
         }
         let of = |word: &str| {
             let found = all.iter().find(|(name, _)| *name == word);

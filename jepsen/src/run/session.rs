@@ -246,6 +246,9 @@ impl Session<'_> {
         if self.cuts_log()? {
             settings.push((RETENTION.0.to_owned(), RETENTION.1.to_owned()));
         }
+        if self.options.workloads()?.contains(&Workload::Acl) {
+            settings.push(("auth.mode".to_owned(), "enforce".to_owned()));
+        }
         for set in &self.options.set {
             let (key, value) = set.split_once('=').with_context(|| format!("--set {set}"))?;
             settings.push((key.to_owned(), value.to_owned()));
@@ -328,6 +331,7 @@ impl Session<'_> {
                     (&["assignment", "poll", "commit", "receive", "ack"], &["member"])
                 }
                 Workload::Meta => (&["write", "read", "add", "list", "route"], &["remove"]),
+                Workload::Acl => (&["send", "probe"], &["grant", "revoke"]),
                 Workload::Mix => (&[], &[]),
             };
             for (names, want) in [(names, OPERATIONS), (rare, RARE)] {

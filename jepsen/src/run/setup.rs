@@ -50,7 +50,7 @@ pub(super) async fn topics(cluster: &Cluster, topics: &[Topic]) -> Result<()> {
         };
         let request = admin::PutTopicRequest { config: Some(config), ..Default::default() };
         insist(&format!("topic {}", topic.name), async || {
-            let answer = points[0].1.admin().put_topic(request.clone()).await?.into_inner();
+            let answer = points[0].1.signed_admin().put_topic(request.clone()).await?.into_inner();
             refused(answer.error)
         })
         .await?;
@@ -78,7 +78,7 @@ pub(super) async fn groups(cluster: &Cluster, groups: &[Group]) -> Result<()> {
         };
         let request = admin::PutGroupRequest { config: Some(config) };
         insist(&format!("group {}", group.name), async || {
-            let answer = points[0].1.admin().put_group(request.clone()).await?.into_inner();
+            let answer = points[0].1.signed_admin().put_group(request.clone()).await?.into_inner();
             refused(answer.error)
         })
         .await?;

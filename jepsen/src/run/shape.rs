@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use proto::v2::MessageType;
 
+use crate::client::PROBED_TOPIC;
 use crate::generator::{
     Administrator, Client, Committer, Consumer, Delays, Keys, Ledger, Member, Presence, Producer,
-    Reader, Teller, Visitor,
+    Reader, Teller, Tenant, Visitor,
 };
 use crate::history::{Call, Group, Key, Queue, Workload};
 
@@ -41,6 +42,9 @@ pub(super) struct Topic {
 const ADMINISTRATOR: Duration = Duration::from_millis(25);
 /// Between two requests of a member that comes and goes.
 const MEMBER: Duration = Duration::from_millis(10);
+/// Users whose right comes and goes, and the time between two requests for one of them.
+const TENANTS: u32 = 8;
+const TENANT: Duration = Duration::from_millis(25);
 /// Requests per second that one crowd of clients is for; more take more clients.
 const CROWD_RATE: u64 = 1_000;
 /// Crowds at most, of which the rate alone makes half.
@@ -215,6 +219,14 @@ impl Shape {
                         ..Administrator::new(number, "meta-0")
                     }),
                 );
+            }
+            Workload::Acl => {
+                let keys = self.topics_of("acl", 1, MessageType::Normal, frame);
+                self.reads_to_end(keys);
+                self.producers(3, 1, |sender| Producer::new(sender, keys));
+                let (name, accepts) = (PROBED_TOPIC.to_owned(), MessageType::Normal);
+                self.topics.push(Topic { name, queues: 1, accepts });
+                self.every(TENANT, (0..TENANTS).map(Tenant::new));
             }
             Workload::Mix => {}
         }

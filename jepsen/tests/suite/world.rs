@@ -123,6 +123,9 @@ impl World {
         }
         match self.broker.apply(call, time) {
             Ok(answer) => Outcome::Ok(answer),
+            Err(text @ broker::UNAUTHORIZED) => {
+                Outcome::Failed(Failure { code: 40_100, ..failure(text) })
+            }
             Err(text) => Outcome::Failed(failure(text)),
         }
     }

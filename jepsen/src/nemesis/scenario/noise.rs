@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use proto::{admin, v2};
 
+use crate::client::body;
 use crate::client::message::normal_message;
 use crate::client::rpc::DEADLINE;
-use crate::client::{Rpc, body};
 use crate::history::Message;
 use crate::nemesis::Tools;
 
@@ -45,14 +45,14 @@ pub(super) async fn until_purged(tools: &Tools, index: u64) -> Result<()> {
         if node.status().is_ok_and(|status| index < status.purged) {
             return Ok(());
         }
-        let rpc = Rpc::new(node.client);
+        let rpc = tools.cluster.rpc(node);
         let first = turn * BATCH;
         let batch = (first..first + BATCH).map(|count| Message::new(SENDER, count));
         let batch: Vec<v2::Message> =
             batch.map(|id| normal_message(TOPIC, id, body::of(id, BODY))).collect();
         // Whether it arrives matters to nobody, and without a topic it cannot.
         if rpc.send(&batch, DEADLINE).await.is_err() {
-            let _ = rpc.admin().put_topic(topic.clone()).await;
+            let _ = rpc.signed_admin().put_topic(topic.clone()).await;
             tokio::time::sleep(PAUSE).await;
         } else if ENOUGH < turn {
             tokio::time::sleep(SLOWLY).await;

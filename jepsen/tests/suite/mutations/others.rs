@@ -148,6 +148,22 @@ pub fn mutations() -> Vec<Mutation> {
             let call = Call::Route { topic: "orders".into() };
             e.insert(at, at + MS, call, Outcome::Ok(answer));
         }),
+        Mutation {
+            name: "a revoked user gets through",
+            workload: Workload::Acl,
+            kind: Kind::RevocationUndone,
+            change: |e| {
+                let revoked = e.find(|op| op.is_ok() && matches!(op.call, Call::Revoke { .. }));
+                let Call::Revoke { user, .. } = revoked.call else { unreachable!() };
+                let at = revoked.ended + 5 * SECOND + MS;
+                e.insert(
+                    at,
+                    at + MS,
+                    Call::Probe { user, route: false },
+                    Outcome::Ok(Answer::Probe {}),
+                );
+            },
+        },
         meta("replicas with different states", Kind::Divergence, |e| {
             each_observation(e, |seen| {
                 if let Observation::Digest { node, digest, .. } = seen

@@ -10,6 +10,8 @@ use super::MS;
 const BATCH: usize = 8;
 /// Age of a half message before its producer is asked.
 pub const TIMEOUT: u64 = 1_000 * MS;
+/// Why a user without the right is refused.
+pub const UNAUTHORIZED: &str = "unauthorized";
 
 struct Lease {
     until: u64,
@@ -49,6 +51,7 @@ pub struct Broker {
     halves: BTreeMap<Message, Half>,
     registers: BTreeMap<String, u64>,
     sets: BTreeMap<String, BTreeSet<u64>>,
+    granted: BTreeSet<String>,
     handles: u64,
 }
 
@@ -228,6 +231,16 @@ impl Broker {
                 Answer::List { elements }
             }
             Call::Route { .. } => Answer::Route { leader: None },
+            Call::Grant { user } => {
+                self.granted.insert(user.clone());
+                Answer::Grant {}
+            }
+            Call::Revoke { user, .. } => {
+                self.granted.remove(user);
+                Answer::Revoke {}
+            }
+            Call::Probe { user, .. } if self.granted.contains(user) => Answer::Probe {},
+            Call::Probe { .. } => return Err(UNAUTHORIZED),
         })
     }
 

@@ -4,14 +4,14 @@ use std::sync::{Arc, Mutex};
 
 use jepsen::generator::{
     Administrator, Client, Committer, Consumer, Delays, Keys, Ledger, Member, Presence, Producer,
-    Questions, Reader, Teller,
+    Questions, Reader, Teller, Tenant,
 };
 use jepsen::history::{Group, Limits, Plan, Queue, Wants, Workload};
 
 use super::{History, SECOND, run};
 
 /// All workloads with a run of their own.
-pub const ALL: [Workload; 10] = [
+pub const ALL: [Workload; 11] = [
     Workload::Queue,
     Workload::Log,
     Workload::Offset,
@@ -22,6 +22,7 @@ pub const ALL: [Workload; 10] = [
     Workload::Idem,
     Workload::Broadcast,
     Workload::Meta,
+    Workload::Acl,
 ];
 
 const WALL_START_MS: u64 = 1_790_000_000_000;
@@ -44,7 +45,7 @@ fn plan(workload: Workload, keys: u32, seed: u64) -> Plan {
         max_attempts: (name == "audit" && workload == Workload::Queue).then_some(3),
     };
     let groups = match workload {
-        Workload::Log | Workload::Broadcast | Workload::Meta => Vec::new(),
+        Workload::Log | Workload::Broadcast | Workload::Meta | Workload::Acl => Vec::new(),
         Workload::Offset | Workload::Rebalance => vec![group("billing")],
         _ => vec![group("audit"), group("billing")],
     };
@@ -155,6 +156,10 @@ pub fn history(workload: Workload, seed: u64) -> History {
         }
         Workload::Meta => {
             clients.extend(boxed((1..=3).map(|number| Administrator::new(number, "orders"))));
+            clients.extend(producers(|p| p));
+        }
+        Workload::Acl => {
+            clients.extend(boxed((0..3).map(Tenant::new)));
             clients.extend(producers(|p| p));
         }
         Workload::Mix => unreachable!("a mix is made of the others"),

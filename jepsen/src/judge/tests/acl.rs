@@ -1,0 +1,50 @@
+//! Revocations.
+
+use super::story::{Story, refused, unknown};
+use crate::history::{Answer, Call, Failure, Outcome, Revocation};
+use crate::judge::{Kind, Validity, acl};
+
+const GRANTED: Outcome = Outcome::Ok(Answer::Grant {});
+const REVOKED: Outcome = Outcome::Ok(Answer::Revoke {});
+const SERVED: Outcome = Outcome::Ok(Answer::Probe {});
+
+impl Story {
+    fn grants(self, at: u64, outcome: Outcome) -> Self {
+        self.asks([at, at + 10], Call::Grant { user: "app".into() }, outcome)
+    }
+
+    fn probes(self, at: u64, outcome: Outcome) -> Self {
+        self.asks([at, at + 10], Call::Probe { user: "app".into(), route: false }, outcome)
+    }
+}
+
+/// The revocation ends at 1,000 ms.
+fn story(grant: Outcome, revocation: Outcome) -> Story {
+    let revoke = Call::Revoke { user: "app".into(), by: Revocation::DeleteUser };
+    Story::new().grants(0, grant).asks([990, 1_000], revoke, revocation)
+}
+
+#[test]
+fn a_revocation_holds_after_five_seconds_until_a_grant_may_have_happened() {
+    let undone = |story: Story| story.shows(acl::check) == [(Kind::RevocationUndone, 1)];
+    let revoked = || story(GRANTED, REVOKED);
+    assert!(!undone(revoked().probes(5_999, SERVED)));
+    assert!(undone(revoked().probes(6_000, SERVED)));
+    assert!(undone(revoked().grants(7_000, refused()).probes(8_000, SERVED)));
+    assert!(undone(revoked().probes(8_000, SERVED).grants(8_011, GRANTED)));
+    assert!(!undone(revoked().probes(8_000, SERVED).grants(8_009, unknown())));
+    assert!(!undone(story(unknown(), REVOKED).probes(8_000, SERVED)));
+    assert!(!undone(story(GRANTED, unknown()).probes(8_000, SERVED)));
+}
+
+#[test]
+fn a_run_must_show_both_service_and_refusal() {
+    let denied = || Outcome::Failed(Failure { code: 40_100, text: String::new() });
+    let validity = |before, after| {
+        let story = story(GRANTED, REVOKED).probes(500, before).probes(7_000, after);
+        story.told_to(acl::check).validity()
+    };
+    assert_eq!(validity(SERVED, denied()), Validity::Valid);
+    assert_eq!(validity(denied(), denied()), Validity::Unknown);
+    assert_eq!(validity(SERVED, refused()), Validity::Unknown);
+}
