@@ -267,3 +267,16 @@ impl Pages for Shown {
         None
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wildcard_address_is_not_the_instance_id() {
+        let id = |address: &str| instance_id(address.parse().unwrap());
+        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
+        assert_eq!(id("0.0.0.0:9876"), format!("{}:9876", host.trim()));
+        assert_eq!(id("10.0.0.1:9876"), "10.0.0.1:9876");
+    }
+}

@@ -198,6 +198,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
             // Asked by replication alone. Consensus may let go of what a replica lacks that refuses
             // entries for a while, for want of space perhaps. Without entries it finds out where the
             // replica stands, and sends a snapshot; an error would end this node, which leads.
+            // openraft's contract forbids an empty result, but purged entries leave no third choice,
+            // and the pinned version treats it as a heartbeat. Check that again when upgrading it.
             Err(error) if start < self.start() => {
                 tracing::debug!(%error, start, "a replica lacks what was purged");
                 Ok(Vec::new())

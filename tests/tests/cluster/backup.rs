@@ -121,6 +121,7 @@ async fn a_backup_that_was_taken_under_load_becomes_a_new_cluster_with_everythin
         assert_eq!(code, 0, "{output}");
         assert!(output.contains("log.segment_size=16MiB"), "{output}");
     }
+    let logged: Vec<usize> = cluster.nodes.iter().map(|node| node.process().log().len()).collect();
     cluster.nodes.iter().for_each(|node| node.start());
     eventually("the new group has a leader", FORMED, async || {
         for node in &cluster.nodes {
@@ -134,6 +135,10 @@ async fn a_backup_that_was_taken_under_load_becomes_a_new_cluster_with_everythin
     .await;
     let group = cluster.leader().await.1.group_id;
     assert_ne!(group, status.group_id, "a restored group is a new one");
+    for (node, before) in cluster.nodes.iter().zip(logged) {
+        let log = node.process().log();
+        assert!(!log[before..].contains(" ERROR "), "{}", &log[before..]);
+    }
     cluster.consumer("billing", "orders").receives_everything(DRAIN).await;
     // It goes on.
     assert_eq!(producer.send(50, 8).await, 50);

@@ -105,6 +105,8 @@ async fn a_replica_that_lost_nearly_everything_finds_those_who_are_members_now()
         waits(&cluster, new).await;
         let replace = format!("replacePeer -b broker-a -i {old} --with {new} --yes --timeout 60");
         admin(&cluster, &replace).await;
+        // At once, while the NameServer may still list the removed node.
+        assert_eq!(admin(&cluster, "verifyReplicas").await["equal"], true);
         says_farewell(&mut cluster, old).await;
         load.goes_on(30).await;
     }

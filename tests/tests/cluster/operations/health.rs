@@ -57,3 +57,23 @@ async fn a_leader_without_followers_reports_no_quorum() {
 async fn a_lone_follower_reports_no_quorum() {
     loses_its_quorum(false).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_name_that_does_not_resolve_is_logged() {
+    // The resolver rejects an empty label without asking a DNS server.
+    const PEER: &str = "no..such:40911";
+    let cluster = Cluster::of(1).lay_out().await;
+    let (node, secret) = (&cluster.nodes[0], cluster.scratch.path().join("secret"));
+    std::fs::write(&secret, "a secret of more than 16 bytes").expect("write");
+    let peers = format!("{},2={PEER}", cluster.peers());
+    let mut arguments = cluster.arguments(&cluster.broker_name, &peers);
+    arguments.extend(["--set".into(), format!("raft_secret_file={}", secret.display()).into()]);
+    node.set_arguments(arguments);
+    node.start();
+    node.says(0, "cannot resolve or reach a peer").await;
+    let log = node.process().log();
+    let line = log.lines().find(|line| line.contains("cannot resolve")).expect("it was logged");
+    assert_contains(line, &["WARN", PEER]);
+    node.kill();
+    cluster.finish().await;
+}

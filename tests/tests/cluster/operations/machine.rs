@@ -1,13 +1,18 @@
 //! Few file descriptors, bad sectors and dead connections.
 
+use std::time::{Duration, Instant};
+
+use proto::admin::ListGroupsRequest;
+use proto::scope::Scope;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tests::cluster::CATCH_UP;
 use tests::port_mapping::PortMapping;
-use tests::{Cluster, eventually, mqadmin};
-use tokio::io::AsyncWriteExt;
+use tests::{Cluster, assert_timing, eventually, mqadmin};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::prometheus::{assert_fire, scrape};
-use super::{send, stored, unreadable_file};
+use super::{group, send, stored, unreadable_file};
 
 const MIB: usize = 1 << 20;
 
@@ -85,6 +90,50 @@ async fn a_silent_connection_to_a_nameserver_is_replaced() {
     cluster.topic("orders", 1).await;
     let logged = node.process().log().len();
     relay.silence();
+    let silenced = Instant::now();
     node.says(logged, "registered again").await;
+    assert_timing!(silenced.elapsed() < Duration::from_secs(20), "{:?}", silenced.elapsed());
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn more_than_ten_thousand_connections_are_served_when_allowed() {
+    const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+    let limit = getrlimit(Resource::Nofile);
+    assert!(limit.maximum >= Some(16_384), "this test needs a hard limit of 16384 open files");
+    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).expect("setrlimit");
+    let cluster = Cluster::of(1).set("limits.connections", "10200").alone().start().await;
+    let mut open = Vec::new();
+    for number in 0..10_100 {
+        let greet = async {
+            let mut connection = TcpStream::connect(cluster.nodes[0].addresses.client).await?;
+            connection.write_all(PREFACE).await?;
+            // The header of the server's SETTINGS frame.
+            connection.read_exact(&mut [0; 9]).await?;
+            Ok::<_, std::io::Error>(connection)
+        };
+        let connection = tokio::time::timeout(CATCH_UP, greet).await.expect("a response");
+        open.push(connection.unwrap_or_else(|error| panic!("connection {number}: {error}")));
+    }
+    drop(open);
+    cluster.finish().await;
+}
+
+/// Creating a group looks it up first, which must not cost more as groups are added.
+#[tokio::test(flavor = "multi_thread")]
+async fn one_consumer_group_is_looked_up_without_listing_the_others() {
+    let cluster = Cluster::of(1).start().await;
+    cluster.topic("orders", 1).await;
+    for name in ["audit", "billing", "warehouse"] {
+        group(&cluster, name, false, 3).await;
+    }
+    let mut scope = Scope::default();
+    scope.group = "billing".parse().ok();
+    let mut request = tonic::Request::new(ListGroupsRequest {});
+    scope.write(request.metadata_mut());
+    let mut client = cluster.nameservers[0].rpc().admin();
+    let response = client.list_groups(request).await.expect("a response").into_inner();
+    let names: Vec<&str> = response.groups.iter().map(|found| found.group.as_str()).collect();
+    assert_eq!(names, ["billing"], "{response:?}");
     cluster.finish().await;
 }
