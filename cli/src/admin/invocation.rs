@@ -74,13 +74,15 @@ impl Invocation {
     /// The cluster that the command is limited to.
     fn cluster(&self) -> Option<&str> {
         let (command, flags) = self.matches.subcommand()?;
-        let name =
-            ["cluster", CLUSTER].iter().find_map(|id| flags.try_get_one::<String>(id).ok()?)?;
+        let ids = ["cluster", CLUSTER, "clusterModel"];
+        let name = ids.iter().find_map(|id| flags.try_get_one::<String>(id).ok()?)?;
         match command {
             // It filters by itself, and an unknown cluster is an empty list.
             "clusterList" => None,
             // Under the name queryMsgTraceById, -c is a count.
             "queryMsgById" if name.parse::<u64>().is_ok() => None,
+            // In RocketMQ, its -c is a switch.
+            "topicList" if name.to_lowercase().parse::<bool>().is_ok() => None,
             _ => Some(name),
         }
     }

@@ -48,6 +48,8 @@ async fn commands_and_topics_of_one_cluster_leave_the_other_alone() {
     send(&cluster, &cluster.producer("t"), 1, |_| {}).await;
     let staging = admin(&cluster, "exportMetadata -c Staging").await;
     assert_eq!(staging, serde_json::json!({ "topics": [], "groups": [], "quotas": [] }));
+    assert_eq!(admin(&cluster, "topicList -c Staging").await["topics"], serde_json::json!([]));
+    assert_eq!(admin(&cluster, "topicList -c DefaultCluster").await["topics"], before["topics"]);
     assert_eq!(run(&cluster, "updateTopicPerm -c Typo -t t -p 4").await.0, 1);
     assert_eq!(run(&cluster, "updateSubGroup -b typo -g g -s false").await.0, 1);
     assert_eq!(production().await, before);
