@@ -112,6 +112,16 @@ pub(super) async fn brokers_of(session: &Session, cluster: &str) -> Result<Vec<S
     Ok(names)
 }
 
+/// The names of all clusters, sorted.
+pub(super) async fn cluster_names(session: &Session) -> Result<Vec<String>> {
+    let groups = session.broker_groups().await?.into_iter();
+    let mut names: Vec<String> =
+        groups.map(|group| group.cluster).filter(|name| !name.is_empty()).collect();
+    names.sort_unstable();
+    names.dedup();
+    Ok(names)
+}
+
 /// The cluster that all brokers of a `-b` list belong to, if there is one.
 pub(super) async fn common_cluster(session: &Session, list: &str) -> Result<Option<String>> {
     let names = broker_names(session, list).await?;

@@ -1,6 +1,6 @@
 //! updateSubGroup, getConsumerConfig, consumerProgress.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use clap::{ArgAction, Args};
@@ -97,11 +97,8 @@ impl Update {
         let (None, Some(brokers)) = (&self.cluster, &self.broker) else {
             return Ok(self.cluster.clone());
         };
-        let groups = session.broker_groups().await?.into_iter();
-        let clusters: BTreeSet<String> =
-            groups.map(|group| group.cluster).filter(|name| !name.is_empty()).collect();
         // With one cluster any address is accepted, such as RocketMQ's default 127.0.0.1:10911.
-        if clusters.len() < 2 {
+        if cluster::cluster_names(session).await?.len() < 2 {
             return Ok(None);
         }
         cluster::common_cluster(session, brokers).await

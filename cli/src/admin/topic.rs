@@ -61,6 +61,9 @@ impl Update {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let session = &session.within(self.only_cluster(session).await?.as_deref()).await?;
         let old = find(session, &self.topic).await?;
+        if old.is_some() {
+            check_unambiguous(session, &self.topic).await?;
+        }
         let broker_names = self.broker_names(session, old.as_ref()).await?;
         let asked = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
         let config = self.config(&asked, old.as_ref().and_then(|topic| topic.config.as_ref()))?;
@@ -309,6 +312,31 @@ async fn find(session: &Session, topic: &Topic) -> Result<Option<TopicInfo>, Fai
         Failure::of(answer.error)?;
     }
     Ok(found)
+}
+
+/// Refuses a name that stands for separate topics in several clusters: a change to all of them
+/// would copy one topic's type and permission to the others.
+async fn check_unambiguous(session: &Session, topic: &Topic) -> Result<()> {
+    let clusters = cluster::cluster_names(session).await?;
+    if clusters.len() < 2 {
+        return Ok(());
+    }
+    let (mut hosts, mut versions) = (Vec::new(), Vec::new());
+    for cluster in clusters {
+        let scoped = session.within(Some(cluster.as_str())).await?;
+        if let Ok(Some(found)) = find(&scoped, topic).await {
+            hosts.push(cluster);
+            versions.push(found.version);
+        }
+    }
+    // A topic that was created across clusters has the same version in all of them.
+    if versions.windows(2).any(|pair| pair[0] != pair[1]) {
+        bail!(Failure::Rejected(format!(
+            "topic {topic} exists separately in clusters {}; choose one with -c",
+            hosts.join(", ")
+        )));
+    }
+    Ok(())
 }
 
 pub(super) fn name(topic: &TopicInfo) -> &str {

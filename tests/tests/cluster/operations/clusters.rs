@@ -34,6 +34,8 @@ async fn commands_and_topics_of_one_cluster_leave_the_other_alone() {
     is_routed_to(&cluster, 2).await;
     let production = async || admin(&cluster, "exportMetadata -c DefaultCluster").await;
     let before = production().await;
+    let (code, output) = run(&cluster, "updateTopicPerm -t t -p 4").await;
+    assert!(code == 1 && output.contains("choose one with -c"), "{output}");
     for change in [
         "updateTopicPerm -c Staging -t t -p 4",
         "updateTopic -b broker-b -t t -w 2",
