@@ -48,12 +48,12 @@ pub struct Update {
     /// Whether the group may consume [default for a new group: true].
     #[arg(short = 's', long = "consumeEnable", action = ArgAction::Set)]
     enabled: Option<bool>,
-    /// Only `false`: a new group begins with the first message that is kept anyway.
-    #[arg(short = 'm', long = "consumeFromMinEnable", action = ArgAction::Set, default_value_t = false)]
-    from_min: bool,
-    /// Only `false`: broadcasting is each client's own matter.
-    #[arg(short = 'd', long = "consumeBroadcastEnable", action = ArgAction::Set, default_value_t = false)]
-    broadcast: bool,
+    /// Has no effect: a new group always starts at the oldest retained message.
+    #[arg(short = 'm', long = "consumeFromMinEnable", action = ArgAction::Set)]
+    _from_min: Option<bool>,
+    /// Has no effect: each client decides whether it broadcasts.
+    #[arg(short = 'd', long = "consumeBroadcastEnable", action = ArgAction::Set)]
+    _broadcast: Option<bool>,
 }
 
 impl Update {
@@ -105,9 +105,6 @@ impl Update {
     }
 
     fn config(&self, old: Option<&GroupConfig>) -> Result<GroupConfig> {
-        if self.from_min || self.broadcast {
-            bail!("only -m false and -d false are supported");
-        }
         let max_attempts = match self.retries {
             Some(retries) => retries.saturating_add(1),
             None => old.map_or(DEFAULT_RETRIES + 1, |old| old.max_attempts),
@@ -368,9 +365,13 @@ mod tests {
     #[test]
     fn what_is_not_supported_is_said() {
         assert!(update("-g g -s false").config(None).unwrap().disabled);
-        for bad in ["-g g -m true", "-g g -d true", "-g g -p {}"] {
-            assert!(update(bad).config(None).is_err(), "{bad}");
-        }
+        assert!(update("-g g -p {}").config(None).is_err());
+    }
+
+    #[test]
+    fn rocketmqs_defaults_are_accepted_and_change_nothing() {
+        let config = |flags| update(flags).config(None).unwrap();
+        assert_eq!(config("-g g -m true -d true"), config("-g g"));
     }
 
     #[test]

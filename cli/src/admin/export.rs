@@ -11,7 +11,7 @@ use crate::output::Report;
 
 #[derive(Debug, Args)]
 pub struct Export {
-    /// Writes to this file [default: standard output].
+    /// Writes to this file, or to metadata.json in this directory [default: standard output].
     #[arg(short = 'f', long = "filePath")]
     path: Option<PathBuf>,
 }
@@ -30,6 +30,9 @@ impl Export {
         let Some(path) = self.path else {
             return Ok(Report::new(all.clone()).document(&format!("{all:#}")));
         };
+        if path.as_os_str().as_encoded_bytes().ends_with(b"/") {
+            std::fs::create_dir_all(&path).with_context(|| format!("create {}", path.display()))?;
+        }
         let path = if path.is_dir() { path.join("metadata.json") } else { path };
         let text = format!("{all:#}\n");
         std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;

@@ -21,6 +21,7 @@ async fn rocketmqs_command_lines_work_and_text_is_escaped() {
         ("updateSubGroup -b 127.0.0.1:10911 -g audit", "created"),
         (&format!("resetOffsetByTime -g audit -t orders -s now -f -b {alias}"), "broker-a"),
         ("exportConfigs -c DefaultCluster", "log.retention_time"),
+        (&format!("exportMetadata -f {}/new/", cluster.scratch.path().display()), "metadata.json"),
         ("topicList -c", "orders"),
         ("sendMessage -t orders -m true -p a\u{1b}[2Jb", "orders"),
         ("printMsg -t orders", "a\\u001b[2Jb"),
