@@ -175,7 +175,7 @@ pub enum Refusal {
     WrongAddress { addr: String, expected: NodeId, found: NodeId },
     #[error("{addr} belongs to broker {found}, not to {expected}: check the peer list")]
     WrongBroker { addr: String, expected: String, found: String },
-    #[error("peer {peer} at {addr} has another secret")]
+    #[error("peer {peer} at {addr} has another secret, or none; check raft_secret_file")]
     WrongSecret { peer: NodeId, addr: String },
     #[error("{addr} has another secret, or none")]
     WrongSecretToJoin { addr: String },

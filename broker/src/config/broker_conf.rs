@@ -37,6 +37,7 @@ const NUMBERS: [(&str, &str, &str); 7] = [
 ];
 
 const NEEDS_PEERS: &str = "replicas form a Raft group and elect their master. List three nodes in each file, as dLegerPeers=n0-HOST:40911;n1-HOST:40911;n2-HOST:40911, and give each its dLegerSelfId";
+const NEEDS_SECRET: &str = "no raft_secret_file: replicas on other machines will refuse this node. Add raft_secret_file=FILE to each file, with the same secret of at least 16 bytes";
 
 /// The file's settings followed by those `given` elsewhere, which override them, and warnings.
 pub(super) fn translate(
@@ -52,6 +53,11 @@ pub(super) fn translate(
     translation.metrics()?;
     let port = translation.port("listenPort", DEFAULT_PORT)?;
     let peer_host = translation.replication(port, is_given("raft_peers") || is_given("join"))?;
+    // A peer listens on all interfaces unless its host is a loopback address.
+    let is_remote = |host: &str| matches!(bind_host(host), ALL_INTERFACES | "::");
+    if peer_host.as_deref().is_some_and(is_remote) && !is_given("raft_secret_file") {
+        translation.warnings.push(NEEDS_SECRET.to_owned());
+    }
     if !is_given("listen") {
         translation.listener(port, peer_host)?;
     }

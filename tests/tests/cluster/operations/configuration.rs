@@ -53,6 +53,19 @@ fn broker_conf_is_translated_in_any_encoding_without_weakening_durability() {
 }
 
 #[test]
+fn dledger_peers_on_other_machines_are_told_to_share_a_secret() {
+    for (host, more, warns) in
+        [("mq1", "", true), ("mq1", "raft_secret_file=secret", false), ("127.0.0.1", "", false)]
+    {
+        let peers = format!("n0-{host}:40911;n1-{host}:40912;n2-{host}:40913");
+        let text = format!("brokerName=a\ndLegerPeers={peers}\ndLegerSelfId=n0\n{more}\n");
+        let (ok, output) = print_config("broker.conf", text);
+        assert!(ok, "{output}");
+        assert_eq!(output.contains("no raft_secret_file"), warns, "{output}");
+    }
+}
+
+#[test]
 fn errors_name_the_file_the_line_the_key_and_what_to_do() {
     for (file, line, advice) in [
         ("broker.conf", "brokerRole=SLAVE", "dLegerPeers"),
