@@ -119,11 +119,13 @@ impl Client {
         let wait = self.config.request_timeout * 2;
         let mut told = self.told.subscribe();
         let mut failed = self.session_error.subscribe();
-        let denied = |error: &Option<Error>| error.as_ref().is_some_and(Error::is_access_denied);
+        let rejected = |error: &Option<Error>| {
+            error.as_ref().is_some_and(|error| error.fate() == Fate::Rejected)
+        };
         tokio::select! {
             biased;
             _ = told.wait_for(Option::is_some) => return Ok(()),
-            error = failed.wait_for(denied) => {
+            error = failed.wait_for(rejected) => {
                 if let Some(error) = error.ok().and_then(|error| error.clone()) {
                     return Err(error);
                 }

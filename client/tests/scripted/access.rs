@@ -42,6 +42,10 @@ async fn a_refused_session_fails_the_start_at_once() {
         assert_denied(&Producer::builder(config).topic("orders").build().await.unwrap_err());
         assert_eq!(server.calls("telemetry"), 1);
     }
+    let (server, config) = server().await;
+    server.script("telemetry", [Script::Lost(tonic::Code::InvalidArgument)]);
+    let error = Producer::builder(config).topic("orders").build().await.unwrap_err();
+    assert_eq!(error.fate(), Fate::Rejected, "{error}");
 }
 
 #[tokio::test]
