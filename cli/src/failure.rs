@@ -64,7 +64,7 @@ impl Failure {
 fn broken_by(status: &Status) -> String {
     let causes = std::iter::successors(std::error::Error::source(status), |cause| cause.source());
     match causes.last() {
-        Some(cause) if !matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded) => {
+        Some(cause) if !cause.is::<tonic::TimeoutExpired>() => {
             format!(": {cause} (if the server requires TLS, check the --tls flags)")
         }
         _ => String::new(),

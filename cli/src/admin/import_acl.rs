@@ -13,7 +13,7 @@ use super::{
     progress,
     users::{self, Target},
 };
-use crate::{output::Report, yaml};
+use crate::{output::Report, terminal, yaml};
 
 #[derive(Debug, Args)]
 pub struct Import {
@@ -41,7 +41,8 @@ impl Import {
         let users = self.target.users(session).await?;
         let mut ordered: Vec<_> = file.users.iter().collect();
         // The caller's own account goes last: replacing it may revoke the right to go on.
-        ordered.sort_by_key(|(name, _)| Some(name.as_str()) == session.operator.connector.user());
+        let is_caller = |name: &str| Some(name) == session.operator.connector.user();
+        ordered.sort_by_key(|(name, _)| is_caller(name));
         let (total, mut changed) = (ordered.len(), 0);
         let bar = progress::bar("accounts", u64::try_from(total)?);
         for (done, (name, account)) in ordered.into_iter().enumerate() {
@@ -52,6 +53,11 @@ impl Import {
             bar.inc(1);
         }
         bar.finish_and_clear();
+        if let Some((name, _)) = file.users.iter().find(|(name, _)| is_caller(name)) {
+            terminal::warn(&format!(
+                "your own user {name} now has the file's secret key and rights"
+            ));
+        }
         Ok(report(&file, Some(changed)))
     }
 }
