@@ -49,13 +49,17 @@ pub(super) fn translate(
     let mut translation = Translation { file, settings: Vec::new(), warnings: Vec::new() };
     translation.access_control(is_given("auth.mode"))?;
     translation.plain_values()?;
+    translation.settings.extend(translation.file.take_tls()?);
     translation.durability()?;
     translation.metrics()?;
     let port = translation.port("listenPort", DEFAULT_PORT)?;
     let peer_host = translation.replication(port, is_given("raft_peers") || is_given("join"))?;
     // A peer listens on all interfaces unless its host is a loopback address.
     let is_remote = |host: &str| matches!(bind_host(host), ALL_INTERFACES | "::");
-    if peer_host.as_deref().is_some_and(is_remote) && !is_given("raft_secret_file") {
+    if peer_host.as_deref().is_some_and(is_remote)
+        && !is_given("raft_secret_file")
+        && !is_given("auth.secret_file")
+    {
         translation.warnings.push(NEEDS_SECRET.to_owned());
     }
     if !is_given("listen") {

@@ -28,7 +28,7 @@ pub(super) const KEYS: Keys = Keys(&[
     ),
     key(
         "raft_secret_file",
-        "File with the secret that the group's replicas share.\nWithout it or auth.secret_file, only peers on the loopback interface are accepted.",
+        "File with the secret that the group's replicas share.\nWithout one, and with auth.mode off, only peers on the loopback interface are accepted.",
     ),
     key("dev", "A group of one that is its own access point and creates topics on use."),
     key(

@@ -9,6 +9,8 @@ use futures::future::join_all;
 use proto::{
     BrokerName, ConsumerGroup, RecallHandle, ReceiptHandle, SendMessageRequest, Topic,
     TransactionId,
+    acl::Actions,
+    users::Permission,
     v2::{
         AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationRequest,
         ChangeInvisibleDurationResponse, EndTransactionRequest, EndTransactionResponse,
@@ -49,7 +51,10 @@ impl<L: Local, D: Directory> Gateway<L, D> {
         request: QueryRouteRequest,
     ) -> Result<QueryRouteResponse, Refusal> {
         let topic = Topic::from_resource(request.topic.as_ref())?;
-        let route = self.topic(caller, &topic, true).await?;
+        // A user who may only look creates no topic on use.
+        let uses = || Permission::topic(topic.as_str(), Actions::PUB.or(Actions::SUB));
+        let create = caller.access.as_ref().is_none_or(|access| access.may(&uses()));
+        let route = self.topic(caller, &topic, create).await?;
         let dialled = endpoints::dialled(request.endpoints.as_ref(), authority, caller.local);
         let group = |name: &BrokerName| self.directory().group(name);
         let message_queues = self.asker(caller, dialled, request.topic, &group).queues(&route);

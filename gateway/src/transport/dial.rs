@@ -1,6 +1,9 @@
 //! Connections to other nodes.
 
-use std::{io, time::Duration};
+use std::{
+    io,
+    time::{Duration, Instant},
+};
 
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
@@ -15,6 +18,8 @@ use super::{Keys, Stream, TlsMode, Transport};
 
 /// For TCP, TLS and the node handshake together, unless the endpoint allows less.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 type Dialling = BoxFuture<'static, io::Result<TokioIo<Stream>>>;
 
@@ -48,13 +53,23 @@ impl Transport {
         let Some(secret) = &keys.secret else { return Ok(stream) };
         match secret.initiate(&mut stream).await {
             Ok(()) => Ok(stream),
-            Err(error) if self.settings().require_secret => Err(error),
+            Err(error) if self.settings().require_secret => Err(self.failed(uri, error)),
             Err(error) => {
                 let stream = self.open(uri, &keys).await?;
                 warn!(peer = %uri, %error, "connected to a node without authentication");
                 Ok(stream)
             }
         }
+    }
+
+    /// Logs a handshake that failed; a node is dialled again many times a second.
+    fn failed(&self, uri: &Uri, error: io::Error) -> io::Error {
+        let mut warned = self.0.warned.lock().expect("no holder panics");
+        if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            *warned = Some(Instant::now());
+            warn!(peer = %uri, %error, "failed to secure the connection to a node");
+        }
+        error
     }
 
     async fn open(&self, uri: &Uri, keys: &Keys) -> io::Result<Stream> {
@@ -68,7 +83,9 @@ impl Transport {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         match TlsConnector::from(config).connect(name, socket).await {
             Ok(stream) => Ok(Stream::tls(stream)),
-            Err(error) if self.settings().tls_mode != TlsMode::Optional => Err(error),
+            Err(error) if self.settings().tls_mode != TlsMode::Optional => {
+                Err(self.failed(uri, error))
+            }
             Err(error) => {
                 let socket = tcp().await?;
                 warn!(peer = %uri, %error, "TLS failed; connected to a node in plaintext");

@@ -11,7 +11,8 @@ mod tls;
 use std::{
     io,
     path::PathBuf,
-    sync::{Arc, RwLock},
+    sync::{Arc, Mutex, RwLock},
+    time::Instant,
 };
 
 use tokio::{
@@ -60,6 +61,8 @@ pub struct Transport(Arc<Inner>);
 struct Inner {
     settings: Settings,
     keys: RwLock<Arc<Keys>>,
+    /// When a failed handshake was last logged.
+    warned: Mutex<Option<Instant>>,
 }
 
 /// The contents of the files.
@@ -77,7 +80,7 @@ impl Transport {
     /// One cannot be read or used.
     pub fn load(settings: Settings) -> Result<Self, TransportError> {
         let keys = RwLock::new(Arc::new(Keys::load(&settings)?));
-        Ok(Self(Arc::new(Inner { settings, keys })))
+        Ok(Self(Arc::new(Inner { settings, keys, ..Inner::default() })))
     }
 
     /// Accepts plaintext, and TLS with this certificate.

@@ -42,6 +42,7 @@ fn translate(properties: &mut Properties) -> Result<Vec<Assignment>, LayerError>
     let port: u16 =
         properties.take("listenPort").map_or(Ok(9876), |entry| entry.parse("a port number"))?;
     let mut settings = vec![properties.implied("listen", format!("{host}:{port}"))];
+    settings.extend(properties.take_tls()?);
     settings.extend(properties.take_native(KEYS));
     Ok(settings)
 }
@@ -116,6 +117,18 @@ mod tests {
     }
 
     #[test]
+    fn rocketmqs_tls_keys_are_translated() {
+        let mut file = tempfile::NamedTempFile::new().expect("a file");
+        let text = "tls.server.mode=enforcing\ntls.server.certPath=c\ntls.server.keyPath=k\n";
+        std::io::Write::write_all(&mut file, text.as_bytes()).expect("written");
+        let arguments = ["-c", file.path().to_str().expect("a path")];
+        assert!(error(&arguments, &[]).contains("tls.ca_file"));
+        let config = load_with(&arguments, &[("RAFTMQ_TLS__CA_FILE", "ca")]).expect("valid");
+        assert_eq!(config.tls.mode, gateway::transport::TlsMode::Required);
+        assert_eq!((config.tls.certificates, config.tls.key), ("c".into(), "k".into()));
+    }
+
+    #[test]
     fn bad_values_are_named() {
         assert!(error(&["--listen", "nowhere"], &[]).contains("listen"));
         assert!(error(&["--set", "workers=many"], &[]).contains("workers"));
@@ -124,6 +137,9 @@ mod tests {
         assert!(error(&["--set", "otlp.endpoint=https://c:4318"], &[]).contains("otlp.endpoint"));
         assert!(error(&["--set", "otlp.interval=10ms"], &[]).contains("at least 1s"));
         assert!(error(&["--set", "tls.key=k.pem"], &[]).contains("tls.certificates"));
+        assert!(error(&["--set", "auth.mode=enforce"], &[]).contains("auth.secret_file"));
+        assert!(error(&["--set", "auth.mode=on"], &[]).contains("audit"));
+        assert!(error(&["--set", "auth.trusted_proxies=lb"], &[]).contains("10.0.0.0/24"));
         assert!(error(&["--set", "listen"], &[]).contains("KEY=VALUE"));
         assert!(error(&["--config", "/does/not/exist.toml"], &[]).contains("/does/not/exist.toml"));
     }

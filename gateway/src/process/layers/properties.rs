@@ -6,6 +6,13 @@ use java_properties::{LineContent, PropertiesIter};
 
 use super::{Assignment, Keys, LayerError, read_text};
 
+/// RocketMQ's key and ours.
+const TLS_FILES: [(&str, &str); 3] = [
+    ("tls.server.certPath", "tls.certificate_file"),
+    ("tls.server.keyPath", "tls.key_file"),
+    ("tls.server.trustCertPath", "tls.ca_file"),
+];
+
 /// The entries of a properties file that have not been translated yet.
 #[derive(Debug)]
 pub struct Properties {
@@ -51,6 +58,32 @@ impl Properties {
     pub fn take_native(&mut self, keys: Keys) -> Vec<Assignment> {
         let native = self.entries.extract_if(.., |_, entry| keys.has(keys.canonical(&entry.key)));
         native.map(|(_, entry)| entry).collect()
+    }
+
+    /// Removes RocketMQ's TLS entries and returns our settings for them.
+    ///
+    /// # Errors
+    /// A mode is unknown.
+    pub fn take_tls(&mut self) -> Result<Vec<Assignment>, LayerError> {
+        let mut settings = Vec::new();
+        for (theirs, ours) in TLS_FILES {
+            settings.extend(self.take(theirs).map(|entry| entry.translated(ours, &entry.value)));
+        }
+        if let Some(entry) = self.take("tls.server.mode") {
+            match entry.value.to_lowercase().as_str() {
+                "disabled" | "permissive" => {}
+                "enforcing" => settings.push(entry.translated("tls.mode", "required")),
+                _ => return Err(entry.expected("disabled, permissive or enforcing")),
+            }
+        }
+        if let Some(entry) = self.take("tls.server.need.client.auth") {
+            match entry.value.to_lowercase().as_str() {
+                "none" | "optional" => {}
+                "require" => settings.push(entry.translated("tls.mode", "mutual")),
+                _ => return Err(entry.expected("none, optional or require")),
+            }
+        }
+        Ok(settings)
     }
 
     /// A setting that follows from the file as a whole.

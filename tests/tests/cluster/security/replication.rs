@@ -71,6 +71,11 @@ async fn users_and_revocations_survive_failover_restart_and_restore() {
         assert_private(node.directory());
     }
     cluster.groups[0].start();
+    // A restored group waits 30 s before it elects a leader.
+    eventually("the new group serves", CATCH_UP, async || {
+        cluster.nodes[0].is_ready().await.then_some(()).ok_or_else(String::new)
+    })
+    .await;
     holds().await;
 
     let mut shown = Vec::new();

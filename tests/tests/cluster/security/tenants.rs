@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use proto::v2;
 use tests::rpc::{Rpc, duration, resource};
-use tests::security::Secured;
-use tests::{Cluster, Failure, eventually};
+use tests::security::{Secured, secret_key};
+use tests::{Cluster, Failure, eventually, mqadmin};
 
 use super::{DEADLINE, UNAUTHORIZED, client, message, until_sent};
 
@@ -65,7 +65,12 @@ async fn handles_ids_and_dead_letters_give_no_access() {
     for (group, topic) in
         [("billing", "orders"), ("other", "orders"), ("billing", "other"), ("other", "other")]
     {
-        assert!(thief.ack(group, topic, vec![entry.clone()]).await.is_err(), "{group} {topic}");
+        let code = match thief.ack(group, topic, vec![entry.clone()]).await {
+            Ok(entries) => entries[0].status.as_ref().expect("a status").code,
+            Err(failure) => failure.code(),
+        };
+        let foreign = v2::Code::InvalidReceiptHandle.into();
+        assert_eq!(code, if group == topic { foreign } else { UNAUTHORIZED }, "{group} {topic}");
     }
     thief.notify_client_termination(Some("other")).await.expect("its own group");
     let held = secured.admin("popInflight -g billing --json").await;
@@ -139,6 +144,44 @@ async fn a_revocation_ends_long_polls_and_streams_at_every_node() {
         for mut stream in streams {
             let ended = tokio::time::timeout(DEADLINE, stream.down.message()).await;
             assert!(matches!(ended, Ok(Err(_))), "{revocation}: {ended:?}");
+        }
+    }
+    secured.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_administers_its_own_and_a_reader_creates_nothing() {
+    let secured = Secured::start(Cluster::of(1), &[]).await;
+    let (cluster, through) = (&secured.cluster, secured.cluster.nameservers[0].address);
+    secured.admin("updateBrokerConfig -b broker-a -k auto_create_topics -v true").await;
+    secured.admin("updateTopic -t foreign -w 1").await;
+    let reader = secured.user("reader", &[]).await;
+    secured.admin("createAcl -s User:reader -r Topic:* -a Get -d Allow").await;
+    let missing = client(through, &reader).query_route("looked-at").await.expect_err("no topic");
+    assert_eq!(missing.code(), v2::Code::TopicNotFound as i32, "{missing}");
+
+    secured.user("tenant", &["Namespace:a"]).await;
+    let file = secured.file("tenant.yml");
+    let keys = format!("accessKey: tenant\nsecretKey: {}\n", secret_key("tenant"));
+    std::fs::write(&file, keys).expect("a file");
+    for (command, expected) in [
+        ("updateTopic -t a%orders -w 2", 0),
+        ("updateSubGroup -g a%billing", 0),
+        ("sendMessage -t a%orders -p hello", 0),
+        ("topicStatus -t a%orders", 0),
+        ("consumerProgress -g a%billing", 0),
+        ("resetOffsetByTime -g a%billing -t a%orders -s now", 0),
+        ("topicList", 0),
+        ("deleteTopic -c DefaultCluster -t a%orders --yes", 0),
+        ("deleteTopic -c DefaultCluster -t foreign --yes", 1),
+        ("createAcl -s User:tenant -r * -a All -d Allow", 1),
+    ] {
+        let line = format!("{command} --credentials-file {}", file.display());
+        let (code, output) =
+            mqadmin::run(cluster, &through.to_string(), &line, mqadmin::SOON).await;
+        assert_eq!(code, expected, "{command}: {output}");
+        if command == "topicList" {
+            assert!(output.contains("a%orders") && !output.contains("foreign"), "{output}");
         }
     }
     secured.cluster.finish().await;
