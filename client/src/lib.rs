@@ -20,7 +20,6 @@ mod client;
 mod compression;
 mod config;
 mod consumer;
-mod credentials;
 mod discovery;
 mod error;
 mod filter;
@@ -45,7 +44,6 @@ pub use consumer::{
     OffsetStore, PullConsumer, PullConsumerBuilder, PushConsumer, PushConsumerBuilder,
     SimpleConsumer, SimpleConsumerBuilder, Standing, StartFrom,
 };
-pub use credentials::Credentials;
 pub use discovery::Discovery;
 pub use error::{Code, ConfigError, Error, Fate};
 pub use filter::FilterExpression;
@@ -55,5 +53,6 @@ pub use producer::{
     Producer, ProducerBuilder, QueueSelector, Resolution, SendReceipt, Sending, Transaction,
 };
 pub use propagation::Propagation;
+pub use proto::Credentials;
 pub use route::MessageQueue;
 pub use tls::{ClientCertificate, Tls, Transport};

@@ -8,6 +8,7 @@ pub mod acl;
 mod answers;
 pub mod backup;
 pub mod clock;
+mod credentials;
 pub mod encoded_message;
 pub mod filter;
 pub mod framed;
@@ -27,6 +28,7 @@ pub mod transaction_id;
 pub mod wire;
 
 pub use clock::Timestamp;
+pub use credentials::Credentials;
 pub use encoded_message::EncodedMessage;
 pub use filter::{Filter, InvalidFilter, TagFilter, tag_hash};
 pub use message::InvalidMessage;

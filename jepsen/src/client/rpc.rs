@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use proto::Credentials;
 use proto::v2::messaging_service_client::MessagingServiceClient;
 use proto::{admin, v2};
-use raftmq_client::Credentials;
 use tonic::service::{Interceptor, interceptor::InterceptedService};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Streaming};

@@ -2,11 +2,11 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use proto::Credentials;
 use proto::users::{
     Account, ChangeUserRequest, Policy, Resources, Secret, UserUpdate, change_user_request::Change,
     users_client::UsersClient,
 };
-use raftmq_client::Credentials;
 
 use super::administration::{bounded, refused};
 use super::message::normal_message;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, Result, ensure};
-use raftmq_client::Credentials;
+use proto::Credentials;
 
 use super::disk::Disk;
 use super::member::Member;

@@ -3,9 +3,10 @@
 use std::fmt;
 
 use hmac::{Hmac, KeyInit, Mac};
-use proto::{Timestamp, header};
 use sha1::Sha1;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
+
+use crate::{Timestamp, clock, header};
 
 /// An access key and its secret.
 #[derive(Clone, PartialEq, Eq)]
@@ -38,7 +39,7 @@ impl Credentials {
     /// signature, so each request needs a new one. A key that is not ASCII cannot be sent, and the
     /// server will say that it is missing.
     pub fn sign(&self, headers: &mut MetadataMap) {
-        let time = compact_utc(proto::clock::wall_now());
+        let time = compact_utc(clock::wall_now());
         let signature = self.signature(&time);
         let authorization = format!(
             "MQv2-HMAC-SHA1 Credential={}, SignedHeaders=x-mq-date-time, Signature={signature}",
@@ -55,9 +56,7 @@ impl Credentials {
         let mut mac = Hmac::<Sha1>::new_from_slice(self.secret_key.as_bytes())
             .expect("HMAC takes keys of any length");
         mac.update(text.as_bytes());
-        let digit = |nibble: u8| char::from(b"0123456789ABCDEF"[usize::from(nibble)]);
-        let code = mac.finalize().into_bytes();
-        code.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
+        hex::encode_upper(mac.finalize().into_bytes())
     }
 }
 
