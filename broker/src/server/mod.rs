@@ -98,7 +98,7 @@ impl Server {
     /// # Errors
     /// See [`ServerError`]: nothing was changed that a start with mended settings could not use.
     pub async fn start(config: Config) -> Result<Server, ServerError> {
-        Server::start_logging(config.into(), LogLevel::default()).await
+        Box::pin(Server::start_logging(config.into(), LogLevel::default())).await
     }
 
     /// The same in a process whose log level can be changed.

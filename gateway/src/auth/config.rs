@@ -10,7 +10,7 @@ use proto::{
     users::{Account, Record, Secret},
 };
 use serde::{Deserialize, Serialize};
-use yaml_rust2::{Yaml, YamlLoader};
+use yaml_rust2::{Event, ScanError, parser::Parser};
 
 use super::{clock::ClockRule, keys};
 
@@ -97,11 +97,11 @@ pub fn read_initial_user(path: &Path) -> Result<Record, InvalidSetting> {
         InvalidSetting::new(keys::INITIAL_USER_FILE.name, &path.to_string_lossy(), why)
     };
     let bytes = std::fs::read(path).map_err(|error| invalid(error.to_string()))?;
-    let documents = YamlLoader::load_from_str(&encoding_rs::UTF_8.decode(&bytes).0)
+    let scalars = scalars(&encoding_rs::UTF_8.decode(&bytes).0)
         .map_err(|error| invalid(format!("invalid YAML in line {}", error.marker().line())))?;
-    let text = |key: &str| match documents.first().map(|document| &document[key]) {
-        Some(Yaml::String(text)) => Ok(text.clone()),
-        _ => Err(invalid(format!("expected {key}: \"TEXT\"; a number needs the quotes"))),
+    let text = |key: &str| {
+        let entry = scalars.chunks_exact(2).find(|entry| entry[0] == key);
+        entry.map(|entry| entry[1].clone()).ok_or_else(|| invalid(format!("{key} is missing")))
     };
     let name = text("accessKey")?;
     let secret = Some(Secret { key: text("secretKey")? });
@@ -110,4 +110,35 @@ pub fn read_initial_user(path: &Path) -> Result<Record, InvalidSetting> {
         .and_then(|()| acl::check_account(&account))
         .map_err(|error| invalid(error.to_string()))?;
     Ok(Record { name, version: 1, account: Some(account) })
+}
+
+/// The keys and values of a flat mapping in turn, as written: a key such as `007` stays text.
+fn scalars(yaml: &str) -> Result<Vec<String>, ScanError> {
+    let (mut parser, mut scalars) = (Parser::new_from_str(yaml), Vec::new());
+    loop {
+        match parser.next_token()?.0 {
+            Event::Scalar(text, ..) => scalars.push(text),
+            Event::StreamEnd => return Ok(scalars),
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_initial_user_is_read_as_written_and_errors_quote_nothing() {
+        let read = |text: &str| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, text).unwrap();
+            read_initial_user(file.path()).map(|user| user.account.unwrap().secret.unwrap().key)
+        };
+        assert_eq!(read("\u{feff}# tools\r\naccessKey: a\r\nsecretKey: 007\r\n").unwrap(), "007");
+        for text in ["accessKey: a\nsecretKey:\n", "accessKey: a\nsecretKey: \"hush", "hush"] {
+            let error = read(text).unwrap_err().to_string();
+            assert!(!error.contains("hush"), "{error}");
+        }
+    }
 }

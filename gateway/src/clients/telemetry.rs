@@ -17,7 +17,7 @@ use tracing::debug;
 
 use crate::{
     Caller, Directory, Local,
-    auth::{Access, Declared, Denial},
+    auth::{Access, Declared},
     clients::{
         settings,
         table::{Identity, Outbound},
@@ -43,7 +43,7 @@ pub(crate) fn open<L: Local, D: Directory>(
     mut caller: Caller,
     inbound: Streaming<TelemetryCommand>,
 ) -> Result<Commands, Status> {
-    caller.authorize_stream(Settings::OPERATION).map_err(denied)?;
+    caller.authorize_stream(Settings::OPERATION).map_err(|denial| status::denied(&denial))?;
     let Some(id) = caller.client_id.clone() else {
         return Err(Refusal::ClientIdRequired.to_stream_error());
     };
@@ -60,10 +60,6 @@ pub(crate) fn open<L: Local, D: Directory>(
         inner.registry.lost(&id);
     });
     Ok(Box::pin(ReceiverStream::new(commands)))
-}
-
-fn denied(denial: Denial) -> Status {
-    Refusal::from(denial).to_stream_error()
 }
 
 fn too_many(max: usize) -> Refusal {
@@ -85,7 +81,7 @@ async fn converse<L: Local, D: Directory>(
             denial = caller.revoked() => {
                 inner.registry.lock().revoke(id);
                 // A client that does not read sees only the end of the stream.
-                drop(outbound.try_send(Err(denied(denial))));
+                drop(outbound.try_send(Err(status::denied(&denial))));
                 return;
             }
             _ = closing.wait_for(|closing| *closing) => return,
@@ -120,7 +116,7 @@ async fn answer<L: Local, D: Directory>(
     id: &ClientId,
     received: Settings,
 ) -> Result<TelemetryCommand, Status> {
-    caller.authorize(&received).map_err(denied)?;
+    caller.authorize(&received).map_err(|denial| status::denied(&denial))?;
     check_filters(&received).map_err(|refusal| refusal.to_stream_error())?;
     let group = consumer_group(&received).map_err(|refusal| refusal.to_stream_error())?;
     let group = match &group {

@@ -101,7 +101,8 @@ impl Properties {
 /// RocketMQ's keys are in camel case, and none of ours is.
 fn is_properties(path: &Path, text: &str) -> bool {
     let has_camel_case_key = text.split(['\n', '\r']).any(|line| {
-        let mut key = line.trim_start().chars().take_while(char::is_ascii_alphanumeric);
+        let mut key =
+            line.trim_start().chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '.');
         key.next().is_some() && key.any(|c| c.is_ascii_uppercase())
     });
     has_camel_case_key && path.extension().is_none_or(|extension| extension != "toml")
