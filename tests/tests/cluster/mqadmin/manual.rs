@@ -14,6 +14,7 @@ Names and flags are those of RocketMQ's tool; one that has another name here, or
 
 - `-n` takes NameServers or brokers, any of which will do (`NAMESRV_ADDR`, 127.0.0.1:9876).
 - `-c` limits a command to one cluster, and `--timeZone` sets the zone of times (UTC by default).
+- `--credentials-file` signs requests and `--tls-ca-file` turns TLS on: see [deploy.md](deploy.md#credentials-and-tls-for-the-tools) and [security.md](security.md).
 - Tables show control characters as escapes; `--json` is exact.
 - `--json` prints one JSON document for programs. Its keys stay; new ones may come.
 - `--watch [SECONDS]`, on commands that only look, looks again and again.

@@ -11,6 +11,7 @@ use serde_json::Value;
 use tests::binaries::{program, repository};
 use tests::cluster::ELECTION;
 use tests::mqadmin::{self, PATIENCE, SOON};
+use tests::security::Secured;
 use tests::{Cluster, eventually};
 
 use super::{commands, local_cluster::LocalCluster, manual, terminal};
@@ -26,6 +27,8 @@ enum Purpose {
 pub(crate) struct Tour {
     cluster: Cluster,
     through: String,
+    /// Flags of every step that are not shown.
+    credentials: String,
     purpose: Purpose,
     schema: BTreeMap<String, String>,
     printed: BTreeMap<String, (String, String)>,
@@ -67,7 +70,8 @@ impl Tour {
         };
         let cluster = Cluster::of(3).start().await;
         let through = cluster.nameservers[0].address.to_string();
-        Self { cluster, through, purpose, schema: BTreeMap::new(), printed: BTreeMap::new() }
+        let (schema, printed) = (BTreeMap::new(), BTreeMap::new());
+        Self { cluster, through, credentials: String::new(), purpose, schema, printed }
     }
 
     /// A step that is needed, of a command that another step is about.
@@ -83,15 +87,16 @@ impl Tour {
 
     async fn step_through(&mut self, through: &str, line: &str) -> Option<Value> {
         let name = line.split_whitespace().next().expect("a command").to_owned();
+        let signed = format!("{line} {}", self.credentials);
         if self.purpose == Purpose::WriteManual {
-            let (code, output) = mqadmin::run(&self.cluster, through, line, PATIENCE).await;
+            let (code, output) = mqadmin::run(&self.cluster, through, &signed, PATIENCE).await;
             assert_eq!(code, 0, "{line}: {output}");
             let scratch = self.cluster.scratch.path().display().to_string();
             let tidy = |text: &str| text.replace(&scratch, "/backups");
             self.printed.insert(name, (tidy(line), tidy(&output)));
             return None;
         }
-        let said = mqadmin::json(&self.cluster, through, line).await;
+        let said = mqadmin::json(&self.cluster, through, &signed).await;
         self.schema.insert(name, shape(&said));
         Some(said)
     }
@@ -105,6 +110,8 @@ impl Tour {
         self.second_broker().await;
         self.deletions().await;
         self.local_cluster().await;
+        self = self.secured().await;
+        self.users().await;
         match self.purpose {
             Purpose::Check => self.compare(),
             Purpose::WriteSchema => {
@@ -365,6 +372,42 @@ impl Tour {
             let printed = printed.replace(&program("mqadmin").display().to_string(), "mqadmin");
             self.printed.insert(name.clone(), (name, printed));
         }
+    }
+
+    /// Goes on with a cluster that enforces access control.
+    async fn secured(self) -> Self {
+        self.cluster.finish().await;
+        let secured = Secured::start(Cluster::of(1), &[]).await;
+        let credentials = format!("--credentials-file {}", secured.file("admin.yml").display());
+        let through = secured.cluster.nameservers[0].address.to_string();
+        Self { cluster: secured.cluster, through, credentials, ..self }
+    }
+
+    async fn users(&mut self) {
+        let scratch = self.cluster.scratch.path().to_owned();
+        let accounts =
+            "accounts:\n- accessKey: legacy\n  secretKey: 12345678\n  topicPerms: [orders=PUB]\n";
+        fs::write(scratch.join("plain_acl.yml"), accounts).expect("a file");
+        fs::write(scratch.join("billing.secret"), "a secret key\n").expect("a file");
+        for line in [
+            "createUser -u billing --passwordFile DIR/billing.secret",
+            "updateUser -u billing -s disable",
+            "getUser -u billing",
+            "listUser",
+            "createAcl -s User:billing -r Topic:orders,Group:billing -a Pub,Sub -d Allow",
+            "updateAcl -s User:billing -r Topic:orders -a Sub -d Allow -i 10.0.0.0/8",
+            "getAcl -s User:billing",
+            "listAcl -r Topic",
+            "deleteAcl -s User:billing -r Topic:orders",
+            "deleteUser -u billing",
+            "importAcl DIR/plain_acl.yml",
+            "initSecurity --dir DIR/security --hosts mq1.example.com,mq2.example.com",
+            "issueCertificate --dir DIR/security --name mq3 --hosts mq3.example.com",
+        ] {
+            self.step(&line.replace("DIR", &scratch.display().to_string())).await;
+        }
+        let imported = self.quietly(&format!("listAcl {}", self.credentials)).await.to_string();
+        assert!(imported.contains("legacy") && !imported.contains("billing"), "{imported}");
     }
 
     async fn deletions(&mut self) {

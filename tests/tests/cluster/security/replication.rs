@@ -90,9 +90,7 @@ async fn users_and_revocations_survive_failover_restart_and_restore() {
     ] {
         shown.push(secured.admin(command).await);
     }
-    for file in std::fs::read_dir(scratch.join("export")).expect("the export") {
-        shown.push(std::fs::read_to_string(file.expect("an entry").path()).expect("text"));
-    }
+    shown.push(std::fs::read_to_string(scratch.join("export")).expect("the export"));
     shown.extend(cluster.nodes.iter().map(|node| node.process().log()));
     shown.push(cluster.nameservers[0].process().log());
     let shown = shown.concat();

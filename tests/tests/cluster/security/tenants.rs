@@ -170,7 +170,7 @@ async fn a_tenant_administers_its_own_and_a_reader_creates_nothing() {
         ("sendMessage -t a%orders -p hello", 0),
         ("topicStatus -t a%orders", 0),
         ("consumerProgress -g a%billing", 0),
-        ("resetOffsetByTime -g a%billing -t a%orders -s now", 0),
+        ("resetOffsetByTime -g a%billing -t a%orders -s now --yes", 0),
         ("topicList", 0),
         ("deleteTopic -c DefaultCluster -t a%orders --yes", 0),
         ("deleteTopic -c DefaultCluster -t foreign --yes", 1),
