@@ -11,6 +11,7 @@ use proto::{
     hop::{self, CallId},
     operator,
     scope::Scope,
+    users::Permission,
     v2::Language,
 };
 use tonic::{
@@ -111,6 +112,11 @@ impl Caller {
     /// It may not.
     pub fn authorize<R: Declared>(&mut self, request: &R) -> Result<(), Denial> {
         self.access.as_mut().map_or(Ok(()), |it| it.authorize(R::OPERATION, request.permissions()))
+    }
+
+    /// Whether the caller has a permission beyond those of its request. Nothing is audited.
+    pub fn may(&self, permission: &Permission) -> bool {
+        self.access.as_ref().is_none_or(|access| access.may(permission))
     }
 
     /// Checks that the caller may open a stream, whose requests are authorized one by one.

@@ -120,7 +120,7 @@ fn admit(
         Some(Rule::ByRequest) => {}
         Some(Rule::Node) => access.refuse(method(), Denial::NotANode)?,
         Some(Rule::Read(permission)) => {
-            access.authorize(method(), vec![permission])?;
+            access.authorize(method(), Vec::from_iter(permission))?;
             authorized = Some(access.clone());
         }
         Some(Rule::Change(permission)) => {

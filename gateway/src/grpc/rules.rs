@@ -14,8 +14,8 @@ pub(super) enum Rule {
     Node,
     /// The service authorizes the decoded request, which is [`Declared`].
     ByRequest,
-    /// The same permission for every request.
-    Read(Permission),
+    /// The same permission for every request; with none, any user may make it.
+    Read(Option<Permission>),
     /// The same, for a call that changes or copies something.
     Change(Permission),
 }
@@ -34,8 +34,10 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
         ) => Rule::ByRequest,
         ("raftmq.session.v1.Sessions" | "raftmq.users.v1.UserRecords", _)
         | (REGISTRY, "Register" | "Unregister") => Rule::Node,
-        (REGISTRY, "Snapshot" | "Watch") | ("raftmq.replicas.v1.Replicas", "Mark" | "Read") => {
-            Rule::Read(Permission::cluster(Actions::GET))
+        // Clients follow the leaders by these. The service decides who is shown the topics.
+        (REGISTRY, "Snapshot" | "Watch") => Rule::Read(None),
+        ("raftmq.replicas.v1.Replicas", "Mark" | "Read") => {
+            Rule::Read(Some(Permission::cluster(Actions::GET)))
         }
         // A backup holds every message and every secret key.
         ("raftmq.backup.v1.Backup", _) => Rule::Change(Permission::super_user()),

@@ -52,8 +52,7 @@ impl<L: Local, D: Directory> Gateway<L, D> {
     ) -> Result<QueryRouteResponse, Refusal> {
         let topic = Topic::from_resource(request.topic.as_ref())?;
         // A user who may only look creates no topic on use.
-        let uses = || Permission::topic(topic.as_str(), Actions::PUB.or(Actions::SUB));
-        let create = caller.access.as_ref().is_none_or(|access| access.may(&uses()));
+        let create = caller.may(&Permission::topic(topic.as_str(), Actions::PUB.or(Actions::SUB)));
         let route = self.topic(caller, &topic, create).await?;
         let dialled = endpoints::dialled(request.endpoints.as_ref(), authority, caller.local);
         let group = |name: &BrokerName| self.directory().group(name);

@@ -8,6 +8,7 @@ use proto::registry::{
     RegisterRequest, RegisterResponse, SnapshotRequest, SnapshotResponse, UnregisterRequest,
     UnregisterResponse, registry_server,
 };
+use proto::{acl::Actions, users::Permission};
 use tokio::{sync::watch, time::timeout};
 use tonic::{Request, Response, Status};
 use tracing::{debug, warn};
@@ -68,8 +69,9 @@ impl registry_server::Registry for RegistryService {
         &self,
         request: Request<SnapshotRequest>,
     ) -> Result<Response<SnapshotResponse>, Status> {
-        let listener = Caller::of(&request).listener;
-        Ok(Response::new(self.state.snapshot(&request.get_ref().cluster, listener)))
+        let caller = Caller::of(&request);
+        let snapshot = self.state.snapshot(&request.get_ref().cluster, caller.listener);
+        Ok(Response::new(visible(&caller, snapshot)))
     }
 
     type WatchStream =
@@ -83,7 +85,7 @@ impl registry_server::Registry for RegistryService {
             changed: self.state.directory().changed(),
             closing: self.state.closing(),
             state: Arc::clone(&self.state),
-            listener: Caller::of(&request).listener,
+            caller: Caller::of(&request),
             cluster: request.into_inner().cluster,
             told: None,
         };
@@ -91,12 +93,19 @@ impl registry_server::Registry for RegistryService {
     }
 }
 
+/// Every user may know the leaders; the list of all topics takes Get on the cluster.
+fn visible(caller: &Caller, mut snapshot: SnapshotResponse) -> SnapshotResponse {
+    if !caller.may(&Permission::cluster(Actions::GET)) {
+        snapshot.topics.clear();
+    }
+    snapshot
+}
+
 struct Watcher {
     state: Arc<State>,
     changed: watch::Receiver<u64>,
     closing: watch::Receiver<bool>,
-    /// The one that the question came in on.
-    listener: usize,
+    caller: Caller,
     cluster: String,
     told: Option<Told>,
 }
@@ -113,8 +122,8 @@ impl Watcher {
             }
         }
         self.changed.mark_unchanged();
-        let (news, told) = self.state.news(&self.cluster, self.listener, self.told.as_ref());
+        let (news, told) = self.state.news(&self.cluster, self.caller.listener, self.told.as_ref());
         self.told = Some(told);
-        Some((Ok(news), self))
+        Some((Ok(visible(&self.caller, news)), self))
     }
 }

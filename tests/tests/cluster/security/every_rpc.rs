@@ -20,8 +20,15 @@ const NODES: [&str; 5] = [".Raft/", ".Sessions/", ".UserRecords/", "/Register", 
 /// Parts of the paths that only super users may call.
 const SUPER_USERS: [&str; 2] = [".Backup/", "/ChangeUser"];
 /// Any user may call these, and sees what is its own.
-const LISTINGS: [&str; 5] =
-    ["/ListTopics", "/ListGroups", "/ListConnections", "/ListConsumerConnection", "/ClusterStatus"];
+const LISTINGS: [&str; 7] = [
+    ".Registry/Snapshot",
+    ".Registry/Watch",
+    "/ListTopics",
+    "/ListGroups",
+    "/ListConnections",
+    "/ListConsumerConnection",
+    "/ClusterStatus",
+];
 
 /// A long poll or a stream that stays open for so long was not refused.
 const OPEN: Duration = Duration::from_millis(700);
@@ -117,10 +124,10 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
             for user in [None, Some(&wrong), Some(&tenant)] {
                 match made(call, &channel, user, &[]).await {
                     Outcome::Refused => {}
-                    Outcome::Served(shown)
-                        if user.is_some_and(|it| it.access_key() == "tenant")
-                            && is(call, &LISTINGS) =>
-                    {
+                    Outcome::Absent if user == Some(&tenant) && is(call, &LISTINGS) => {
+                        assert!(address != nameserver && is(call, &[".Registry/"]), "{path}");
+                    }
+                    Outcome::Served(shown) if user == Some(&tenant) && is(call, &LISTINGS) => {
                         let leaks =
                             [TOPIC, GROUP].iter().any(|name| contains(&shown, name.as_bytes()));
                         assert!(!leaks, "{path} at {address} shows {shown:?}");

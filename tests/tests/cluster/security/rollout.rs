@@ -70,6 +70,15 @@ async fn security_is_turned_on_node_by_node_without_a_failed_send() {
     assert!(code == 1 && output.contains("not signed"), "{output}");
     secured.user("app", &["Topic:orders"]).await;
 
+    // A client that has what it needs leaves the audit log silent, also when it starts.
+    let before = cluster.nameservers[0].process().log().len();
+    let config = ClientConfig::new(&list[0]).expect("an address").credentials(credentials("app"));
+    let second = Producer::builder(config).topic("orders").build().await.expect("it starts");
+    second.send(Message::new("orders", "body")).await.expect("it is stored");
+    second.close().await;
+    let log = cluster.nameservers[0].process().log();
+    assert!(!log[before..].contains("no permission"), "{}", &log[before..]);
+
     roll(cluster, secured.settings("enforce", &["tls.mode=required"]), &sent).await;
     assert!(send(&anonymous, "orders").await.is_err());
     drop(sent);
