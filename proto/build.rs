@@ -14,7 +14,7 @@ const V2: [&str; 3] = [
 ];
 const ADMIN: &str = "raftmq/admin.proto";
 /// What our own processes say to each other.
-const OURS: [&str; 8] = [
+const OURS: [&str; 9] = [
     "raftmq/raft.proto",
     "raftmq/registry.proto",
     "raftmq/session.proto",
@@ -23,6 +23,7 @@ const OURS: [&str; 8] = [
     "raftmq/replicas.proto",
     "raftmq/backup.proto",
     "raftmq/users.proto",
+    "raftmq/classic.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -20,6 +20,8 @@ mod field {
     pub(super) const TOPIC: u32 = 1;
     pub(super) const SYSTEM_PROPERTIES: u32 = 3;
     pub(super) const BODY: u32 = 4;
+    /// Of [`crate::classic::Message`].
+    pub(super) const CLASSIC: u32 = 1000;
 }
 
 /// Fields of [`v2::SystemProperties`].
@@ -63,6 +65,7 @@ pub struct EncodedMessage<'a> {
     message_id: &'a str,
     body: &'a [u8],
     body_encoding: i32,
+    classic: &'a [u8],
     has_born_timestamp: bool,
     traits: Traits,
     /// System properties that are the producer's, encoded.
@@ -83,6 +86,7 @@ impl<'a> EncodedMessage<'a> {
             message_id: "",
             body: &[],
             body_encoding: 0,
+            classic: &[],
             has_born_timestamp: false,
             traits: Traits::default(),
             system: Vec::with_capacity(256),
@@ -93,6 +97,10 @@ impl<'a> EncodedMessage<'a> {
                 field::TOPIC => message.topic = field.value,
                 field::SYSTEM_PROPERTIES => message.read_system(field.value)?,
                 field::BODY => message.body = field.value,
+                field::CLASSIC => {
+                    message.classic = field.value;
+                    message.others.extend_from_slice(field.whole);
+                }
                 _ => message.others.extend_from_slice(field.whole),
             }
         }
@@ -138,6 +146,16 @@ impl<'a> EncodedMessage<'a> {
     /// Its body as it is stored, which may be compressed.
     pub fn body(&self) -> &'a [u8] {
         self.body
+    }
+
+    /// How a classic producer compressed the body, as bits of its sysFlag; 0 if none did.
+    pub fn classic_compression(&self) -> i32 {
+        crate::classic::Classic::decode(self.classic).map_or(0, |classic| classic.compression)
+    }
+
+    /// The same message with another body.
+    pub fn with_body<'b>(&'b self, body: &'b [u8]) -> EncodedMessage<'b> {
+        EncodedMessage { body, system: self.system.clone(), others: self.others.clone(), ..*self }
     }
 
     /// Its tag; an empty one is none.

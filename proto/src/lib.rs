@@ -21,6 +21,7 @@ pub mod operator;
 pub mod position;
 pub mod recall_handle;
 pub mod receipt_handle;
+pub mod remoting;
 pub mod scope;
 mod send_message;
 pub mod text;
@@ -113,6 +114,11 @@ ours! {
 ours! {
     /// `raftmq.users.v1`: users and their policies.
     users, "raftmq.users.v1"
+}
+
+ours! {
+    /// `raftmq.classic.v1`: access points to leaders, for clients of the remoting protocol.
+    classic, "raftmq.classic.v1"
 }
 
 include!(concat!(env!("OUT_DIR"), "/admin_rpcs.rs"));

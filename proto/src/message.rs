@@ -151,6 +151,39 @@ pub fn check_all(
     Ok(topic)
 }
 
+/// The same for the messages of a classic client. RocketMQ takes more from those: an empty body,
+/// and any character in properties, tag and keys.
+pub fn check_classic(
+    messages: &[v2::Message],
+    topic: &Topic,
+    rules: &Rules,
+    now: Timestamp,
+) -> Result<(), InvalidMessage> {
+    for message in messages {
+        let other = self::topic(message)?;
+        if other != *topic {
+            return Err(InvalidMessage::MixedTopics { one: topic.clone(), other });
+        }
+        let system =
+            message.system_properties.as_ref().ok_or(InvalidMessage::NoSystemProperties)?;
+        if !message.body.is_empty() {
+            check_body(&message.body, rules.max_body)?;
+        }
+        MessageId::check(&system.message_id).map_err(InvalidMessage::MessageId)?;
+        check_times(system, rules.max_delay, now)?;
+        if messages.len() > 1 && message_type(message) == v2::MessageType::Transaction {
+            return Err(InvalidMessage::TransactionNotAlone);
+        }
+    }
+    let (found, max) = (messages.iter().map(prost::Message::encoded_len).sum(), limits::SEND_BYTES);
+    if found > max { Err(InvalidMessage::RequestTooLarge { found, max }) } else { Ok(()) }
+}
+
+/// Whether RocketMQ keeps this property key for itself.
+pub(crate) fn is_reserved(key: &str) -> bool {
+    reserved::KEYS.contains(&key)
+}
+
 /// Checks one message by itself.
 pub fn check(message: &v2::Message, rules: &Rules, now: Timestamp) -> Result<(), InvalidMessage> {
     topic(message)?;

@@ -1,0 +1,84 @@
+//! RocketMQ's classic remoting protocol as bytes, without I/O. See `docs/remoting.md`.
+
+mod frame;
+mod header;
+pub mod json;
+pub mod properties;
+pub mod recall;
+pub mod record;
+pub mod send;
+pub mod signature;
+#[cfg(test)]
+mod tests;
+mod ticket;
+
+use std::time::Duration;
+
+pub use self::{
+    frame::{Fields, Frame, InvalidFrame, Serialization},
+    ticket::{EntryTicket, Ticket},
+};
+use crate::{ClientId, ConsumerGroup, InvalidName, Topic};
+
+/// Bytes of a frame, as in RocketMQ. So the first byte of a connection is 0.
+pub const FRAME_BYTES: usize = (16 << 20) - 1;
+/// Bytes of a frame's header: the properties of a message fit even if JSON escapes every byte.
+pub const HEADER_BYTES: usize = 256 << 10;
+/// Bytes of the properties of a sent message. A record holds 32,767; the server adds the rest.
+pub const PROPERTIES_BYTES: usize = 31 << 10;
+
+/// The topic that clients write traces to. Its name is reserved, so it is stored under another one.
+const TRACE_TOPIC: &str = "RMQ_SYS_TRACE_TOPIC";
+const STORED_TRACE_TOPIC: &str = "RMQ_TRACE_TOPIC";
+const RETRY_PREFIX: &str = "%RETRY%";
+/// Marks the sender of a half message as a producer group.
+const PRODUCER_GROUP_PREFIX: &str = "%PGROUP%";
+
+/// RocketMQ's default `messageDelayLevel`, in seconds.
+const DELAY_LEVELS: [u64; 18] =
+    [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200];
+
+/// The delay of a level, counted from 1; levels over the last one count as the last one.
+pub fn delay_of_level(level: i64) -> Option<Duration> {
+    let index = usize::try_from(level).ok()?.checked_sub(1)?;
+    Some(Duration::from_secs(DELAY_LEVELS[index.min(DELAY_LEVELS.len() - 1)]))
+}
+
+/// The topic that a classic client means by this name.
+///
+/// # Errors
+/// The name is invalid.
+pub fn topic(name: &str) -> Result<Topic, InvalidName> {
+    if name == TRACE_TOPIC { STORED_TRACE_TOPIC } else { name }.parse()
+}
+
+/// The name of a topic for classic clients.
+pub fn topic_name(stored: &str) -> &str {
+    if stored == STORED_TRACE_TOPIC { TRACE_TOPIC } else { stored }
+}
+
+/// The topic that holds the retries of a consumer group.
+///
+/// # Panics
+/// Never: every group's name fits.
+pub fn retry_topic(group: &ConsumerGroup) -> Topic {
+    format!("{RETRY_PREFIX}{group}").parse().expect("the limits of names allow it")
+}
+
+/// The consumer group whose retries a topic holds; `None` for other topics.
+pub fn retrying_group(topic: &Topic) -> Option<ConsumerGroup> {
+    topic.as_str().strip_prefix(RETRY_PREFIX)?.parse().ok()
+}
+
+/// The sender that a classic half message is stored with: any member of its producer group.
+///
+/// # Errors
+/// The group's name is too long or has control characters.
+pub fn half_sender(producer_group: &str) -> Result<ClientId, InvalidName> {
+    format!("{PRODUCER_GROUP_PREFIX}{producer_group}").parse()
+}
+
+/// The producer group behind a [`half_sender`]; `None` for the sender of a gRPC half message.
+pub fn producer_group(sender: &ClientId) -> Option<&str> {
+    sender.as_str().strip_prefix(PRODUCER_GROUP_PREFIX)
+}

@@ -1,0 +1,40 @@
+//! The properties of a message as one text: `name \x01 value \x02`, repeated.
+
+pub const UNIQ_KEY: &str = "UNIQ_KEY";
+pub const TAGS: &str = "TAGS";
+pub const KEYS: &str = "KEYS";
+pub const SHARDING_KEY: &str = "__SHARDINGKEY";
+pub const TRACE_CONTEXT: &str = "TRACE_CONTEXT";
+pub const TRANSACTION: &str = "TRAN_MSG";
+pub const PRODUCER_GROUP: &str = "PGROUP";
+pub const RETRY_TOPIC: &str = "RETRY_TOPIC";
+pub const ORIGIN_MESSAGE_ID: &str = "ORIGIN_MESSAGE_ID";
+pub const REPLY_TO_CLIENT: &str = "REPLY_TO_CLIENT";
+pub const CLUSTER: &str = "CLUSTER";
+pub const REGION: &str = "MSG_REGION";
+pub const TRACE_ON: &str = "TRACE_ON";
+/// The only value of [`REGION`].
+pub const DEFAULT_REGION: &str = "DefaultRegion";
+
+const AFTER_NAME: char = '\u{1}';
+const AFTER_VALUE: char = '\u{2}';
+/// A record has two bytes for their length, with a sign.
+const RECORD_BYTES: usize = i16::MAX as usize;
+
+/// Names and values. As in RocketMQ, those with an empty name or value are skipped.
+pub fn parse(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let pairs = text.split(AFTER_VALUE).filter_map(|pair| pair.split_once(AFTER_NAME));
+    pairs.filter(|(name, value)| !name.is_empty() && !value.is_empty())
+}
+
+/// Appends a property, unless it is empty, would be read as several, or does not fit a record.
+pub fn push(text: &mut String, name: &str, value: &str) {
+    let fits = text.len() + name.len() + value.len() + 2 <= RECORD_BYTES;
+    let intact = !name.contains([AFTER_NAME, AFTER_VALUE]) && !value.contains(AFTER_VALUE);
+    if fits && intact && !value.is_empty() {
+        text.push_str(name);
+        text.push(AFTER_NAME);
+        text.push_str(value);
+        text.push(AFTER_VALUE);
+    }
+}

@@ -1,0 +1,166 @@
+//! Turns what a classic producer sends into the messages that the log stores.
+
+use std::{net::SocketAddr, time::Duration};
+
+use bytes::{Buf, Bytes};
+
+use super::{PROPERTIES_BYTES, delay_of_level, properties, record::COMPRESSION_BITS};
+use crate::{
+    MessageGroup, Timestamp, Topic,
+    classic::{Classic, Message},
+    clock, limits, message,
+    v2::{MessageType, SystemProperties},
+};
+
+/// Set on delivery, by the server or the client; a forwarded message must not keep them.
+const TRANSIENT: [&str; 7] = [
+    "MIN_OFFSET",
+    "MAX_OFFSET",
+    "CONSUME_START_TIME",
+    "POP_CK",
+    properties::CLUSTER,
+    properties::REGION,
+    properties::TRACE_ON,
+];
+
+/// A send that cannot become messages.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidSend {
+    #[error("the message's properties have {0} bytes, over the limit of {PROPERTIES_BYTES}")]
+    PropertiesTooLarge(usize),
+    #[error("the property {0} is not a number")]
+    NotANumber(&'static str),
+    #[error("the batch is truncated")]
+    Truncated,
+    #[error("the batch has more than {} messages", limits::MESSAGES_PER_SEND)]
+    TooManyMessages,
+}
+
+/// What the messages of one request share.
+#[derive(Clone, Debug)]
+pub struct Envelope {
+    pub topic: Topic,
+    pub sys_flag: i32,
+    pub reconsume_times: i32,
+    pub born: Timestamp,
+    pub born_host: SocketAddr,
+    /// Delays count from here.
+    pub now: Timestamp,
+    /// Random. Messages without an id get one that is made of it.
+    pub nonce: u128,
+}
+
+impl Envelope {
+    /// The message of a single send.
+    ///
+    /// # Errors
+    /// See [`InvalidSend`].
+    pub fn message(&self, flag: i32, text: &str, body: Bytes) -> Result<Message, InvalidSend> {
+        self.nth(0, flag, text, body)
+    }
+
+    /// The messages of a batch, each of which is
+    ///
+    /// ```text
+    /// size 4 | magic 4 | CRC 4 | flag 4 | length 4 | body | length 2 | properties
+    /// ```
+    ///
+    /// # Errors
+    /// See [`InvalidSend`].
+    pub fn batch(&self, mut input: Bytes) -> Result<Vec<Message>, InvalidSend> {
+        fn take(input: &mut Bytes, length: usize) -> Result<Bytes, InvalidSend> {
+            (length <= input.len()).then(|| input.split_to(length)).ok_or(InvalidSend::Truncated)
+        }
+        let mut messages = Vec::new();
+        while !input.is_empty() {
+            if messages.len() == limits::MESSAGES_PER_SEND {
+                return Err(InvalidSend::TooManyMessages);
+            }
+            let mut head = take(&mut input, 20)?.slice(12..);
+            let flag = head.get_i32();
+            let body = take(&mut input, head.get_u32() as usize)?;
+            let length = take(&mut input, 2)?.get_u16();
+            let text = take(&mut input, length.into())?;
+            messages.push(self.nth(messages.len(), flag, &String::from_utf8_lossy(&text), body)?);
+        }
+        Ok(messages)
+    }
+
+    fn nth(&self, nth: usize, flag: i32, text: &str, body: Bytes) -> Result<Message, InvalidSend> {
+        if text.len() > PROPERTIES_BYTES {
+            return Err(InvalidSend::PropertiesTooLarge(text.len()));
+        }
+        let mut message =
+            Message { topic: Some(self.topic.to_resource()), body, ..Message::default() };
+        let mut system = SystemProperties {
+            born_timestamp: Some(self.born.into()),
+            born_host: self.born_host.to_string(),
+            ..SystemProperties::default()
+        };
+        let mut classic = Classic {
+            flag,
+            compression: if self.sys_flag & 1 == 0 { 0 } else { self.sys_flag & COMPRESSION_BITS },
+            reconsume_times: self.reconsume_times,
+            ..Classic::default()
+        };
+        let (mut level, mut half) = (None, false);
+        for (name, value) in properties::parse(text) {
+            match name {
+                properties::UNIQ_KEY => value.clone_into(&mut system.message_id),
+                properties::TAGS => system.tag = Some(value.to_owned()),
+                properties::KEYS => {
+                    let keys = value.split(' ').filter(|key| !key.is_empty());
+                    system.keys = keys.map(str::to_owned).collect();
+                }
+                properties::TRACE_CONTEXT => system.trace_context = Some(value.to_owned()),
+                properties::SHARDING_KEY if MessageGroup::check(value).is_ok() => {
+                    system.message_group = Some(value.to_owned());
+                }
+                properties::TRANSACTION => half = value.eq_ignore_ascii_case("true"),
+                "DELAY" => {
+                    level = Some(value.parse().map_err(|_| InvalidSend::NotANumber("DELAY"))?);
+                }
+                _ if TRANSIENT.contains(&name) => {}
+                _ if message::is_reserved(name) => {
+                    classic.properties.insert(name.to_owned(), value.to_owned());
+                }
+                _ => drop(message.user_properties.insert(name.to_owned(), value.to_owned())),
+            }
+        }
+        if system.message_id.is_empty() {
+            system.message_id = format!("{:032X}", self.nonce.wrapping_add(nth as u128));
+        }
+        if half && super::retrying_group(&self.topic).is_none() {
+            system.message_type = MessageType::Transaction.into();
+            let immunity = message.user_properties.get("CHECK_IMMUNITY_TIME_IN_SECONDS");
+            let immunity = immunity.and_then(|text| text.parse().ok()).map(Duration::from_secs);
+            system.orphaned_transaction_recovery_duration =
+                immunity.map(|wait| clock::to_wire(wait.min(limits::TRANSACTION_RECOVERY)));
+        } else {
+            system.delivery_timestamp = self.due(level, &classic)?.map(Into::into);
+        }
+        Ok(Message { system_properties: Some(system), classic: Some(classic), ..message })
+    }
+
+    /// When a message is to be delivered, by the first of RocketMQ's four ways to say so.
+    fn due(&self, level: Option<i64>, classic: &Classic) -> Result<Option<Timestamp>, InvalidSend> {
+        if let Some(delay) = level.and_then(delay_of_level) {
+            return Ok(Some(self.now.plus(delay)));
+        }
+        let now = self.now.0;
+        let timers = [
+            ("TIMER_DELAY_SEC", now, 1000),
+            ("TIMER_DELAY_MS", now, 1),
+            ("TIMER_DELIVER_MS", 0, 1),
+        ];
+        for (name, base, unit) in timers {
+            if let Some(text) = classic.properties.get(name) {
+                let number: i64 = text.parse().map_err(|_| InvalidSend::NotANumber(name))?;
+                return Ok(Some(Timestamp(
+                    base.saturating_add_signed(number.saturating_mul(unit)),
+                )));
+            }
+        }
+        Ok(None)
+    }
+}

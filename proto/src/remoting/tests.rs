@@ -1,0 +1,200 @@
+use bytes::{BufMut, Bytes, BytesMut};
+use proptest::prelude::*;
+use prost::Message as _;
+
+use super::{send::Envelope, *};
+use crate::{QueueId, QueueOffset, RecallHandle, Timestamp, classic, v2};
+
+fn bytes_of(frame: &Frame) -> Vec<u8> {
+    [&frame.encode_head().unwrap()[..], &frame.body].concat()
+}
+
+fn frames() -> impl Strategy<Value = Frame> {
+    let serialization = prop::sample::select(vec![Serialization::Json, Serialization::Binary]);
+    let fields = prop::collection::btree_map(".{0,8}", "(?s).{0,20}", 0..5);
+    let numbers = any::<(i16, i16, i32, i32)>();
+    (serialization, numbers, ".{0,20}", fields, any::<Vec<u8>>()).prop_map(
+        |(serialization, (code, version, opaque, flag), remark, fields, body)| Frame {
+            serialization,
+            code: code.into(),
+            language: "GO".to_owned(),
+            version: version.into(),
+            opaque,
+            flag,
+            remark,
+            fields,
+            body: body.into(),
+        },
+    )
+}
+
+fn envelope() -> Envelope {
+    Envelope {
+        topic: "orders".parse().unwrap(),
+        sys_flag: 0x301,
+        reconsume_times: 2,
+        born: Timestamp(5),
+        born_host: "10.0.0.1:258".parse().unwrap(),
+        now: Timestamp(1000),
+        nonce: 7,
+    }
+}
+
+fn sent(text: &str) -> classic::Message {
+    let text = text.replace('=', "\u{1}").replace(';', "\u{2}");
+    envelope().message(9, &text, Bytes::from_static(b"hi")).unwrap()
+}
+
+proptest! {
+    #[test]
+    fn frames_survive_any_split(frames in prop::collection::vec(frames(), 1..4), chunk in 1..64_usize) {
+        let (mut input, mut read) = (BytesMut::new(), Vec::new());
+        for chunk in frames.iter().flat_map(bytes_of).collect::<Vec<_>>().chunks(chunk) {
+            input.extend_from_slice(chunk);
+            while let Some(frame) = Frame::decode(&mut input).unwrap() {
+                read.push(frame);
+            }
+        }
+        prop_assert_eq!((read, input.len()), (frames, 0));
+    }
+
+    #[test]
+    fn a_corrupt_frame_is_refused_or_read_within_its_bytes(
+        frame in frames(),
+        flips in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..4),
+    ) {
+        let mut input = BytesMut::from(&bytes_of(&frame)[..]);
+        let length = input.len();
+        for (at, byte) in flips {
+            input[at.index(length)] = byte;
+        }
+        match Frame::decode(&mut input) {
+            Ok(Some(frame)) => prop_assert!(frame.body.len() + 8 + input.len() <= length),
+            Ok(None) | Err(_) => prop_assert_eq!(input.len(), length),
+        }
+    }
+
+    #[test]
+    fn a_batch_is_read_whole_or_refused(bodies in any::<Vec<Vec<u8>>>(), cut in 1..20_usize) {
+        let mut batch = Vec::new();
+        for body in &bodies {
+            batch.put_bytes(0, 16);
+            batch.put_u32(body.len().try_into().unwrap());
+            batch.put_slice(body);
+            batch.put_u16(0);
+        }
+        let batch = Bytes::from(batch);
+        let messages = envelope().batch(batch.clone()).unwrap();
+        prop_assert!(messages.iter().map(|message| &message.body).eq(&bodies));
+        if let Some(length) = batch.len().checked_sub(cut) {
+            prop_assert_eq!(envelope().batch(batch.slice(..length)), Err(send::InvalidSend::Truncated));
+        }
+    }
+
+    #[test]
+    fn a_ticket_finds_its_entry(
+        topic in 0..100_000_u32, queue in 0..20_000_u32, offset in 0..1_u64 << 50, later in 1..1_u64 << 34,
+    ) {
+        let bits = Ticket::Entry(EntryTicket::new(topic, QueueId(queue), QueueOffset(offset))).to_bits();
+        prop_assert!(i64::try_from(bits).is_ok());
+        let Some(Ticket::Entry(ticket)) = Ticket::from_bits(bits) else { panic!("{bits}") };
+        prop_assert!(ticket.topic_ids(100_000).any(|id| id == topic));
+        prop_assert!(ticket.queues(20_000).any(|id| id.0 == queue));
+        let end = QueueOffset(offset + later);
+        prop_assert_eq!(ticket.offset(&(QueueOffset(0)..end)), Some(QueueOffset(offset)));
+        prop_assert_eq!(ticket.offset(&(QueueOffset(offset + 1)..end)), None);
+    }
+}
+
+#[test]
+fn a_signature_covers_the_values_by_name_and_the_body() {
+    let java = Frame::new(310).with("b", 2).with("a", 1).with("SecurityToken", "t").with_body("x");
+    let java = java.with(signature::ACCESS_KEY, "ann").with(signature::SIGNATURE, "AQI=");
+    assert_eq!(signature::code(&java), Some(vec![1, 2]));
+    assert_eq!(signature::content(&java).concat(), b"annt12x");
+    let go = Frame { language: "GO".to_owned(), ..java };
+    assert_eq!(signature::content(&go).concat(), b"ann12x");
+}
+
+#[test]
+fn sizes_are_refused_before_the_rest_arrives() {
+    let decode = |bytes: &[u8]| Frame::decode(&mut BytesMut::from(bytes));
+    assert_eq!(decode(&[1, 0, 0, 0]), Err(InvalidFrame::TooLarge(1 << 24)));
+    assert_eq!(decode(&[0, 9, 0, 0, 0, 8, 0, 0]), Err(InvalidFrame::HeaderTooLarge(8 << 16)));
+    assert_eq!(decode(&[0, 0, 0, 3]), Err(InvalidFrame::Truncated));
+    assert_eq!(decode(&[0, 0, 0, 9, 0, 0, 0, 6]), Err(InvalidFrame::Truncated));
+    assert_eq!(decode(&[0, 0, 0, 9, 2, 0, 0, 1]), Err(InvalidFrame::Serialization(2)));
+}
+
+#[test]
+fn golden_headers() {
+    let frame = Frame::new(17).with("a", "b").with_body("x");
+    let binary = b"\0\0\0\x22\x01\0\0\x1d\0\x11\0\x01\xdf\0\0\0\x05\0\0\0\x01\0\0\0\0\0\0\0\x08\0\x01a\0\0\0\x01bx";
+    assert_eq!(bytes_of(&frame.clone().responding_to(5, Serialization::Binary)), binary);
+    let json =
+        r#"{"code":17,"language":"JAVA","version":479,"opaque":5,"flag":1,"extFields":{"a":"b"}}x"#;
+    assert_eq!(&bytes_of(&frame.responding_to(5, Serialization::Json))[8..], json.as_bytes());
+}
+
+#[test]
+fn a_json_header_may_have_unquoted_values_and_nulls() {
+    let read = header::read_json(
+        br#"{"code":11,"language":9,"remark":null,"extFields":{"a":1,"b":null}}"#,
+    );
+    let expected = Frame { code: 11, language: "GO".to_owned(), ..Frame::default() };
+    assert_eq!(read, Ok(expected.with("a", 1)));
+}
+
+#[test]
+fn a_sent_message_is_a_grpc_message() {
+    let message = sent("UNIQ_KEY=AB;TAGS=t;KEYS=a  b;WAIT=true;color=red;MIN_OFFSET=3");
+    let read = v2::Message::decode(&message.encode_to_vec()[..]).unwrap();
+    let system = read.system_properties.unwrap();
+    assert_eq!((&*system.message_id, system.tag.as_deref()), ("AB", Some("t")));
+    assert_eq!(system.keys, ["a", "b"]);
+    assert_eq!(read.user_properties, [("color".to_owned(), "red".to_owned())].into());
+    assert_eq!(message.classic.unwrap().properties.into_keys().collect::<Vec<_>>(), ["WAIT"]);
+}
+
+#[test]
+fn delays_follow_rocketmqs_precedence() {
+    let due = |text| Some(Timestamp::from(&sent(text).system_properties?.delivery_timestamp?).0);
+    assert_eq!(due("DELAY=2;TIMER_DELAY_SEC=9"), Some(6000));
+    assert_eq!(due("DELAY=99"), Some(7_201_000));
+    assert_eq!(due("DELAY=0"), None);
+    assert_eq!(due("TIMER_DELAY_MS=5;TIMER_DELAY_SEC=9"), Some(10_000));
+    assert_eq!(due("TIMER_DELIVER_MS=77"), Some(77));
+    assert_eq!(due("TRAN_MSG=true;DELAY=2"), None);
+}
+
+#[test]
+fn golden_record() {
+    let store_host = "10.0.0.2:3".parse().unwrap();
+    let delivery = record::Delivery { ticket: 6, store_host, cluster: "c", half: false };
+    let mut out = Vec::new();
+    record::write(&sent("UNIQ_KEY=AB"), delivery, &mut out).unwrap();
+    let expected: [&[u8]; 6] = [
+        b"\0\0\0\xa0\xda\xa3\x20\xa7\x58\x93\x2a\xac\0\0\0\0\0\0\0\x09",
+        b"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x06\0\0\x03\x01",
+        b"\0\0\0\0\0\0\0\x05\x0a\0\0\x01\0\0\x01\x02\0\0\0\0\0\0\0\0\x0a\0\0\x02\0\0\0\x03",
+        b"\0\0\0\x02\0\0\0\0\0\0\0\0\0\0\0\x02hi\x06orders\0\x3d",
+        b"UNIQ_KEY\x01AB\x02CLUSTER\x01c\x02",
+        b"MSG_REGION\x01DefaultRegion\x02TRACE_ON\x01true\x02",
+    ];
+    assert_eq!(out, expected.concat());
+    assert_eq!(Ticket::message_id(store_host, 6), "0A000002000000030000000000000006");
+    assert_eq!(Ticket::bits_in("0A000002000000030000000000000006"), Some(6));
+}
+
+#[test]
+fn a_recall_handle_comes_back() {
+    let handle = RecallHandle {
+        broker: "broker-a".parse().unwrap(),
+        topic: "orders".parse().unwrap(),
+        due: Timestamp(5),
+        number: 6,
+        message_id: "a b".parse().unwrap(),
+    };
+    assert_eq!(recall::decode(&recall::encode(&handle)), Some(handle));
+    assert_eq!(recall::decode("djEgeA=="), None);
+}
