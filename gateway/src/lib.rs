@@ -6,6 +6,7 @@
 //! |---|---|
 //! | [`listener`] | accepts connections: PROXY protocol, TLS, node authentication |
 //! | `grpc` | protocol adapter: decodes the request and its credentials, encodes the response |
+//! | [`remoting`] | the same for the classic remoting protocol |
 //! | [`auth`] | authenticates the caller, authorizes the request |
 //! | `routing`, [`admin`] | chooses the broker groups that serve it |
 //! | `forward`, [`local`] | runs it on their leaders: another node, or this one |
@@ -42,6 +43,7 @@ mod grpc;
 pub mod listener;
 pub mod local;
 mod process;
+pub mod remoting;
 mod routing;
 mod security;
 pub mod status;

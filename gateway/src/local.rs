@@ -4,7 +4,8 @@ use std::pin::Pin;
 
 use futures::Stream;
 use proto::{
-    BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic, session::GroupSettings, v2,
+    BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic, classic,
+    session::GroupSettings, v2,
 };
 use tonic::Status;
 
@@ -139,6 +140,15 @@ pub trait Local: Send + Sync + 'static {
 
     /// What the members of a consumer group must be told.
     async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, Miss>;
+
+    /// Runs an operation of a classic client.
+    async fn classic(
+        &self,
+        _caller: &Caller,
+        _request: classic::Request,
+    ) -> Result<classic::Response, Miss> {
+        Err(NOBODY)
+    }
 }
 
 /// A node that holds no data: every request is for somebody else.

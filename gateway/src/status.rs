@@ -4,6 +4,8 @@
 //! UNAVAILABLE with the fate in the metadata, see [`proto::hop`].
 #![deny(clippy::wildcard_enum_match_arm)]
 
+pub(crate) mod remoting;
+
 use std::time::Duration;
 
 use proto::{

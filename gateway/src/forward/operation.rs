@@ -1,5 +1,6 @@
 //! The requests that go to a leader: how each is performed here, and how elsewhere.
 
+pub(crate) mod classic;
 pub(crate) mod offsets;
 
 use std::{error::Error, future::Future, pin::Pin, sync::Arc, time::Duration};

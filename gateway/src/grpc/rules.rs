@@ -32,7 +32,12 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
             | OFFICIAL_ADMIN,
             _,
         ) => Rule::ByRequest,
-        ("raftmq.session.v1.Sessions" | "raftmq.users.v1.UserRecords", _)
+        (
+            "raftmq.session.v1.Sessions"
+            | "raftmq.users.v1.UserRecords"
+            | "raftmq.classic.v1.Operations",
+            _,
+        )
         | (REGISTRY, "Register" | "Unregister") => Rule::Node,
         // Clients follow the leaders by these. The service decides who is shown the topics.
         (REGISTRY, "Snapshot" | "Watch") => Rule::Read(None),

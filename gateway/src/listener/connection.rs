@@ -5,6 +5,7 @@ use std::{
     net::SocketAddr,
     pin::Pin,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use tokio::{
@@ -47,6 +48,18 @@ impl Io {
         slot: OwnedSemaphorePermit,
     ) -> Self {
         Self { stream, unread, arrival, _slot: slot }
+    }
+
+    /// Whether it begins like a frame of the remoting protocol: with a length below 16 MiB.
+    pub(crate) fn is_remoting(&self) -> bool {
+        self.unread.first() == Some(&0)
+    }
+
+    /// Makes the kernel reset the connection when it is closed, also by the death of the process.
+    pub(crate) fn reset_on_close(&mut self, reset: bool) {
+        // Fails only for a connection that is broken already.
+        let _ = socket2::SockRef::from(self.stream.socket())
+            .set_linger(reset.then_some(Duration::ZERO));
     }
 
     /// The client's address.

@@ -30,6 +30,13 @@ impl Stream {
         Self::Tls(Box::new(stream.into()))
     }
 
+    pub(crate) fn socket(&self) -> &TcpStream {
+        match self {
+            Self::Plain(socket) => socket,
+            Self::Tls(stream) => stream.get_ref().0,
+        }
+    }
+
     /// Waits for the next byte, and leaves it unread.
     pub(crate) async fn first_byte(socket: &TcpStream) -> io::Result<u8> {
         let mut first = [0];

@@ -1,0 +1,47 @@
+//! The operations of classic clients.
+
+use proto::{
+    classic::{Request, Response, operations_client::OperationsClient},
+    limits::GRPC_BYTES,
+};
+use tonic::{Status, transport::Channel};
+
+use super::Operation;
+use crate::{
+    Caller, Local,
+    forward::{channels::Lane, retry::Failure},
+};
+
+/// `BULK` for those that wait, or whose responses are large.
+#[derive(Debug)]
+pub(crate) struct Classic<const BULK: bool>;
+
+impl<const BULK: bool> Operation for Classic<BULK> {
+    type Request = Request;
+    type Response = Response;
+    const LANE: Lane = if BULK { Lane::Streams } else { Lane::Unary };
+    /// Leaders end an empty pull 100 ms before the deadline; that response must get through.
+    const MARGIN: std::time::Duration =
+        std::time::Duration::from_millis(if BULK { 30 } else { 150 });
+
+    fn is_busy(response: &Response) -> bool {
+        let sends = response.sends.iter().map(|send| &send.status);
+        sends.chain([&response.status]).any(|status| crate::status::is_busy(status.as_ref()))
+    }
+
+    async fn local<L: Local>(
+        local: &L,
+        caller: &Caller,
+        request: Request,
+    ) -> Result<Response, Failure> {
+        Ok(local.classic(caller, request).await?)
+    }
+
+    async fn remote(
+        channel: Channel,
+        request: tonic::Request<Request>,
+    ) -> Result<Response, Status> {
+        let mut client = OperationsClient::new(channel).max_decoding_message_size(GRPC_BYTES);
+        Ok(client.call(request).await?.into_inner())
+    }
+}

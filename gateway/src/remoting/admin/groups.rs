@@ -1,0 +1,221 @@
+//! Consumer groups and connected clients, for tools.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use proto::{
+    ConsumerGroup,
+    acl::Actions,
+    admin::{
+        ChangeRequest, GroupConfig, GroupProgressRequest, ListGroupsRequest, PutGroupRequest,
+        ResetOffsetsRequest, SwitchGroup, change_request::Change, reset_offsets_request::To,
+    },
+    classic::{self, Client, Relay, request::Operation},
+    remoting::{self, Frame, json::offset_table},
+    users::Permission,
+    v2::FilterType,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{admin, data_version, topics::message_queue};
+use crate::{
+    remoting::call::{Call, Outcome, json, success},
+    status::remoting::{CONSUMER_NOT_ONLINE, GROUP_NOT_EXIST, Rejection},
+};
+
+/// A client may dump all its threads for its response.
+const RUNNING_INFO_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Settings {
+    group_name: String,
+    consume_enable: Option<bool>,
+    consume_message_orderly: Option<bool>,
+    retry_max_times: Option<u32>,
+}
+
+/// RocketMQ's default.
+const RETRIES: u32 = 16;
+
+/// In every broker group of the cluster. The group keeps its backoff.
+pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
+    let settings: Settings = call.body()?;
+    let group = settings.group_name;
+    let before = list(call).await?.into_iter().find(|it| it.group == group).unwrap_or_default();
+    let config = GroupConfig {
+        group: group.clone(),
+        fifo: settings.consume_message_orderly.unwrap_or_default(),
+        max_attempts: settings.retry_max_times.unwrap_or(RETRIES).saturating_add(1),
+        backoff_ms: before.backoff_ms,
+        exponential_backoff: before.exponential_backoff,
+        ..GroupConfig::default()
+    };
+    admin!(call, admin.put_group, PutGroupRequest { config: Some(config) });
+    let enabled = settings.consume_enable.unwrap_or(true);
+    if enabled == before.disabled {
+        let switch = Change::SwitchGroup(SwitchGroup { group, enabled, version: 0 });
+        admin!(call, admin.change, ChangeRequest { change: Some(switch) });
+    }
+    Ok(success())
+}
+
+/// In every broker group of the cluster, with its offsets.
+pub(in crate::remoting) async fn delete(call: &mut Call) -> Outcome {
+    admin!(
+        call,
+        admin.change,
+        ChangeRequest { change: Some(Change::DeleteGroup(call.required("groupName")?)) }
+    );
+    Ok(success())
+}
+
+pub(in crate::remoting) async fn all_configs(call: &mut Call) -> Outcome {
+    let groups = list(call).await?;
+    let table: BTreeMap<_, _> = groups.iter().map(|it| (&it.group, group_config(it))).collect();
+    Ok(json(
+        &json!({ "subscriptionGroupTable": table, "forbiddenTable": {}, "dataVersion": data_version() }),
+    ))
+}
+
+pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
+    let groups = list(call).await?;
+    let found = groups.iter().find(|it| it.group == call.text("group"));
+    Ok(json(&group_config(
+        found.ok_or_else(|| Rejection::new(GROUP_NOT_EXIST, "no such consumer group"))?,
+    )))
+}
+
+async fn list(call: &mut Call) -> Result<Vec<GroupConfig>, Rejection> {
+    Ok(admin!(call, admin.list_groups, ListGroupsRequest {}).groups)
+}
+
+fn group_config(config: &GroupConfig) -> Value {
+    json!({
+        "groupName": config.group,
+        "consumeEnable": !config.disabled,
+        "consumeMessageOrderly": config.fifo,
+        "retryMaxTimes": config.max_attempts.saturating_sub(1),
+    })
+}
+
+pub(in crate::remoting) async fn progress(call: &mut Call) -> Outcome {
+    let topic = call.frame.field("topic").map(remoting::topic).transpose()?;
+    let topic = topic.map(|topic| topic.to_string()).unwrap_or_default();
+    let request = GroupProgressRequest { group: call.required("consumerGroup")?, topic };
+    let queues = admin!(call, admin.group_progress, request).queues;
+    let broker = call.broker_group().await?;
+    let entries =
+        queues.into_iter().filter(|queue| queue.broker_name == broker.as_str()).map(|queue| {
+            let offsets = json!({
+                "brokerOffset": queue.max_offset,
+                "consumerOffset": queue.committed_offset,
+                "pullOffset": queue.next_offset,
+                "lastTimestamp": queue.last_consumed_ms,
+            });
+            (message_queue(&queue.topic, queue.broker_name, queue.queue_id), offsets)
+        });
+    Ok(success().with_body(offset_table(entries)))
+}
+
+/// Running consumers learn of it from their next pull.
+pub(in crate::remoting) async fn reset(call: &mut Call) -> Outcome {
+    let topic = call.topic()?;
+    call.authorize("ResetOffset", [])?;
+    let number =
+        |name| call.optional::<i64>(name).map(|it| it.and_then(|it| u64::try_from(it).ok()));
+    let queue_id = number("queueId")?.and_then(|id| id.try_into().ok());
+    let to = match (number("offset")?.filter(|_| queue_id.is_some()), number("timestamp")?) {
+        (Some(offset), _) => To::Offset(offset),
+        (None, Some(time)) => To::TimeMs(time),
+        (None, None) => To::End(true),
+    };
+    let request = ResetOffsetsRequest {
+        group: call.required("group")?,
+        topic: topic.to_string(),
+        broker_name: call.broker_group().await?.to_string(),
+        queue_id,
+        to: Some(to),
+    };
+    let queues = admin!(call, admin.reset_offsets, request).queues.into_iter();
+    let entries = queues.map(|it| {
+        (message_queue(topic.as_str(), it.broker_name, it.queue_id), it.to_offset.into())
+    });
+    Ok(success().with_body(offset_table(entries)))
+}
+
+pub(in crate::remoting) async fn consumer_connections(call: &mut Call) -> Outcome {
+    let group: ConsumerGroup = call.required("consumerGroup")?;
+    call.authorize("GetConsumerConnections", [Permission::group(group.as_str(), Actions::GET)])?;
+    let members = call
+        .at(&call.any_broker_group().await?, Operation::Consumers(group.to_string()))
+        .await?
+        .clients;
+    let consumers = || members.iter().flat_map(|client| &client.consumers);
+    let offline =
+        || Rejection::new(CONSUMER_NOT_ONLINE, format!("the consumer group[{group}] not online"));
+    let first = consumers().next().ok_or_else(offline)?;
+    let mut subscriptions: Vec<_> =
+        consumers().flat_map(|consumer| &consumer.subscriptions).collect();
+    subscriptions.sort_by_key(|to| to.version);
+    let subscriptions = subscriptions.into_iter().map(|to| {
+        let (topic, filter) =
+            (remoting::topic_name(&to.topic), to.filter.clone().unwrap_or_default());
+        let is_sql = filter.r#type() == FilterType::Sql;
+        let tags =
+            filter.expression.split("||").map(str::trim).filter(|tag| !is_sql && *tag != "*");
+        let data = json!({
+            "topic": topic,
+            "subString": filter.expression,
+            "tagsSet": tags.collect::<Vec<_>>(),
+            "subVersion": to.version,
+            "expressionType": if is_sql { "SQL92" } else { "TAG" },
+        });
+        (topic, data)
+    });
+    Ok(json(&json!({
+        "connectionSet": connections(&members),
+        "subscriptionTable": subscriptions.collect::<BTreeMap<_, _>>(),
+        "consumeType": first.consume_type,
+        "messageModel": first.message_model.to_uppercase(),
+        "consumeFromWhere": first.consume_from_where,
+    })))
+}
+
+pub(in crate::remoting) async fn producer_connections(call: &mut Call) -> Outcome {
+    call.authorize("GetProducerConnections", [Permission::cluster(Actions::GET)])?;
+    let group: String = call.required("producerGroup")?;
+    let found = call
+        .at(&call.any_broker_group().await?, Operation::Producers(group.clone()))
+        .await?
+        .clients;
+    if found.is_empty() {
+        return Err(Rejection::failed(format!("the producer group[{group}] not exist")));
+    }
+    Ok(json(&json!({ "connectionSet": connections(&found) })))
+}
+
+/// One for each client, which may be connected to several nodes.
+fn connections(clients: &[Client]) -> Vec<Value> {
+    let by_id: BTreeMap<_, _> = clients.iter().map(|client| (&client.client_id, client)).collect();
+    let connection = |it: &Client| json!({ "clientId": it.client_id, "clientAddr": it.address, "language": it.language, "version": it.version });
+    by_id.into_values().map(connection).collect()
+}
+
+/// Passed on to a member of the group, whose response comes back.
+pub(in crate::remoting) async fn running_info(call: &mut Call) -> Outcome {
+    let (group, client_id): (ConsumerGroup, String) =
+        (call.required("consumerGroup")?, call.required("clientId")?);
+    call.authorize("GetConsumerRunningInfo", [Permission::group(group.as_str(), Actions::GET)])?;
+    call.allow(RUNNING_INFO_TIMEOUT);
+    let names = ["consumerGroup", "clientId", "jstackEnable"].into_iter();
+    let fields = names
+        .filter_map(|name| Some((name.to_owned(), call.frame.field(name)?.to_owned())))
+        .collect();
+    let request = Some(classic::Frame { code: call.frame.code, fields, ..Default::default() });
+    let relay = Relay { client_id: client_id.clone(), group: group.to_string(), request };
+    let response = call.at(&call.any_broker_group().await?, Operation::Relay(relay)).await?.frame;
+    let offline = || Rejection::failed(format!("The Consumer <{group}> <{client_id}> not online"));
+    let classic::Frame { code, remark, body, .. } = response.ok_or_else(offline)?;
+    Ok(Frame { remark, body, ..Frame::new(code) })
+}

@@ -1,0 +1,60 @@
+//! The requests of Apache's mqadmin and Dashboard, as calls of our admin services.
+//!
+//! Those services authorize and audit each call. No call carries an operator's token, so leaders
+//! with `admin.secret_file` refuse every change.
+
+pub(super) mod groups;
+pub(super) mod messages;
+pub(super) mod nodes;
+pub(super) mod topics;
+pub(super) mod users;
+
+use std::time::Duration;
+
+use proto::scope::Scope;
+use tonic::Request;
+
+use super::call::Call;
+use crate::status::remoting::Rejection;
+
+/// Tools wait at least this long.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Calls an RPC of the admin service for a [`Call`], and returns its response unless that has an
+/// error.
+macro_rules! admin {
+    ($call:expr, $service:ident.$rpc:ident, $request:expr) => {{
+        let message = $request;
+        let request = $crate::remoting::admin::request($call, message).await?;
+        let mut response = $call.server.$service.$rpc(request).await?.into_inner();
+        if let Some(error) = response.error.take() {
+            return Err(error.into());
+        }
+        response
+    }};
+}
+use admin;
+
+/// The message with the caller's identity, for the cluster of the broker that the caller dialled.
+async fn request<T>(call: &mut Call, message: T) -> Result<Request<T>, Rejection> {
+    let mut request = Request::new(message);
+    request.set_timeout(ADMIN_TIMEOUT);
+    if let Some(access) = &call.caller.access {
+        request.extensions_mut().insert(access.clone());
+    }
+    // The service checks the permissions of the message; the response needs only a user.
+    call.authorize("Administration", [])?;
+    if call.server.leaders.own_group().is_none()
+        && let Ok(group) = call.broker_group().await
+    {
+        let mut scope = Scope::default();
+        scope.cluster = Some(call.server.cluster_of(&group)).filter(|name| !name.is_empty());
+        scope.write(request.metadata_mut());
+    }
+    Ok(request)
+}
+
+/// RocketMQ's version of a table, which tools compare between the pages of a listing.
+fn data_version() -> serde_json::Value {
+    serde_json::json!({ "counter": 0, "stateVersion": 0, "timestamp": 0 })
+}

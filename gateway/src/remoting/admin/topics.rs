@@ -1,0 +1,187 @@
+//! Topics, for tools.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::{
+    BrokerName, Topic,
+    acl::Actions,
+    admin::{
+        ChangeRequest, DescribeTopicRequest, ListGroupsRequest, ListTopicsRequest, PutTopicRequest,
+        TopicConfig, TopicInfo, change_request::Change,
+    },
+    classic::request::Operation,
+    remoting::{
+        self,
+        json::{MessageQueue, offset_table},
+    },
+    v2::{MessageType, Permission},
+};
+use serde_json::{Value, json};
+
+use super::{admin, data_version};
+use crate::{
+    remoting::{
+        call::{Call, Outcome, json, on_topic, success},
+        requests::routes::{READ, WRITE, perm},
+    },
+    status::{Refusal, remoting::Rejection},
+};
+
+const MESSAGE_TYPE: &str = "message.type";
+const MIXED: [MessageType; 4] =
+    [MessageType::Normal, MessageType::Fifo, MessageType::Delay, MessageType::Transaction];
+
+/// Sets the share of one broker group; tools send it to each. The number of queues is the write
+/// count, and a new topic without a message type accepts all.
+pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
+    let topic = call.topic()?;
+    call.authorize(
+        "UpdateAndCreateTopic",
+        [on_topic(&topic, Actions::CREATE.or(Actions::UPDATE))],
+    )?;
+    let attributes = call.text("attributes").split(',');
+    let kind = attributes
+        .filter_map(|it| it.strip_prefix('+')?.split_once('='))
+        .find(|(key, _)| *key == MESSAGE_TYPE);
+    let accepts = match kind.map(|(_, name)| name) {
+        Some("MIXED" | "UNSPECIFIED") => MIXED.to_vec(),
+        Some(name) => vec![
+            MessageType::from_str_name(name)
+                .ok_or_else(|| Rejection::invalid(format!("unknown message type {name}")))?,
+        ],
+        None => match call.server.leaders.find_topic(&call.caller, &topic).await {
+            Err(Refusal::TopicNotFound(_)) => MIXED.to_vec(),
+            known => known?.accepts.clone(),
+        },
+    };
+    let bits: u32 = call.required("perm")?;
+    let permission = match (bits & READ != 0, bits & WRITE != 0) {
+        (true, true) => Permission::ReadWrite,
+        (true, false) => Permission::Read,
+        (false, true) => Permission::Write,
+        (false, false) => Permission::None,
+    };
+    let config = TopicConfig {
+        topic: topic.to_string(),
+        queues: call.required("writeQueueNums")?,
+        permission: permission.into(),
+        accepts: accepts.into_iter().map(Into::into).collect(),
+    };
+    let broker_names = vec![call.broker_group().await?.to_string()];
+    admin!(
+        call,
+        admin.put_topic,
+        PutTopicRequest { config: Some(config), broker_names, ..Default::default() }
+    );
+    Ok(success())
+}
+
+/// In every broker group of the cluster.
+pub(in crate::remoting) async fn delete(call: &mut Call) -> Outcome {
+    admin!(
+        call,
+        admin.change,
+        ChangeRequest { change: Some(Change::DeleteTopic(call.topic()?.to_string())) }
+    );
+    Ok(success())
+}
+
+/// Tools delete a topic's route and order configuration from NameServers, which store neither here.
+pub(in crate::remoting) fn nothing_to_delete(call: &mut Call) -> Outcome {
+    call.authorize("DeleteInNameServer", [])?;
+    Ok(success())
+}
+
+/// With a retry topic for each consumer group: tools find the groups that way.
+pub(in crate::remoting) async fn names(call: &mut Call) -> Outcome {
+    let mut topics = admin!(call, admin.list_topics, ListTopicsRequest {}).topics;
+    let groups = admin!(call, admin.list_groups, ListGroupsRequest {}).groups;
+    if let Some(cluster) = call.frame.field("cluster") {
+        let is_there =
+            |name: &str| name.parse().is_ok_and(|name| call.server.cluster_of(&name) == cluster);
+        topics.retain(|info| info.placement.iter().any(|share| is_there(&share.broker_name)));
+    }
+    let topics = topics
+        .iter()
+        .filter_map(|info| Some(remoting::topic_name(&info.config.as_ref()?.topic).to_owned()));
+    let retries = groups
+        .iter()
+        .filter_map(|it| Some(remoting::retry_topic(&it.group.parse().ok()?).to_string()));
+    Ok(json(&json!({ "topicList": topics.chain(retries).collect::<BTreeSet<_>>() })))
+}
+
+/// Timers, transactions and offsets are state here, so no topic holds them.
+pub(in crate::remoting) fn system_names(call: &mut Call) -> Outcome {
+    call.authorize("GetSystemTopicList", [])?;
+    Ok(json(&json!({ "topicList": [] })))
+}
+
+pub(in crate::remoting) async fn all_configs(call: &mut Call) -> Outcome {
+    let topics = admin!(call, admin.list_topics, ListTopicsRequest {}).topics;
+    let broker = call.broker_group().await?;
+    let table: BTreeMap<_, _> = topics.iter().filter_map(|info| config_at(info, &broker)).collect();
+    Ok(json(&json!({ "topicConfigTable": table, "dataVersion": data_version() })))
+}
+
+pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
+    let topic = call.topic()?;
+    call.authorize("GetTopicConfig", [on_topic(&topic, Actions::GET)])?;
+    if remoting::retrying_group(&topic).is_some() {
+        return Ok(json(&topic_config(topic.as_str(), 1, READ | WRITE, "MIXED")));
+    }
+    let broker = call.broker_group().await?;
+    call.server.leaders.find_topic(&call.caller, &topic).await?;
+    let info =
+        admin!(call, admin.describe_topic, DescribeTopicRequest { topic: topic.to_string() }).topic;
+    let config = info.as_ref().and_then(|info| config_at(info, &broker));
+    Ok(json(&config.ok_or(Refusal::TopicNotFound(topic))?.1))
+}
+
+pub(in crate::remoting) async fn stats(call: &mut Call) -> Outcome {
+    let topic = call.topic()?;
+    let queues =
+        admin!(call, admin.describe_topic, DescribeTopicRequest { topic: topic.to_string() })
+            .queues;
+    let broker = call.broker_group().await?;
+    let entries =
+        queues.into_iter().filter(|queue| queue.broker_name == broker.as_str()).map(|queue| {
+            let offsets = json!({ "minOffset": queue.min_offset, "maxOffset": queue.max_offset });
+            (message_queue(topic.as_str(), queue.broker_name, queue.queue_id), offsets)
+        });
+    Ok(success().with_body(offset_table(entries)))
+}
+
+pub(in crate::remoting) async fn consumer_groups(call: &mut Call) -> Outcome {
+    let topic: Topic = call.topic()?;
+    call.authorize("QueryTopicConsumeByWho", [on_topic(&topic, Actions::GET)])?;
+    let groups = call.at_leader(Operation::GroupsOf(topic.to_string())).await?.groups;
+    Ok(json(&json!({ "groupList": groups })))
+}
+
+pub(super) fn message_queue(topic: &str, broker_name: String, queue_id: u32) -> MessageQueue {
+    MessageQueue { broker_name, queue_id, topic: remoting::topic_name(topic).to_owned() }
+}
+
+/// The name and settings of a topic, if the broker group has it.
+fn config_at<'a>(info: &'a TopicInfo, broker: &BrokerName) -> Option<(&'a str, Value)> {
+    let config = info.config.as_ref()?;
+    let share = info.placement.iter().find(|share| share.broker_name == broker.as_str())?;
+    let kind = match config.accepts[..] {
+        [only] => MessageType::try_from(only).ok()?.as_str_name(),
+        _ => "MIXED",
+    };
+    let (name, perm) =
+        (remoting::topic_name(&config.topic), perm(config.permission.try_into().ok()?));
+    Some((name, topic_config(name, share.queues, perm, kind)))
+}
+
+fn topic_config(name: &str, queues: u32, perm: u32, kind: &str) -> Value {
+    json!({
+        "topicName": name,
+        "readQueueNums": queues,
+        "writeQueueNums": queues,
+        "perm": perm,
+        "topicFilterType": "SINGLE_TAG",
+        "attributes": { MESSAGE_TYPE: kind },
+    })
+}

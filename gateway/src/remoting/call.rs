@@ -1,0 +1,203 @@
+//! One request in progress: its fields, its caller, and the way to its leader.
+
+use std::{
+    net::SocketAddr,
+    str::FromStr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use proto::{
+    BrokerName, Queue, QueueId, Topic,
+    acl::Actions,
+    classic::{self, Response, request::Operation},
+    remoting::{self, Frame},
+    users::Permission,
+};
+use serde::de::DeserializeOwned;
+
+use super::{config::RemotingRoute, connection::Connection, server::Server};
+use crate::{
+    Caller,
+    status::remoting::{Rejection, SUCCESS},
+};
+
+/// Bytes of a JSON body in a request.
+const JSON_BYTES: usize = 1 << 20;
+
+pub(super) type Outcome = Result<Frame, Rejection>;
+
+pub(super) struct Call {
+    pub(super) server: Arc<Server>,
+    pub(super) connection: Arc<Connection>,
+    pub(super) frame: Frame,
+    pub(super) caller: Caller,
+    /// Counts the requests of the connection.
+    pub(super) sequence: u64,
+}
+
+pub(super) fn success() -> Frame {
+    Frame::new(SUCCESS)
+}
+
+pub(super) fn json(body: &serde_json::Value) -> Frame {
+    success().with_body(body.to_string())
+}
+
+/// Actions on a topic. As in RocketMQ, a retry topic is its consumer group's, whose members read
+/// and write it.
+pub(super) fn on_topic(topic: &Topic, actions: Actions) -> Permission {
+    match remoting::retrying_group(topic) {
+        Some(group) if actions == Actions::PUB => Permission::group(group.as_str(), Actions::SUB),
+        Some(group) => Permission::group(group.as_str(), actions),
+        None => Permission::topic(topic.as_str(), actions),
+    }
+}
+
+pub(super) fn wire(queue: &Queue) -> Option<classic::Queue> {
+    Some(classic::Queue { topic: queue.topic.to_string(), id: queue.id.0 })
+}
+
+/// A group's address for classic clients, as an IP address: tools compare it with the route.
+pub(super) fn store_host(
+    server: &Server,
+    connection: &Connection,
+    group: &BrokerName,
+) -> SocketAddr {
+    let routed = match server.config.route {
+        RemotingRoute::AccessPoint => server.config.advertise.parse().ok(),
+        RemotingRoute::Broker => server
+            .leaders
+            .view()
+            .group(group)
+            .and_then(|view| view.leader_at(connection.listener)?.parse().ok()),
+    };
+    routed.unwrap_or(connection.local)
+}
+
+impl Call {
+    /// A field that may be absent.
+    pub(super) fn optional<T: FromStr>(&self, name: &str) -> Result<Option<T>, Rejection> {
+        let invalid = |text| Rejection::invalid(format!("the field {name} is invalid: {text:?}"));
+        self.frame.field(name).map(|text| text.parse().map_err(|_| invalid(text))).transpose()
+    }
+
+    pub(super) fn required<T: FromStr>(&self, name: &str) -> Result<T, Rejection> {
+        self.optional(name)?
+            .ok_or_else(|| Rejection::invalid(format!("the field {name} is missing")))
+    }
+
+    pub(super) fn text(&self, name: &str) -> &str {
+        self.frame.field(name).unwrap_or_default()
+    }
+
+    pub(super) fn body<T: DeserializeOwned>(&self) -> Result<T, Rejection> {
+        if self.frame.body.len() > JSON_BYTES {
+            return Err(Rejection::invalid(format!(
+                "the body is over the limit of {JSON_BYTES} bytes"
+            )));
+        }
+        serde_json::from_slice(&self.frame.body)
+            .map_err(|error| Rejection::invalid(format!("the body is invalid: {error}")))
+    }
+
+    pub(super) fn topic(&self) -> Result<Topic, Rejection> {
+        Ok(remoting::topic(self.text("topic"))?)
+    }
+
+    pub(super) fn queue(&self) -> Result<Queue, Rejection> {
+        Ok(Queue { topic: self.topic()?, id: QueueId(self.required("queueId")?) })
+    }
+
+    /// For requests that a client waits longer for than usual.
+    pub(super) fn allow(&mut self, time: Duration) {
+        self.caller.deadline = Instant::now() + time;
+    }
+
+    /// Checks that the caller has all of `permissions`; with none, that it is a user.
+    pub(super) fn authorize(
+        &mut self,
+        operation: &'static str,
+        permissions: impl IntoIterator<Item = Permission>,
+    ) -> Result<(), Rejection> {
+        let Some(access) = &mut self.caller.access else { return Ok(()) };
+        Ok(access.authorize(operation, permissions.into_iter().collect())?)
+    }
+
+    /// The broker group that the request is for: the one that it names, else this node's, else the
+    /// only one.
+    pub(super) async fn broker_group(&self) -> Result<BrokerName, Rejection> {
+        if let Some(name) = self.frame.field("bname").or_else(|| self.frame.field("n")) {
+            return Ok(name.parse()?);
+        }
+        if let Some(own) = self.server.leaders.own_group() {
+            return Ok(own.clone());
+        }
+        match <[BrokerName; 1]>::try_from(self.server.leaders.groups(&self.caller).await?) {
+            Ok([only]) => Ok(only),
+            Err(_) => Err(Rejection::invalid(
+                "the request names no broker, and this NameServer has several; send it to a broker (remoting.route = broker)",
+            )),
+        }
+    }
+
+    /// A broker group for what every leader knows: the request's if it has one.
+    pub(super) async fn any_broker_group(&self) -> Result<BrokerName, Rejection> {
+        if let Ok(group) = self.broker_group().await {
+            return Ok(group);
+        }
+        let leaders = &self.server.leaders;
+        let mut groups = leaders.groups(&self.caller).await?;
+        let is_led =
+            |name: &BrokerName| leaders.view().group(name).is_some_and(|it| it.leader.is_some());
+        Ok(groups.swap_remove(groups.iter().position(is_led).unwrap_or(0)))
+    }
+
+    pub(super) async fn at(
+        &self,
+        group: &BrokerName,
+        operation: Operation,
+    ) -> Result<Response, Rejection> {
+        self.server.leaders.call(&self.caller, group, operation).await
+    }
+
+    /// Runs an operation on the leader of [`Self::broker_group`].
+    pub(super) async fn at_leader(&self, operation: Operation) -> Result<Response, Rejection> {
+        self.at(&self.broker_group().await?, operation).await
+    }
+
+    pub(super) fn store_host(&self, group: &BrokerName) -> SocketAddr {
+        store_host(&self.server, &self.connection, group)
+    }
+
+    /// The id under which quotas and replies know a client.
+    pub(super) fn own_client_id(&self, claimed: &str) -> String {
+        self.caller.access.as_ref().map_or(claimed.into(), |it| it.client_id(claimed)).into_owned()
+    }
+
+    /// The same for the client on this connection; empty before its first heartbeat.
+    pub(super) fn client_id(&self) -> String {
+        self.own_client_id(&self.server.clients.client_id(self.connection.id).unwrap_or_default())
+    }
+
+    pub(super) async fn earlier_changes(&self) {
+        self.connection.changes_before(self.sequence).await;
+    }
+
+    /// Sends the response, unless the request is one-way.
+    pub(super) fn respond(&self, outcome: Outcome) {
+        // Fails for a request that was never authorized, or is no longer.
+        let confirmed = outcome.and_then(|response| match &self.caller.access {
+            Some(access) => Ok(access.confirm().map(|()| response)?),
+            None => Ok(response),
+        });
+        let response = confirmed.unwrap_or_else(|rejection| {
+            tracing::debug!(code = self.frame.code, peer = %self.caller.peer, ?rejection, "request refused");
+            rejection.into()
+        });
+        if !self.frame.is_one_way() {
+            self.connection
+                .send(response.responding_to(self.frame.opaque, self.frame.serialization));
+        }
+    }
+}

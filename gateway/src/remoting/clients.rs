@@ -1,0 +1,193 @@
+//! The classic clients at this access point, one for each connection, and which of their changes
+//! each leader has yet to be told.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{Arc, Mutex, MutexGuard},
+    time::{Duration, Instant},
+};
+
+use prost::Message as _;
+use proto::{
+    BrokerName,
+    classic::{Announce, Client},
+    limits::GRPC_BYTES,
+    remoting::Frame,
+};
+use tokio::{sync::watch, time::timeout};
+
+use super::connection::Connection;
+use crate::{Caller, status::remoting::Rejection};
+
+/// A client is gone after this long without a heartbeat, as in RocketMQ.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a heartbeat waits for its leaders to have it.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Bytes of all registrations: they must fit one announcement.
+const CLIENTS_BYTES: usize = GRPC_BYTES / 2;
+
+#[derive(Debug)]
+pub(super) struct Clients {
+    max: usize,
+    table: Mutex<Table>,
+    /// Counts changes.
+    version: watch::Sender<u64>,
+    /// Up to which version each leader was told.
+    announced: watch::Sender<HashMap<BrokerName, u64>>,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    entries: HashMap<u64, Entry>,
+    bytes: usize,
+    /// By broker group: the connections that changed since its last announcement.
+    changed: HashMap<BrokerName, HashSet<u64>>,
+    sequence: u64,
+}
+
+#[derive(Debug)]
+struct Entry {
+    client: Client,
+    connection: Arc<Connection>,
+    /// Of the last request that changed or confirmed it.
+    caller: Caller,
+    heard: Instant,
+}
+
+impl Clients {
+    pub(super) fn new(max: usize) -> Self {
+        Self {
+            max,
+            table: Mutex::default(),
+            version: watch::Sender::new(0),
+            announced: watch::Sender::default(),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().expect("no holder panics")
+    }
+
+    /// Registers the client of a connection, or changes it.
+    pub(super) fn update(
+        &self,
+        (connection, caller, request): (&Arc<Connection>, &Caller, &Frame),
+        is_heartbeat: bool,
+        change: impl FnOnce(&mut Client),
+    ) -> Result<(), Rejection> {
+        let mut table = self.lock();
+        let before = table.entries.get(&connection.id);
+        let mut client = before.map(|entry| entry.client.clone()).unwrap_or_else(|| Client {
+            connection: connection.id,
+            client_id: connection.peer.to_string(),
+            address: connection.peer.to_string(),
+            language: request.language.clone(),
+            version: request.version,
+            ..Client::default()
+        });
+        change(&mut client);
+        let bytes =
+            table.bytes - before.map_or(0, |it| it.client.encoded_len()) + client.encoded_len();
+        if bytes > CLIENTS_BYTES || (before.is_none() && table.entries.len() >= self.max) {
+            return Err(Rejection::busy(
+                "too many clients at this access point: limits.clients reached",
+            ));
+        }
+        let is_news = before.is_none_or(|entry| entry.client != client);
+        let heard = before.filter(|_| !is_heartbeat).map_or_else(Instant::now, |entry| entry.heard);
+        let entry =
+            Entry { client, connection: Arc::clone(connection), caller: caller.clone(), heard };
+        table.entries.insert(connection.id, entry);
+        table.bytes = bytes;
+        if is_news {
+            self.note_change(&mut table, connection.id);
+        }
+        Ok(())
+    }
+
+    pub(super) fn remove(&self, connection: u64) {
+        let mut table = self.lock();
+        if let Some(entry) = table.entries.remove(&connection) {
+            table.bytes -= entry.client.encoded_len();
+            self.note_change(&mut table, connection);
+        }
+    }
+
+    /// Removes the clients whose heartbeats have stopped.
+    pub(super) fn expire(&self) {
+        let is_late = |(id, entry): (&u64, &Entry)| {
+            (entry.heard.elapsed() >= HEARTBEAT_TIMEOUT).then_some(*id)
+        };
+        let late: Vec<u64> = self.lock().entries.iter().filter_map(is_late).collect();
+        late.into_iter().for_each(|connection| self.remove(connection));
+    }
+
+    fn note_change(&self, table: &mut Table, connection: u64) {
+        for changed in table.changed.values_mut() {
+            changed.insert(connection);
+        }
+        self.version.send_modify(|version| *version += 1);
+    }
+
+    pub(super) fn client_id(&self, connection: u64) -> Option<String> {
+        self.lock().entries.get(&connection).map(|entry| entry.client.client_id.clone())
+    }
+
+    pub(super) fn is_member(&self, connection: u64, group: &str) -> bool {
+        let table = self.lock();
+        let entry = table.entries.get(&connection);
+        entry.is_some_and(|entry| entry.client.consumers.iter().any(|it| it.group == group))
+    }
+
+    pub(super) fn connection(&self, id: u64) -> Option<(Arc<Connection>, Caller)> {
+        self.lock()
+            .entries
+            .get(&id)
+            .map(|entry| (Arc::clone(&entry.connection), entry.caller.clone()))
+    }
+
+    /// Counts changes; 0 until the first client comes.
+    pub(super) fn version(&self) -> watch::Receiver<u64> {
+        self.version.subscribe()
+    }
+
+    /// What a group's leader is to be told next, and the version that it has then. If it does not
+    /// arrive, the next one must be `complete`.
+    pub(super) fn announcement(&self, group: &BrokerName, complete: bool) -> (Announce, u64) {
+        let mut table = self.lock();
+        table.sequence += 1;
+        let mut ids = table.changed.insert(group.clone(), HashSet::new()).unwrap_or_default();
+        if complete {
+            ids = table.entries.keys().copied().collect();
+        }
+        let mut announce = Announce { sequence: table.sequence, complete, ..Announce::default() };
+        for id in ids {
+            match table.entries.get(&id) {
+                Some(entry) => announce.clients.push(entry.client.clone()),
+                None => announce.closed_connections.push(id),
+            }
+        }
+        (announce, *self.version.borrow())
+    }
+
+    pub(super) fn set_announced(&self, group: &BrokerName, version: u64) {
+        self.announced.send_modify(|announced| {
+            announced.insert(group.clone(), version);
+        });
+    }
+
+    /// A broker group is gone.
+    pub(super) fn forget(&self, group: &BrokerName) {
+        self.lock().changed.remove(group);
+        self.announced.send_if_modified(|announced| announced.remove(group).is_some());
+    }
+
+    /// Waits until these groups' leaders have every change so far, or for a bounded time.
+    pub(super) async fn await_announced(&self, groups: &[BrokerName]) {
+        let (version, mut announced) = (*self.version.borrow(), self.announced.subscribe());
+        let have_it = |told: &HashMap<BrokerName, u64>| {
+            groups.iter().all(|group| told.get(group).copied().unwrap_or(0) >= version)
+        };
+        drop(timeout(ANNOUNCE_TIMEOUT, announced.wait_for(have_it)).await);
+    }
+}

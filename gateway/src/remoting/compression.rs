@@ -1,0 +1,57 @@
+//! Decompresses a body for a reader of the other protocol.
+
+use std::io::Read;
+
+use proto::limits::BODY_BYTES;
+
+/// In a sysFlag.
+const COMPRESSED: i32 = 1;
+const FORMAT_SHIFT: u32 = 8;
+
+/// The body that a classic producer compressed with these bits of its sysFlag. `None` if it is not
+/// compressed, is corrupt, or would be larger than a body may be.
+pub fn decompress(sys_flag: i32, body: &[u8]) -> Option<Vec<u8>> {
+    if sys_flag & COMPRESSED == 0 {
+        return None;
+    }
+    match sys_flag >> FORMAT_SHIFT {
+        0 | 3 => read(flate2::bufread::ZlibDecoder::new(body)),
+        1 => read(lz4_flex::frame::FrameDecoder::new(body)),
+        2 => read(ruzstd::decoding::StreamingDecoder::new(body).ok()?),
+        _ => None,
+    }
+}
+
+/// The same for the GZIP of gRPC producers.
+pub(super) fn gunzip(body: &[u8]) -> Option<Vec<u8>> {
+    read(flate2::bufread::GzDecoder::new(body))
+}
+
+fn read(decoder: impl Read) -> Option<Vec<u8>> {
+    let mut plain = Vec::new();
+    let length = decoder.take(BODY_BYTES as u64 + 1).read_to_end(&mut plain).ok()?;
+    (length <= BODY_BYTES).then_some(plain)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn zlib(plain: &[u8]) -> Vec<u8> {
+        let mut packed = Vec::new();
+        let mut encoder = flate2::bufread::ZlibEncoder::new(plain, flate2::Compression::fast());
+        encoder.read_to_end(&mut packed).unwrap();
+        packed
+    }
+
+    #[test]
+    fn only_an_intact_body_within_the_limit_is_decompressed() {
+        let largest = vec![7; BODY_BYTES];
+        assert!(decompress(0x301, &zlib(&largest)) == Some(largest));
+        assert_eq!(decompress(0x1, &zlib(&vec![7; BODY_BYTES + 1])), None);
+        assert_eq!(decompress(0x300, &zlib(b"hi")), None);
+        for flag in [0x1, 0x101, 0x201, 0x701] {
+            assert_eq!(decompress(flag, b"not compressed at all"), None);
+        }
+    }
+}

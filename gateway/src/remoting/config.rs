@@ -1,0 +1,71 @@
+//! The `remoting` table of both servers' settings.
+
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+use tokio::net::TcpListener;
+use tracing::warn;
+
+use crate::{
+    auth::InvalidSetting,
+    layers::{Key, key},
+};
+
+pub const ROUTE_KEY: Key = key(
+    "remoting.route",
+    "The address that routes give classic clients for a broker group. broker: its leader.\naccess-point: the node that the client asked, which follows a failover at once.",
+);
+pub const ADVERTISE_KEY: Key = key(
+    "remoting.advertise",
+    "HOST:PORT that stands for this node with remoting.route = access-point, such as a TCP\nbalancer's. Empty: the local address of the client's connection.",
+);
+pub const VIP_KEY: Key = key(
+    "remoting.vip",
+    "Also listen two ports below the first listener, where RocketMQ's Dashboard connects by default.",
+);
+
+/// RocketMQ's VIP channel is this far below the port in the route.
+const VIP_PORT_DISTANCE: u16 = 2;
+
+/// What broker id 0 names in the routes of classic clients.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RemotingRoute {
+    /// The leader.
+    #[default]
+    Broker,
+    /// The node that answers the route request.
+    AccessPoint,
+}
+
+/// Documented in [`ROUTE_KEY`], [`ADVERTISE_KEY`] and [`VIP_KEY`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RemotingConfig {
+    pub route: RemotingRoute,
+    pub advertise: String,
+    pub vip: bool,
+}
+
+impl RemotingConfig {
+    /// # Errors
+    /// The advertised address is not `host:port`.
+    pub fn validate(&self) -> Result<(), InvalidSetting> {
+        if self.advertise.is_empty()
+            || crate::routing::endpoints::of_text(&self.advertise).is_some()
+        {
+            return Ok(());
+        }
+        Err(InvalidSetting::new(ADVERTISE_KEY.name, &self.advertise, "expected HOST:PORT"))
+    }
+
+    /// The VIP port that belongs to `first`, if it is wanted and free.
+    pub async fn bind_vip(&self, mut first: SocketAddr) -> Option<TcpListener> {
+        first.set_port(first.port().checked_sub(VIP_PORT_DISTANCE).filter(|_| self.vip)?);
+        let bound = TcpListener::bind(first).await;
+        bound.inspect_err(|error| {
+            warn!(address = %first, %error, "failed to listen for remoting.vip; clients with the VIP channel cannot connect");
+        }).ok()
+    }
+}

@@ -1,0 +1,162 @@
+//! The state of one connection, shared by its requests.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    net::SocketAddr,
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicI32, AtomicU64, AtomicUsize, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use proto::{BrokerName, ConsumerGroup, Queue, remoting::Frame};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    time::timeout,
+};
+
+/// Bytes of frames that wait for a client that does not read. Over it, the connection is closed.
+const UNWRITTEN_BYTES: usize = 96 << 20;
+/// Over this, pulls return no messages.
+const CONGESTED_BYTES: usize = 32 << 20;
+/// What a waiting frame counts beside its body.
+const FRAME_OVERHEAD: usize = 512;
+/// Queues whose pulls one connection remembers. Over it, all are forgotten.
+const CURSORS: usize = 16_384;
+
+static NEXT_ID: AtomicU64 = AtomicU64::new(1);
+
+/// A queue as one consumer group reads it.
+pub(super) type Place = (ConsumerGroup, BrokerName, Queue);
+
+/// What a connection did in a [`Place`].
+#[derive(Debug, Default)]
+pub(super) struct Cursor {
+    pub(super) last_pull: Option<u64>,
+    /// The client went back to below this committed offset, so its next commit may too.
+    pub(super) rewound_from: Option<u64>,
+    /// The last commit that rode on a pull.
+    pub(super) last_commit: Option<(u64, Instant)>,
+}
+
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) id: u64,
+    pub(super) peer: SocketAddr,
+    pub(super) local: SocketAddr,
+    pub(super) listener: usize,
+    outgoing: mpsc::UnboundedSender<Frame>,
+    unwritten: AtomicUsize,
+    closed: watch::Sender<bool>,
+    next_opaque: AtomicI32,
+    awaited: Mutex<HashMap<i32, oneshot::Sender<Frame>>>,
+    /// The sequence numbers of the commits and unlocks in progress.
+    changes: watch::Sender<BTreeSet<u64>>,
+    cursors: Mutex<HashMap<Place, Cursor>>,
+}
+
+/// A commit or unlock in progress.
+#[derive(Debug)]
+pub(super) struct Change(Arc<Connection>, u64);
+
+impl Drop for Change {
+    fn drop(&mut self) {
+        self.0.changes.send_if_modified(|changes| changes.remove(&self.1));
+    }
+}
+
+impl Connection {
+    pub(super) fn new(
+        (peer, local): (SocketAddr, SocketAddr),
+        listener: usize,
+        outgoing: mpsc::UnboundedSender<Frame>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            peer,
+            local,
+            listener,
+            outgoing,
+            unwritten: AtomicUsize::new(0),
+            closed: watch::Sender::new(false),
+            next_opaque: AtomicI32::new(0),
+            awaited: Mutex::default(),
+            changes: watch::Sender::default(),
+            cursors: Mutex::default(),
+        })
+    }
+
+    /// Queues a frame for the client. False if it will not be written.
+    pub(super) fn send(&self, frame: Frame) -> bool {
+        let bytes = frame.body.len() + FRAME_OVERHEAD;
+        if self.unwritten.fetch_add(bytes, Ordering::Relaxed) > UNWRITTEN_BYTES {
+            self.close();
+            return false;
+        }
+        self.outgoing.send(frame).is_ok()
+    }
+
+    pub(super) fn written(&self, frame: &Frame) {
+        self.unwritten.fetch_sub(frame.body.len() + FRAME_OVERHEAD, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_congested(&self) -> bool {
+        self.unwritten.load(Ordering::Relaxed) > CONGESTED_BYTES
+    }
+
+    /// No further request is read.
+    pub(super) fn close(&self) {
+        self.closed.send_replace(true);
+    }
+
+    pub(super) async fn closed(&self) {
+        // The sender is a field.
+        let _ = self.closed.subscribe().wait_for(|closed| *closed).await;
+    }
+
+    /// Sends a request to the client and waits for its response.
+    pub(super) async fn request(&self, request: Frame, within: Duration) -> Option<Frame> {
+        let opaque = self.next_opaque.fetch_add(1, Ordering::Relaxed);
+        let (sender, response) = oneshot::channel();
+        self.awaited().insert(opaque, sender);
+        let response = match self.send(Frame { opaque, ..request }) {
+            true => timeout(within, response).await.ok().and_then(Result::ok),
+            false => None,
+        };
+        self.awaited().remove(&opaque);
+        response
+    }
+
+    /// The client responded to a request.
+    pub(super) fn responded(&self, response: Frame) {
+        if let Some(waiting) = self.awaited().remove(&response.opaque) {
+            // It may have timed out just now.
+            let _ = waiting.send(response);
+        }
+    }
+
+    fn awaited(&self) -> MutexGuard<'_, HashMap<i32, oneshot::Sender<Frame>>> {
+        self.awaited.lock().expect("no holder panics")
+    }
+
+    pub(super) fn begin_change(self: &Arc<Self>, sequence: u64) -> Change {
+        self.changes.send_if_modified(|changes| !changes.insert(sequence));
+        Change(Arc::clone(self), sequence)
+    }
+
+    /// Waits for the commits and unlocks that came before a request. Each has a deadline.
+    pub(super) async fn changes_before(&self, sequence: u64) {
+        let done = |changes: &BTreeSet<u64>| changes.first().is_none_or(|first| *first >= sequence);
+        // The sender is a field.
+        let _ = self.changes.subscribe().wait_for(done).await;
+    }
+
+    pub(super) fn cursor<T>(&self, place: &Place, change: impl FnOnce(&mut Cursor) -> T) -> T {
+        let mut cursors = self.cursors.lock().expect("no holder panics");
+        if cursors.len() >= CURSORS && !cursors.contains_key(place) {
+            cursors.clear();
+        }
+        change(cursors.entry(place.clone()).or_default())
+    }
+}

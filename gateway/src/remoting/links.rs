@@ -1,0 +1,188 @@
+//! Tells the leader of each broker group about the classic clients of this access point, and passes
+//! its requests on to them. Nothing runs before the first such client comes.
+
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use proto::{
+    BrokerName, Topic,
+    acl::Actions,
+    classic::{self, Push, Relayed, Response, Stored, push::Content, request::Operation},
+    remoting::{Frame, Ticket},
+};
+use tokio::task::{AbortHandle, JoinSet};
+use tracing::debug;
+
+use super::{
+    call::{on_topic, store_host},
+    connection::Connection,
+    records,
+    server::Server,
+};
+use crate::{Caller, forward::forwarder::wait, status::remoting::Rejection};
+
+/// For one call to a leader. A watch ends shortly before, so the leader hears this often that the
+/// access point lives.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// For a client's response.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const EXPIRE_EVERY: Duration = Duration::from_secs(5);
+
+const CHECK_TRANSACTION_STATE: i32 = 39;
+const CONSUMER_IDS_CHANGED: i32 = 40;
+
+/// Keeps one link to each broker group, until dropped.
+pub(super) async fn keep_all(server: Arc<Server>) {
+    // The sender is a field of the server.
+    let _ = server.clients.version().wait_for(|version| *version > 0).await;
+    let mut changed = server.leaders.view().changed();
+    let mut tasks = JoinSet::new();
+    let mut links: HashMap<BrokerName, AbortHandle> = HashMap::new();
+    loop {
+        changed.mark_unchanged();
+        let groups = server.leaders.view().groups();
+        for (group, link) in links.extract_if(|group, _| !groups.contains(group)) {
+            link.abort();
+            server.clients.forget(&group);
+        }
+        for group in groups {
+            let link = Link { server: Arc::clone(&server), group: group.clone() };
+            links.entry(group).or_insert_with(|| tasks.spawn(link.keep()));
+        }
+        while tasks.try_join_next().is_some() {}
+        server.clients.expire();
+        wait(&mut changed, EXPIRE_EVERY).await;
+    }
+}
+
+#[derive(Clone)]
+struct Link {
+    server: Arc<Server>,
+    group: BrokerName,
+}
+
+impl Link {
+    async fn keep(self) {
+        loop {
+            if let Err(rejection) = self.run().await {
+                debug!(group = %self.group, ?rejection, "failed to announce classic clients; retrying");
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+
+    /// Announces everything, then every change. `Ok` when a new leader must be told everything.
+    async fn run(&self) -> Result<(), Rejection> {
+        let mut version = self.server.clients.version();
+        self.announce(true).await?;
+        let announcing = async {
+            while version.changed().await.is_ok() && !self.announce(false).await? {}
+            Ok(())
+        };
+        tokio::select! {
+            end = announcing => end,
+            end = self.watch() => end,
+        }
+    }
+
+    /// True if the leader does not know this access point.
+    async fn announce(&self, complete: bool) -> Result<bool, Rejection> {
+        let (mut announce, version) = self.server.clients.announcement(&self.group, complete);
+        announce.boot_id = self.server.leaders.boot_id();
+        let unknown = self.call(Operation::Announce(announce)).await?.unknown_access_point;
+        if !unknown {
+            self.server.clients.set_announced(&self.group, version);
+        }
+        Ok(unknown)
+    }
+
+    async fn watch(&self) -> Result<(), Rejection> {
+        loop {
+            let response = self.call(Operation::Watch(self.server.leaders.boot_id())).await?;
+            if response.unknown_access_point {
+                return Ok(());
+            }
+            for push in response.pushes {
+                tokio::spawn(self.clone().pass_on(push));
+            }
+        }
+    }
+
+    async fn call(&self, operation: Operation) -> Result<Response, Rejection> {
+        let caller = Caller::this_node(Instant::now() + CALL_TIMEOUT);
+        self.server.leaders.call(&caller, &self.group, operation).await
+    }
+
+    async fn pass_on(self, Push { connection, id, content }: Push) {
+        let relay = async {
+            let response = match self.server.clients.connection(connection).zip(content) {
+                Some(((connection, caller), content)) => {
+                    self.deliver(&connection, caller, content).await
+                }
+                None => None,
+            };
+            if id != 0 {
+                // Without it the leader times out.
+                drop(self.call(Operation::Relayed(Relayed { id, response })).await);
+            }
+        };
+        tokio::select! {
+            () = relay => {}
+            () = self.server.closed() => {}
+        }
+    }
+
+    /// The client's response, or an empty one for a one-way request that was sent.
+    async fn deliver(
+        &self,
+        connection: &Connection,
+        caller: Caller,
+        content: Content,
+    ) -> Option<classic::Frame> {
+        let one_way = match content {
+            Content::GroupChanged(group) => {
+                Frame::new(CONSUMER_IDS_CHANGED).with("consumerGroup", group)
+            }
+            Content::Check(half) => self.check(connection, caller, half)?,
+            Content::Request(classic::Frame { code, fields, body, .. }) => {
+                let request =
+                    Frame { fields: fields.into_iter().collect(), body, ..Frame::new(code) };
+                let Frame { code, remark, fields, body, .. } =
+                    connection.request(request, CLIENT_TIMEOUT).await?;
+                return Some(classic::Frame {
+                    code,
+                    remark,
+                    fields: fields.into_iter().collect(),
+                    body,
+                });
+            }
+        };
+        connection.send(one_way.one_way()).then(classic::Frame::default)
+    }
+
+    /// `None` for a producer that may not send to the topic: anybody can name a producer group.
+    fn check(&self, connection: &Connection, caller: Caller, half: Stored) -> Option<Frame> {
+        let message = records::decode(half.message).ok()?;
+        let topic = Topic::from_resource(message.topic.as_ref()).ok()?;
+        if let Some(mut access) = caller.access {
+            access.authorize("CheckTransactionState", vec![on_topic(&topic, Actions::PUB)]).ok()?;
+        }
+        let host = store_host(&self.server, connection, &self.group);
+        let id = &message.system_properties.as_ref()?.message_id;
+        let record =
+            records::half(&message, half.ticket, host, &self.server.cluster_of(&self.group));
+        let check = Frame::new(CHECK_TRANSACTION_STATE)
+            .with("topic", topic)
+            .with("bname", &self.group)
+            .with("tranStateTableOffset", 0)
+            .with("commitLogOffset", half.ticket)
+            .with("msgId", id)
+            .with("transactionId", id)
+            .with("offsetMsgId", Ticket::message_id(host, half.ticket));
+        Some(check.with_body(record.ok()?))
+    }
+}

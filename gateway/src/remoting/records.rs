@@ -1,0 +1,61 @@
+//! Stored messages as the body of a frame.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use prost::Message as _;
+use proto::{
+    classic::{Message, Stored},
+    remoting::record::{self, Delivery},
+    v2::Encoding,
+};
+
+use super::compression::gunzip;
+use crate::status::remoting::Rejection;
+
+/// A body takes no further record once it has this many bytes. With one more it fits a frame.
+pub(super) const BODY_BYTES: usize = 8 << 20;
+
+/// A body that a gRPC producer compressed is decompressed, if that can be done.
+pub(super) fn decode(stored: Bytes) -> Result<Message, Rejection> {
+    let mut message = Message::decode(stored).map_err(Rejection::failed)?;
+    let system = message.system_properties.as_ref();
+    if system.is_some_and(|system| system.body_encoding() == Encoding::Gzip)
+        && let Some(plain) = gunzip(&message.body)
+    {
+        message.body = plain.into();
+    }
+    Ok(message)
+}
+
+/// The records of `messages`, at least one and until there are `max_bytes`; and the queue offset of
+/// the first message that was left out.
+pub(super) fn write(
+    messages: Vec<Stored>,
+    max_bytes: usize,
+    store_host: SocketAddr,
+    cluster: &str,
+) -> Result<(Vec<u8>, Option<i64>), Rejection> {
+    let mut out = Vec::with_capacity(messages.iter().map(|stored| stored.message.len()).sum());
+    for Stored { message, ticket } in messages {
+        let message = decode(message)?;
+        if !out.is_empty() && out.len() >= max_bytes.min(BODY_BYTES) {
+            return Ok((out, Some(message.system_properties.unwrap_or_default().queue_offset())));
+        }
+        let delivery = Delivery { ticket, store_host, cluster, half: false };
+        record::write(&message, delivery, &mut out).map_err(Rejection::failed)?;
+    }
+    Ok((out, None))
+}
+
+/// The record in a transaction check.
+pub(super) fn half(
+    message: &Message,
+    ticket: u64,
+    store_host: SocketAddr,
+    cluster: &str,
+) -> Result<Vec<u8>, Rejection> {
+    let (delivery, mut out) = (Delivery { ticket, store_host, cluster, half: true }, Vec::new());
+    record::write(message, delivery, &mut out).map_err(Rejection::failed)?;
+    Ok(out)
+}

@@ -1,0 +1,156 @@
+//! Pulls, and the commits that ride on them.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use proto::{
+    ConsumerGroup,
+    acl::Actions,
+    classic::{self, Response, commit::Rewind, request::Operation},
+    clock::millis,
+    limits,
+    remoting::Frame,
+    users::Permission,
+};
+
+use super::members::filter;
+use crate::{
+    Caller,
+    remoting::{
+        call::{Call, Outcome, on_topic, wire},
+        connection::{Change, Place},
+        records,
+    },
+    status::remoting::{
+        PULL_NOT_FOUND, PULL_OFFSET_MOVED, PULL_RETRY_IMMEDIATELY, Rejection,
+        SUBSCRIPTION_NOT_EXIST, SUCCESS,
+    },
+};
+
+/// Bits of a pull's sysFlag.
+const HAS_COMMIT: i32 = 1;
+const MAY_SUSPEND: i32 = 2;
+const HAS_SUBSCRIPTION: i32 = 4;
+/// Of the commits that ride on the pulls of one queue, one in this time is made. Clients send the
+/// latest one every 5 s, and when they give the queue up.
+const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
+/// Before a client that does not read fast enough is told to pull again.
+const CONGESTION_PAUSE: Duration = Duration::from_millis(100);
+/// A pull that fails with less time left was held for as long as it could be.
+const NEARLY_OVER: Duration = Duration::from_secs(1);
+
+pub(in crate::remoting) async fn pull(call: &mut Call, change: Option<Change>) -> Outcome {
+    let (group, queue): (ConsumerGroup, _) = (call.required("consumerGroup")?, call.queue()?);
+    let permissions =
+        [Permission::group(group.as_str(), Actions::SUB), on_topic(&queue.topic, Actions::SUB)];
+    call.authorize("PullMessage", permissions)?;
+    let place = (group, call.broker_group().await?, queue);
+    let flags: i32 = call.required("sysFlag")?;
+    let offset = u64::try_from(call.required::<i64>("queueOffset")?).unwrap_or_default();
+    let commit = call.optional::<i64>("commitOffset")?.filter(|_| flags & HAS_COMMIT != 0);
+    commit_aside(call, &place, commit.and_then(|offset| offset.try_into().ok()), change);
+
+    let suspend = call.optional("suspendTimeoutMillis")?.filter(|_| flags & MAY_SUSPEND != 0);
+    let wait = Duration::from_millis(suspend.unwrap_or(0)).min(limits::LONG_POLL_MAX);
+    call.caller.deadline += wait;
+    let inline = flags & HAS_SUBSCRIPTION != 0;
+    let request = classic::Pull {
+        group: place.0.to_string(),
+        queue: wire(&place.2),
+        offset,
+        max_messages: call.required("maxMsgNums")?,
+        wait_ms: millis(wait),
+        filter: inline.then(|| filter(call.text("expressionType"), call.text("subscription"))),
+        subscription_version: call.optional("subVersion")?.unwrap_or_default(),
+        client_id: call.client_id(),
+        checks_tags: call.text("expressionType") == "TAG",
+    };
+    let nothing = |code| header(code, &Response::default(), offset);
+    let pulled = tokio::select! {
+        pulled = call.at(&place.1, Operation::Pull(request)) => pulled,
+        () = call.connection.closed() => return Ok(nothing(PULL_NOT_FOUND)),
+    };
+    let mut pulled = match pulled {
+        Ok(pulled) if pulled.no_subscription => {
+            let remark =
+                "the group's current subscription is not known yet; it comes with a heartbeat";
+            return Err(Rejection::new(SUBSCRIPTION_NOT_EXIST, remark));
+        }
+        // It was held for a leader all its time. An error would only make the client pause.
+        Err(rejection)
+            if !wait.is_zero()
+                && rejection.is_transient()
+                && !rejection.is_busy()
+                && is_over(&call.caller) =>
+        {
+            return Ok(nothing(PULL_NOT_FOUND));
+        }
+        pulled => pulled?,
+    };
+    call.connection.cursor(&place, |cursor| {
+        let went_back = cursor.last_pull.replace(offset).map_or(inline, |last| offset < last);
+        if went_back && offset < pulled.committed && !pulled.moved {
+            cursor.rewound_from = Some(pulled.committed);
+        }
+    });
+    let next = pulled.offset.unwrap_or(offset);
+    if pulled.messages.is_empty() {
+        let code = match (pulled.moved, next > offset) {
+            (true, _) => PULL_OFFSET_MOVED,
+            (false, true) => PULL_RETRY_IMMEDIATELY,
+            (false, false) => PULL_NOT_FOUND,
+        };
+        return Ok(header(code, &pulled, next));
+    }
+    if call.connection.is_congested() {
+        drop(pulled);
+        tokio::time::sleep(CONGESTION_PAUSE).await;
+        return Ok(nothing(PULL_RETRY_IMMEDIATELY));
+    }
+    let max_bytes = call.optional::<i64>("maxMsgBytes")?.and_then(|max| max.try_into().ok());
+    let max_bytes = max_bytes.filter(|max| *max > 0).unwrap_or(records::BODY_BYTES);
+    let (host, cluster) = (call.store_host(&place.1), call.server.cluster_of(&place.1));
+    let (body, cut) =
+        records::write(std::mem::take(&mut pulled.messages), max_bytes, host, &cluster)?;
+    Ok(header(SUCCESS, &pulled, cut.map_or(next, i64::cast_unsigned)).with_body(body))
+}
+
+fn is_over(caller: &Caller) -> bool {
+    caller.remaining(Instant::now()) < NEARLY_OVER
+}
+
+fn header(code: i32, pulled: &Response, next: u64) -> Frame {
+    Frame::new(code)
+        .with("suggestWhichBrokerId", 0)
+        .with("nextBeginOffset", next)
+        .with("minOffset", pulled.min_offset)
+        .with("maxOffset", pulled.max_offset.max(next))
+}
+
+/// Commits beside the pull, which neither waits for that nor fails with it.
+fn commit_aside(call: &Call, place: &Place, offset: Option<u64>, change: Option<Change>) {
+    let Some(offset) = offset else { return };
+    let is_due = call.connection.cursor(place, |cursor| {
+        let is_due = cursor
+            .last_commit
+            .is_none_or(|(last, at)| last != offset && at.elapsed() >= COMMIT_INTERVAL);
+        if is_due {
+            cursor.last_commit = Some((offset, Instant::now()));
+        }
+        is_due
+    });
+    if !is_due {
+        return;
+    }
+    let (group, queue, rewind) = (place.0.to_string(), wire(&place.2), Rewind::Never.into());
+    let commit = Operation::Commit(classic::Commit { group, queue, offset, rewind });
+    let (server, caller, broker) = (Arc::clone(&call.server), call.caller.clone(), place.1.clone());
+    tokio::spawn(async move {
+        if let Err(rejection) = server.leaders.call(&caller, &broker, commit).await {
+            tracing::debug!(?rejection, "failed to commit the offset of a pull");
+        }
+        drop(change);
+    });
+}

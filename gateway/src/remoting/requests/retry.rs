@@ -1,0 +1,40 @@
+//! A consumer sends a message back that it failed to consume.
+
+use proto::{
+    ConsumerGroup,
+    acl::Actions,
+    classic::{Locate, SendBack, request::Operation},
+    remoting::Ticket,
+    users::Permission,
+};
+
+use super::tickets::locate;
+use crate::{
+    remoting::call::{Call, Outcome, on_topic, success, wire},
+    status::remoting::Rejection,
+};
+
+pub(in crate::remoting) async fn send_back(call: &mut Call) -> Outcome {
+    let group: ConsumerGroup = call.required("group")?;
+    let member = Permission::group(group.as_str(), Actions::SUB);
+    call.authorize("SendMessageBack", [member.clone()])?;
+    let (broker, ticket) = (call.broker_group().await?, call.required("offset")?);
+    // `originTopic` is no help: it names the first topic even for a retried message.
+    let wanted =
+        Locate { ticket, topic: String::new(), message_id: call.text("originMsgId").to_owned() };
+    let Some((queue, Some(offset))) = locate(call, &broker, wanted).await? else {
+        return Err(Rejection::invalid("the message has expired, or was never stored here"));
+    };
+    call.authorize("SendMessageBack", [member, on_topic(&queue.topic, Actions::SUB)])?;
+    let back = SendBack {
+        group: group.to_string(),
+        queue: wire(&queue),
+        offset,
+        delay_level: call.optional("delayLevel")?.unwrap_or_default(),
+        max_reconsume_times: call.optional("maxReconsumeTimes")?,
+        nonce: rand::random::<u128>().to_be_bytes().to_vec().into(),
+        origin_message_id: Ticket::message_id(call.store_host(&broker), ticket),
+    };
+    call.at(&broker, Operation::SendBack(back)).await?;
+    Ok(success())
+}

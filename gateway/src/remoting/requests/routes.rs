@@ -1,0 +1,172 @@
+//! Where topics and brokers are.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures::future::join_all;
+use proto::{
+    BrokerName, Topic, acl::Actions, classic::request::Operation, remoting, v2::Permission,
+};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use crate::{
+    remoting::{
+        call::{Call, Outcome, json, on_topic},
+        config::RemotingRoute,
+    },
+    status::{
+        Refusal,
+        remoting::{Rejection, TOPIC_NOT_EXIST},
+    },
+};
+
+/// Its route tells a producer where a send creates a topic.
+pub(super) const TEMPLATE_TOPIC: &str = "TBW102";
+/// Follows the cluster's name in that of the topic for replies.
+const REPLY_SUFFIX: &str = "_REPLY_TOPIC";
+/// Bits of `perm`.
+const INHERIT: u32 = 1;
+pub(in crate::remoting) const WRITE: u32 = 2;
+pub(in crate::remoting) const READ: u32 = 4;
+/// The ordinal of Java 4.9.8, which names the broker in its requests.
+const NAMES_BROKER: i32 = 409;
+/// How long a route waits to learn of queues that are only read any more.
+const DRAINING_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// A topic's queues in one broker group.
+struct Share {
+    group: BrokerName,
+    readable: u32,
+    writable: u32,
+    perm: u32,
+}
+
+pub(in crate::remoting) fn perm(permission: Permission) -> u32 {
+    match permission {
+        Permission::ReadWrite => READ | WRITE,
+        Permission::Read => READ,
+        Permission::Write => WRITE,
+        Permission::None | Permission::Unspecified => 0,
+    }
+}
+
+pub(in crate::remoting) async fn route(call: &mut Call) -> Outcome {
+    let shares = match call.text("topic").to_owned() {
+        name if name == TEMPLATE_TOPIC => template(call).await?,
+        name => {
+            // An invalid name is a topic that does not exist: producers then try the template.
+            let topic =
+                remoting::topic(&name).map_err(|error| Rejection::new(TOPIC_NOT_EXIST, error))?;
+            let actions = Actions::PUB
+                .or(Actions::SUB)
+                .or(Actions::GET)
+                .or(Actions::CREATE)
+                .or(Actions::UPDATE);
+            call.authorize("GetRouteInfo", [on_topic(&topic, actions)])?;
+            shares(call, &topic).await?
+        }
+    };
+    let several = call.server.leaders.view().groups().len() > 1;
+    let names_broker = call.frame.language == "JAVA" && call.frame.version >= NAMES_BROKER;
+    let queues = |share: &Share| {
+        json!({
+            "brokerName": share.group.as_str(),
+            "readQueueNums": share.readable,
+            "writeQueueNums": share.writable,
+            "perm": share.perm,
+            "topicSysFlag": 0,
+        })
+    };
+    let broker = |share: &Share| broker_data(call, &share.group, !several || names_broker);
+    Ok(json(&json!({
+        "brokerDatas": shares.iter().map(broker).collect::<Vec<_>>(),
+        "queueDatas": shares.iter().map(queues).collect::<Vec<_>>(),
+        "filterServerTable": {},
+    })))
+}
+
+pub(in crate::remoting) async fn cluster(call: &mut Call) -> Outcome {
+    call.authorize("GetClusterInfo", [])?;
+    let groups = call.server.leaders.groups(&call.caller).await?;
+    let (mut brokers, mut clusters) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+    for group in &groups {
+        brokers.insert(group.as_str(), broker_data(call, group, groups.len() == 1));
+        clusters.entry(call.server.cluster_of(group)).or_default().push(group.as_str());
+    }
+    Ok(json(&json!({ "brokerAddrTable": brokers, "clusterAddrTable": clusters })))
+}
+
+/// Only the first broker group creates topics on use, so that no two create the same one.
+async fn template(call: &mut Call) -> Result<Vec<Share>, Rejection> {
+    call.authorize("GetRouteInfo", [])?;
+    let group = call.server.leaders.groups(&call.caller).await?.swap_remove(0);
+    match call.at(&group, Operation::Describe(String::new())).await?.auto_create_queues {
+        0 => Err(Rejection::new(
+            TOPIC_NOT_EXIST,
+            "topics are not created on use: auto_create_topics is off",
+        )),
+        queues => Ok(vec![Share {
+            group,
+            readable: queues,
+            writable: queues,
+            perm: READ | WRITE | INHERIT,
+        }]),
+    }
+}
+
+async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
+    let leaders = &call.server.leaders;
+    let cluster = topic.as_str().strip_suffix(REPLY_SUFFIX);
+    let is_retry = remoting::retrying_group(topic).is_some();
+    if is_retry || cluster.is_some() {
+        // Clients ask for these before they exist, and would wait 30 s after a miss.
+        let mut groups = leaders.groups(&call.caller).await?;
+        groups.retain(|group| is_retry || cluster == Some(&call.server.cluster_of(group)));
+        if !groups.is_empty() {
+            let one_queue = |group| Share { group, readable: 1, writable: 1, perm: READ | WRITE };
+            return Ok(groups.into_iter().map(one_queue).collect());
+        }
+    }
+    let route = leaders.find_topic(&call.caller, topic).await?;
+    let perm = perm(route.permission);
+    let share = async |group: BrokerName, writable: u32| {
+        // After a topic was shrunk, consumers must go on reading the queues that it lost.
+        let described =
+            timeout(DRAINING_TIMEOUT, call.at(&group, Operation::Describe(topic.to_string())));
+        let readable = described.await.ok().and_then(Result::ok).map_or(0, |it| it.readable_queues);
+        Share { group, readable: readable.max(writable).max(1), writable, perm }
+    };
+    let shares: Vec<_> =
+        route.placement.iter().map(|(group, queues)| share(group.clone(), *queues)).collect();
+    match join_all(shares).await {
+        shares if shares.is_empty() => Err(Refusal::TopicNotFound(topic.clone()).into()),
+        shares => Ok(shares),
+    }
+}
+
+/// Clients send only to broker id 0. Every replica serves them, and forwards if it does not lead.
+fn broker_data(call: &Call, group: &BrokerName, may_be_this_node: bool) -> Value {
+    let (config, listener) = (&call.server.config, call.caller.listener);
+    let this_node = || match config.advertise.as_str() {
+        "" => std::net::SocketAddr::new(
+            call.caller.local.ip().to_canonical(),
+            call.caller.local.port(),
+        )
+        .to_string(),
+        advertised => advertised.to_owned(),
+    };
+    let mut addresses = BTreeMap::new();
+    if config.route == RemotingRoute::AccessPoint && may_be_this_node {
+        addresses.insert(0, this_node());
+    } else if let Some(view) = call.server.leaders.view().group(group) {
+        let alive = view.members.iter().filter(|it| it.alive && !it.client_address.is_empty());
+        addresses.extend(alive.map(|it| (it.node_id, it.address_at(listener).to_owned())));
+        let master = view
+            .leader_at(listener)
+            .map(str::to_owned)
+            .or_else(|| addresses.values().next().cloned());
+        addresses.retain(|_, address| Some(&*address) != master.as_ref());
+        addresses.extend(master.map(|address| (0, address)));
+    }
+    json!({ "cluster": call.server.cluster_of(group), "brokerName": group.as_str(), "brokerAddrs": addresses })
+}

@@ -1,0 +1,150 @@
+//! Sends, and recalls of delayed messages.
+
+use prost::Message as _;
+use proto::{
+    BrokerName, Queue, QueueId, Timestamp,
+    acl::Actions,
+    classic::{self, request::Operation},
+    clock,
+    remoting::{self, Frame, Ticket, properties, recall, send::Envelope},
+    v2::MessageType,
+};
+
+use super::routes::TEMPLATE_TOPIC;
+use crate::{
+    remoting::call::{Call, Outcome, on_topic, success},
+    status::remoting::Rejection,
+};
+
+/// Plain, with short field names, and a batch.
+pub(in crate::remoting) const CODES: [i32; 3] = [10, 310, 320];
+/// Producer groups that half messages enrol one connection in.
+const PRODUCER_GROUPS: usize = 1024;
+
+/// A send that is authorized and translated.
+#[derive(Debug)]
+pub(in crate::remoting) struct Prepared {
+    pub(super) group: BrokerName,
+    pub(super) queue: Queue,
+    /// For a topic that the send may create; else 0.
+    pub(super) create_queues: u32,
+    pub(super) send: classic::Send,
+    /// Of a half message: its id.
+    pub(super) transaction_id: Option<String>,
+}
+
+/// The name of a field in this request: codes 10 and 324 have long ones, the others letters.
+pub(super) fn name<'a>(request: &Frame, long: &'a str, short: &'a str) -> &'a str {
+    if matches!(request.code, 10 | 324) { long } else { short }
+}
+
+pub(in crate::remoting) async fn prepare(call: &mut Call) -> Result<Prepared, Rejection> {
+    let topic = remoting::topic(call.text(name(&call.frame, "topic", "b")))?;
+    call.authorize("SendMessage", [on_topic(&topic, Actions::PUB)])?;
+    let group = call.broker_group().await?;
+    let name = |long, short| name(&call.frame, long, short);
+    let number =
+        |long, short| call.optional::<i32>(name(long, short)).map(Option::unwrap_or_default);
+    let envelope = Envelope {
+        topic: topic.clone(),
+        sys_flag: number("sysFlag", "f")?,
+        reconsume_times: number("reconsumeTimes", "j")?,
+        born: Timestamp(call.optional(name("bornTimestamp", "g"))?.unwrap_or_default()),
+        born_host: call.caller.peer,
+        now: clock::wall_now(),
+        nonce: rand::random(),
+    };
+    let body = call.frame.body.clone();
+    let mut messages = match call.frame.code == 320 || call.text(name("batch", "m")) == "true" {
+        true => envelope.batch(body)?,
+        false => vec![envelope.message(
+            number("flag", "h")?,
+            call.text(name("properties", "i")),
+            body,
+        )?],
+    };
+    let transaction_id = match &mut messages[..] {
+        [only] => enrol(call, only)?,
+        _ => None,
+    };
+    let from_template = call.text(name("defaultTopic", "c")) == TEMPLATE_TOPIC;
+    let create_queues = if from_template { number("defaultTopicQueueNums", "d")? } else { 0 };
+    Ok(Prepared {
+        group,
+        // A negative id leaves the choice to the broker.
+        queue: Queue { topic, id: QueueId::try_from(number("queueId", "e")?).unwrap_or_default() },
+        create_queues: create_queues.try_into().unwrap_or_default(),
+        send: classic::Send {
+            nonce: envelope.nonce.to_be_bytes().to_vec().into(),
+            messages: messages.iter().map(|message| message.encode_to_vec().into()).collect(),
+            max_reconsume_times: call.optional(name("maxReconsumeTimes", "l"))?,
+        },
+        transaction_id,
+    })
+}
+
+/// A transaction check or a reply may come before the producer's first heartbeat, so the message
+/// registers its connection. Returns the id of a half message.
+fn enrol(call: &Call, message: &mut classic::Message) -> Result<Option<String>, Rejection> {
+    let (Some(system), Some(classic)) = (&message.system_properties, &mut message.classic) else {
+        return Ok(None);
+    };
+    let half = system.message_type() == MessageType::Transaction;
+    // A consumer that sends a request on for a retry is not who waits for the reply.
+    let is_retry = classic.properties.contains_key(properties::RETRY_TOPIC);
+    let reply_to = classic.properties.get_mut(properties::REPLY_TO_CLIENT).filter(|_| !is_retry);
+    let reply_to = reply_to.map(|claimed| {
+        *claimed = call.own_client_id(claimed);
+        claimed.clone()
+    });
+    let group = classic.properties.get(properties::PRODUCER_GROUP).filter(|_| half);
+    if group.is_some() || reply_to.is_some() {
+        call.server.clients.update(
+            (&call.connection, &call.caller, &call.frame),
+            false,
+            |client| {
+                let groups = &mut client.producer_groups;
+                groups.extend(
+                    group
+                        .filter(|it| !groups.contains(it) && groups.len() < PRODUCER_GROUPS)
+                        .cloned(),
+                );
+                if client.reply_address.is_empty() {
+                    client.reply_address = reply_to.unwrap_or_default();
+                }
+            },
+        )?;
+    }
+    Ok(half.then(|| system.message_id.clone()))
+}
+
+/// The response to a send that the leader has dealt with.
+pub(super) fn response(call: &Call, prepared: &Prepared, result: classic::SendResult) -> Outcome {
+    Rejection::check(result.status)?;
+    let host = call.store_host(&prepared.group);
+    let ids: Vec<String> =
+        result.tickets.iter().map(|bits| Ticket::message_id(host, *bits)).collect();
+    let mut response = success()
+        .with("msgId", ids.join(","))
+        .with("queueId", prepared.queue.id)
+        .with("queueOffset", result.offset)
+        .with(properties::REGION, properties::DEFAULT_REGION)
+        .with(properties::TRACE_ON, true);
+    if let Some(id) = &prepared.transaction_id {
+        response = response.with("transactionId", id);
+    }
+    if let Ok(handle) = result.recall_handle.parse() {
+        response = response.with("recallHandle", recall::encode(&handle));
+    }
+    Ok(response)
+}
+
+pub(in crate::remoting) async fn recall(call: &mut Call) -> Outcome {
+    let topic = call.topic()?;
+    call.authorize("RecallMessage", [on_topic(&topic, Actions::PUB)])?;
+    let handle = recall::decode(call.text("recallHandle"));
+    let handle = handle.ok_or_else(|| Rejection::invalid("recall handle is invalid"))?;
+    let recall = classic::Recall { topic: topic.to_string(), recall_handle: handle.to_string() };
+    call.at(&handle.broker, Operation::Recall(recall)).await?;
+    Ok(success().with("msgId", handle.message_id))
+}

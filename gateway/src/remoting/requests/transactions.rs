@@ -1,0 +1,39 @@
+//! A producer ends a transaction.
+
+use std::time::Duration;
+
+use proto::{
+    acl::Actions,
+    classic::{EndTransaction, Locate, request::Operation},
+    remoting::Ticket,
+};
+
+use super::tickets::locate;
+use crate::{
+    remoting::call::{Call, Outcome, on_topic, success},
+    status::remoting::Rejection,
+};
+
+/// The request is one-way, so no client repeats it: it is held through a failover.
+const END_TIMEOUT: Duration = Duration::from_secs(15);
+const COMMIT: i32 = 8;
+const ROLLBACK: i32 = 12;
+
+pub(in crate::remoting) async fn end(call: &mut Call) -> Outcome {
+    call.authorize("EndTransaction", [])?;
+    let verdict: i32 = call.required("commitOrRollback")?;
+    if verdict != COMMIT && verdict != ROLLBACK {
+        return Ok(success());
+    }
+    call.allow(END_TIMEOUT);
+    let (broker, ticket) = (call.broker_group().await?, call.required("commitLogOffset")?);
+    let wanted = Locate { ticket, topic: String::new(), message_id: call.required("msgId")? };
+    let found = locate(call, &broker, wanted).await?;
+    let (Some(Ticket::Half(number)), Some((queue, _))) = (Ticket::from_bits(ticket), found) else {
+        return Err(Rejection::invalid("no such transaction, or it has ended"));
+    };
+    call.authorize("EndTransaction", [on_topic(&queue.topic, Actions::PUB)])?;
+    let end = EndTransaction { topic: queue.topic.to_string(), number, commit: verdict == COMMIT };
+    call.at(&broker, Operation::EndTransaction(end)).await?;
+    Ok(success())
+}

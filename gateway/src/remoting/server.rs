@@ -1,0 +1,34 @@
+//! What all remoting connections of an access point share.
+
+use std::sync::Arc;
+
+use proto::{BrokerName, admin::admin_server::Admin, users::users_server::Users};
+use tokio::sync::watch;
+
+use super::{clients::Clients, config::RemotingConfig, leaders::Leaders};
+use crate::auth::Authorizer;
+
+pub(super) struct Server {
+    pub(super) config: RemotingConfig,
+    pub(super) leaders: Box<dyn Leaders>,
+    /// Authorizes each call itself.
+    pub(super) admin: Arc<dyn Admin>,
+    /// So does this.
+    pub(super) users: Arc<dyn Users>,
+    pub(super) authorizer: Option<Arc<Authorizer>>,
+    pub(super) clients: Clients,
+    pub(super) closing: watch::Receiver<bool>,
+}
+
+impl Server {
+    /// Returns when this node is about to stop.
+    pub(super) async fn closed(&self) {
+        // A gateway that is gone is closed as well.
+        let _ = self.closing.clone().wait_for(|closing| *closing).await;
+    }
+
+    /// The name of a broker group's cluster; empty while unknown.
+    pub(super) fn cluster_of(&self, group: &BrokerName) -> String {
+        self.leaders.view().group(group).map(|view| view.cluster.clone()).unwrap_or_default()
+    }
+}

@@ -1,0 +1,153 @@
+//! The response codes of the remoting protocol, and which refusal gets which.
+//!
+//! Producers retry a synchronous send on 1, 14, 16 and 17. Codes 10 to 12 are never used: clients
+//! return them to the application as results.
+
+use std::fmt::Display;
+
+use proto::{
+    InvalidName, admin,
+    remoting::{Frame, send::InvalidSend},
+    v2::{self, Code},
+};
+
+use super::Refusal;
+use crate::auth::Denial;
+
+pub(crate) const SUCCESS: i32 = 0;
+/// The outcome is unknown.
+const SYSTEM_ERROR: i32 = 1;
+const SYSTEM_BUSY: i32 = 2;
+const NOT_SUPPORTED: i32 = 3;
+const MESSAGE_ILLEGAL: i32 = 13;
+/// Not applied; retryable.
+const SERVICE_NOT_AVAILABLE: i32 = 14;
+const NO_PERMISSION: i32 = 16;
+pub(crate) const TOPIC_NOT_EXIST: i32 = 17;
+pub(crate) const PULL_NOT_FOUND: i32 = 19;
+pub(crate) const PULL_RETRY_IMMEDIATELY: i32 = 20;
+pub(crate) const PULL_OFFSET_MOVED: i32 = 21;
+pub(crate) const QUERY_NOT_FOUND: i32 = 22;
+const SUBSCRIPTION_PARSE_FAILED: i32 = 23;
+pub(crate) const SUBSCRIPTION_NOT_EXIST: i32 = 24;
+pub(crate) const GROUP_NOT_EXIST: i32 = 26;
+const INVALID_PARAMETER: i32 = 29;
+pub(crate) const CONSUMER_NOT_ONLINE: i32 = 206;
+
+/// A response that reports a failure.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Rejection {
+    pub(crate) code: i32,
+    pub(crate) remark: String,
+}
+
+impl Rejection {
+    pub(crate) fn new(code: i32, remark: impl Display) -> Self {
+        Self { code, remark: remark.to_string() }
+    }
+
+    pub(crate) fn invalid(remark: impl Display) -> Self {
+        Self::new(INVALID_PARAMETER, remark)
+    }
+
+    pub(crate) fn busy(remark: impl Display) -> Self {
+        Self::new(SYSTEM_BUSY, remark)
+    }
+
+    /// For what RocketMQ has no better code for either.
+    pub(crate) fn failed(remark: impl Display) -> Self {
+        Self::new(SYSTEM_ERROR, remark)
+    }
+
+    pub(crate) fn unsupported(code: i32) -> Self {
+        Self::new(NOT_SUPPORTED, format!("request code {code} is not supported by RaftMQ"))
+    }
+
+    /// Whether the same request may succeed soon.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self.code, SYSTEM_ERROR | SYSTEM_BUSY | SERVICE_NOT_AVAILABLE)
+    }
+
+    pub(crate) fn is_busy(&self) -> bool {
+        self.code == SYSTEM_BUSY
+    }
+
+    /// `Ok` for a status that is absent or OK.
+    pub(crate) fn check(status: Option<v2::Status>) -> Result<(), Self> {
+        status
+            .filter(|status| status.code() != Code::Ok)
+            .map_or(Ok(()), |status| Err(status.into()))
+    }
+}
+
+impl From<Rejection> for Frame {
+    fn from(rejection: Rejection) -> Self {
+        /// A remark may quote a field of the request, which may be as long as a whole header.
+        const REMARK_CHARS: usize = 1024;
+        let remark = rejection.remark.chars().take(REMARK_CHARS).collect();
+        Self { remark, ..Self::new(rejection.code) }
+    }
+}
+
+impl From<v2::Status> for Rejection {
+    fn from(status: v2::Status) -> Self {
+        const CODES: [(Code, i32); 15] = [
+            (Code::HaNotAvailable, SERVICE_NOT_AVAILABLE),
+            (Code::TooManyRequests, SYSTEM_BUSY),
+            (Code::Unauthorized, NO_PERMISSION),
+            (Code::Forbidden, NO_PERMISSION),
+            (Code::TopicNotFound, TOPIC_NOT_EXIST),
+            (Code::ConsumerGroupNotFound, GROUP_NOT_EXIST),
+            (Code::IllegalFilterExpression, SUBSCRIPTION_PARSE_FAILED),
+            (Code::NotImplemented, NOT_SUPPORTED),
+            (Code::MessageCorrupted, MESSAGE_ILLEGAL),
+            (Code::MessageBodyTooLarge, MESSAGE_ILLEGAL),
+            (Code::MessagePropertiesTooLarge, MESSAGE_ILLEGAL),
+            (Code::MessagePropertyConflictWithType, MESSAGE_ILLEGAL),
+            (Code::PayloadTooLarge, MESSAGE_ILLEGAL),
+            (Code::IllegalMessageId, MESSAGE_ILLEGAL),
+            (Code::IllegalDeliveryTime, MESSAGE_ILLEGAL),
+        ];
+        let clients_fault = (40_000..50_000).contains(&status.code);
+        let other = if clients_fault { INVALID_PARAMETER } else { SYSTEM_ERROR };
+        let known = CODES.into_iter().find(|(code, _)| *code == status.code());
+        Self { code: known.map_or(other, |(_, code)| code), remark: status.message }
+    }
+}
+
+impl From<Refusal> for Rejection {
+    fn from(refusal: Refusal) -> Self {
+        refusal.to_payload().into()
+    }
+}
+
+impl From<Denial> for Rejection {
+    fn from(denial: Denial) -> Self {
+        Refusal::from(denial).into()
+    }
+}
+
+impl From<InvalidName> for Rejection {
+    fn from(error: InvalidName) -> Self {
+        Self::invalid(error)
+    }
+}
+
+impl From<InvalidSend> for Rejection {
+    fn from(error: InvalidSend) -> Self {
+        Self::new(MESSAGE_ILLEGAL, error)
+    }
+}
+
+impl From<admin::Error> for Rejection {
+    fn from(error: admin::Error) -> Self {
+        super::of_admin(&error).into()
+    }
+}
+
+impl From<tonic::Status> for Rejection {
+    fn from(status: tonic::Status) -> Self {
+        let denied = status.code() == tonic::Code::Unauthenticated;
+        Self::new(if denied { NO_PERMISSION } else { SYSTEM_ERROR }, status.message())
+    }
+}
