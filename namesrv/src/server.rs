@@ -6,6 +6,7 @@ use gateway::{
     AdminFanout, Admission, Gateway, LogLevel, NoLocal, OfficialAdmin, Protected, Security,
     SecurityError, Shared, listener, otlp,
     pages::{self, Pages},
+    remoting::Remoting,
     transport::TransportError,
 };
 use proto::{
@@ -144,7 +145,18 @@ impl NameServer {
             .max_decoding_message_size(GRPC_BYTES);
         let fanout = || AdminFanout::over(transport.clone(), Arc::clone(state.directory()));
         let admin = Arc::new(Protected(fanout()));
-        let incoming = security.incoming(self.listeners, listener::CONNECTIONS_MAX);
+        let users = Arc::new(fanout());
+        let remoting = Remoting::new(
+            self.config.remoting.clone(),
+            &gateway,
+            Arc::clone(&admin),
+            Arc::clone(&users),
+        );
+        let mut listeners = self.listeners;
+        if let Some(Ok(first)) = listeners.first().map(TcpListener::local_addr) {
+            listeners.extend(self.config.remoting.bind_vip(first).await);
+        }
+        let incoming = remoting.divert(security.incoming(listeners, listener::CONNECTIONS_MAX));
         let (stopping, stopped) = oneshot::channel::<()>();
         let serve = gateway::server::builder()
             .layer(Admission::new(security))
@@ -152,7 +164,7 @@ impl NameServer {
             .add_service(gateway.produce_service())
             .add_service(OfficialAdmin::new(Arc::clone(&admin), self.log).into_service())
             .add_service(registry)
-            .add_service(UsersServer::new(fanout()))
+            .add_service(UsersServer::from_arc(users))
             .add_service(AdminServer::from_arc(admin))
             .serve_with_incoming_shutdown(incoming, async {
                 // An error means that the sender is gone, which is a reason to stop, too.

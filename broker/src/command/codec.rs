@@ -5,6 +5,7 @@
 //! panic. Message bytes come last and are neither copied in nor copied out.
 
 mod administration;
+mod classic;
 mod give_back;
 mod offsets;
 mod retention;
@@ -64,6 +65,10 @@ pub(super) mod tag {
     pub(in super::super) const RAISE_LEVEL: u8 = 95;
     pub(super) const PUT_LIVE_SETTING: u8 = 105;
     pub(in super::super) const PUT_USER: u8 = 110;
+    pub(in super::super) const LOCK_QUEUES: u8 = 120;
+    pub(super) const UNLOCK_QUEUES: u8 = 121;
+    pub(super) const REWIND_OFFSET: u8 = 122;
+    pub(in super::super) const APPEND_DEAD_LETTER: u8 = 123;
     /// In no release: stands for a command of the next one where that matters.
     pub(in super::super) const NEXT: u8 = 99;
 }
@@ -160,7 +165,11 @@ impl Command {
             Self::AppendDelayed(c) => return timers::append_delayed(out, c),
             Self::Fire(c) => timers::fire(&mut out, *c),
             Self::Recall(c) => timers::recall(&mut out, c),
-            Self::CommitOffset(c) => offsets::commit_offset(&mut out, c),
+            Self::CommitOffset(c) => offsets::commit_offset(&mut out, tag::COMMIT_OFFSET, c),
+            Self::RewindOffset(c) => offsets::commit_offset(&mut out, tag::REWIND_OFFSET, c),
+            Self::LockQueues(c) => classic::queue_locks(&mut out, tag::LOCK_QUEUES, c),
+            Self::UnlockQueues(c) => classic::queue_locks(&mut out, tag::UNLOCK_QUEUES, c),
+            Self::AppendDeadLetter(c) => return classic::append_dead_letter(out, c),
             Self::ResetOffsets(c) => offsets::reset_offsets(&mut out, c),
             Self::FollowReset(c) => offsets::follow_reset(&mut out, c),
             Self::PopFifo(c) => ordered_codec::pop_fifo(&mut out, c),
@@ -214,6 +223,10 @@ impl Command {
             tag::FIRE => Self::Fire(input.fire()?),
             tag::RECALL => Self::Recall(input.recall()?),
             tag::COMMIT_OFFSET => Self::CommitOffset(input.commit_offset()?),
+            tag::REWIND_OFFSET => Self::RewindOffset(input.commit_offset()?),
+            tag::LOCK_QUEUES => Self::LockQueues(input.queue_locks()?),
+            tag::UNLOCK_QUEUES => Self::UnlockQueues(input.queue_locks()?),
+            tag::APPEND_DEAD_LETTER => Self::AppendDeadLetter(input.append_dead_letter()?),
             tag::RESET_OFFSETS => Self::ResetOffsets(input.reset_offsets()?),
             tag::FOLLOW_RESET => Self::FollowReset(input.follow_reset()?),
             tag::POP_FIFO => Self::PopFifo(input.pop_fifo()?),

@@ -14,10 +14,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use super::codec::tag;
 
 /// What this release understands. `docs/protocol/commands.md` lists the commands of each level.
-pub const LEVEL: u32 = 3;
+pub const LEVEL: u32 = 4;
 
 /// From this level on, messages share in-flight records, and each consumer group has its own budget.
 pub(crate) const SHARED_RECORDS: u32 = 2;
+
+/// From this level on, classic clients are served.
+pub(crate) const CLASSIC: u32 = 4;
 
 /// Raises the group's level, unless it is there already. Answered by `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,6 +47,7 @@ pub(crate) fn since(tag: u8) -> u32 {
         tag::NEXT => LEVEL + 1,
         tag::DEAD_LETTER_EXPIRED | tag::REDRIVE_TO_GROUP => 2,
         tag::PUT_USER => 3,
+        tag::LOCK_QUEUES..=tag::APPEND_DEAD_LETTER => CLASSIC,
         _ => 1,
     }
 }

@@ -5,6 +5,7 @@
 //! layout is a new tag.
 
 mod administration;
+mod classic;
 mod codec;
 #[cfg(test)]
 mod codec_test;
@@ -28,6 +29,7 @@ pub use administration::{
     CloseQueues, DeleteGroup, DeleteTopic, Expire, Limited, PutQuota, PutRetention, Quota,
     Retention, RetireTopic, SwitchGroup,
 };
+pub use classic::{AppendDeadLetter, QueueLocks};
 pub use codec::DecodeError;
 pub(crate) use codec::{
     decode_group_config, decode_limited, decode_topic_config, encode_group_config, encode_limited,
@@ -96,6 +98,11 @@ pub enum Command {
     DeadLetterExpired(DeadLetterExpired),
     RedriveToGroup(RedriveToGroup),
     PutUser(PutUser),
+    LockQueues(QueueLocks),
+    UnlockQueues(QueueLocks),
+    /// A commit that may also go back: as a reset that was followed already.
+    RewindOffset(CommitOffset),
+    AppendDeadLetter(AppendDeadLetter),
 }
 
 /// Creates a topic, or replaces its settings. Answered by [`Outcome::TopicPut`].

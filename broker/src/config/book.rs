@@ -46,6 +46,11 @@ pub struct Entry {
 }
 
 impl Book {
+    /// Whether `admin.secret_file` is set.
+    pub(crate) fn has_admin_secret(&self) -> bool {
+        !self.own.config.admin.secret_file.as_os_str().is_empty()
+    }
+
     /// Of a node that was started so.
     pub fn new(own: Loaded) -> Self {
         Book { own }

@@ -3,6 +3,7 @@
 use gateway::{
     auth::keys as security,
     layers::{Keys, key},
+    remoting,
 };
 
 /// All settings, in the order in which `--print-config` shows them: plain keys first, then tables.
@@ -71,6 +72,9 @@ pub(super) const KEYS: Keys = Keys(&[
     security::MAX_CLOCK_SKEW,
     security::CLIENT_UTC_OFFSETS,
     security::TRUSTED_PROXIES,
+    remoting::ROUTE_KEY,
+    remoting::ADVERTISE_KEY,
+    remoting::VIP_KEY,
     key("raft.heartbeat_interval", "Between two heartbeats of the leader."),
     key(
         "raft.election_timeout_min",

@@ -28,7 +28,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::fault::Hold;
 use commitlog::Bug;
-use gateway::{SecurityConfig, auth::AuthConfig, otlp::Endpoint, transport::TlsMode};
+use gateway::{
+    SecurityConfig, auth::AuthConfig, otlp::Endpoint, remoting::RemotingConfig, transport::TlsMode,
+};
 use raft::DiskFault;
 
 /// Queues of a topic that comes into being by its first use.
@@ -63,6 +65,7 @@ pub struct Config {
     pub read: ReadConfig,
     pub admin: AdminConfig,
     pub auth: AuthConfig,
+    pub remoting: RemotingConfig,
     pub raft: RaftConfig,
     pub log: LogConfig,
     pub tls: TlsFiles,
@@ -291,6 +294,7 @@ impl Default for Config {
             },
             tls: TlsFiles::default(),
             auth: AuthConfig::default(),
+            remoting: RemotingConfig::default(),
             limits: Limits {
                 connections: 10_000,
                 long_polls: 20_000,

@@ -28,6 +28,7 @@ impl Config {
         self.check_timing()?;
         self.check_bounds()?;
         self.check_otlp()?;
+        self.remoting.validate().map_err(|error| invalid(error.key, &error.value, error.why))?;
         self.security().validate().map_err(|error| invalid(error.key, &error.value, error.why))?;
         self.disk_fault().map_err(|why| invalid("fault.disk", &self.fault.disk, why))?;
         self.bug().map_err(|why| invalid("fault.bug", &self.fault.bug, why))?;

@@ -398,6 +398,7 @@ impl Admin for LocalAdmin {
         let clients = self.broker.clients();
         let mut connections: Vec<Connection> =
             clients.iter().map(|(id, client)| connection(id, client, now)).collect();
+        connections.extend(super::classic::connections(&self.broker));
         connections.sort_by(|a, b| a.client_id.cmp(&b.client_id));
         let conflicts = clients.conflicts().iter().map(ToString::to_string).collect();
         Ok(Response::new(ListConnectionsResponse { error: None, connections, conflicts }))

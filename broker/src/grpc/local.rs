@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Instant};
 
 use gateway::{Caller, Local, Miss, PullStream, ReceiveStream, TopicRoute};
 use proto::{
-    BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic,
+    BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic, classic,
     session::GroupSettings,
     v2::{
         AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationRequest,
@@ -199,6 +199,14 @@ impl Local for Edge {
             Ok(config) => Ok(config.map(|config| route(topic.clone(), config))),
             Err(error) => Err(miss(&error)),
         }
+    }
+
+    async fn classic(
+        &self,
+        caller: &Caller,
+        request: classic::Request,
+    ) -> Result<classic::Response, Miss> {
+        self.run_classic(caller, request).await
     }
 
     async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, Miss> {

@@ -7,6 +7,7 @@ mod admin_queries;
 mod administration;
 mod backup;
 mod change_invisible_duration;
+mod classic;
 mod end_transaction;
 mod forward_to_dead_letter_queue;
 mod guard;

@@ -38,6 +38,7 @@ pub mod next_ids;
 pub(crate) mod offset_page;
 pub mod progress;
 pub mod queue_head;
+pub(crate) mod queue_lock;
 pub mod quota;
 pub mod recalled;
 pub mod redrive;
@@ -206,6 +207,7 @@ mod prefix {
     pub(super) const TIMER_COUNT: u8 = 0x1a;
     pub(super) const RECALLED: u8 = 0x1b;
     pub(super) const RESET: u8 = 0x28;
+    pub(super) const QUEUE_LOCK: u8 = 0x29;
     pub(super) const DEAD_LETTER: u8 = 0x10;
     pub(super) const REDRIVE: u8 = 0x11;
     pub(super) const EXCLUSIVE: u8 = 0x12;
@@ -244,6 +246,7 @@ pub fn kind(family: Family, key: &[u8]) -> &'static str {
         prefix::TIMER_COUNT => "timer-count",
         prefix::RECALLED => "recalled",
         prefix::RESET => "reset",
+        prefix::QUEUE_LOCK => "queue-lock",
         prefix::DEAD_LETTER => "dead-letter",
         prefix::REDRIVE => "redrive",
         prefix::HALF => "half",

@@ -24,6 +24,29 @@ pub struct Packed {
     pub body: usize,
 }
 
+/// What becomes of a body that a classic producer compressed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Body {
+    /// For gRPC clients, which do not know its formats.
+    Decompressed,
+    AsSent,
+}
+
+/// Encodes the message with `known` and the digest of the body that it is delivered with.
+fn pack(
+    message: &EncodedMessage<'_>,
+    topic: &Topic,
+    known: v2::SystemProperties,
+    (digest, body): (fn(&[u8]) -> v2::Digest, Body),
+) -> Result<Packed, Malformed> {
+    let compression = if body == Body::Decompressed { message.classic_compression() } else { 0 };
+    let plain = gateway::remoting::decompress(compression, message.body());
+    let replaced = plain.as_deref().map(|plain| message.with_body(plain));
+    let message = replaced.as_ref().unwrap_or(message);
+    let known = v2::SystemProperties { body_digest: Some(digest(message.body())), ..known };
+    Ok(Packed { bytes: message.with(topic, known)?, body: message.body().len() })
+}
+
 /// Adds what the server knows of the message and of this delivery. Everything else is as the
 /// producer sent it.
 pub(super) fn assemble(
@@ -45,10 +68,9 @@ pub(super) fn assemble(
         receipt_handle: Some(handle.to_string()),
         invisible_duration: Some(to_wire(poll.invisible)),
         delivery_attempt: Some(i32::try_from(granted.attempt).unwrap_or(i32::MAX)),
-        body_digest: Some(md5(message.body())),
         ..broker.place(granted.queue, granted.offset, stamp)
     };
-    Ok(Packed { bytes: message.with(&poll.topic, known)?, body: message.body().len() })
+    pack(message, &poll.topic, known, (md5, Body::Decompressed))
 }
 
 impl Broker {
@@ -60,17 +82,14 @@ impl Broker {
         queue: QueueId,
         entry: &QueueEntry,
         filter: &Filter,
+        body: Body,
     ) -> Result<Option<Packed>, Error> {
         let QueueEntry { position, len, offset, .. } = *entry;
         let Some(stored) = self.view.message_of((topic, queue, offset), (position, len))? else {
             return Ok(None);
         };
         let pack = |message: EncodedMessage<'_>| {
-            let known = v2::SystemProperties {
-                body_digest: Some(crc32(message.body())),
-                ..self.place(queue, offset, Some(entry.visible))
-            };
-            Ok(Packed { bytes: message.with(topic, known)?, body: message.body().len() })
+            pack(&message, topic, self.place(queue, offset, Some(entry.visible)), (crc32, body))
         };
         let packed = filter.sift(&stored).and_then(|wanted| wanted.map(pack).transpose());
         packed.map_err(|error| Error::unreadable(position, len, &error))
@@ -83,7 +102,8 @@ impl Broker {
         queue: QueueId,
         entry: &QueueEntry,
     ) -> Result<Option<v2::Message>, Error> {
-        let stored = self.stored(topic, queue, entry, &Filter::Tags(TagFilter::ALL))?;
+        let stored =
+            self.stored(topic, queue, entry, &Filter::Tags(TagFilter::ALL), Body::Decompressed)?;
         let decoded = stored.map(|stored| v2::Message::decode(stored.bytes)).transpose();
         decoded.map_err(|error| Error::unreadable(entry.position, entry.len, &error))
     }
@@ -107,6 +127,14 @@ impl Broker {
             Ok(v2::Message::decode(message.with(&half.topic, known)?)?)
         };
         show().map_err(|error: Malformed| Error::unreadable(half.position, half.len, &error))
+    }
+
+    /// The same for a classic producer.
+    pub(super) fn half_as_sent(&self, half: &Transaction) -> Result<Bytes, Error> {
+        let stored = self.view.stored_at(half.position, half.len)?;
+        let known = self.place(half.queue, QueueOffset(0), Some(half.born));
+        let shown = EncodedMessage::read(&stored).and_then(|read| read.with(&half.topic, known));
+        shown.map_err(|error| Error::unreadable(half.position, half.len, &error))
     }
 
     /// Where and since when a message is in a queue.

@@ -76,6 +76,20 @@ impl Broker {
         deadline: Instant,
     ) -> Result<String, Error> {
         self.leading()?;
+        let handle = self.own_recall_handle(topic, handle)?;
+        let config = self.topic(topic, deadline).await?;
+        if !config.accepts.contains(&MessageType::Delay) {
+            let found = MessageType::Delay;
+            return Err(proto::InvalidMessage::Type { found }.into());
+        }
+        self.recall_timer(&handle, deadline).await
+    }
+
+    pub(super) fn own_recall_handle(
+        &self,
+        topic: &Topic,
+        handle: &str,
+    ) -> Result<RecallHandle, Error> {
         let handle: RecallHandle = handle.parse()?;
         if handle.broker != self.settings.name {
             return Err(Error::ForeignRecallHandle("broker"));
@@ -83,13 +97,16 @@ impl Broker {
         if handle.topic != *topic {
             return Err(Error::ForeignRecallHandle("topic"));
         }
-        let config = self.topic(topic, deadline).await?;
-        if !config.accepts.contains(&MessageType::Delay) {
-            let found = MessageType::Delay;
-            return Err(proto::InvalidMessage::Type { found }.into());
-        }
+        Ok(handle)
+    }
+
+    pub(super) async fn recall_timer(
+        &self,
+        handle: &RecallHandle,
+        deadline: Instant,
+    ) -> Result<String, Error> {
         let timer = TimerId { due: handle.due, number: handle.number };
-        let command = Command::Recall(Recall { topic: topic.clone(), timer });
+        let command = Command::Recall(Recall { topic: handle.topic.clone(), timer });
         let outcome = match self.propose(&command, deadline).await? {
             Outcome::Recalled(outcome) => outcome,
             other => unexpected(&other),

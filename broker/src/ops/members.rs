@@ -42,13 +42,19 @@ impl Broker {
         group: &ConsumerGroup,
         topic: &Topic,
     ) -> Result<Vec<ClientId>, Error> {
+        self.await_introductions().await?;
+        Ok(self.clients().pulling(group, topic, Instant::now()))
+    }
+
+    /// Returns once this node has led for long enough to know every client.
+    pub(super) async fn await_introductions(&self) -> Result<(), Error> {
         loop {
             self.leading()?;
             let term = self.role.borrow().term;
             let now = Instant::now();
             let left = self.introduced(term).saturating_duration_since(now);
             if left.is_zero() {
-                return Ok(self.clients().pulling(group, topic, now));
+                return Ok(());
             }
             tokio::time::sleep(left).await;
         }

@@ -7,6 +7,7 @@ mod admin;
 mod administration;
 mod alarm;
 mod assemble;
+mod classic;
 mod consume;
 mod delayed;
 mod disk;
@@ -67,7 +68,7 @@ use crate::{
     fault::Fault,
     filter::Compiled,
     metrics::Metrics,
-    sessions::{Clients, Couriers, HandedOut},
+    sessions::{Clients, Couriers, HandedOut, classic::ClassicClients},
 };
 
 /// Between the answer to a proposal and the caller's deadline: the way back takes time too.
@@ -206,6 +207,7 @@ pub struct Broker {
     pub(crate) filters: Compiled,
     pub(crate) buckets: quota::Buckets,
     pub(crate) couriers: Couriers,
+    pub(crate) classic: ClassicClients,
     clients: Mutex<Clients>,
     introductions: Mutex<members::Introductions>,
     doubts: Mutex<consume::Doubts>,
@@ -241,6 +243,7 @@ impl Broker {
             filters: Compiled::default(),
             buckets: quota::Buckets::default(),
             couriers: Couriers::default(),
+            classic: ClassicClients::default(),
             blocks: Blocks::default(),
             turns: (0..TURN_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             tunables: RwLock::new(Arc::new(live::tunables(

@@ -52,6 +52,10 @@ impl Broker {
         // Producers that do not listen cost time; once for each topic is enough.
         let deaf = Mutex::new(BTreeSet::new());
         let ask = |orphan: Transaction| async {
+            if let Some(group) = proto::remoting::producer_group(&orphan.client) {
+                let checked = self.check_classic(&orphan, group).await;
+                return (orphan, checked.then_some(()).ok_or(Unheard::Deaf));
+            }
             if deaf.lock().expect("no holder panics").contains(&orphan.topic) {
                 return (orphan, Err(Unheard::Deaf));
             }

@@ -191,7 +191,7 @@ impl Broker {
             }
             let Some(message) = self.shown(&query.topic, queue, &entry)? else { continue };
             if query.question.wants(&message) {
-                bytes += u64::from(entry.len);
+                bytes += u64::from(entry.len).max(message.body.len() as u64);
                 answer.found.push(Found { queue, entry, message });
             }
         }

@@ -85,11 +85,24 @@ impl Broker {
             None => self.queue_for(language, &topic, &messages, config.queues),
         };
         self.spend(client, &topic, &messages)?;
-        let mut new: Vec<NewMessage> = messages
+        let new: Vec<NewMessage> = messages
             .iter()
             .zip(request.messages)
             .map(|(message, bytes)| new_message(client, &topic, message, bytes))
             .collect();
+        self.append(client, (topic, queue), messages, new, deadline).await
+    }
+
+    /// Proposes messages that were checked, with the command that their type needs.
+    pub(super) async fn append(
+        &self,
+        client: Option<&ClientId>,
+        (topic, queue): (Topic, QueueId),
+        messages: Vec<v2::Message>,
+        mut new: Vec<NewMessage>,
+        deadline: Instant,
+    ) -> Result<Vec<Sent>, Error> {
+        let bytes = new.iter().map(|new| new.bytes.len()).sum();
         if message::message_type(&messages[0]) == MessageType::Transaction {
             assert_eq!(new.len(), 1, "a transactional message was checked to be alone");
             let new = new.remove(0);
@@ -144,7 +157,7 @@ impl Broker {
     }
 
     /// Takes the messages from the quotas of the topic and the client.
-    fn spend(
+    pub(super) fn spend(
         &self,
         client: Option<&ClientId>,
         topic: &Topic,
@@ -220,7 +233,7 @@ fn check_topic(topic: &Topic, config: &TopicConfig, messages: &[v2::Message]) ->
     Ok(())
 }
 
-fn new_message(
+pub(super) fn new_message(
     client: Option<&ClientId>,
     topic: &Topic,
     message: &v2::Message,

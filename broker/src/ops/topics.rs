@@ -51,12 +51,16 @@ impl Broker {
         if found.is_some() || !creates {
             return Ok(found);
         }
-        self.create_on_use(topic, deadline).await?;
+        self.create_on_use(topic, self.tunables().auto_create_queues, deadline).await?;
         Ok(self.view.topic(topic))
     }
 
-    async fn create_on_use(&self, topic: &Topic, deadline: Instant) -> Result<(), Error> {
-        let queues = self.tunables().auto_create_queues;
+    pub(super) async fn create_on_use(
+        &self,
+        topic: &Topic,
+        queues: u32,
+        deadline: Instant,
+    ) -> Result<(), Error> {
         let config = TopicConfig {
             queues,
             permission: Permission::ReadWrite,

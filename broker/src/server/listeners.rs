@@ -41,6 +41,7 @@ impl Listeners {
             ports.push(port);
             bound.push(at);
         }
+        ports.extend(config.remoting.bind_vip(bound[0]).await);
         Ok(Self { ports, bound, advertised })
     }
 }

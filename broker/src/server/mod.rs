@@ -23,11 +23,12 @@ use gateway::{
     directory::RemoteDirectoryConfig,
     otlp,
     pages::{self, Pages},
+    remoting::Remoting,
 };
 use proto::{
     admin::admin_server::AdminServer, backup_rpc::backup_server::BackupServer,
-    operator::OperatorSecret, session::sessions_server::SessionsServer,
-    users::users_server::UsersServer, wire,
+    classic::operations_server::OperationsServer, limits::GRPC_BYTES, operator::OperatorSecret,
+    session::sessions_server::SessionsServer, users::users_server::UsersServer, wire,
 };
 use raft::{Group, NodeId, Secret, Startup};
 use tokio::{
@@ -522,9 +523,13 @@ fn serve(
     let admin = LocalAdmin::new(Arc::clone(broker), config.cluster.clone(), flush);
     let admin =
         Arc::new(Protected(AdminSwitch::over(transport.clone(), admin, Arc::clone(directory))));
-    let users = AdminFanout::over(transport.clone(), Arc::clone(directory));
+    let users = Arc::new(AdminFanout::over(transport.clone(), Arc::clone(directory)));
+    let remoting =
+        Remoting::new(config.remoting.clone(), gateway, Arc::clone(&admin), Arc::clone(&users));
+    let classic =
+        OperationsServer::new(Edge::new(Arc::clone(broker))).max_decoding_message_size(GRPC_BYTES);
     let backups = BackupService::new(Arc::clone(broker), config.cluster.clone());
-    let incoming = security.incoming(ports, config.limits.connections);
+    let incoming = remoting.divert(security.incoming(ports, config.limits.connections));
     let router = gateway::server::builder()
         .layer(guard)
         .layer(Admission::new(security))
@@ -533,7 +538,8 @@ fn serve(
         .add_service(OfficialAdmin::new(Arc::clone(&admin), log).into_service())
         .add_service(SessionsServer::new(SessionService::new(Arc::clone(broker))))
         .add_service(ReplicaService::new(Arc::clone(broker)))
-        .add_service(UsersServer::new(users))
+        .add_service(classic)
+        .add_service(UsersServer::from_arc(users))
         .add_service(UserRecordService::server(Arc::clone(broker)))
         .add_service(BackupServer::new(backups))
         .add_service(AdminServer::from_arc(admin));

@@ -1,5 +1,6 @@
 //! The clients of the whole cluster, as far as this leader was told of them.
 
+pub(crate) mod classic;
 mod clients;
 mod couriers;
 mod handed_out;

@@ -54,6 +54,7 @@ impl State {
             fold = fold.word(end.0).word(group.0.into());
         }
         fold = self.transactions.fold(fold);
+        fold = self.locks.fold(fold);
         fold = self.fold_quotas(fold);
         for (of, version) in self.settings.iter() {
             fold = fold.word(of.kind as u64).bytes(of.name.as_bytes()).word(version);

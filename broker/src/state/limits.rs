@@ -40,4 +40,10 @@ pub const RESOLUTION_WINDOW: Duration = Duration::from_hours(24);
 /// ...and how many of the latest ends. They are kept in memory, at 70 bytes each.
 pub const RESOLUTIONS: usize = 262_144;
 
+/// How long a queue lock lasts. Classic clients renew it every 20 s and trust it for 30 s.
+pub const QUEUE_LOCK: Duration = Duration::from_secs(60);
+
+/// Queue locks of all consumer groups; further ones are not granted.
+pub const QUEUE_LOCKS: usize = 262_144;
+
 const _: () = assert!((IN_FLIGHT_PER_QUEUE as usize) < IN_FLIGHT);

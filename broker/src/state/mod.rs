@@ -37,6 +37,7 @@ mod pending;
 mod put_group;
 mod put_setting;
 mod put_topic;
+mod queue_locks;
 mod quotas;
 mod raise_level;
 mod recall;
@@ -46,6 +47,7 @@ mod retire_topic;
 #[cfg(test)]
 mod script;
 mod tails;
+mod tickets;
 mod timers;
 mod topics;
 mod transactions;
@@ -123,6 +125,7 @@ pub struct State {
     redriven: BTreeMap<(TopicId, QueueId), QueueOffset>,
     /// Dead letters that were redriven to one consumer group.
     exclusive: kv::exclusive::Ranges,
+    locks: queue_locks::Locks,
     transactions: Transactions,
     quotas: Quotas,
     settings: SettingVersions,
@@ -226,6 +229,7 @@ impl State {
             tails: Tails::default(),
             subscriptions: Subscriptions::load(&*kv, level)?,
             exclusive: kv::exclusive::load(&*kv)?,
+            locks: queue_locks::Locks::load(&*kv)?,
             dedupe: Dedupe::load(&*kv, &frontier)?,
             keys: MessageKeys::load(&*kv, &frontier)?,
             redriven: kv::redrive::load(&*kv)?,
@@ -398,6 +402,10 @@ impl State {
             Command::Fire(c) => self.fire(at, c)?,
             Command::Recall(c) => self.recall(at, &c)?,
             Command::CommitOffset(c) => self.commit_offset(at, &c),
+            Command::RewindOffset(c) => self.rewind_offset(at, &c),
+            Command::LockQueues(c) => self.lock_queues(at, c),
+            Command::UnlockQueues(c) => self.unlock_queues(c),
+            Command::AppendDeadLetter(c) => self.append_dead_letter(at, &c, end),
             Command::ResetOffsets(c) => self.reset_offsets(at, &c),
             Command::FollowReset(c) => self.follow_reset(&c),
             Command::PopFifo(c) => self.pop_fifo(at, &c)?,
@@ -515,6 +523,7 @@ fn work(command: &Command) -> usize {
         Command::Ack(c) => c.handles.len(),
         Command::GiveBack(c) => c.deliveries.len(),
         Command::ResetOffsets(c) => c.queues.len(),
+        Command::LockQueues(c) | Command::UnlockQueues(c) => c.queues.len(),
         Command::CheckTransactions(c) => c.orphans.len(),
         Command::ParkTransactions(c) => c.orphans.len(),
         Command::ExpireTransactions(c) => c.transactions.len(),
@@ -539,6 +548,8 @@ fn work(command: &Command) -> usize {
         | Command::RaiseLevel(_)
         | Command::Recall(_)
         | Command::CommitOffset(_)
+        | Command::RewindOffset(_)
+        | Command::AppendDeadLetter(_)
         | Command::FollowReset(_)
         | Command::DeadLetter(_)
         | Command::Redrive(_)

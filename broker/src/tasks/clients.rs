@@ -15,6 +15,7 @@ const EVERY: Duration = Duration::from_secs(5);
 pub(super) async fn expire(broker: Arc<Broker>) {
     loop {
         tokio::time::sleep(EVERY).await;
+        broker.classic.expire(Instant::now());
         let departed = broker.clients().expire(Instant::now());
         for gone in departed {
             info!(client = %gone.client, "client not heard of any more");

@@ -47,7 +47,7 @@ impl Node {
     }
 
     async fn started(config: Config, dir: TempDir) -> Node {
-        let server = Server::start(config.clone()).await.unwrap();
+        let server = Box::pin(Server::start(config.clone())).await.unwrap();
         let mut role = server.broker().role();
         within("the node leads", role.wait_for(Role::is_leader)).await.unwrap();
         Node { server, config, dir }

@@ -7,6 +7,7 @@
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 mod administration;
+mod classic;
 mod live;
 mod model;
 mod offsets;
@@ -171,6 +172,22 @@ proptest! {
         let mut replica = Replica::in_memory(&log);
         replica.run(&[]);
         replica.check_views();
+    }
+
+    #[test]
+    fn classic_commands_answer_like_the_model(
+        entries in prop::collection::vec(
+            prop::collection::vec(prop_oneof![3 => steps::step(), 1 => classic::step()], 1..5),
+            1..60,
+        ),
+        events in prop::collection::vec(replica::event(), 1..20),
+    ) {
+        let log = Log::of(&entries);
+        let (mut plain, mut other) = (Replica::in_memory(&log), Replica::in_memory(&log));
+        plain.run(&[]);
+        other.run(&events);
+        other.check_views();
+        prop_assert_eq!(other.digest(), plain.digest());
     }
 
     #[test]

@@ -88,6 +88,7 @@ pub(crate) struct Model {
     /// Key hash, topic, queue, offset.
     pub(crate) keys: Vec<(u64, Topic, QueueId, QueueOffset)>,
     pub(crate) origins: Origins,
+    pub(crate) locks: crate::classic::Locks,
     /// How far dead letters were put back.
     pub(crate) redriven: BTreeMap<(Topic, QueueId), u64>,
     pub(crate) transactions: Transactions,
@@ -127,6 +128,10 @@ impl Model {
             Command::Fire(c) => Ok(self.fire(at, *c)),
             Command::Recall(c) => self.recall(at, c),
             Command::CommitOffset(c) => self.commit_offset(at, c),
+            Command::RewindOffset(c) => self.rewind_offset(at, c),
+            Command::LockQueues(c) => Ok(self.lock_queues(at, c, true)),
+            Command::UnlockQueues(c) => Ok(self.lock_queues(at, c, false)),
+            Command::AppendDeadLetter(c) => self.append_dead_letter(at, c),
             Command::ResetOffsets(c) => self.reset_offsets(at, c),
             Command::FollowReset(c) => self.follow_reset(c),
             Command::PopFifo(c) => self.pop_fifo(at, c),

@@ -201,13 +201,28 @@ impl Model {
     pub(crate) fn bury(&mut self, at: At, place: &Place, offset: u64) {
         self.held.remove(&(place.clone(), offset));
         let entry = self.entry(place, offset);
-        let name: Topic = format!("%DLQ%{}", place.0).parse().unwrap();
-        let placement = self.topics[&place.1].config.placement.clone();
+        let name = self.dead_letter_topic(at, &place.0, &place.1);
+        let graves = self.topics.get_mut(&name).unwrap();
+        let at_end = graves.queues[0].len() as u64;
+        self.origins.insert((name, at_end), (place.1.clone(), place.2));
+        let (offset, visible) = (QueueOffset(at_end), Timestamp(at.stamp));
+        graves.queues[0].push(QueueEntry { offset, visible, ..entry });
+    }
+
+    /// The topic for a group's dead letters, created if need be.
+    pub(crate) fn dead_letter_topic(
+        &mut self,
+        at: At,
+        group: &proto::ConsumerGroup,
+        origin: &Topic,
+    ) -> Topic {
+        let name: Topic = format!("%DLQ%{group}").parse().unwrap();
+        let placement = self.topics[origin].config.placement.clone();
         let placement: Vec<_> = placement.into_iter().map(|(name, _)| (name, 1)).collect();
         if !self.topics.contains_key(&name) {
             self.administration.topics_born.insert(name.clone(), at.delivery);
         }
-        let graves = self.topics.entry(name.clone()).or_insert_with(|| TopicModel {
+        self.topics.entry(name.clone()).or_insert_with(|| TopicModel {
             readable: 1,
             config: TopicConfig {
                 queues: 1,
@@ -218,10 +233,7 @@ impl Model {
             },
             queues: vec![vec![]],
         });
-        let at_end = graves.queues[0].len() as u64;
-        self.origins.insert((name, at_end), (place.1.clone(), place.2));
-        let (offset, visible) = (QueueOffset(at_end), Timestamp(at.stamp));
-        graves.queues[0].push(QueueEntry { offset, visible, ..entry });
+        name
     }
 
     pub(crate) fn redrive(&mut self, at: At, c: &Redrive) -> Result<Outcome, Rejection> {

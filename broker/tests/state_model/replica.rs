@@ -137,6 +137,7 @@ impl<'a> Replica<'a> {
         self.check_transactions();
         crate::administration::check(state, model);
         crate::live::check(state, model);
+        crate::classic::check(state, model);
         crate::timers::check(state, model);
         crate::retention::check(state, self.log);
         for t in 0..TOPICS.len() {

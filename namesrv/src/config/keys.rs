@@ -3,6 +3,7 @@
 use gateway::{
     auth::keys as security,
     layers::{Keys, key},
+    remoting,
 };
 
 /// All settings in the order in which they are printed: plain keys first, then tables.
@@ -27,6 +28,9 @@ pub(super) const KEYS: Keys = Keys(&[
     security::MAX_CLOCK_SKEW,
     security::CLIENT_UTC_OFFSETS,
     security::TRUSTED_PROXIES,
+    remoting::ROUTE_KEY,
+    remoting::ADVERTISE_KEY,
+    remoting::VIP_KEY,
     key(
         "tls.certificates",
         "PEM file with the certificate chain. Empty: one is made at each start.",

@@ -11,7 +11,8 @@ mod load;
 use std::{path::PathBuf, time::Duration};
 
 use gateway::{
-    RouteMode, SecurityConfig, auth::AuthConfig, layers::LayerError, otlp, transport::TlsMode,
+    RouteMode, SecurityConfig, auth::AuthConfig, layers::LayerError, otlp,
+    remoting::RemotingConfig, transport::TlsMode,
 };
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +31,7 @@ pub struct Config {
     pub workers: usize,
     pub route: RouteConfig,
     pub auth: AuthConfig,
+    pub remoting: RemotingConfig,
     pub tls: TlsFiles,
     pub limits: Limits,
     pub tracing: TracingConfig,
@@ -82,6 +84,7 @@ impl Default for Config {
             workers: 2,
             route: RouteConfig { mode: RouteMode::default().to_string() },
             auth: AuthConfig::default(),
+            remoting: RemotingConfig::default(),
             tls: TlsFiles::default(),
             limits: Limits { clients: gateway::CLIENTS_MAX },
             tracing: TracingConfig { filter: "info".to_owned(), format: "text".to_owned() },
@@ -155,7 +158,8 @@ impl Config {
         if files.iter().filter(|path| path.as_os_str().is_empty()).count() == 1 {
             return Err(ConfigError::HalfTls);
         }
-        self.security().validate().or_else(|error| invalid(error.key, &error.value, &error.why))
+        let tables = self.security().validate().and_then(|()| self.remoting.validate());
+        tables.or_else(|error| invalid(error.key, &error.value, &error.why))
     }
 
     pub(crate) fn security(&self) -> SecurityConfig<'_> {

@@ -13,8 +13,8 @@ mod to {
     pub(super) const OFFSET: u8 = 2;
 }
 
-pub(super) fn commit_offset(out: &mut BytesMut, c: &CommitOffset) {
-    out.put_u8(tag::COMMIT_OFFSET);
+pub(super) fn commit_offset(out: &mut BytesMut, tag: u8, c: &CommitOffset) {
+    out.put_u8(tag);
     text(out, c.group.as_str());
     text(out, c.topic.as_str());
     out.put_u32(c.queue.0);

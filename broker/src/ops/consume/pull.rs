@@ -9,7 +9,8 @@ use gateway::off_thread;
 use proto::{ClientId, ConsumerGroup, Filter, QueueId, QueueOffset, Topic, limits, v2::Permission};
 
 use crate::ops::{
-    ANSWER_BYTES, ANSWER_RESERVE, Broker, CLIENT_RESERVE, INLINE_BYTES, Reading, assemble::Packed,
+    ANSWER_BYTES, ANSWER_RESERVE, Broker, CLIENT_RESERVE, INLINE_BYTES, Reading,
+    assemble::{Body, Packed},
     quota::limited,
 };
 use crate::{
@@ -58,6 +59,8 @@ pub struct Pulled {
     pub next: QueueOffset,
     /// The offset asked for is none to pull from; `next` is the nearest that is.
     pub misplaced: Option<Misplaced>,
+    /// Of each message.
+    pub(crate) offsets: Vec<QueueOffset>,
     _lease: Option<Lease>,
 }
 
@@ -100,7 +103,15 @@ impl Broker {
     /// Waits for messages at or after an offset, and reads them. On the leader linearizable: what
     /// was stored before the call is found. On a follower that may answer, what it has applied is;
     /// what it cannot know is left to the leader. Changes nothing, but that it follows a reset.
-    pub async fn pull(self: &Arc<Self>, mut pull: Pull) -> Result<Pulled, Error> {
+    pub async fn pull(self: &Arc<Self>, pull: Pull) -> Result<Pulled, Error> {
+        self.pull_as(pull, Body::Decompressed).await
+    }
+
+    pub(in crate::ops) async fn pull_as(
+        self: &Arc<Self>,
+        mut pull: Pull,
+        body: Body,
+    ) -> Result<Pulled, Error> {
         let reading = self.reading()?;
         let config = match reading {
             Reading::Latest => {
@@ -138,7 +149,7 @@ impl Broker {
                 }
                 Err(misplaced) => return Ok(Pulled::misplaced(misplaced)),
             };
-            let found = self.read(&pull, look).await?;
+            let found = self.read(&pull, look, body).await?;
             if !found.messages.is_empty() {
                 let mut all = Tally::default();
                 found.messages.iter().for_each(|message| all.add(Tally::of(message.body)));
@@ -231,43 +242,51 @@ impl Broker {
         Ok(Ok(look))
     }
 
-    async fn read(self: &Arc<Self>, pull: &Pull, look: Look) -> Result<Pulled, Error> {
+    async fn read(self: &Arc<Self>, pull: &Pull, look: Look, body: Body) -> Result<Pulled, Error> {
         let Look { entries, next } = look;
         let bytes = entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
         let lease = self.receive_budget.take(usize::try_from(bytes).unwrap_or(usize::MAX));
         let lease = lease.ok_or(Error::Overloaded(Bound::ReceiveBytes))?;
         let cold = entries.first().is_some_and(|entry| self.is_cold(entry.position));
-        let (messages, full_at) = if bytes <= INLINE_BYTES && !cold {
-            self.read_entries(pull, &entries)?
+        let mut pulled = if bytes <= INLINE_BYTES && !cold {
+            self.read_entries(pull, &entries, next, body)?
         } else {
             let (broker, pull) = (Arc::clone(self), pull.clone());
-            off_thread(move || broker.read_entries(&pull, &entries)).await?
+            off_thread(move || broker.read_entries(&pull, &entries, next, body)).await?
         };
-        let next = full_at.unwrap_or(next);
-        Ok(Pulled { messages, next, misplaced: None, _lease: Some(lease) })
+        pulled._lease = Some(lease);
+        Ok(pulled)
     }
 
-    /// What is wanted of the entries, and the first that there was no room for.
+    /// What is wanted of the entries, which reach up to `next`, as far as there is room.
     fn read_entries(
         &self,
         pull: &Pull,
         entries: &[QueueEntry],
-    ) -> Result<(Vec<Packed>, Option<QueueOffset>), Error> {
-        let mut messages = Vec::with_capacity(pull.batch.min(entries.len()));
+        next: QueueOffset,
+        body: Body,
+    ) -> Result<Pulled, Error> {
+        let (mut pulled, mut bytes) = (Pulled::nothing(next), 0);
         for entry in entries {
-            if messages.len() == pull.batch {
-                return Ok((messages, Some(entry.offset)));
+            // Decompressed bodies may be far larger than their entries say.
+            if pulled.messages.len() == pull.batch || bytes > ANSWER_BYTES {
+                pulled.next = entry.offset;
+                break;
             }
             // Tags of equal hash need not be equal.
-            messages.extend(self.stored(&pull.topic, pull.queue, entry, &pull.filter)?);
+            if let Some(packed) = self.stored(&pull.topic, pull.queue, entry, &pull.filter, body)? {
+                bytes += packed.body as u64;
+                pulled.messages.push(packed);
+                pulled.offsets.push(entry.offset);
+            }
         }
-        Ok((messages, None))
+        Ok(pulled)
     }
 }
 
 impl Pulled {
     fn nothing(next: QueueOffset) -> Self {
-        Pulled { messages: Vec::new(), next, misplaced: None, _lease: None }
+        Pulled { messages: Vec::new(), next, misplaced: None, offsets: Vec::new(), _lease: None }
     }
 
     fn misplaced(misplaced: Misplaced) -> Self {
@@ -276,7 +295,7 @@ impl Pulled {
             Misplaced::BeyondEnd { max, .. } => max,
             Misplaced::Reset { to } => to,
         };
-        Pulled { messages: Vec::new(), next, misplaced: Some(misplaced), _lease: None }
+        Pulled { misplaced: Some(misplaced), ..Pulled::nothing(next) }
     }
 }
 

@@ -1,10 +1,12 @@
 //! Messages are given up: they leave their queue for the dead-letter queue of the consumer group,
 //! as an entry that points to where they always were.
 
-use proto::{ConsumerGroup, QueueId, Timestamp, Topic, v2};
+use commitlog::position::LogOffset;
+use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
 use crate::command::{
-    DeadLetter, Effect, Outcome, Rejection, TopicConfig, dead_letter_placement, dead_letter_topic,
+    AppendDeadLetter, DeadLetter, Effect, Outcome, Rejection, TopicConfig, dead_letter_placement,
+    dead_letter_topic,
 };
 use crate::kv::consume_queue::Entry;
 use crate::kv::dead_letter::Origin;
@@ -51,6 +53,35 @@ impl State {
         Ok(Outcome::DeadLettered)
     }
 
+    /// `end` is where the command ends in the log: its message is its last bytes.
+    pub(in crate::state) fn append_dead_letter(
+        &mut self,
+        at: At,
+        c: &AppendDeadLetter,
+        end: LogOffset,
+    ) -> Outcome {
+        let Some(topic) = self.topics.id(&c.topic) else {
+            return Outcome::Rejected(Rejection::TopicNotFound);
+        };
+        let Some(letters) = self.ensure_dead_letter_topic(&c.group, topic) else {
+            return Outcome::Rejected(Rejection::TooManyTopics { max: limits::TOPICS });
+        };
+        let len = c.message.bytes.len() as u64;
+        let position = LogOffset(end.0 - len);
+        let placed = self.append_once(at.stamp, letters, QUEUE, &c.message, position);
+        if !placed.repeated {
+            self.retained.add(letters, position, 1, len);
+            self.change.grown.entry((letters, QUEUE)).or_insert(placed.offset);
+            let effect = Effect::Appended { topic: dead_letter_topic(&c.group), queue: QUEUE };
+            self.change.effects.push(effect);
+            let origin =
+                Origin { topic, queue: c.queue, offset: QueueOffset(0), attempts: c.attempts };
+            kv::dead_letter::put(&mut self.change.batch, (letters, QUEUE, placed.offset), &origin);
+            self.change.origins.insert((letters, QUEUE, placed.offset), origin);
+        }
+        Outcome::Appended { stamp: at.stamp, messages: vec![placed] }
+    }
+
     /// Moves a message in flight to the dead-letter queue. False, and nothing is changed, when
     /// there can be no such queue.
     pub(in crate::state) fn bury(
@@ -86,7 +117,7 @@ impl State {
         topic: TopicId,
         queue: QueueId,
         entry: Entry,
-    ) -> proto::QueueOffset {
+    ) -> QueueOffset {
         let head = self.topics.get(topic).head(queue).expect("the queue was checked").max;
         let offset = self.enqueue(topic, queue, entry);
         self.change.grown.entry((topic, queue)).or_insert(head);

@@ -2,7 +2,7 @@
 
 use proto::{QueueId, QueueOffset};
 
-use crate::command::{Effect, Outcome, QueueReset, Rejection, ResetOffsets, ResetTo};
+use crate::command::{CommitOffset, Effect, Outcome, QueueReset, Rejection, ResetOffsets, ResetTo};
 use crate::kv::reset::Reset;
 use crate::kv::{self, ConsumerGroupId, TopicId};
 use crate::state::{At, State};
@@ -15,7 +15,7 @@ impl State {
         };
         let mut queues = Vec::with_capacity(targets.len());
         for (queue, to) in targets {
-            queues.push(self.reset_queue(at, (group, topic, queue), to));
+            queues.push(self.reset_queue(at, (group, topic, queue), to, true));
             // Whoever waits looks again: there may be more for it, or something else.
             self.change.effects.push(Effect::Reset {
                 group: c.group.clone(),
@@ -25,6 +25,23 @@ impl State {
             });
         }
         Outcome::OffsetsReset { queues }
+    }
+
+    /// Commits the offset; if the group is further on then, puts it back there.
+    pub(in crate::state) fn rewind_offset(&mut self, at: At, c: &CommitOffset) -> Outcome {
+        let committed = match self.commit_offset(at, c) {
+            Outcome::OffsetCommitted { offset } => offset,
+            rejected => return rejected,
+        };
+        let group = self.groups.id(&c.group).expect("the commit created it");
+        let (topic, known) = self.topics.find(&c.topic).expect("the commit found it");
+        let to = c.offset.max(known.head(c.queue).expect("the commit found it").min);
+        if to < committed {
+            self.reset_queue(at, (group, topic, c.queue), to, false);
+            let (group, topic, queue) = (c.group.clone(), c.topic.clone(), c.queue);
+            self.change.effects.push(Effect::Visible { group, topic, queue, at: at.stamp });
+        }
+        Outcome::OffsetCommitted { offset: to.min(committed) }
     }
 
     /// Where each queue goes, if all of them can.
@@ -52,11 +69,17 @@ impl State {
         Ok((id, group, targets))
     }
 
-    fn reset_queue(&mut self, at: At, place: kv::progress::Place, to: QueueOffset) -> QueueReset {
+    fn reset_queue(
+        &mut self,
+        at: At,
+        place: kv::progress::Place,
+        to: QueueOffset,
+        pending: bool,
+    ) -> QueueReset {
         let (group, topic, queue) = place;
         let from = self.committed(place);
         let ended = self.end_deliveries(place, QueueOffset(u64::MAX));
-        let reset = Reset { id: at.delivery, to, pending: true };
+        let reset = Reset { id: at.delivery, to, pending };
         self.subscriptions.reset_to(group, topic, queue, reset);
         kv::progress::put(&mut self.change.batch, place, to);
         kv::reset::put(&mut self.change.batch, place, &reset);

@@ -1,0 +1,229 @@
+//! `raftmq.classic.v1`: what access points ask this leader on behalf of classic clients.
+
+use std::{sync::Arc, time::Instant};
+
+use gateway::{Caller, Miss, status::refusal};
+use proto::{
+    Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId,
+    admin::Connection,
+    classic::{
+        self, Request, Response, operations_server::Operations, query::By, request::Operation,
+    },
+    v2::ClientType,
+};
+
+use super::{local::Edge, status};
+use crate::{
+    Error,
+    command::{CommitOffset, QueueLocks, Verdict},
+    metrics::Rpc,
+    ops::{Broker, Query, Question},
+};
+
+#[tonic::async_trait]
+impl Operations for Edge {
+    async fn call(
+        &self,
+        request: tonic::Request<Request>,
+    ) -> Result<tonic::Response<Response>, tonic::Status> {
+        let caller = Caller::of(&request);
+        let response = self.run_classic(&caller, request.into_inner()).await;
+        response.map(tonic::Response::new).map_err(|miss| refusal(&miss))
+    }
+}
+
+impl Edge {
+    pub(super) async fn run_classic(
+        &self,
+        caller: &Caller,
+        request: Request,
+    ) -> Result<Response, Miss> {
+        let start = Instant::now();
+        let rpc = match request.operation {
+            Some(Operation::Send(_)) => Some(Rpc::Send),
+            Some(Operation::Pull(_)) => Some(Rpc::Pull),
+            Some(Operation::Commit(_)) => Some(Rpc::UpdateOffset),
+            Some(_) | None => None,
+        };
+        let response = match run(&self.broker, request, caller.deadline).await {
+            Ok(response) => Ok(Response { status: Some(status::ok()), ..response }),
+            Err(error) => status::answer(&error)
+                .map(|status| Response { status: Some(status), ..Response::default() }),
+        };
+        if let Some(rpc) = rpc {
+            self.count(rpc, start, &response, |it| it.status.as_ref().map(|status| status.code));
+        }
+        response
+    }
+}
+
+async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Result<Response, Error> {
+    broker.serves_classic().await?;
+    let mut response = Response::default();
+    match request.operation.ok_or(Error::Unsupported("this operation of classic clients"))? {
+        Operation::Send(sends) => response.sends = send(broker, sends, deadline).await?,
+        Operation::Pull(pull) => {
+            let (group, queue) = (pull.group.parse()?, queue(pull.queue.as_ref())?);
+            return broker.classic_pull(group, queue, pull, deadline).await;
+        }
+        Operation::QueryOffset(query) => {
+            let (group, queue) = (query.group.parse()?, queue(query.queue.as_ref())?);
+            let offset =
+                broker.classic_offset(&group, &queue, query.zero_if_young, deadline).await?;
+            response.offset = offset.map(|offset| offset.0);
+        }
+        Operation::Commit(request) => {
+            let Queue { topic, id } = queue(request.queue.as_ref())?;
+            let (group, offset) = (request.group.parse()?, QueueOffset(request.offset));
+            let commit = CommitOffset { group, topic, queue: id, offset };
+            broker.classic_commit(commit, request.rewind(), deadline).await?;
+        }
+        Operation::Bounds(bounds) => {
+            let (queue, time) = (queue(bounds.queue.as_ref())?, bounds.time_ms.map(Timestamp));
+            return broker.bounds(&queue, time, deadline).await;
+        }
+        Operation::Locate(classic::Locate { ticket, topic, message_id }) => {
+            let topic = (!topic.is_empty()).then(|| topic.parse::<Topic>()).transpose()?;
+            let found = broker.locate(ticket, topic.as_ref(), &message_id, deadline).await?;
+            if let Some((queue, offset)) = found {
+                (response.queues, response.offset) = (vec![wire(&queue)], offset.map(|at| at.0));
+            }
+        }
+        Operation::Query(request) => {
+            response.messages = broker.classic_query(query(request)?, deadline).await?;
+        }
+        Operation::SendBack(back) => {
+            let (group, queue) = (back.group.parse()?, queue(back.queue.as_ref())?);
+            broker.send_back(group, &queue, back, deadline).await?;
+        }
+        Operation::EndTransaction(end) => {
+            let id =
+                TransactionId { broker: broker.name().clone(), number: end.number }.to_string();
+            let verdict = if end.commit { Verdict::Commit } else { Verdict::Rollback };
+            broker.end_transaction(&end.topic.parse()?, &id, Some(verdict), deadline).await?;
+        }
+        Operation::Recall(recall) => {
+            broker.classic_recall(&recall.topic.parse()?, &recall.recall_handle, deadline).await?;
+        }
+        Operation::Lock(request) => {
+            let held = broker.lock_queues(locks(&request)?, deadline).await?;
+            response.queues = held.iter().map(wire).collect();
+        }
+        Operation::Unlock(request) => broker.unlock_queues(locks(&request)?, deadline).await?,
+        Operation::Announce(announce) => {
+            let known = broker.classic.announce(announce, broker.settings.clients, Instant::now());
+            response.unknown_access_point = !known;
+        }
+        Operation::Watch(boot_id) => match broker.classic_pushes(boot_id, deadline).await? {
+            Some(pushes) => response.pushes = pushes,
+            None => response.unknown_access_point = true,
+        },
+        Operation::Consumers(group) => {
+            let members = broker.classic_consumers(&group).await?;
+            response.clients = members.into_iter().map(Arc::unwrap_or_clone).collect();
+            // Of other groups the caller is to learn nothing.
+            for client in &mut response.clients {
+                client.consumers.retain(|consumer| consumer.group == group);
+            }
+        }
+        Operation::Producers(group) => {
+            let found = broker.classic.find(|client| client.producer_groups.contains(&group));
+            response.clients = found.into_iter().map(|(_, it)| Arc::unwrap_or_clone(it)).collect();
+        }
+        Operation::Relay(relay) => response.frame = broker.relay(relay, deadline).await?,
+        Operation::Relayed(relayed) => broker.classic.relayed(relayed),
+        Operation::Describe(topic) => {
+            response.auto_create_queues = broker.auto_create_queues();
+            let readable =
+                |topic| broker.view().read(|state| Some(state.topic(&topic)?.readable()));
+            response.readable_queues = topic.parse().ok().and_then(readable).unwrap_or_default();
+        }
+        Operation::GroupsOf(topic) => {
+            let groups = broker.view().consumptions(&topic.parse()?, QueueId(0), QueueOffset(0));
+            response.groups = groups.into_iter().map(|(group, _)| group.to_string()).collect();
+        }
+    }
+    Ok(response)
+}
+
+/// If one send must go to another leader, all do: their nonces keep them from being stored twice.
+async fn send(
+    broker: &Broker,
+    sends: classic::Sends,
+    deadline: Instant,
+) -> Result<Vec<classic::SendResult>, Error> {
+    let results = broker.classic_sends(&queue(sends.queue.as_ref())?, sends, deadline).await?;
+    let alone = results.len() == 1;
+    let result = |result: Result<classic::SendResult, Error>| match result {
+        Ok(stored) => Ok(stored),
+        Err(error) => match status::answer(&error) {
+            Ok(status) => Ok(classic::SendResult { status: Some(status), ..Default::default() }),
+            Err(_) if alone => Err(error),
+            Err(_) => Err(Error::Unknown),
+        },
+    };
+    results.into_iter().map(result).collect()
+}
+
+fn queue(wire: Option<&classic::Queue>) -> Result<Queue, Error> {
+    let (topic, id) = wire.map_or(("", 0), |queue| (queue.topic.as_str(), queue.id));
+    Ok(Queue { topic: topic.parse()?, id: QueueId(id) })
+}
+
+fn wire(queue: &Queue) -> classic::Queue {
+    classic::Queue { topic: queue.topic.to_string(), id: queue.id.0 }
+}
+
+fn locks(wire: &classic::Locks) -> Result<QueueLocks, Error> {
+    let (found, max) = (wire.queues.len(), QueueLocks::MAX_QUEUES);
+    if found > max {
+        return Err(Error::TooManyEntries { found, max });
+    }
+    let queues = wire.queues.iter().map(|one| queue(Some(one))).collect::<Result<_, _>>()?;
+    Ok(QueueLocks { group: wire.group.parse()?, client: wire.client_id.parse()?, queues })
+}
+
+fn query(wire: classic::Query) -> Result<Query, Error> {
+    Ok(Query {
+        topic: wire.topic.parse()?,
+        question: match wire.by.ok_or(Error::Unsupported("this kind of query"))? {
+            By::Key(key) => Question::Key(key),
+            By::MessageId(id) => Question::Id(id),
+            By::Offset(offset) => Question::Offset(QueueId(wire.queue_id), QueueOffset(offset)),
+        },
+        from: Timestamp(wire.from_ms),
+        until: Timestamp(wire.until_ms),
+        most: wire.max_messages as usize,
+        reading: None,
+    })
+}
+
+/// Classic clients as `ListConnections` shows them: once for each group that they belong to.
+pub(super) fn connections(broker: &Broker) -> Vec<Connection> {
+    let mut all = Vec::new();
+    for (_, client) in broker.classic.find(|_| true) {
+        let member = |kind: ClientType, group: &str| Connection {
+            client_id: client.client_id.clone(),
+            client_type: kind.into(),
+            language: client.language.clone(),
+            version: format!("remoting {}", client.version),
+            address: client.address.clone(),
+            group: group.to_owned(),
+            ..Connection::default()
+        };
+        all.extend(client.producer_groups.iter().map(|group| member(ClientType::Producer, group)));
+        for consumer in &client.consumers {
+            let pushed = consumer.consume_type == "CONSUME_PASSIVELY";
+            let kind = if pushed { ClientType::PushConsumer } else { ClientType::PullConsumer };
+            let topics = consumer
+                .subscriptions
+                .iter()
+                .map(|to| (to.topic.clone(), to.filter.clone().unwrap_or_default().expression));
+            all.push(Connection { topics: topics.collect(), ..member(kind, &consumer.group) });
+        }
+    }
+    let key = |it: &Connection| (it.client_id.clone(), it.client_type, it.group.clone());
+    all.sort_by_key(key);
+    all.dedup_by_key(|it| key(it));
+    all
+}

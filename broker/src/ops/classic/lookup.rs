@@ -1,0 +1,77 @@
+//! Finds messages by ticket, key, id or offset.
+
+use std::time::Instant;
+
+use proto::{Filter, Queue, QueueOffset, TagFilter, Topic, classic::Stored, remoting::Ticket};
+
+use crate::{
+    Error,
+    command::Rejection,
+    ops::{Broker, Query, Reading, assemble::Body},
+};
+
+impl Broker {
+    /// The queue of the message that a ticket names and, unless it is a half message, its offset.
+    /// `None` if there is no such message, it is not of this topic or id, or it is ambiguous.
+    pub(crate) async fn locate(
+        &self,
+        ticket: u64,
+        topic: Option<&Topic>,
+        message_id: &str,
+        deadline: Instant,
+    ) -> Result<Option<(Queue, Option<QueueOffset>)>, Error> {
+        // A ticket came from a leader, and this one has applied what earlier ones committed.
+        let mut found = Vec::new();
+        match Ticket::from_bits(ticket) {
+            Some(Ticket::Entry(ticket)) => {
+                for (queue, offset) in self.view.read(|state| state.entries_of(ticket)) {
+                    let system = self.classic_message(&queue, offset)?.system_properties;
+                    found.push((queue, Some(offset), system.unwrap_or_default().message_id));
+                }
+            }
+            Some(Ticket::Half(number)) => {
+                if let Some(half) = self.view.transaction(number) {
+                    let system = self.view.message(half.position, half.len)?.system_properties;
+                    let queue = Queue { topic: half.topic, id: half.queue };
+                    found.push((queue, None, system.unwrap_or_default().message_id));
+                }
+            }
+            Some(Ticket::Timer(_)) | None => {}
+        }
+        found.retain(|(queue, _, id)| {
+            topic.is_none_or(|topic| *topic == queue.topic)
+                && (message_id.is_empty() || id == message_id)
+        });
+        if found.len() == 1 {
+            return Ok(found.pop().map(|(queue, offset, _)| (queue, offset)));
+        }
+        // A deposed leader may not have the message.
+        self.catch_up(deadline).await?;
+        Ok(None)
+    }
+
+    /// The messages that match, with their bodies as they were sent. Linearizable.
+    pub(crate) async fn classic_query(
+        &self,
+        query: Query,
+        deadline: Instant,
+    ) -> Result<Vec<Stored>, Error> {
+        let query = Query { reading: Some(Reading::Latest), ..query };
+        let answer = match self.query(&query, deadline).await {
+            // Tools ask every broker group of the cluster.
+            Err(Error::TopicNotFound(_) | Error::Rejected(Rejection::QueueNotFound { .. })) => {
+                return Ok(Vec::new());
+            }
+            answer => answer?,
+        };
+        let (all, mut stored) = (Filter::Tags(TagFilter::ALL), Vec::new());
+        for found in answer.found {
+            let packed =
+                self.stored(&query.topic, found.queue, &found.entry, &all, Body::AsSent)?;
+            let tickets = self.view.read(|state| state.tickets(&query.topic, found.queue));
+            let ticket = tickets(found.entry.offset);
+            stored.extend(packed.map(|packed| Stored { message: packed.bytes, ticket }));
+        }
+        Ok(stored)
+    }
+}

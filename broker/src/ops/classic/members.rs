@@ -1,0 +1,94 @@
+//! Classic clients: who they are, and requests to them.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use proto::{
+    classic::{Client, Frame, Push, Relay, Stored, push::Content},
+    remoting::Ticket,
+};
+
+use crate::{
+    Error,
+    ops::{ANSWER_RESERVE, Broker, CLIENT_RESERVE},
+    sessions::classic::consumer,
+    state::Transaction,
+};
+
+/// How long an access point may take to write a transaction check to its client.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Connections that one transaction check is tried at.
+const CHECK_ATTEMPTS: usize = 3;
+
+impl Broker {
+    /// The connections of a group's members. A new leader first waits to be told of all.
+    pub(crate) async fn classic_consumers(&self, group: &str) -> Result<Vec<Arc<Client>>, Error> {
+        self.await_introductions().await?;
+        Ok(self.classic.consumers(group))
+    }
+
+    /// Waits for pushes to an access point's clients; `None` if the access point is unknown.
+    pub(crate) async fn classic_pushes(
+        &self,
+        boot_id: u64,
+        deadline: Instant,
+    ) -> Result<Option<Vec<Push>>, Error> {
+        let until = deadline.checked_sub(CLIENT_RESERVE).unwrap_or(deadline);
+        let mut stopping = self.stopping();
+        let pushes = tokio::select! {
+            pushes = self.classic.pushes(boot_id, until) => pushes,
+            _ = async { stopping.wait_for(|stopping| *stopping).await.is_ok() } => {
+                return Err(Error::Stopped);
+            }
+        };
+        self.leading().map(|()| pushes)
+    }
+
+    /// Sends a request to a client and returns its response; `None` if it is not connected.
+    pub(crate) async fn relay(
+        &self,
+        relay: Relay,
+        deadline: Instant,
+    ) -> Result<Option<Frame>, Error> {
+        self.await_introductions().await?;
+        let connections = self.classic.find(|client| match relay.group.as_str() {
+            "" => client.reply_address == relay.client_id,
+            group => client.client_id == relay.client_id && consumer(client, group).is_some(),
+        });
+        let until = deadline.checked_sub(2 * ANSWER_RESERVE).unwrap_or(deadline);
+        for (connection, _) in connections {
+            let request = Content::Request(relay.request.clone().unwrap_or_default());
+            let response = self.classic.ask(connection, request, until).await;
+            if response.is_some() || Instant::now() >= until {
+                return Ok(response);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Sends a transaction check to a member of the message's producer group. False if none took it.
+    pub(in crate::ops) async fn check_classic(&self, orphan: &Transaction, group: &str) -> bool {
+        let mut producers =
+            self.classic.find(|client| client.producer_groups.iter().any(|it| it == group));
+        if producers.is_empty() {
+            return false;
+        }
+        let Ok(message) = self.half_as_sent(orphan).inspect_err(|error| {
+            tracing::error!(%error, transaction = orphan.number, "half message cannot be read");
+        }) else {
+            return false;
+        };
+        let stored = Stored { message, ticket: Ticket::Half(orphan.number).to_bits() };
+        let first = rand::random_range(0..producers.len());
+        producers.rotate_left(first);
+        for (connection, _) in producers.into_iter().take(CHECK_ATTEMPTS) {
+            let (check, until) = (Content::Check(stored.clone()), Instant::now() + CHECK_TIMEOUT);
+            if self.classic.ask(connection, check, until).await.is_some() {
+                return true;
+            }
+        }
+        false
+    }
+}

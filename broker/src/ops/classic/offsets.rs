@@ -1,0 +1,120 @@
+//! Offsets, as classic consumers query and commit them.
+
+use std::time::Instant;
+
+use proto::{
+    ConsumerGroup, Queue, QueueOffset, Timestamp,
+    classic::{Response, commit::Rewind},
+    remoting,
+};
+
+use crate::{
+    Error,
+    command::{Command, CommitOffset, Rejection},
+    ops::Broker,
+    sessions::classic::consumer,
+};
+
+/// A queue is young while its first message ever is this close to the end of the log.
+const YOUNG_BYTES: u64 = 4 << 30;
+const FROM_TIMESTAMP: &str = "CONSUME_FROM_TIMESTAMP";
+
+impl Broker {
+    /// Where a group continues; `None` if the client is to choose. Linearizable.
+    ///
+    /// Like RocketMQ, it starts a new group at 0 in a young queue, so that a consumer with default
+    /// settings gets the messages that were sent just before it.
+    pub(crate) async fn classic_offset(
+        &self,
+        group: &ConsumerGroup,
+        queue: &Queue,
+        zero_if_young: bool,
+        deadline: Instant,
+    ) -> Result<Option<QueueOffset>, Error> {
+        let Queue { topic, id } = queue;
+        self.catch_up(deadline).await?;
+        if self.is_future_retry_queue(queue) {
+            return Ok(Some(QueueOffset(0)));
+        }
+        let held = self.view.queue(topic, *id)?;
+        if let Some(committed) = self.view.committed_offset(group, topic, *id) {
+            return Ok(Some(committed));
+        }
+        if remoting::retrying_group(topic).is_some() {
+            return Ok(Some(held.start));
+        }
+        let log_end = self.group.log_span().map_or(0, |span| span.end.0);
+        let young = match self.view.entry(topic, *id, QueueOffset(0))? {
+            Some(first) => log_end.saturating_sub(first.position.0) <= YOUNG_BYTES,
+            None => held.end == QueueOffset(0),
+        };
+        let by_time = self.classic_consumers(group.as_str()).await?.iter().any(|client| {
+            consumer(client, group.as_str())
+                .is_some_and(|it| it.consume_from_where == FROM_TIMESTAMP)
+        });
+        Ok((zero_if_young && young && !by_time).then_some(QueueOffset(0)))
+    }
+
+    /// Commits an offset. A commit that a pending reset overrules succeeds, as in RocketMQ.
+    pub(crate) async fn classic_commit(
+        &self,
+        commit: CommitOffset,
+        rewind: Rewind,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        self.catch_up(deadline).await?;
+        let CommitOffset { group, topic, queue, offset } = &commit;
+        if self.is_future_retry_queue(&Queue { topic: topic.clone(), id: *queue }) {
+            return Ok(());
+        }
+        let command = match self.view.committed_offset(group, topic, *queue) {
+            Some(committed) if committed >= *offset => {
+                if committed == *offset || !self.may_rewind(group, rewind).await? {
+                    return Ok(());
+                }
+                Command::RewindOffset(commit)
+            }
+            Some(_) | None => Command::CommitOffset(commit),
+        };
+        match self.propose(&command, deadline).await {
+            Ok(_) | Err(Error::Rejected(Rejection::OffsetReset { .. })) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn may_rewind(&self, group: &ConsumerGroup, rewind: Rewind) -> Result<bool, Error> {
+        match rewind {
+            Rewind::Never => Ok(false),
+            Rewind::Always => Ok(true),
+            Rewind::IfIdle if !self.classic_consumers(group.as_str()).await?.is_empty() => {
+                Ok(false)
+            }
+            Rewind::IfIdle if self.settings.book.has_admin_secret() => Err(Error::BadSetting {
+                field: "admin.secret_file",
+                why: "is set, so only a member of the group can move its offset back over remoting",
+            }),
+            Rewind::IfIdle => Ok(true),
+        }
+    }
+
+    /// The first and next offset of a queue, and that of a time. Linearizable.
+    pub(crate) async fn bounds(
+        &self,
+        queue: &Queue,
+        time: Option<Timestamp>,
+        deadline: Instant,
+    ) -> Result<Response, Error> {
+        self.catch_up(deadline).await?;
+        if self.is_future_retry_queue(queue) {
+            return Ok(Response::default());
+        }
+        let held = self.view.queue(&queue.topic, queue.id)?;
+        let offset = time.map(|time| self.view.offset_at(&queue.topic, queue.id, time));
+        Ok(Response {
+            offset: offset.transpose()?.map(|offset| offset.0),
+            min_offset: held.start.0,
+            max_offset: held.end.0,
+            ..Response::default()
+        })
+    }
+}

@@ -1,0 +1,143 @@
+//! Stores the messages of classic producers, in the queue that they chose.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use prost::Message as _;
+use proto::{
+    ClientId, InvalidMessage, Queue, RecallHandle, SendMessageRequest, Topic, classic, message,
+    remoting::{self, Ticket, properties},
+    v2::{self, MessageType, Permission},
+};
+
+use crate::{
+    Error,
+    command::NewMessage,
+    error::Bound,
+    ops::{Broker, Sent, send::new_message},
+};
+
+impl Broker {
+    /// Independent sends, proposed in their order. Each is stored whole or not at all.
+    pub(crate) async fn classic_sends(
+        &self,
+        queue: &Queue,
+        sends: classic::Sends,
+        deadline: Instant,
+    ) -> Result<Vec<Result<classic::SendResult, Error>>, Error> {
+        let topic = &queue.topic;
+        let create = sends.create_queues.min(self.auto_create_queues());
+        if remoting::retrying_group(topic).is_some() {
+            self.ensure_retry_topic(topic, deadline).await?;
+        } else if create > 0
+            && !topic.is_dead_letters()
+            && self.look_up_topic(topic, deadline).await?.is_none()
+        {
+            self.create_on_use(topic, create, deadline).await?;
+        }
+        let config = self.existing_topic(topic, deadline).await?;
+        if !matches!(config.permission, Permission::Write | Permission::ReadWrite) {
+            return Err(Error::NotWritable(topic.clone()));
+        }
+        let client = sends.client_id.parse().ok();
+        // Nothing in `classic_send` waits before it proposes, and they are first polled in order.
+        let each = |send| self.classic_send(client.as_ref(), queue, send, deadline);
+        Ok(join_all(sends.sends.into_iter().map(each)).await)
+    }
+
+    /// The most queues of a topic that is created on use; 0 where none is.
+    pub(crate) fn auto_create_queues(&self) -> u32 {
+        let tunables = self.tunables();
+        if tunables.auto_create_topics { tunables.auto_create_queues } else { 0 }
+    }
+
+    async fn classic_send(
+        &self,
+        client: Option<&ClientId>,
+        queue: &Queue,
+        send: classic::Send,
+        deadline: Instant,
+    ) -> Result<classic::SendResult, Error> {
+        let topic = &queue.topic;
+        if self.disk.is_full() {
+            return Err(Error::Overloaded(Bound::Disk));
+        }
+        let lease = self.send_budget.take(send.messages.iter().map(Bytes::len).sum());
+        let _lease = lease.ok_or(Error::Overloaded(Bound::SendBytes))?;
+        let request = SendMessageRequest { messages: send.messages };
+        let messages = message::decode(&request)?;
+        let (rules, now) = (self.tunables().rules, self.view.clock().wall());
+        message::check_classic(&messages, topic, &rules, now)?;
+        self.spend(client, topic, &messages)?;
+        let mut new = new_messages(topic, &messages, request.messages, &send.nonce);
+
+        let mut sender = None;
+        if message::message_type(&messages[0]) == MessageType::Transaction {
+            let mut properties = classic_part(&new[0])?.properties;
+            let group = properties.remove(properties::PRODUCER_GROUP).ok_or(Error::NoClientId)?;
+            sender = Some(remoting::half_sender(&group)?);
+        } else if let (Some(group), [only]) = (remoting::retrying_group(topic), &new[..]) {
+            let times = classic_part(only)?.reconsume_times;
+            if self.gives_up(&group, queue, times, send.max_reconsume_times) {
+                let ticket = self.append_dead_letter(group, times, new.remove(0), deadline).await?;
+                return Ok(classic::SendResult { tickets: vec![ticket], ..Default::default() });
+            }
+        }
+        let place = (topic.clone(), queue.id);
+        let sent = self.append(sender.as_ref(), place, messages, new, deadline).await?;
+        Ok(self.send_result(queue, &sent))
+    }
+
+    fn send_result(&self, queue: &Queue, sent: &[Sent]) -> classic::SendResult {
+        let entry = self.view.read(|state| state.tickets(&queue.topic, queue.id));
+        let ticket = |sent: &Sent| match (&sent.transaction, &sent.recall) {
+            (Some(transaction), _) => Ticket::Half(transaction.number).to_bits(),
+            (None, Some(timer)) => Ticket::Timer(timer.number).to_bits(),
+            (None, None) => entry(sent.offset.unwrap_or_default()),
+        };
+        classic::SendResult {
+            status: None,
+            offset: sent[0].offset.unwrap_or_default().0,
+            tickets: sent.iter().map(ticket).collect(),
+            recall_handle: sent[0].recall.as_ref().map(ToString::to_string).unwrap_or_default(),
+        }
+    }
+
+    /// Recalls a delayed message, whatever types its topic accepts from gRPC clients.
+    pub(crate) async fn classic_recall(
+        &self,
+        topic: &Topic,
+        handle: &str,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let handle: RecallHandle = self.own_recall_handle(topic, handle)?;
+        self.recall_timer(&handle, deadline).await.map(drop)
+    }
+}
+
+fn classic_part(message: &NewMessage) -> Result<classic::Classic, Error> {
+    let decoded = classic::Message::decode(message.bytes.clone());
+    Ok(decoded.map_err(|_| InvalidMessage::Undecodable { at: 0 })?.classic.unwrap_or_default())
+}
+
+/// Deduplicated by the nonce of their request, never by id: a client that sends one message
+/// object twice uses one id, and means two messages.
+pub(super) fn new_messages(
+    topic: &Topic,
+    messages: &[v2::Message],
+    encoded: Vec<Bytes>,
+    nonce: &[u8],
+) -> Vec<NewMessage> {
+    let nonce = nonce.try_into().map(u128::from_be_bytes).ok();
+    let new = |((message, bytes), nth): ((&v2::Message, Bytes), u128)| {
+        let mut new = new_message(None, topic, message, bytes);
+        new.dedupe = nonce.map(|nonce| nonce.wrapping_add(nth));
+        // The id's hash is the last one. Keys beyond the bound are stored, but not indexed.
+        let excess = new.key_hashes.len().saturating_sub(NewMessage::MAX_KEYS);
+        let id = new.key_hashes.len().saturating_sub(1);
+        new.key_hashes.drain(id - excess..id);
+        new
+    };
+    messages.iter().zip(encoded).zip(0..).map(new).collect()
+}

@@ -1,0 +1,295 @@
+//! Classic clients, as access points announced them to this leader, and requests on their way to
+//! them. In memory only: a new leader is told everything again.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::{Arc, Mutex, MutexGuard},
+    time::{Duration, Instant},
+};
+
+use proto::classic::{
+    Announce, Client, Consumer, Frame, Push, Relayed, Subscription, push::Content,
+};
+use tokio::{
+    sync::{Notify, oneshot, watch},
+    time::timeout_at,
+};
+
+/// The clients of an access point that has not called for this long are gone. Above the classic
+/// heartbeat's 30 s, within which they appear at another one.
+const ACCESS_POINT_TIMEOUT: Duration = Duration::from_secs(35);
+/// Pushes that wait for one access point, and bytes of their messages. More are dropped.
+const OUTBOX_PUSHES: usize = 32_768;
+const OUTBOX_BYTES: usize = 16 << 20;
+
+/// An access point's boot id, and its number of a connection.
+pub(crate) type ConnectionId = (u64, u64);
+
+#[derive(Debug, Default)]
+pub(crate) struct ClassicClients {
+    table: Mutex<Table>,
+    changes: watch::Sender<()>,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    access_points: HashMap<u64, AccessPoint>,
+    clients: BTreeMap<ConnectionId, Arc<Client>>,
+    /// By consumer group; none is empty.
+    members: HashMap<String, BTreeSet<ConnectionId>>,
+    /// By the id of their push.
+    awaited: HashMap<u64, oneshot::Sender<Option<Frame>>>,
+}
+
+#[derive(Debug)]
+struct AccessPoint {
+    heard: Instant,
+    sequence: u64,
+    outbox: Vec<Push>,
+    outbox_bytes: usize,
+    wake: Arc<Notify>,
+}
+
+impl ClassicClients {
+    fn lock(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().expect("no holder panics")
+    }
+
+    /// Changes with every announcement.
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    /// Applies an announcement, up to `max` connections in all. False if it is partial and the
+    /// access point is unknown.
+    pub(crate) fn announce(&self, announce: Announce, max: usize, now: Instant) -> bool {
+        let Announce { boot_id, sequence, complete, clients, mut closed_connections } = announce;
+        let mut table = self.lock();
+        if !complete && !table.access_points.contains_key(&boot_id) {
+            return false;
+        }
+        let access_point = table.access_points.entry(boot_id).or_insert_with(|| AccessPoint {
+            heard: now,
+            sequence,
+            outbox: Vec::new(),
+            outbox_bytes: 0,
+            wake: Arc::default(),
+        });
+        if sequence < access_point.sequence {
+            return true;
+        }
+        (access_point.heard, access_point.sequence) = (now, sequence);
+        if complete {
+            let open: BTreeSet<u64> = clients.iter().map(|client| client.connection).collect();
+            closed_connections = table.connections_of(boot_id);
+            closed_connections.retain(|connection| !open.contains(connection));
+        }
+        let mut changed = BTreeSet::new();
+        for connection in closed_connections {
+            table.replace((boot_id, connection), None, &mut changed);
+        }
+        for client in clients {
+            let id = (boot_id, client.connection);
+            if table.clients.len() < max || table.clients.contains_key(&id) {
+                table.replace(id, Some(client), &mut changed);
+            }
+        }
+        table.notify(changed);
+        self.changes.send_replace(());
+        true
+    }
+
+    /// Forgets the clients of access points that have timed out.
+    pub(crate) fn expire(&self, now: Instant) {
+        let mut table = self.lock();
+        let dead = table.access_points.extract_if(|_, access_point| {
+            now.saturating_duration_since(access_point.heard) >= ACCESS_POINT_TIMEOUT
+        });
+        let dead: Vec<u64> = dead.map(|(boot_id, _)| boot_id).collect();
+        let mut changed = BTreeSet::new();
+        for boot_id in dead {
+            for connection in table.connections_of(boot_id) {
+                table.replace((boot_id, connection), None, &mut changed);
+            }
+        }
+        table.notify(changed);
+    }
+
+    /// Forgets everything, and wakes the access points that wait.
+    pub(crate) fn clear(&self) {
+        for access_point in std::mem::take(&mut *self.lock()).access_points.into_values() {
+            access_point.wake.notify_one();
+        }
+    }
+
+    /// The pushes for an access point, once there are any, or none at `until`. `None` if it is
+    /// unknown.
+    pub(crate) async fn pushes(&self, boot_id: u64, until: Instant) -> Option<Vec<Push>> {
+        loop {
+            let wake = {
+                let mut table = self.lock();
+                let access_point = table.access_points.get_mut(&boot_id)?;
+                access_point.heard = Instant::now();
+                if !access_point.outbox.is_empty() || access_point.heard >= until {
+                    access_point.outbox_bytes = 0;
+                    return Some(std::mem::take(&mut access_point.outbox));
+                }
+                Arc::clone(&access_point.wake)
+            };
+            // The next round sees that the time is over.
+            let _ = timeout_at(until.into(), wake.notified()).await;
+        }
+    }
+
+    /// Sends something to a client and waits for the outcome. `None` if it did not arrive in time.
+    pub(crate) async fn ask(
+        &self,
+        to: ConnectionId,
+        content: Content,
+        until: Instant,
+    ) -> Option<Frame> {
+        // Random, so that a response to an earlier leader matches nothing.
+        let id = rand::random::<u64>().max(1);
+        let (sender, response) = oneshot::channel();
+        {
+            let mut table = self.lock();
+            table.push(to, id, content)?;
+            table.awaited.retain(|_, waiting| !waiting.is_closed());
+            table.awaited.insert(id, sender);
+        }
+        timeout_at(until.into(), response).await.ok()?.ok()?
+    }
+
+    /// An access point reports the outcome of a push.
+    pub(crate) fn relayed(&self, relayed: Relayed) {
+        if let Some(waiting) = self.lock().awaited.remove(&relayed.id) {
+            // The caller may have given up.
+            let _ = waiting.send(relayed.response);
+        }
+    }
+
+    /// The connections of a consumer group's members. A client may have several.
+    pub(crate) fn consumers(&self, group: &str) -> Vec<Arc<Client>> {
+        self.lock().members(group).cloned().collect()
+    }
+
+    /// The connections whose clients match. Looks at all of them.
+    pub(crate) fn find(
+        &self,
+        wanted: impl Fn(&Client) -> bool,
+    ) -> Vec<(ConnectionId, Arc<Client>)> {
+        let table = self.lock();
+        let found = table.clients.iter().filter(|(_, client)| wanted(client));
+        found.map(|(id, client)| (*id, Arc::clone(client))).collect()
+    }
+
+    /// The newest subscription of a group's members to a topic.
+    pub(crate) fn subscription(&self, group: &str, topic: &str) -> Option<Subscription> {
+        let table = self.lock();
+        let consumers = table.members(group).filter_map(|client| consumer(client, group));
+        let all = consumers.flat_map(|consumer| &consumer.subscriptions);
+        all.filter(|to| to.topic == topic).max_by_key(|to| to.version).cloned()
+    }
+}
+
+/// What a client said of itself as a member of a group.
+pub(crate) fn consumer<'a>(client: &'a Client, group: &str) -> Option<&'a Consumer> {
+    client.consumers.iter().find(|consumer| consumer.group == group)
+}
+
+impl Table {
+    fn members(&self, group: &str) -> impl Iterator<Item = &Arc<Client>> {
+        self.members.get(group).into_iter().flatten().map(|id| &self.clients[id])
+    }
+
+    fn connections_of(&self, boot_id: u64) -> Vec<u64> {
+        self.clients.range((boot_id, 0)..=(boot_id, u64::MAX)).map(|(id, _)| id.1).collect()
+    }
+
+    /// Adds to `changed` the groups that the connection joined or left, or in which its topics
+    /// changed. Not those with only a new subscription version: a rebalance raises that.
+    fn replace(&mut self, id: ConnectionId, new: Option<Client>, changed: &mut BTreeSet<String>) {
+        let shape = |client: Option<&Client>| -> BTreeSet<(String, BTreeSet<String>)> {
+            let topics =
+                |of: &Consumer| of.subscriptions.iter().map(|to| to.topic.clone()).collect();
+            let consumers = client.into_iter().flat_map(|client| &client.consumers);
+            consumers.map(|consumer| (consumer.group.clone(), topics(consumer))).collect()
+        };
+        let (before, after) = (shape(self.clients.remove(&id).as_deref()), shape(new.as_ref()));
+        for (group, _) in &before {
+            if let Some(members) = self.members.get_mut(group) {
+                members.remove(&id);
+                if members.is_empty() {
+                    self.members.remove(group);
+                }
+            }
+        }
+        for (group, _) in &after {
+            self.members.entry(group.clone()).or_default().insert(id);
+        }
+        self.clients.extend(new.map(|client| (id, Arc::new(client))));
+        changed.extend(before.symmetric_difference(&after).map(|(group, _)| group.clone()));
+    }
+
+    fn notify(&mut self, groups: BTreeSet<String>) {
+        for group in groups {
+            for member in self.members.get(&group).cloned().unwrap_or_default() {
+                // Without it the client rebalances within 20 s anyway.
+                self.push(member, 0, Content::GroupChanged(group.clone()));
+            }
+        }
+    }
+
+    /// `None` if there is no room, or no such access point.
+    fn push(
+        &mut self,
+        (boot_id, connection): ConnectionId,
+        id: u64,
+        content: Content,
+    ) -> Option<()> {
+        let access_point = self.access_points.get_mut(&boot_id)?;
+        if access_point.outbox.len() >= OUTBOX_PUSHES || access_point.outbox_bytes >= OUTBOX_BYTES {
+            return None;
+        }
+        access_point.outbox_bytes += content.encoded_len();
+        access_point.outbox.push(Push { connection, id, content: Some(content) });
+        access_point.wake.notify_one();
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(connection: u64, version: i64) -> Client {
+        let subscriptions = vec![Subscription { topic: "t".into(), filter: None, version }];
+        let consumers = vec![Consumer { group: "g".into(), subscriptions, ..Consumer::default() }];
+        Client { connection, consumers, ..Client::default() }
+    }
+
+    fn announce(boot_id: u64, sequence: u64, complete: bool, clients: &[Client]) -> Announce {
+        Announce { boot_id, sequence, complete, clients: clients.to_vec(), ..Announce::default() }
+    }
+
+    #[tokio::test]
+    async fn members_hear_of_joins_and_departures_but_not_of_new_versions() {
+        let (all, now) = (ClassicClients::default(), Instant::now());
+        let notified = async |boot_id| all.pushes(boot_id, now).await.map(|pushes| pushes.len());
+        assert!(!all.announce(announce(1, 1, false, &[member(1, 5)]), 9, now));
+        assert_eq!(notified(1).await, None);
+        assert!(all.announce(announce(1, 2, true, &[member(1, 5)]), 9, now));
+        assert!(all.announce(announce(2, 1, true, &[member(1, 6)]), 9, now));
+        assert_eq!((notified(1).await, notified(2).await), (Some(2), Some(1)));
+
+        all.announce(announce(1, 4, false, &[member(1, 7)]), 9, now);
+        all.announce(announce(1, 3, true, &[]), 9, now);
+        assert_eq!(all.subscription("g", "t").map(|to| to.version), Some(7));
+        assert_eq!(notified(2).await, Some(0));
+
+        let later = Instant::now() + ACCESS_POINT_TIMEOUT;
+        all.announce(announce(2, 2, false, &[]), 9, later);
+        all.expire(later);
+        assert_eq!((all.consumers("g").len(), notified(2).await), (1, Some(1)));
+    }
+}

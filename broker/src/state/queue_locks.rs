@@ -1,0 +1,91 @@
+//! Which orderly consumer may consume a queue. Deleting a topic or group frees no lock: its holder
+//! may still be working.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::{ClientId, ConsumerGroup, Queue, Timestamp};
+
+use super::digest::Fold;
+use super::{At, State, limits};
+use crate::command::{Outcome, QueueLocks};
+use crate::kv::queue_lock::{self, Lock, Locked};
+use crate::kv::{self, Kv};
+
+#[derive(Debug, Default)]
+pub(super) struct Locks {
+    held: BTreeMap<Locked, Lock>,
+    by_expiry: BTreeSet<(Timestamp, Locked)>,
+}
+
+impl Locks {
+    pub(super) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+        let mut locks = Self::default();
+        queue_lock::load(kv, |locked, lock| locks.insert(locked, lock))?;
+        Ok(locks)
+    }
+
+    pub(super) fn fold(&self, fold: Fold) -> Fold {
+        self.held.iter().fold(fold, |fold, ((group, queue), lock)| {
+            let names = [group.as_str(), queue.topic.as_str(), lock.client.as_str()];
+            let fold = names.iter().fold(fold, |fold, name| fold.bytes(name.as_bytes()));
+            fold.word(queue.id.0.into()).word(lock.until.0)
+        })
+    }
+
+    fn insert(&mut self, locked: Locked, lock: Lock) {
+        self.remove(&locked);
+        self.by_expiry.insert((lock.until, locked.clone()));
+        self.held.insert(locked, lock);
+    }
+
+    fn remove(&mut self, locked: &Locked) {
+        if let Some((locked, lock)) = self.held.remove_entry(locked) {
+            self.by_expiry.remove(&(lock.until, locked));
+        }
+    }
+}
+
+impl State {
+    /// The client whose lock on a queue lasts beyond the current log time.
+    #[must_use]
+    pub fn lock_holder(&self, group: &ConsumerGroup, queue: &Queue) -> Option<&ClientId> {
+        let lock = self.locks.held.get(&(group.clone(), queue.clone()))?;
+        (lock.until > self.stamp).then_some(&lock.client)
+    }
+
+    pub(super) fn lock_queues(&mut self, at: At, c: QueueLocks) -> Outcome {
+        while let Some((until, locked)) = self.locks.by_expiry.first().cloned()
+            && until <= at.stamp
+        {
+            self.unlock(&locked);
+        }
+        let lock = Lock { until: at.stamp.plus(limits::QUEUE_LOCK), client: c.client };
+        for queue in c.queues {
+            let locked = (c.group.clone(), queue);
+            let granted = match self.locks.held.get(&locked) {
+                Some(held) => held.client == lock.client,
+                None => self.locks.held.len() < limits::QUEUE_LOCKS,
+            };
+            if granted {
+                queue_lock::put(&mut self.change.batch, &locked, &lock);
+                self.locks.insert(locked, lock.clone());
+            }
+        }
+        Outcome::Done
+    }
+
+    pub(super) fn unlock_queues(&mut self, c: QueueLocks) -> Outcome {
+        for queue in c.queues {
+            let locked = (c.group.clone(), queue);
+            if self.locks.held.get(&locked).is_some_and(|held| held.client == c.client) {
+                self.unlock(&locked);
+            }
+        }
+        Outcome::Done
+    }
+
+    fn unlock(&mut self, locked: &Locked) {
+        self.locks.remove(locked);
+        queue_lock::delete(&mut self.change.batch, locked);
+    }
+}

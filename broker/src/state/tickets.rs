@@ -1,0 +1,35 @@
+//! Tickets: how classic clients name queue entries.
+
+use proto::remoting::{EntryTicket, Ticket};
+use proto::{Queue, QueueId, QueueOffset, Topic};
+
+use super::State;
+use crate::kv::TopicId;
+
+impl State {
+    /// Makes tickets for the entries of a queue. Those of a deleted topic name nothing.
+    pub(crate) fn tickets(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+    ) -> impl Fn(QueueOffset) -> u64 + use<> {
+        let id = self.topics.id(topic);
+        move |offset| {
+            id.map_or(0, |id| Ticket::Entry(EntryTicket::new(id.0, queue, offset)).to_bits())
+        }
+    }
+
+    /// The retained entries that a ticket may name. More than one only in a broker group that has
+    /// had 16,384 topics, or in a topic of more than 8,192 queues.
+    pub(crate) fn entries_of(&self, ticket: EntryTicket) -> Vec<(Queue, QueueOffset)> {
+        let ids = ticket.topic_ids(self.topics.next_id().0);
+        let topics = ids.filter_map(|id| self.topics.find_id(TopicId(id)));
+        let entries = topics.flat_map(|topic| {
+            ticket.queues(topic.readable()).filter_map(move |id| {
+                let offset = ticket.offset(&topic.offsets(id)?)?;
+                Some((Queue { topic: topic.name().clone(), id }, offset))
+            })
+        });
+        entries.collect()
+    }
+}
