@@ -182,7 +182,7 @@ fn build_java(sources: &Path, directory: PathBuf) -> PathBuf {
     directory
 }
 
-fn build_go(sources: &Path, directory: PathBuf) -> PathBuf {
+pub(crate) fn build_go(sources: &Path, directory: PathBuf) -> PathBuf {
     fs::create_dir_all(&directory).expect("a directory for the Go client");
     let mut build = Command::new("go");
     build.args(["build", "-o"]).arg(directory.join("client")).arg(".").current_dir(sources);

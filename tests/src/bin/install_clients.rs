@@ -4,4 +4,5 @@ fn main() {
     for language in tests::official::LANGUAGES {
         language.installed();
     }
+    let _ = tests::classic::install(tests::classic::CURRENT);
 }

@@ -41,6 +41,7 @@ mod ordered_clients;
 mod pressure;
 mod pull;
 mod random_faults;
+mod remoting;
 mod retention;
 mod retries;
 mod sdk;

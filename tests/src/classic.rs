@@ -1,0 +1,187 @@
+//! Classic clients: Apache's Java client with our scenarios, and a connection that sends single
+//! frames.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use base64::Engine as _;
+use bytes::BytesMut;
+use hmac::{KeyInit as _, Mac as _};
+use proto::remoting::{Frame, signature};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::binaries;
+use crate::process::run_to_end;
+use crate::scratch::Scratch;
+
+/// The client version of `make test`.
+pub const CURRENT: &str = "5.5.0";
+/// The scenarios that every client version runs, on a cluster that creates topics on use.
+pub const SCENARIOS: [&str; 15] = [
+    "transactions",
+    "rebalance",
+    "reset",
+    "retries",
+    "delays",
+    "timestamp",
+    "sends",
+    "creation",
+    "reply",
+    "trace",
+    "filters",
+    "seek",
+    "pull",
+    "broadcast",
+    "orderly",
+];
+/// Those that need version 5.
+pub const SCENARIOS_OF_5: [&str; 3] = ["tools", "recall", "compression"];
+
+const SCENARIOS_TIMEOUT: Duration = Duration::from_secs(400);
+/// Above the server's 3 s, so that no response by then means none at all.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Builds the scenarios against this version of the client, and returns their class path.
+///
+/// # Panics
+/// When Maven fails.
+#[must_use]
+pub fn install(version: &str) -> String {
+    static BUILT: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    let out = binaries::target().join(format!("clients/classic-java-{version}"));
+    let mut built = BUILT.lock().expect("no other installation failed");
+    if !built.iter().any(|known| known == version) {
+        let mut maven = Command::new("mvn");
+        maven.current_dir(binaries::repository().join("tests/clients/classic-java"));
+        maven.args([format!("-Dout={}", out.display()), format!("-Drocketmq.version={version}")]);
+        let output = maven.args(["-q", "-B", "compile", "dependency:copy-dependencies"]).output();
+        let output = output.expect("a JDK of 17 or later and maven are needed");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+        built.push(version.to_owned());
+    }
+    format!("{0}/classes:{0}/dependency/*", out.display())
+}
+
+/// Builds the program of the Go client, and returns its path.
+#[must_use]
+pub fn install_go() -> PathBuf {
+    let sources = binaries::repository().join("tests/clients/classic-go");
+    crate::official::build_go(&sources, binaries::target().join("clients/classic-go"))
+        .join("client")
+}
+
+/// Runs scenarios, with these Java system properties.
+///
+/// # Panics
+/// When one fails.
+pub async fn run(class_path: &str, name_server: &str, properties: &[&str], scenarios: &[&str]) {
+    let home = Scratch::new();
+    let own = format!("user.home={}", home.path().display());
+    let properties = properties.iter().copied().chain([own.as_str()]);
+    let properties: Vec<String> = properties.map(|property| format!("-D{property}")).collect();
+    let mut arguments = vec!["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", class_path];
+    arguments.extend(properties.iter().map(String::as_str));
+    arguments.extend(["Scenarios", name_server]);
+    arguments.extend(scenarios);
+    let (status, output) =
+        run_to_end(Path::new("java"), &arguments, home.path(), SCENARIOS_TIMEOUT).await;
+    let passed = output.lines().filter(|line| line.starts_with("ok ")).collect::<Vec<_>>();
+    assert!(status.success() && passed.len() == scenarios.len(), "{output}");
+    eprintln!("{}", passed.join("\n"));
+}
+
+/// One remoting connection.
+#[derive(Debug)]
+pub struct Connection {
+    stream: TcpStream,
+    input: BytesMut,
+    opaque: i32,
+    /// Access key and secret key.
+    user: Option<(String, String)>,
+}
+
+impl Connection {
+    /// # Panics
+    /// When nothing listens there.
+    pub async fn open(address: SocketAddr) -> Self {
+        let stream = TcpStream::connect(address).await.expect("a connection");
+        stream.set_nodelay(true).expect("a socket option");
+        Self { stream, input: BytesMut::new(), opaque: 0, user: None }
+    }
+
+    #[must_use]
+    pub fn signing(self, access_key: &str, secret_key: &str) -> Self {
+        Self { user: Some((access_key.to_owned(), secret_key.to_owned())), ..self }
+    }
+
+    /// # Panics
+    /// When the connection is broken.
+    pub async fn write(&mut self, bytes: &[u8]) {
+        self.stream.write_all(bytes).await.expect("an open connection");
+    }
+
+    /// Sends a request without waiting, and returns its `opaque`.
+    ///
+    /// # Panics
+    /// When it is too large.
+    pub async fn send(&mut self, mut request: Frame) -> i32 {
+        if let Some((access_key, secret_key)) = &self.user {
+            request = request.with(signature::ACCESS_KEY, access_key);
+            let mac = hmac::Hmac::<sha1::Sha1>::new_from_slice(secret_key.as_bytes());
+            let mac = mac.expect("any key").chain_update(signature::content(&request).concat());
+            let code =
+                base64::engine::general_purpose::STANDARD.encode(mac.finalize().into_bytes());
+            request = request.with(signature::SIGNATURE, code);
+        }
+        self.opaque += 1;
+        request.opaque = self.opaque;
+        self.write(&[&request.encode_head().expect("a frame")[..], &request.body].concat()).await;
+        self.opaque
+    }
+
+    /// The next frame from the server; `None` if it closes the connection instead.
+    ///
+    /// # Panics
+    /// When it sends something else.
+    pub async fn next(&mut self) -> Option<Frame> {
+        loop {
+            if let Some(frame) = Frame::decode(&mut self.input).expect("a frame") {
+                return Some(frame);
+            }
+            self.stream.read_buf(&mut self.input).await.ok().filter(|bytes| *bytes > 0)?;
+        }
+    }
+
+    /// The response to a request; `None` if there is none. Other frames are skipped.
+    pub async fn try_call(&mut self, request: Frame) -> Option<Frame> {
+        let opaque = self.send(request).await;
+        let response = async {
+            loop {
+                let frame = self.next().await?;
+                if frame.is_response() && frame.opaque == opaque {
+                    return Some(frame);
+                }
+            }
+        };
+        tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok()?
+    }
+
+    /// # Panics
+    /// When there is no response.
+    pub async fn call(&mut self, request: Frame) -> Frame {
+        let code = request.code;
+        self.try_call(request).await.unwrap_or_else(|| panic!("no response to request {code}"))
+    }
+
+    /// # Panics
+    /// Unless the request succeeds.
+    pub async fn ok(&mut self, request: Frame) -> Frame {
+        let (code, response) = (request.code, self.call(request).await);
+        assert_eq!(response.code, 0, "request {code}: {}", response.remark);
+        response
+    }
+}

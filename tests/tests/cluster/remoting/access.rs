@@ -1,0 +1,145 @@
+//! Remoting is no way around `auth.mode` or `admin.secret_file`.
+
+use futures::future::join_all;
+use proto::remoting::Frame;
+use serde_json::json;
+use tests::Cluster;
+use tests::classic::Connection;
+use tests::cluster::ELECTION;
+use tests::eventually;
+use tests::security::{Secured, secret_key};
+
+use super::{
+    GROUP, TOPIC, commit, committed, heartbeat, locks, of_queue, pull, put_topic, send, send_back,
+    ticket, until_served,
+};
+
+const NOT_SUPPORTED: i32 = 3;
+const NO_PERMISSION: i32 = 16;
+
+/// A request with everything that any handler needs before it can tell the permissions.
+fn complete(code: i32) -> Frame {
+    let body = json!({
+        "clientID": "c", "clientId": "c", "consumerGroup": GROUP, "groupName": GROUP,
+        "subject": "User:ann", "policies": [],
+    });
+    let fields = [
+        ("b", TOPIC),
+        ("group", GROUP),
+        ("groupName", GROUP),
+        ("clientId", "c"),
+        ("username", "ann"),
+        ("subject", "User:ann"),
+    ];
+    fields
+        .into_iter()
+        .fold(of_queue(code), |frame, (name, value)| frame.with(name, value))
+        .with("timestamp", 1)
+        .with_body(body.to_string())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_request_needs_a_user_with_its_permissions() {
+    let secured = Secured::start(Cluster::of(1), &[]).await;
+    secured.admin(&format!("updateTopic -c DefaultCluster -t {TOPIC} -w 1")).await;
+    secured.user("ann", &["Topic:orders", "Group:billing"]).await;
+    secured.user("bob", &["Topic:other", "Group:billing"]).await;
+    for address in secured.cluster.access_points() {
+        let open = async |user: &str, key: &str| Connection::open(address).await.signing(user, key);
+        let (mut ann, mut bob) =
+            (open("ann", &secret_key("ann")).await, open("bob", &secret_key("bob")).await);
+        until_served(&mut ann).await;
+        eventually("bob is known", ELECTION, async || match bob.call(Frame::new(106)).await {
+            response if response.code == 0 => Ok(()),
+            response => Err(response.remark),
+        })
+        .await;
+
+        for mut stranger in [Connection::open(address).await, open("ann", "wrong").await] {
+            let mut refused = 0;
+            for code in (0..500).chain(3000..3020) {
+                let response = stranger.call(complete(code)).await;
+                assert!(
+                    [NOT_SUPPORTED, NO_PERMISSION].contains(&response.code),
+                    "{code}: {response:?}"
+                );
+                refused += usize::from(response.code == NO_PERMISSION);
+            }
+            assert!(refused > 50, "{refused}");
+        }
+
+        let sent = ann.ok(send(TOPIC, "x")).await;
+        let half = ann
+            .ok(send(TOPIC, "x")
+                .with("i", "UNIQ_KEY\u{1}ID\u{2}TRAN_MSG\u{1}true\u{2}PGROUP\u{1}p"))
+            .await;
+        let end = Frame::new(37)
+            .with("commitLogOffset", ticket(&half))
+            .with("msgId", "ID")
+            .with("commitOrRollback", 8);
+        let requests = [
+            send(TOPIC, "x"),
+            pull(0),
+            of_queue(14),
+            commit(1),
+            locks(41, "c"),
+            send_back(ticket(&sent)),
+            Frame::new(33).with("offset", ticket(&sent)),
+            of_queue(105),
+            of_queue(202),
+            put_topic(TOPIC),
+            end,
+        ];
+        for request in requests {
+            assert_eq!(bob.call(request.clone()).await.code, NO_PERMISSION, "{request:?}");
+            ann.ok(request).await;
+        }
+        assert_eq!(
+            ann.call(complete(3001).with_body(r#"{"password":"p"}"#)).await.code,
+            NO_PERMISSION
+        );
+        // The group's permission covers its retry topic.
+        assert_eq!(
+            bob.ok(of_queue(14).with("topic", "%RETRY%billing")).await.fields["offset"],
+            "0"
+        );
+    }
+    secured.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_an_admin_secret_tools_change_nothing() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let secret = dir.path().join("secret").display().to_string();
+    std::fs::write(&secret, "what our operators share").expect("a file");
+    let cluster = Cluster::of(1).set("admin.secret_file", &secret).start().await;
+    let create = format!("updateTopic -c DefaultCluster -t {TOPIC} -w 1 --secret-file {secret}");
+    tests::mqadmin::json(&cluster, &cluster.nameservers[0].address.to_string(), &create).await;
+    let mut client = Connection::open(cluster.nameservers[0].address).await;
+    until_served(&mut client).await;
+    client.ok(send(TOPIC, "x")).await;
+    client.ok(commit(1)).await;
+
+    join_all(cluster.access_points().into_iter().map(async |address| {
+        let mut tool = Connection::open(address).await;
+        for request in [
+            put_topic("more"),
+            complete(200),
+            complete(207),
+            complete(215),
+            complete(222),
+            commit(0),
+        ] {
+            let response = tool.call(request.clone()).await;
+            assert!(
+                response.code != 0 && response.remark.contains("secret"),
+                "{request:?}: {response:?}"
+            );
+        }
+        assert!(tool.ok(Frame::new(206)).await.body.len() > TOPIC.len());
+    }))
+    .await;
+    client.ok(heartbeat("c")).await;
+    assert_eq!(committed(&mut client).await, "1");
+    cluster.finish().await;
+}

@@ -1,0 +1,83 @@
+//! The classic remoting protocol: Apache's Java client, and single frames for what it cannot show.
+
+mod access;
+mod failover;
+mod frames;
+mod java;
+mod routes;
+
+use proto::remoting::Frame;
+use serde_json::{Value, json};
+use tests::classic::Connection;
+use tests::cluster::ELECTION;
+use tests::eventually;
+
+const TOPIC: &str = "orders";
+const GROUP: &str = "billing";
+
+fn send(topic: &str, body: &str) -> Frame {
+    Frame::new(310)
+        .with("b", topic)
+        .with("e", 0)
+        .with("i", "UNIQ_KEY\u{1}ID")
+        .with_body(body.to_owned())
+}
+
+fn of_queue(code: i32) -> Frame {
+    Frame::new(code).with("consumerGroup", GROUP).with("topic", TOPIC).with("queueId", 0)
+}
+
+/// With its subscription, and without waiting.
+fn pull(offset: u64) -> Frame {
+    of_queue(11).with("queueOffset", offset).with("maxMsgNums", 1000).with("sysFlag", 4)
+}
+
+fn commit(offset: u64) -> Frame {
+    of_queue(15).with("commitOffset", offset)
+}
+
+fn heartbeat(client: &str) -> Frame {
+    let subscriptions = json!([{ "topic": TOPIC, "subString": "*", "subVersion": 5 }]);
+    let consumers = json!([{ "groupName": GROUP, "subscriptionDataSet": subscriptions }]);
+    Frame::new(34)
+        .with_body(json!({ "clientID": client, "consumerDataSet": consumers }).to_string())
+}
+
+fn locks(code: i32, client: &str) -> Frame {
+    let queues = json!([{ "topic": TOPIC, "brokerName": "broker-a", "queueId": 0 }]);
+    let body = json!({ "consumerGroup": GROUP, "clientId": client, "mqSet": queues });
+    Frame::new(code).with_body(body.to_string())
+}
+
+fn send_back(ticket: u64) -> Frame {
+    Frame::new(36)
+        .with("group", GROUP)
+        .with("offset", ticket)
+        .with("originMsgId", "ID")
+        .with("delayLevel", -1)
+}
+
+fn put_topic(name: &str) -> Frame {
+    Frame::new(17).with("topic", name).with("writeQueueNums", 1).with("perm", 6)
+}
+
+fn body(response: &Frame) -> Value {
+    serde_json::from_slice(&response.body).expect("JSON")
+}
+
+fn ticket(sent: &Frame) -> u64 {
+    proto::remoting::Ticket::bits_in(&sent.fields["msgId"]).expect("an offset message id")
+}
+
+async fn committed(connection: &mut Connection) -> String {
+    connection.ok(of_queue(14)).await.fields["offset"].clone()
+}
+
+/// Waits until the group serves classic clients and has the topic.
+async fn until_served(connection: &mut Connection) {
+    eventually("classic clients are served", ELECTION, async || {
+        let response = connection.call(of_queue(30)).await;
+        if response.code == 0 { Ok(()) } else { Err(response.remark) }
+    })
+    .await;
+}

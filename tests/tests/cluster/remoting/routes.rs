@@ -1,0 +1,60 @@
+//! What routes and listings tell classic clients and operators.
+
+use std::net::SocketAddr;
+
+use proto::remoting::Frame;
+use serde_json::{Value, json};
+use tests::classic::Connection;
+use tests::cluster::ELECTION;
+use tests::{Cluster, eventually, mqadmin};
+
+use super::{TOPIC, body, heartbeat, send, until_served};
+
+async fn until_route(at: SocketAddr, part: &str, expected: &Value) {
+    eventually("the route is as expected", ELECTION, async || {
+        let route = Connection::open(at).await.call(Frame::new(105).with("topic", TOPIC)).await;
+        let found = route.code == 0 && body(&route).pointer(part) == Some(expected);
+        if found { Ok(()) } else { Err(format!("{route:?}")) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn id_0_is_the_leader_or_the_access_point() {
+    const ADDRESSES: &str = "/brokerDatas/0/brokerAddrs";
+    // Brokers get this setting, and the NameServer has the default.
+    let cluster = Cluster::of(3).set("remoting.route", "access-point").start().await;
+    cluster.topic(TOPIC, 1).await;
+    let (leader, _) = cluster.leader().await;
+    let mut expected = json!({ "0": leader.addresses.client.to_string() });
+    for follower in cluster.followers().await {
+        let address = follower.addresses.client;
+        expected[follower.id.to_string()] = address.to_string().into();
+        until_route(address, ADDRESSES, &json!({ "0": address.to_string() })).await;
+    }
+    until_route(cluster.nameservers[0].address, ADDRESSES, &expected).await;
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_vip_port_serves_a_client_that_mqadmin_lists_and_whose_topic_shrinks() {
+    let cluster = Cluster::of(1).set("remoting.vip", "true").start().await;
+    cluster.topic(TOPIC, 2).await;
+    let mut vip = cluster.nodes[0].addresses.client;
+    vip.set_port(vip.port() - 2);
+    let mut client = Connection::open(vip).await;
+    until_served(&mut client).await;
+    client.ok(heartbeat("classic-one")).await;
+    let name_server = cluster.nameservers[0].address;
+    let listed =
+        mqadmin::json(&cluster, &name_server.to_string(), "consumerConnection -g billing").await;
+    assert!(listed.to_string().contains("classic-one"), "{listed}");
+
+    // The second queue takes no more messages, but must still be read.
+    client.ok(send(TOPIC, "x").with("e", 1)).await;
+    client.ok(super::commit(0).with("queueId", 1)).await;
+    client.ok(super::put_topic(TOPIC)).await;
+    until_route(name_server, "/queueDatas/0/writeQueueNums", &json!(1)).await;
+    until_route(name_server, "/queueDatas/0/readQueueNums", &json!(2)).await;
+    cluster.finish().await;
+}
