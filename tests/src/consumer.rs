@@ -247,18 +247,17 @@ impl Consumer {
         let start = Instant::now();
         let mut last_failure = None;
         loop {
-            let missing = self.ledger.missing(&self.group);
-            let poll =
-                if missing.is_empty() { Duration::from_secs(5) } else { Duration::from_secs(6) };
+            let complete = self.ledger.received_all(&self.group);
+            let poll = if complete { Duration::from_secs(5) } else { Duration::from_secs(6) };
             assert!(
                 start.elapsed() < budget,
                 "{} misses {} messages after {budget:?}, the first is {:?}; last failure: {last_failure:?}",
                 self.group,
-                missing.len(),
-                missing.first()
+                self.ledger.missing(&self.group).len(),
+                self.ledger.missing(&self.group).first()
             );
             match self.receive(BATCH, INVISIBLE, poll).await {
-                Ok(deliveries) if deliveries.is_empty() && missing.is_empty() => return,
+                Ok(deliveries) if deliveries.is_empty() && complete => return,
                 Ok(deliveries) => self.ack_all(&deliveries, start + budget).await,
                 Err(failure) => {
                     last_failure = Some(failure);

@@ -84,6 +84,15 @@ impl Ledger {
         }
     }
 
+    /// Whether [`Ledger::missing`] is empty. Takes constant time while a backlog remains.
+    pub(crate) fn received_all(&self, group: &str) -> bool {
+        let book = self.book();
+        match book.received.get(group) {
+            Some(received) => book.acknowledged.is_subset(received),
+            None => book.acknowledged.is_empty(),
+        }
+    }
+
     /// Judges what happened so far; `complete` names the groups that read to the end.
     #[must_use]
     pub fn verdict(&self, complete: &[&str]) -> Verdict {
