@@ -1,0 +1,111 @@
+"""The processes and files of one system under test."""
+
+import shutil
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+HOST = "127.0.0.1"
+REPLICAS = range(3)
+# In addresses, the node that is no replica.
+NAME_SERVER = 3
+FIRST_PORT = 21000
+PORTS_PER_NODE = 20
+START_TIMEOUT_SECONDS = 180
+
+
+class Failed(Exception):
+    """A system or its client did not do what was asked."""
+
+
+class Cluster:
+    """Keeps data in a temporary directory under `work`, and logs in `work/logs/NAME`."""
+
+    def __init__(self, name: str, work: Path) -> None:
+        self.logs = work / "logs" / name
+        shutil.rmtree(self.logs, ignore_errors=True)
+        self.logs.mkdir(parents=True)
+        self.directory = Path(tempfile.mkdtemp(prefix=f"data-{name}-", dir=work))
+        self.hosts = self.file("hosts", f"{HOST} localhost {socket.gethostname()}\n")
+        self.servers: list[int] = []
+        self.replicas: list[int] = []
+        self._processes: list[subprocess.Popen[str]] = []
+
+    def close(self) -> None:
+        for process in self._processes:
+            process.kill()
+            process.wait()
+        shutil.rmtree(self.directory)
+
+    def port(self, node: int, use: int = 0) -> int:
+        return FIRST_PORT + PORTS_PER_NODE * node + use
+
+    def address(self, node: int, use: int = 0) -> str:
+        return f"{HOST}:{self.port(node, use)}"
+
+    def file(self, name: str, text: str) -> Path:
+        path = self.directory / name
+        path.write_text(text)
+        return path
+
+    def properties(self, name: str, settings: Mapping[str, object]) -> Path:
+        return self.file(name, "".join(f"{key}={value}\n" for key, value in settings.items()))
+
+    def java(self, name: str, class_path: str) -> list[object]:
+        """The start of a JVM's command line."""
+        opened = ("java.nio", "sun.nio.ch", "jdk.internal.ref")
+        return [
+            "java",
+            *(f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in opened),
+            # A compiler thread that ends takes its CPU time out of the measurement.
+            "-XX:-UseDynamicNumberOfCompilerThreads",
+            "-XX:-UsePerfData",
+            f"-Duser.home={self.logs / name}",
+            f"-Djava.io.tmpdir={self.directory}",
+            f"-Djdk.net.hosts.file={self.hosts}",
+            "-cp",
+            class_path,
+        ]
+
+    def spawn(self, name: str, command: Sequence[object], *, piped: bool) -> subprocess.Popen[str]:
+        with (self.logs / f"{name}.out").open("w") as log:
+            process = subprocess.Popen(
+                [str(word) for word in command],
+                cwd=self.directory,
+                text=True,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE if piped else log,
+                stderr=log,
+            )
+        self._processes.append(process)
+        return process
+
+    def start_server(self, name: str, command: Sequence[object]) -> None:
+        self.servers.append(self.spawn(name, command, piped=False).pid)
+
+    def start_replica(self, name: str, command: Sequence[object]) -> None:
+        self.start_server(name, command)
+        self.replicas.append(self.servers[-1])
+
+    def until(self, attempt: Callable[[], object]) -> None:
+        """Repeats `attempt` while it raises `Failed`."""
+        deadline = time.monotonic() + START_TIMEOUT_SECONDS
+        while all(process.poll() is None for process in self._processes):
+            try:
+                attempt()
+                return
+            except Failed:
+                if time.monotonic() > deadline:
+                    raise
+            time.sleep(0.5)
+        raise Failed("a process ended")
+
+    def await_line(self, name: str, text: str) -> None:
+        def logged() -> None:
+            if text not in (self.logs / f"{name}.out").read_text():
+                raise Failed(f"{name} did not log {text!r}")
+
+        self.until(logged)

@@ -1,0 +1,77 @@
+"""Apache RocketMQ in controller mode with SYNC_FLUSH, the controller inside the NameServer."""
+
+from pathlib import Path
+
+import install
+from client import Client
+from cluster import HOST, NAME_SERVER, REPLICAS, Cluster
+
+from . import Paths, System, install_remoting_client, remoting_client
+
+CONTROLLER = 1
+REPLICATION = 1
+
+
+def _install(work: Path) -> None:
+    install.build("rocketmq", work)
+    install_remoting_client(work)
+
+
+def start(cluster: Cluster, paths: Paths) -> Client:
+    def command(name: str, flags: str, main: str, settings: dict[str, object]) -> list[object]:
+        java = cluster.java(name, install.class_path("rocketmq", paths.work))
+        file = cluster.properties(f"{name}.conf", {"bindAddress": HOST, **settings})
+        home = f"ROCKETMQ_HOME={cluster.directory}"
+        return ["env", home, *java, *flags.split(), f"org.apache.rocketmq.{main}", "-c", file]
+
+    settings = _name_server(cluster)
+    flags = "-Xmx256m -XX:TieredStopAtLevel=1"
+    cluster.start_server("namesrv", command("namesrv", flags, "namesrv.NamesrvStartup", settings))
+    cluster.await_line("namesrv", "boot success")
+    for node in REPLICAS:
+        name, flags = f"node{node}", "-Xms1g -Xmx2g -XX:+UseG1GC"
+        cluster.start_replica(
+            name, command(name, flags, "broker.BrokerStartup", _broker(cluster, node))
+        )
+    for node in REPLICAS:
+        cluster.await_line(f"node{node}", "boot success")
+    return remoting_client(cluster, paths.work)
+
+
+def _name_server(cluster: Cluster) -> dict[str, object]:
+    return {
+        "listenPort": cluster.port(NAME_SERVER),
+        "enableControllerInNamesrv": "true",
+        "controllerDLegerGroup": "controller",
+        "controllerDLegerSelfId": "n0",
+        "controllerDLegerPeers": f"n0-{cluster.address(NAME_SERVER, CONTROLLER)}",
+        "controllerStorePath": cluster.directory / "controller",
+    }
+
+
+def _broker(cluster: Cluster, node: int) -> dict[str, object]:
+    return {
+        "brokerName": "broker-a",
+        "brokerIP1": HOST,
+        "brokerIP2": HOST,
+        "namesrvAddr": cluster.address(NAME_SERVER),
+        "listenPort": cluster.port(node),
+        "haListenPort": cluster.port(node, REPLICATION),
+        "storePathRootDir": cluster.directory / f"node{node}",
+        "enableControllerMode": "true",
+        "controllerAddr": cluster.address(NAME_SERVER, CONTROLLER),
+        "brokerId": -1,
+        "brokerRole": "SLAVE",
+        "flushDiskType": "SYNC_FLUSH",
+        "totalReplicas": 3,
+        "inSyncReplicas": 2,
+        "minInSyncReplicas": 2,
+        # Queue sends instead of refusing them after 200 ms.
+        "waitTimeMillsInSendQueue": 5000,
+        "osPageCacheBusyTimeOutMills": 5000,
+        # Serve pulls of more than 32 messages.
+        "maxTransferCountOnMessageInMemory": 256,
+    }
+
+
+SYSTEM = System("the master has fsynced, and one slave has it in memory", _install, start, 1.0)
