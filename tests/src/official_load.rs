@@ -1,5 +1,6 @@
 //! Official clients that send and receive while something happens to the cluster.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use jepsen::{Anomaly, History};
@@ -44,6 +45,23 @@ impl Load {
             let now = producer.of("sent").len();
             producer.has("sent", now + further, PATIENCE).await;
         }
+    }
+
+    /// Waits until the consumer has received everything that is acknowledged now. Retention by size
+    /// deletes unread messages too, so a test that fills the log must not outrun the consumer.
+    pub async fn catches_up(&self) {
+        let bodies =
+            |client: &Official, event| client.of(event).into_iter().filter_map(|it| it.body);
+        let sent: HashSet<String> =
+            self.producers.iter().flat_map(|it| bodies(it, "sent")).collect();
+        eventually("the consumer catches up", PATIENCE, async || {
+            let received = bodies(&self.consumer, "received").collect();
+            match sent.difference(&received).count() {
+                0 => Ok(()),
+                missing => Err(format!("{missing} missing")),
+            }
+        })
+        .await;
     }
 
     /// Ends the load: everything acknowledged arrives, and the replicas agree.

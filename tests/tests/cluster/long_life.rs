@@ -33,11 +33,14 @@ async fn metric(node: &Node, name: &str) -> f64 {
 }
 
 /// A follower is away for longer than the log reaches back, and comes back by a snapshot.
-async fn is_away_for_long(cluster: &Cluster, noise: &Producer) {
+async fn is_away_for_long(cluster: &Cluster, noise: &Producer, load: &Load) {
     let away = cluster.followers().await.remove(0);
     let last = away.status().await.expect("it runs").last;
     away.kill();
-    assert_eq!(noise.send(MUCH, 8).await, MUCH);
+    for _ in 0..MUCH / SOME {
+        assert_eq!(noise.send(SOME, 8).await, SOME);
+        load.catches_up().await;
+    }
     eventually("the log has dropped what it needs", CATCH_UP, async || {
         let (_, status) = cluster.leader().await;
         if status.purged > last { Ok(()) } else { Err(format!("{status}, needed {last:?}")) }
@@ -131,10 +134,11 @@ async fn official_clients_notice_nothing_of_a_long_life() {
     let unread = Arc::new(Ledger::new());
     let noise = Producer::new(&cluster.access_points(), "noise", &unread).with_bodies_of(BODY);
     let mut load = Load::on(&cluster, TOPIC).await;
-    is_away_for_long(&cluster, &noise).await;
+    is_away_for_long(&cluster, &noise, &load).await;
     load.goes_on(FURTHER).await;
     has_a_bad_disk(&cluster).await;
     load.goes_on(FURTHER).await;
+    load.catches_up().await;
     has_a_backlog(&cluster).await;
     load.goes_on(FURTHER).await;
     is_backed_up(&cluster).await;
