@@ -88,7 +88,7 @@ impl Pages for NodePages {
             committed: index(status.committed),
             last: index(status.last),
             long_polls: self.broker.waiting.len(),
-            clients: self.broker.clients().len(),
+            clients: self.broker.clients().len() + self.broker.classic.len(),
             send_bytes: self.broker.send_budget.used(),
             transactions: self.broker.view.unresolved(),
             timers: self.broker.view.timers_pending(),

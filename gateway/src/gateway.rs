@@ -2,7 +2,7 @@
 
 use std::{
     fmt,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{Arc, atomic::{AtomicU64, AtomicUsize, Ordering}},
 };
 
 use proto::{
@@ -30,6 +30,8 @@ pub(crate) struct Inner<L, D> {
     pub(crate) authorizer: Option<Arc<Authorizer>>,
     pub(crate) forwarder: Forwarder<L, D>,
     pub(crate) registry: Registry,
+    /// Registered connections of classic clients.
+    pub(crate) classic_clients: Arc<AtomicUsize>,
     pub(crate) answers: Arc<Answers>,
     pub(crate) topics: Learned,
     pub(crate) consumer_groups: ConsumerGroups,
@@ -60,6 +62,7 @@ impl<L: Local, D: Directory> Gateway<L, D> {
         let inner = Arc::new(Inner {
             authorizer: security.authorizer().cloned(),
             registry: Registry::new(config.clients_max),
+            classic_clients: Arc::default(),
             answers: Arc::new(Answers::new(config.boot_id)),
             config,
             forwarder: Forwarder {
@@ -106,7 +109,7 @@ impl<L: Local, D: Directory> Gateway<L, D> {
 
     /// Clients that this access point knows at the moment.
     pub fn clients(&self) -> usize {
-        self.inner.registry.lock().len()
+        self.inner.registry.lock().len() + self.inner.classic_clients.load(Ordering::Relaxed)
     }
 
     /// Counts what is sent on to other nodes.

@@ -1,6 +1,9 @@
 //! `raftmq.classic.v1`: what access points ask this leader on behalf of classic clients.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use gateway::{Caller, Miss, status::refusal};
 use proto::{
@@ -43,6 +46,9 @@ impl Edge {
             Some(Operation::Send(_)) => Some(Rpc::Send),
             Some(Operation::Pull(_)) => Some(Rpc::Pull),
             Some(Operation::Commit(_)) => Some(Rpc::UpdateOffset),
+            Some(Operation::Pop(_)) => Some(Rpc::Receive),
+            Some(Operation::Ack(_)) => Some(Rpc::Ack),
+            Some(Operation::ChangeInvisible(_)) => Some(Rpc::ChangeInvisible),
             Some(_) | None => None,
         };
         let response = match run(&self.broker, request, caller.deadline).await {
@@ -65,6 +71,18 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
         Operation::Pull(pull) => {
             let (group, queue) = (pull.group.parse()?, queue(pull.queue.as_ref())?);
             return broker.classic_pull(group, queue, pull, deadline).await;
+        }
+        Operation::Pop(pop) => response.messages = broker.classic_pop(pop, deadline).await?,
+        Operation::Ack(it) => {
+            let (group, topic) = (it.group.parse()?, it.topic.parse()?);
+            let results = broker.ack(group, topic, &[&it.receipt_handle], deadline).await?;
+            results.into_iter().collect::<Result<(), _>>()?;
+        }
+        Operation::ChangeInvisible(change) => {
+            let (it, invisible) =
+                (change.delivery.unwrap_or_default(), Duration::from_millis(change.invisible_ms));
+            let (group, topic) = (it.group.parse()?, it.topic.parse()?);
+            broker.change_invisible(group, topic, &it.receipt_handle, invisible, deadline).await?;
         }
         Operation::QueryOffset(query) => {
             let (group, queue) = (query.group.parse()?, queue(query.queue.as_ref())?);

@@ -55,6 +55,7 @@ pub(super) fn assemble(
     granted: &Granted,
     stamp: Option<Timestamp>,
     message: &EncodedMessage<'_>,
+    body: Body,
 ) -> Result<Packed, Malformed> {
     let handle = ReceiptHandle {
         broker: broker.settings.name.clone(),
@@ -70,7 +71,8 @@ pub(super) fn assemble(
         delivery_attempt: Some(i32::try_from(granted.attempt).unwrap_or(i32::MAX)),
         ..broker.place(granted.queue, granted.offset, stamp)
     };
-    pack(message, &poll.topic, known, (md5, Body::Decompressed))
+    let digest = if body == Body::AsSent { crc32 } else { md5 };
+    pack(message, &poll.topic, known, (digest, body))
 }
 
 impl Broker {
@@ -92,7 +94,12 @@ impl Broker {
             pack(&message, topic, self.place(queue, offset, Some(entry.visible)), (crc32, body))
         };
         let packed = filter.sift(&stored).and_then(|wanted| wanted.map(pack).transpose());
-        packed.map_err(|error| Error::unreadable(position, len, &error))
+        match packed.map_err(|error| Error::unreadable(position, len, &error))? {
+            Some(packed) if body == Body::AsSent => {
+                self.with_retry((topic, queue), entry, packed, &stored)
+            }
+            packed => Ok(packed),
+        }
     }
 
     /// The same for operators, decoded.

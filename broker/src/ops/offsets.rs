@@ -99,6 +99,10 @@ impl Broker {
         for queue in queues {
             targets.push((queue, self.reset_target(&topic, queue, spot)?));
         }
+        if let Some(queues) = self.reset_broadcasting(&group, &topic, &targets).await? {
+            tracing::info!(%group, %topic, ?spot, "offsets of broadcasting consumers reset");
+            return Ok(queues);
+        }
         let reset = ResetOffsets { group: group.clone(), topic: topic.clone(), queues: targets };
         match self.propose(&Command::ResetOffsets(reset), deadline).await? {
             Outcome::OffsetsReset { queues } => {

@@ -160,6 +160,24 @@ impl ClassicClients {
         timeout_at(until.into(), response).await.ok()?.ok()?
     }
 
+    /// Sends something once to each member of a consumer group, without waiting.
+    pub(crate) fn tell_members(&self, group: &str, content: &Content) {
+        let mut table = self.lock();
+        let connections = table.members.get(group).into_iter().flatten();
+        let by_client: HashMap<String, ConnectionId> =
+            connections.map(|id| (table.clients[id].client_id.clone(), *id)).collect();
+        for (client, connection) in by_client {
+            if table.push(connection, 0, content.clone()).is_none() {
+                tracing::warn!(client, "request to a classic client dropped: its outbox is full");
+            }
+        }
+    }
+
+    /// Registered connections, which count against `limits.clients`.
+    pub(crate) fn len(&self) -> usize {
+        self.lock().clients.len()
+    }
+
     /// An access point reports the outcome of a push.
     pub(crate) fn relayed(&self, relayed: Relayed) {
         if let Some(waiting) = self.lock().awaited.remove(&relayed.id) {

@@ -3,7 +3,10 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -29,6 +32,8 @@ const CLIENTS_BYTES: usize = GRPC_BYTES / 2;
 #[derive(Debug)]
 pub(super) struct Clients {
     max: usize,
+    /// The number of entries, for metrics.
+    count: Arc<AtomicUsize>,
     table: Mutex<Table>,
     /// Counts changes.
     version: watch::Sender<u64>,
@@ -55,9 +60,10 @@ struct Entry {
 }
 
 impl Clients {
-    pub(super) fn new(max: usize) -> Self {
+    pub(super) fn new(max: usize, count: Arc<AtomicUsize>) -> Self {
         Self {
             max,
+            count,
             table: Mutex::default(),
             version: watch::Sender::new(0),
             announced: watch::Sender::default(),
@@ -123,6 +129,7 @@ impl Clients {
     }
 
     fn note_change(&self, table: &mut Table, connection: u64) {
+        self.count.store(table.entries.len(), Ordering::Relaxed);
         for changed in table.changed.values_mut() {
             changed.insert(connection);
         }

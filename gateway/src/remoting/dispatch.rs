@@ -14,7 +14,8 @@ use super::{
     call::{Call, Outcome},
     connection::{Change, Connection},
     requests::{
-        lanes::Lanes, locks, members, offsets, pull, reply, retry, routes, send, transactions,
+        assignment, lanes::Lanes, locks, members, offsets, pop, pull, reply, retry, routes, send,
+        transactions,
     },
     server::Server,
 };
@@ -115,6 +116,11 @@ async fn handle(call: &mut Call, change: Option<Change>) -> Outcome {
         106 => routes::cluster(call).await,
         324 | 325 => reply::reply(call).await,
         370 => send::recall(call).await,
+        400 => assignment::query(call).await,
+        401 => assignment::set_mode(call),
+        200_050 => pop::pop(call).await,
+        200_051 => pop::ack(call).await,
+        200_053 => pop::change_invisible(call).await,
         _ => Box::pin(administer(call)).await,
     }
 }
@@ -124,8 +130,10 @@ async fn administer(call: &mut Call) -> Outcome {
         12 => messages::query(call).await,
         17 => topics::put(call).await,
         21 => topics::all_configs(call).await,
+        25 => nodes::update_config(call).await,
         26 => nodes::config(call).await,
         28 => nodes::runtime(call).await,
+        32 => messages::earliest_time(call).await,
         33 => messages::view(call).await,
         102 | 216 => topics::nothing_to_delete(call),
         200 => groups::put(call).await,
@@ -141,7 +149,9 @@ async fn administer(call: &mut Call) -> Outcome {
         300 => topics::consumer_groups(call).await,
         304 | 305 => topics::system_names(call),
         307 => groups::running_info(call).await,
+        309 => messages::consume_directly(call).await,
         315 => nodes::rates(call).await,
+        317 => groups::all_progress(call).await,
         351 => topics::config(call).await,
         352 => groups::config(call).await,
         3001 => users::create(call).await,

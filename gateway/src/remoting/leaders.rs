@@ -72,8 +72,10 @@ impl<L: Local, D: Directory> Leaders for Gateway<L, D> {
         group: &BrokerName,
         operation: Operation,
     ) -> Result<Response, Rejection> {
-        let bulk =
-            matches!(operation, Operation::Pull(_) | Operation::Query(_) | Operation::Watch(_));
+        let bulk = matches!(
+            operation,
+            Operation::Pull(_) | Operation::Pop(_) | Operation::Query(_) | Operation::Watch(_)
+        );
         let hold = caller.remaining(Instant::now()).saturating_sub(RESPONSE_RESERVE);
         let hold = hold.max(RESPONSE_RESERVE);
         let metadata = &MetadataMap::new();

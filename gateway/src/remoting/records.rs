@@ -48,6 +48,27 @@ pub(super) fn write(
     Ok((out, None))
 }
 
+/// The records of popped messages, each changed by `stamp`. Those that do not fit a frame once they
+/// are decompressed are left out, and come back after their invisible duration.
+pub(super) fn popped(
+    messages: Vec<Stored>,
+    store_host: SocketAddr,
+    cluster: &str,
+    stamp: impl Fn(&mut Message) -> Option<()>,
+) -> Result<Vec<u8>, Rejection> {
+    let mut out = Vec::new();
+    for Stored { message, ticket } in messages {
+        if out.len() >= BODY_BYTES {
+            break;
+        }
+        let mut message = decode(message)?;
+        stamp(&mut message).ok_or_else(|| Rejection::failed("a popped message has no handle"))?;
+        let delivery = Delivery { ticket, store_host, cluster, half: false };
+        record::write(&message, delivery, &mut out).map_err(Rejection::failed)?;
+    }
+    Ok(out)
+}
+
 /// The record in a transaction check.
 pub(super) fn half(
     message: &Message,

@@ -21,6 +21,7 @@ use crate::{
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Connections that one transaction check is tried at.
 const CHECK_ATTEMPTS: usize = 3;
+const CONSUME_MESSAGE_DIRECTLY: i32 = 309;
 
 impl Broker {
     /// The connections of a group's members. A new leader first waits to be told of all.
@@ -52,6 +53,13 @@ impl Broker {
         relay: Relay,
         deadline: Instant,
     ) -> Result<Option<Frame>, Error> {
+        let consumes = relay.request.as_ref().is_some_and(|it| it.code == CONSUME_MESSAGE_DIRECTLY);
+        if consumes && self.settings.book.has_admin_secret() {
+            return Err(Error::BadSetting {
+                field: "admin.secret_file",
+                why: "is set, so a message cannot be consumed directly over remoting",
+            });
+        }
         self.await_introductions().await?;
         let connections = self.classic.find(|client| match relay.group.as_str() {
             "" => client.reply_address == relay.client_id,

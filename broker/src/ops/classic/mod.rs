@@ -2,10 +2,12 @@
 //! creates a topic unless it says so: a classic request goes to the broker group that the client
 //! chose, and two groups must not both create one topic.
 
+mod broadcast;
 mod locks;
 mod lookup;
 mod members;
 mod offsets;
+mod pop;
 mod pull;
 mod retry;
 mod send;

@@ -43,16 +43,20 @@ impl Broker {
         if remoting::retrying_group(topic).is_some() {
             return Ok(Some(held.start));
         }
-        let log_end = self.group.log_span().map_or(0, |span| span.end.0);
-        let young = match self.view.entry(topic, *id, QueueOffset(0))? {
-            Some(first) => log_end.saturating_sub(first.position.0) <= YOUNG_BYTES,
-            None => held.end == QueueOffset(0),
-        };
+        let young = self.is_young(queue)?;
         let by_time = self.classic_consumers(group.as_str()).await?.iter().any(|client| {
             consumer(client, group.as_str())
                 .is_some_and(|it| it.consume_from_where == FROM_TIMESTAMP)
         });
         Ok((zero_if_young && young && !by_time).then_some(QueueOffset(0)))
+    }
+
+    pub(super) fn is_young(&self, Queue { topic, id }: &Queue) -> Result<bool, Error> {
+        let log_end = self.group.log_span().map_or(0, |span| span.end.0);
+        Ok(match self.view.entry(topic, *id, QueueOffset(0))? {
+            Some(first) => log_end.saturating_sub(first.position.0) <= YOUNG_BYTES,
+            None => self.view.queue(topic, *id)?.end == QueueOffset(0),
+        })
     }
 
     /// Commits an offset. A commit that a pending reset overrules succeeds, as in RocketMQ.

@@ -17,7 +17,7 @@ use proto::{
 
 use crate::ops::{
     ANSWER_BYTES, ANSWER_RESERVE, Broker, CLIENT_RESERVE, INLINE_BYTES,
-    assemble::{Packed, assemble},
+    assemble::{Body, Packed, assemble},
     quota::limited,
     unexpected,
 };
@@ -333,6 +333,15 @@ impl Broker {
     /// Waits for the proposal and reads what was granted. Empty if others were faster, or if the
     /// filter did not want it after all.
     pub async fn take(self: &Arc<Self>, poll: &Poll, taking: Taking) -> Result<Delivery, Error> {
+        self.take_as(poll, taking, Body::Decompressed).await
+    }
+
+    pub(in crate::ops) async fn take_as(
+        self: &Arc<Self>,
+        poll: &Poll,
+        taking: Taking,
+        body: Body,
+    ) -> Result<Delivery, Error> {
         let Taking { proposal, first, reservation, plan, exclusive } = taking;
         let outcome = match first {
             Some(result) => result,
@@ -358,7 +367,7 @@ impl Broker {
             drop(reservation);
             self.waiting.pass_on(&place);
         }
-        self.deliver(poll, granted, plan).await
+        self.deliver(poll, granted, plan, body).await
     }
 
     async fn deliver(
@@ -366,6 +375,7 @@ impl Broker {
         poll: &Poll,
         granted: Vec<Granted>,
         plan: Plan,
+        body: Body,
     ) -> Result<Delivery, Error> {
         let handles: Vec<Handle> =
             granted.iter().filter(|granted| !granted.repeated).map(handle_of).collect();
@@ -377,10 +387,10 @@ impl Broker {
         };
         let cold = granted.first().is_some_and(|granted| self.is_cold(granted.position));
         let read = if bytes <= INLINE_BYTES && !cold {
-            self.read_all(poll, &granted, &plan)
+            self.read_all(poll, &granted, &plan, body)
         } else {
             let (broker, poll) = (Arc::clone(self), poll.clone());
-            off_thread(move || broker.read_all(&poll, &granted, &plan)).await
+            off_thread(move || broker.read_all(&poll, &granted, &plan, body)).await
         };
         match read {
             Ok((messages, unwanted)) => {
@@ -404,6 +414,7 @@ impl Broker {
         poll: &Poll,
         granted: &[Granted],
         plan: &Plan,
+        body: Body,
     ) -> Result<(Vec<Delivered>, Vec<Handle>), Error> {
         let mut messages = Vec::with_capacity(granted.len());
         let mut unwanted = Vec::new();
@@ -424,7 +435,8 @@ impl Broker {
                 Some(stamp) => Some(stamp),
                 None => self.view.visible_at(&poll.topic, granted.queue, granted.offset)?,
             };
-            let message = assemble(self, poll, granted, stamp, &message).map_err(unreadable)?;
+            let message =
+                assemble(self, poll, granted, stamp, &message, body).map_err(unreadable)?;
             let tally = if granted.attempt > 1 { &mut again } else { &mut first };
             tally.add(Tally::of(message.body));
             let Granted { since, attempt, before, repeated, .. } = *granted;

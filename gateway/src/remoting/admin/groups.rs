@@ -1,13 +1,17 @@
 //! Consumer groups and connected clients, for tools.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use proto::{
     ConsumerGroup,
     acl::Actions,
     admin::{
         ChangeRequest, GroupConfig, GroupProgressRequest, ListGroupsRequest, PutGroupRequest,
-        ResetOffsetsRequest, SwitchGroup, change_request::Change, reset_offsets_request::To,
+        QueueProgress, ResetOffsetsRequest, SwitchGroup, change_request::Change,
+        reset_offsets_request::To,
     },
     classic::{self, Client, Relay, request::Operation},
     remoting::{self, Frame, json::offset_table},
@@ -25,6 +29,8 @@ use crate::{
 
 /// A client may dump all its threads for its response.
 const RUNNING_INFO_TIMEOUT: Duration = Duration::from_secs(10);
+/// Below the 50 s that `brokerConsumeStats` waits.
+const ALL_PROGRESS_TIMEOUT: Duration = Duration::from_secs(40);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -103,22 +109,58 @@ pub(in crate::remoting) async fn progress(call: &mut Call) -> Outcome {
     let topic = call.frame.field("topic").map(remoting::topic).transpose()?;
     let topic = topic.map(|topic| topic.to_string()).unwrap_or_default();
     let request = GroupProgressRequest { group: call.required("consumerGroup")?, topic };
-    let queues = admin!(call, admin.group_progress, request).queues;
-    let broker = call.broker_group().await?;
-    let entries =
-        queues.into_iter().filter(|queue| queue.broker_name == broker.as_str()).map(|queue| {
-            let offsets = json!({
-                "brokerOffset": queue.max_offset,
-                "consumerOffset": queue.committed_offset,
-                "pullOffset": queue.next_offset,
-                "lastTimestamp": queue.last_consumed_ms,
-            });
-            (message_queue(&queue.topic, queue.broker_name, queue.queue_id), offsets)
-        });
-    Ok(success().with_body(offset_table(entries)))
+    Ok(success().with_body(consume_stats(progress_here(call, request).await?)))
 }
 
-/// Running consumers learn of it from their next pull.
+/// The progress of every consumer group, topic by topic.
+pub(in crate::remoting) async fn all_progress(call: &mut Call) -> Outcome {
+    let (mut groups, mut lag) = (Vec::new(), 0);
+    let listed = list(call).await?;
+    call.allow(ALL_PROGRESS_TIMEOUT);
+    for GroupConfig { group, .. } in listed {
+        if Instant::now() >= call.caller.deadline {
+            return Err(Rejection::failed("too many consumer groups; use consumerProgress -g"));
+        }
+        let request = GroupProgressRequest { group: group.clone(), topic: String::new() };
+        let mut topics = BTreeMap::<_, Vec<_>>::new();
+        for queue in progress_here(call, request).await? {
+            lag += queue.max_offset.saturating_sub(queue.committed_offset);
+            topics.entry(queue.topic.clone()).or_default().push(queue);
+        }
+        let stats: Vec<String> = topics.into_values().map(consume_stats).collect();
+        groups.push(format!("{{{}:[{}]}}", json!(group), stats.join(",")));
+    }
+    let address = json!(call.store_host(&call.broker_group().await?).to_string());
+    Ok(success().with_body(format!(
+        r#"{{"brokerAddr":{address},"consumeStatsList":[{}],"totalDiff":{lag}}}"#,
+        groups.join(",")
+    )))
+}
+
+/// In the queues of the request's broker group.
+async fn progress_here(
+    call: &mut Call,
+    request: GroupProgressRequest,
+) -> Result<Vec<QueueProgress>, Rejection> {
+    let mut queues = admin!(call, admin.group_progress, request).queues;
+    let broker = call.broker_group().await?;
+    queues.retain(|queue| queue.broker_name == broker.as_str());
+    Ok(queues)
+}
+
+fn consume_stats(queues: Vec<QueueProgress>) -> String {
+    offset_table(queues.into_iter().map(|queue| {
+        let offsets = json!({
+            "brokerOffset": queue.max_offset,
+            "consumerOffset": queue.committed_offset,
+            "pullOffset": queue.next_offset,
+            "lastTimestamp": queue.last_consumed_ms,
+        });
+        (message_queue(&queue.topic, queue.broker_name, queue.queue_id), offsets)
+    }))
+}
+
+/// Running consumers learn of it from their next pull, broadcasting ones from the leader.
 pub(in crate::remoting) async fn reset(call: &mut Call) -> Outcome {
     let topic = call.topic()?;
     call.authorize("ResetOffset", [])?;
@@ -212,7 +254,18 @@ pub(in crate::remoting) async fn running_info(call: &mut Call) -> Outcome {
     let fields = names
         .filter_map(|name| Some((name.to_owned(), call.frame.field(name)?.to_owned())))
         .collect();
-    let request = Some(classic::Frame { code: call.frame.code, fields, ..Default::default() });
+    let request = classic::Frame { code: call.frame.code, fields, ..Default::default() };
+    ask_member(call, &group, client_id, request).await
+}
+
+/// The response of a group's member to a request.
+pub(super) async fn ask_member(
+    call: &Call,
+    group: &ConsumerGroup,
+    client_id: String,
+    request: classic::Frame,
+) -> Outcome {
+    let request = Some(request);
     let relay = Relay { client_id: client_id.clone(), group: group.to_string(), request };
     let response = call.at(&call.any_broker_group().await?, Operation::Relay(relay)).await?.frame;
     let offline = || Rejection::failed(format!("The Consumer <{group}> <{client_id}> not online"));

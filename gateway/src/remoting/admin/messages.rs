@@ -1,20 +1,27 @@
-//! Message queries.
+//! Requests for single messages.
+
+use std::time::Duration;
 
 use proto::{
-    BrokerName,
+    BrokerName, ConsumerGroup, Queue, Timestamp,
     acl::Actions,
-    classic::{Locate, Query, query::By, request::Operation},
-    remoting,
+    classic::{self, Locate, Query, query::By, request::Operation},
+    remoting::{self, Ticket},
+    users::Permission,
 };
 
+use super::groups::ask_member;
 use crate::{
     remoting::{
-        call::{Call, Outcome, on_topic, success},
+        call::{Call, Outcome, on_topic, success, wire},
         records,
         requests::tickets::locate,
     },
     status::remoting::{QUERY_NOT_FOUND, Rejection},
 };
+
+/// For the consumer's listener.
+const CONSUME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// By key, or by the producer's id.
 pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
@@ -47,23 +54,79 @@ pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
 /// By the ticket in an `offsetMsgId`.
 pub(in crate::remoting) async fn view(call: &mut Call) -> Outcome {
     call.authorize("ViewMessageById", [])?;
-    let topic = call.frame.field("topic").map(remoting::topic).transpose()?;
-    let topic = topic.map(|topic| topic.to_string()).unwrap_or_default();
-    let wanted = Locate {
-        ticket: call.required::<i64>("offset")?.cast_unsigned(),
-        topic,
-        message_id: String::new(),
+    let ticket = call.required::<i64>("offset")?.cast_unsigned();
+    Ok(success().with_body(by_ticket(call, ticket, "ViewMessageById", None).await?))
+}
+
+/// Has one member of a group consume a message now, whatever the group's offset is.
+pub(in crate::remoting) async fn consume_directly(call: &mut Call) -> Outcome {
+    let (group, client_id): (ConsumerGroup, _) =
+        (call.required("consumerGroup")?, call.required("clientId")?);
+    let member = Permission::group(group.as_str(), Actions::SUB);
+    call.authorize("ConsumeMessageDirectly", [member.clone()])?;
+    call.allow(CONSUME_TIMEOUT);
+    let ticket = Ticket::bits_in(call.text("msgId"))
+        .ok_or_else(|| Rejection::invalid("msgId is not an offset message id"))?;
+    let body = by_ticket(call, ticket, "ConsumeMessageDirectly", Some(member)).await?.into();
+    let fields = [
+        ("consumerGroup".to_owned(), group.to_string()),
+        ("brokerName".to_owned(), call.broker_group().await?.to_string()),
+    ];
+    let request = classic::Frame {
+        code: call.frame.code,
+        remark: String::new(),
+        fields: fields.into(),
+        body,
     };
+    ask_member(call, &group, client_id, request).await
+}
+
+/// The record of the message. The caller needs `Get` on its topic, or as a `member` `Sub`.
+async fn by_ticket(
+    call: &mut Call,
+    ticket: u64,
+    operation: &'static str,
+    member: Option<Permission>,
+) -> Result<Vec<u8>, Rejection> {
+    let topic = call.frame.field("topic").filter(|_| member.is_none());
+    let topic = topic.map(remoting::topic).transpose()?;
+    let topic = topic.map(|topic| topic.to_string()).unwrap_or_default();
+    let wanted = Locate { ticket, topic, message_id: String::new() };
     let broker = call.broker_group().await?;
     let missing = || Rejection::failed("no message has this id; it may have expired");
     let Some((queue, Some(offset))) = locate(call, &broker, wanted).await? else {
         return Err(missing());
     };
-    call.authorize("ViewMessageById", [on_topic(&queue.topic, Actions::GET)])?;
+    let actions = if member.is_some() { Actions::SUB } else { Actions::GET };
+    call.authorize(operation, member.into_iter().chain([on_topic(&queue.topic, actions)]))?;
+    read(call, &broker, at_offset(&queue, offset)).await?.ok_or_else(missing)
+}
+
+/// When a queue's oldest message was stored; -1 if it has none.
+pub(in crate::remoting) async fn earliest_time(call: &mut Call) -> Outcome {
+    let queue = call.queue()?;
+    let read = on_topic(&queue.topic, Actions::SUB.or(Actions::GET));
+    call.authorize("GetEarliestMsgStoreTime", [read])?;
+    let bounds = classic::Bounds { queue: wire(&queue), time_ms: None };
+    let first = call.at_leader(Operation::Bounds(bounds)).await?.min_offset;
+    let time = store_time(call, &queue, first).await?;
+    Ok(success().with("timestamp", time.map_or(-1, |time| time.0.cast_signed())))
+}
+
+/// `None` if the queue has no message at this offset.
+pub(super) async fn store_time(
+    call: &Call,
+    queue: &Queue,
+    offset: u64,
+) -> Result<Option<Timestamp>, Rejection> {
+    let mut found = call.at_leader(Operation::Query(at_offset(queue, offset))).await?.messages;
+    let message = found.pop().map(|stored| records::decode(stored.message)).transpose()?;
+    Ok(message.and_then(|it| Some(Timestamp::from(&it.system_properties?.store_timestamp?))))
+}
+
+fn at_offset(queue: &Queue, offset: u64) -> Query {
     let (topic, by) = (queue.topic.to_string(), Some(By::Offset(offset)));
-    let query =
-        Query { topic, by, queue_id: queue.id.0, from_ms: 0, until_ms: u64::MAX, max_messages: 1 };
-    Ok(success().with_body(read(call, &broker, query).await?.ok_or_else(missing)?))
+    Query { topic, by, queue_id: queue.id.0, from_ms: 0, until_ms: u64::MAX, max_messages: 1 }
 }
 
 /// The records that match; `None` if none does.

@@ -1,9 +1,11 @@
 //! The requests of producers and consumers. Each handler authorizes its request first.
 
+pub(super) mod assignment;
 pub(super) mod lanes;
 pub(super) mod locks;
 pub(super) mod members;
 pub(super) mod offsets;
+pub(super) mod pop;
 pub(super) mod pull;
 pub(super) mod reply;
 pub(super) mod retry;

@@ -10,8 +10,8 @@ use tests::eventually;
 use tests::security::{Secured, secret_key};
 
 use super::{
-    GROUP, TOPIC, commit, committed, heartbeat, locks, of_queue, pull, put_topic, send, send_back,
-    ticket, until_served,
+    GROUP, TOPIC, commit, committed, heartbeat, locks, of_queue, pop, pull, put_topic, send,
+    send_back, ticket, until_served,
 };
 
 const NOT_SUPPORTED: i32 = 3;
@@ -57,7 +57,7 @@ async fn every_request_needs_a_user_with_its_permissions() {
 
         for mut stranger in [Connection::open(address).await, open("ann", "wrong").await] {
             let mut refused = 0;
-            for code in (0..500).chain(3000..3020) {
+            for code in (0..500).chain(3000..3020).chain(200_050..200_060) {
                 let response = stranger.call(complete(code)).await;
                 assert!(
                     [NOT_SUPPORTED, NO_PERMISSION].contains(&response.code),
@@ -85,6 +85,7 @@ async fn every_request_needs_a_user_with_its_permissions() {
             locks(41, "c"),
             send_back(ticket(&sent)),
             Frame::new(33).with("offset", ticket(&sent)),
+            of_queue(32),
             of_queue(105),
             of_queue(202),
             put_topic(TOPIC),
@@ -93,6 +94,17 @@ async fn every_request_needs_a_user_with_its_permissions() {
         for request in requests {
             assert_eq!(bob.call(request.clone()).await.code, NO_PERMISSION, "{request:?}");
             ann.ok(request).await;
+        }
+        let assignment = json!({ "topic": TOPIC, "consumerGroup": GROUP }).to_string();
+        for request in [
+            pop::pop(),
+            pop::ack("1 0 0 0 0"),
+            pop::change_invisible("1 0 0 0 0", 0),
+            Frame::new(400).with_body(assignment),
+            complete(309).with("msgId", &sent.fields["msgId"]),
+        ] {
+            assert_eq!(bob.call(request.clone()).await.code, NO_PERMISSION, "{request:?}");
+            assert_ne!(ann.call(request.clone()).await.code, NO_PERMISSION, "{request:?}");
         }
         assert_eq!(
             ann.call(complete(3001).with_body(r#"{"password":"p"}"#)).await.code,
@@ -117,7 +129,7 @@ async fn with_an_admin_secret_tools_change_nothing() {
     tests::mqadmin::json(&cluster, &cluster.nameservers[0].address.to_string(), &create).await;
     let mut client = Connection::open(cluster.nameservers[0].address).await;
     until_served(&mut client).await;
-    client.ok(send(TOPIC, "x")).await;
+    let sent = client.ok(send(TOPIC, "x")).await;
     client.ok(commit(1)).await;
 
     join_all(cluster.access_points().into_iter().map(async |address| {
@@ -128,6 +140,8 @@ async fn with_an_admin_secret_tools_change_nothing() {
             complete(207),
             complete(215),
             complete(222),
+            complete(309).with("msgId", &sent.fields["msgId"]),
+            Frame::new(25).with_body("log.retention_time=5h"),
             commit(0),
         ] {
             let response = tool.call(request.clone()).await;

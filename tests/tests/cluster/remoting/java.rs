@@ -9,7 +9,8 @@ use tests::{Cluster, classic};
 async fn the_classic_java_client_and_apaches_mqadmin_work() {
     let class_path = classic::install(classic::CURRENT);
     let cluster = Cluster::of(3).set("auto_create_topics", "true").start().await;
-    let scenarios = [&classic::SCENARIOS_OF_5[..], &classic::SCENARIOS].concat();
+    let more = ["broadcastReset", "pop", "direct"];
+    let scenarios = [&more[..], &classic::SCENARIOS_OF_5, &classic::SCENARIOS].concat();
     classic::run(&class_path, &cluster.nameservers[0].address.to_string(), &[], &scenarios).await;
 
     // What the client compressed reaches gRPC readers plain.
