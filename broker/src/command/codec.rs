@@ -68,7 +68,8 @@ pub(super) mod tag {
     pub(in super::super) const LOCK_QUEUES: u8 = 120;
     pub(super) const UNLOCK_QUEUES: u8 = 121;
     pub(super) const REWIND_OFFSET: u8 = 122;
-    pub(in super::super) const APPEND_DEAD_LETTER: u8 = 123;
+    pub(super) const APPEND_DEAD_LETTER: u8 = 123;
+    pub(in super::super) const SEND_BACK: u8 = 124;
     /// In no release: stands for a command of the next one where that matters.
     pub(in super::super) const NEXT: u8 = 99;
 }
@@ -170,6 +171,7 @@ impl Command {
             Self::LockQueues(c) => classic::queue_locks(&mut out, tag::LOCK_QUEUES, c),
             Self::UnlockQueues(c) => classic::queue_locks(&mut out, tag::UNLOCK_QUEUES, c),
             Self::AppendDeadLetter(c) => return classic::append_dead_letter(out, c),
+            Self::SendBack(c) => classic::send_back(&mut out, c),
             Self::ResetOffsets(c) => offsets::reset_offsets(&mut out, c),
             Self::FollowReset(c) => offsets::follow_reset(&mut out, c),
             Self::PopFifo(c) => ordered_codec::pop_fifo(&mut out, c),
@@ -227,6 +229,7 @@ impl Command {
             tag::LOCK_QUEUES => Self::LockQueues(input.queue_locks()?),
             tag::UNLOCK_QUEUES => Self::UnlockQueues(input.queue_locks()?),
             tag::APPEND_DEAD_LETTER => Self::AppendDeadLetter(input.append_dead_letter()?),
+            tag::SEND_BACK => Self::SendBack(input.send_back()?),
             tag::RESET_OFFSETS => Self::ResetOffsets(input.reset_offsets()?),
             tag::FOLLOW_RESET => Self::FollowReset(input.follow_reset()?),
             tag::POP_FIFO => Self::PopFifo(input.pop_fifo()?),
@@ -339,12 +342,16 @@ fn append(mut out: BytesMut, c: &Append) -> Vec<Bytes> {
 fn put_message_header(out: &mut BytesMut, message: &NewMessage) {
     out.put_u32(u32::try_from(message.bytes.len()).expect("a message is below 4 GiB"));
     out.put_u64(message.tag_hash);
-    out.put_u8(message.dedupe.is_some().into());
-    if let Some(key) = message.dedupe {
+    put_dedupe_and_keys(out, message.dedupe, &message.key_hashes);
+}
+
+fn put_dedupe_and_keys(out: &mut BytesMut, dedupe: Option<u128>, key_hashes: &[u64]) {
+    out.put_u8(dedupe.is_some().into());
+    if let Some(key) = dedupe {
         out.put_u128(key);
     }
-    out.put_u8(count_u8(message.key_hashes.len()));
-    for hash in &message.key_hashes {
+    out.put_u8(count_u8(key_hashes.len()));
+    for hash in key_hashes {
         out.put_u64(*hash);
     }
 }
@@ -574,12 +581,17 @@ impl Input {
 
     fn message_header(&mut self) -> Result<NewMessage, DecodeError> {
         let tag_hash = self.u64()?;
+        let (dedupe, key_hashes) = self.dedupe_and_keys()?;
+        Ok(NewMessage { tag_hash, key_hashes, dedupe, bytes: Bytes::new() })
+    }
+
+    fn dedupe_and_keys(&mut self) -> Result<(Option<u128>, Vec<u64>), DecodeError> {
         let dedupe = match self.flag("dedupe")? {
             true => Some(self.0.try_get_u128()?),
             false => None,
         };
         let key_hashes = (0..self.u8()?).map(|_| self.u64()).collect::<Result<_, _>>()?;
-        Ok(NewMessage { tag_hash, key_hashes, dedupe, bytes: Bytes::new() })
+        Ok((dedupe, key_hashes))
     }
 
     fn pop(&mut self) -> Result<Pop, DecodeError> {

@@ -47,7 +47,7 @@ pub(crate) fn since(tag: u8) -> u32 {
         tag::NEXT => LEVEL + 1,
         tag::DEAD_LETTER_EXPIRED | tag::REDRIVE_TO_GROUP => 2,
         tag::PUT_USER => 3,
-        tag::LOCK_QUEUES..=tag::APPEND_DEAD_LETTER => CLASSIC,
+        tag::LOCK_QUEUES..=tag::SEND_BACK => CLASSIC,
         _ => 1,
     }
 }

@@ -29,7 +29,7 @@ pub use administration::{
     CloseQueues, DeleteGroup, DeleteTopic, Expire, Limited, PutQuota, PutRetention, Quota,
     Retention, RetireTopic, SwitchGroup,
 };
-pub use classic::{AppendDeadLetter, QueueLocks};
+pub use classic::{AppendDeadLetter, QueueLocks, Retry, SendBack};
 pub use codec::DecodeError;
 pub(crate) use codec::{
     decode_group_config, decode_limited, decode_topic_config, encode_group_config, encode_limited,
@@ -103,6 +103,7 @@ pub enum Command {
     /// A commit that may also go back: as a reset that was followed already.
     RewindOffset(CommitOffset),
     AppendDeadLetter(AppendDeadLetter),
+    SendBack(SendBack),
 }
 
 /// Creates a topic, or replaces its settings. Answered by [`Outcome::TopicPut`].

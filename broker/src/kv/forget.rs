@@ -6,10 +6,11 @@
 
 use proto::{QueueId, QueueOffset};
 
-use super::{Batch, ConsumerGroupId, Family, TopicId, consume_queue, dead_letter, prefix};
+use super::{Batch, ConsumerGroupId, Family, TopicId, consume_queue, dead_letter, prefix, retry};
 
 /// Keys `prefix | topic id 4 ..`.
-const BY_TOPIC: [u8; 7] = [
+const BY_TOPIC: [u8; 8] = [
+    prefix::RETRY,
     prefix::EXCLUSIVE,
     prefix::TOPIC,
     prefix::QUEUE_HEAD,
@@ -62,6 +63,12 @@ pub fn entries(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOf
 pub fn origins(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOffset) {
     let from = dead_letter::key((topic, queue, QueueOffset(0)));
     batch.delete_range(Family::State, &from, &dead_letter::key((topic, queue, below)));
+}
+
+/// The retry records of a queue below an offset.
+pub(crate) fn retries(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOffset) {
+    let from = retry::key((topic, queue, QueueOffset(0)));
+    batch.delete_range(Family::State, &from, &retry::key((topic, queue, below)));
 }
 
 /// Every key that begins with these parts.

@@ -45,6 +45,7 @@ pub mod redrive;
 pub mod reset;
 pub mod resolution;
 pub mod retained;
+pub(crate) mod retry;
 mod rocks;
 pub mod setting;
 mod text;
@@ -211,6 +212,7 @@ mod prefix {
     pub(super) const DEAD_LETTER: u8 = 0x10;
     pub(super) const REDRIVE: u8 = 0x11;
     pub(super) const EXCLUSIVE: u8 = 0x12;
+    pub(super) const RETRY: u8 = 0x13;
     pub(super) const HALF: u8 = 0x20;
     pub(super) const RESOLUTION: u8 = 0x21;
     pub(super) const RETAINED: u8 = 0x3c;
@@ -249,6 +251,7 @@ pub fn kind(family: Family, key: &[u8]) -> &'static str {
         prefix::QUEUE_LOCK => "queue-lock",
         prefix::DEAD_LETTER => "dead-letter",
         prefix::REDRIVE => "redrive",
+        prefix::RETRY => "retry",
         prefix::HALF => "half",
         prefix::RESOLUTION => "resolution",
         prefix::RETAINED => "retained",

@@ -2,9 +2,11 @@
 //!
 //! ```text
 //! key    18 | due 8 | number 8
-//! value  topic id 4 | queue 4 | position 8 | length 4 | tag hash 8 | sent 8 | key hash 8 * n
+//! value  topic id 4 | queue 4 | position 8 | length 4 | tag hash 8 | sent 8 [| retry]
+//!        | key hash 8 * n
 //! ```
-//! Written by AppendDelayed, deleted by Fire and Recall. The order of keys is that of firing.
+//! Written by AppendDelayed and SendBack, deleted by Fire and Recall. The order of keys is that of
+//! firing. The highest bit of the queue says that the value of a retry record follows.
 
 use std::ops::ControlFlow;
 
@@ -12,8 +14,8 @@ use bytes::{Buf, BufMut};
 use commitlog::position::LogOffset;
 use proto::{QueueId, Timestamp};
 
-use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
-use crate::command::TimerId;
+use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix, retry};
+use crate::command::{Retry, TimerId};
 
 /// A message that is in no queue yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,9 +31,12 @@ pub struct Timer {
     /// When it was stored, in log time.
     pub sent: Timestamp,
     pub key_hashes: Box<[u64]>,
+    /// Of a message that was sent back.
+    pub retry: Option<Box<Retry>>,
 }
 
 const FIXED: usize = 36;
+const HAS_RETRY: u32 = 1 << 31;
 const RECORD: &str = "timer";
 
 pub fn put(batch: &mut Batch, id: TimerId, timer: &Timer) {
@@ -92,28 +97,37 @@ fn key(id: TimerId) -> [u8; 17] {
 fn value(timer: &Timer) -> Vec<u8> {
     let mut out = Vec::with_capacity(FIXED + 8 * timer.key_hashes.len());
     out.put_u32(timer.topic.0);
-    out.put_u32(timer.queue.0);
+    out.put_u32(timer.queue.0 | if timer.retry.is_some() { HAS_RETRY } else { 0 });
     out.put_u64(timer.position.0);
     out.put_u32(timer.len);
     out.put_u64(timer.tag_hash);
     out.put_u64(timer.sent.0);
+    if let Some(retry) = &timer.retry {
+        retry::put_value(&mut out, retry);
+    }
     timer.key_hashes.iter().for_each(|hash| out.put_u64(*hash));
     out
 }
 
 fn parse_value(value: &[u8]) -> Option<Timer> {
     let (mut fixed, mut hashes) = value.split_at_checked(FIXED)?;
+    let (topic, queue) = (TopicId(fixed.get_u32()), fixed.get_u32());
+    let retry = match queue & HAS_RETRY {
+        0 => None,
+        _ => Some(Box::new(retry::take_value(&mut hashes)?)),
+    };
     if !hashes.len().is_multiple_of(8) {
         return None;
     }
     Some(Timer {
-        topic: TopicId(fixed.get_u32()),
-        queue: QueueId(fixed.get_u32()),
+        topic,
+        queue: QueueId(queue & !HAS_RETRY),
         position: LogOffset(fixed.get_u64()),
         len: fixed.get_u32(),
         tag_hash: fixed.get_u64(),
         sent: Timestamp(fixed.get_u64()),
         key_hashes: (0..hashes.len() / 8).map(|_| hashes.get_u64()).collect(),
+        retry,
     })
 }
 
@@ -126,12 +140,13 @@ mod tests {
     fn timer(n: [u64; 3], m: [u32; 3], keys: &[u64]) -> Timer {
         Timer {
             topic: TopicId(m[0]),
-            queue: QueueId(m[1]),
+            queue: QueueId(m[1] % crate::state::limits::QUEUES),
             position: LogOffset(n[0]),
             len: m[2],
             tag_hash: n[1],
             sent: Timestamp(n[2]),
             key_hashes: keys.into(),
+            retry: None,
         }
     }
 
@@ -141,6 +156,9 @@ mod tests {
             let id = TimerId { due: Timestamp(id.0), number: id.1 };
             prop_assert_eq!(parse_key(&key(id)), Some(id));
             let timer = timer(n, m, &keys);
+            prop_assert_eq!(parse_value(&value(&timer)), Some(timer.clone()));
+            let retry = Retry { reconsume_times: m[0], origin_id: "o".parse().unwrap() };
+            let timer = Timer { retry: Some(Box::new(retry)), ..timer };
             prop_assert_eq!(parse_value(&value(&timer)), Some(timer));
         }
 
@@ -165,5 +183,10 @@ mod tests {
             expected.extend(number.to_be_bytes());
         }
         assert_eq!(value(&timer([5, 7, 8], [3, 4, 6], &[9])), expected);
+
+        let retry = Some(Box::new(Retry { reconsume_times: 1, origin_id: "o".parse().unwrap() }));
+        expected[4] = 0x80;
+        expected.splice(FIXED..FIXED, *b"\0\0\0\x01\0\x01o");
+        assert_eq!(value(&Timer { retry, ..timer([5, 7, 8], [3, 4, 6], &[9]) }), expected);
     }
 }

@@ -80,6 +80,7 @@ impl State {
             tag_hash: message.tag_hash,
             sent: stamp,
             key_hashes: message.key_hashes.as_slice().into(),
+            retry: None,
         };
         self.retained.add(topic, position, 1, timer.len.into());
         let timer = self.timers.set(&mut self.change.batch, due, timer);

@@ -3,7 +3,7 @@
 use proto::{QueueId, QueueOffset};
 
 use super::{At, State};
-use crate::command::{Effect, Expire, Outcome, Rejection, is_dead_letter_topic};
+use crate::command::{Effect, Expire, Outcome, Rejection, Retry, is_dead_letter_topic};
 use crate::kv::{self, TopicId};
 
 impl State {
@@ -48,8 +48,11 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Dead letters below `to` are kept no longer, and so nobody asks where they came from.
+    /// Deletes the origins of the dead letters and retries below `to`.
     pub(super) fn forget_origins(&mut self, topic: TopicId, queue: QueueId, to: QueueOffset) {
+        if Retry::may_be_in(self.topics.get(topic).name()) {
+            kv::forget::retries(&mut self.change.batch, topic, queue, to);
+        }
         if is_dead_letter_topic(self.topics.get(topic).name()) {
             kv::forget::origins(&mut self.change.batch, topic, queue, to);
             self.change

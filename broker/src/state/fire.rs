@@ -48,6 +48,9 @@ impl State {
         for hash in &timer.key_hashes {
             self.keys.add(Keyed { topic, hash: *hash, queue, offset });
         }
+        if let Some(retry) = &timer.retry {
+            self.put_retry((topic, queue, offset), (**retry).clone());
+        }
         Some((name, queue))
     }
 }

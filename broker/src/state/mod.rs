@@ -46,6 +46,7 @@ mod retained_view;
 mod retire_topic;
 #[cfg(test)]
 mod script;
+mod send_back;
 mod tails;
 mod tickets;
 mod timers;
@@ -64,7 +65,7 @@ use commitlog::position::{LogId, LogIndex, LogOffset};
 use proto::{QueueId, QueueOffset, Timestamp};
 use raft::{Entry, Payload};
 
-use crate::command::{Command, DecodeError, Effect, Outcome, level};
+use crate::command::{Command, DecodeError, Effect, Outcome, Retry, level};
 use crate::kv::{self, Batch, Durable, Frontier, Kv, TopicId};
 
 pub use delivery::{Backlog, Consumption, InFlightAt};
@@ -152,6 +153,8 @@ struct Change {
     grown: BTreeMap<(TopicId, QueueId), QueueOffset>,
     /// Origins of new dead letters, which the store does not have yet.
     origins: BTreeMap<kv::dead_letter::Place, kv::dead_letter::Origin>,
+    /// Retry records of new entries, which the store does not have yet.
+    retries: BTreeMap<kv::dead_letter::Place, Retry>,
     /// Entries that were carried to another position, which the store does not have yet.
     moved: BTreeMap<(TopicId, QueueId, QueueOffset), LogOffset>,
 }
@@ -406,6 +409,7 @@ impl State {
             Command::LockQueues(c) => self.lock_queues(at, c),
             Command::UnlockQueues(c) => self.unlock_queues(c),
             Command::AppendDeadLetter(c) => self.append_dead_letter(at, &c, end),
+            Command::SendBack(c) => self.send_back(at, c)?,
             Command::ResetOffsets(c) => self.reset_offsets(at, &c),
             Command::FollowReset(c) => self.follow_reset(&c),
             Command::PopFifo(c) => self.pop_fifo(at, &c)?,
@@ -447,6 +451,7 @@ impl State {
         self.kv.write(&self.change.batch)?;
         self.change.batch.clear();
         self.change.origins.clear();
+        self.change.retries.clear();
         self.change.moved.clear();
 
         self.tails.shrink();
@@ -550,6 +555,7 @@ fn work(command: &Command) -> usize {
         | Command::CommitOffset(_)
         | Command::RewindOffset(_)
         | Command::AppendDeadLetter(_)
+        | Command::SendBack(_)
         | Command::FollowReset(_)
         | Command::DeadLetter(_)
         | Command::Redrive(_)

@@ -285,6 +285,7 @@ fn digest(id: TimerId, timer: &Timer) -> u64 {
     let fold = Fold(id.due.0).word(id.number).word(timer.topic.0.into());
     let fold = fold.word(timer.queue.0.into()).word(timer.position.0).word(timer.len.into());
     let fold = fold.word(timer.tag_hash).word(timer.sent.0);
+    let fold = timer.retry.as_ref().map_or(fold, |retry| fold.retry(retry));
     timer.key_hashes.iter().fold(fold, |fold, hash| fold.word(*hash)).0
 }
 
@@ -307,6 +308,7 @@ mod tests {
             tag_hash: 0,
             sent: Timestamp(0),
             key_hashes: Box::default(),
+            retry: None,
         }
     }
 

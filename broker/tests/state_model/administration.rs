@@ -75,6 +75,7 @@ impl Model {
             sent.topic = None;
         }
         self.origins.retain(|(graves, _), (topic, _)| ![graves, topic].contains(&&c.topic));
+        self.retries.retain(|(topic, ..), _| *topic != c.topic);
         self.transactions.forget(&c.topic);
         self.forget_timers(&c.topic);
         self.redriven.retain(|(graves, _), _| *graves != c.topic);

@@ -15,6 +15,7 @@ mod ordered;
 mod ordered_steps;
 mod replica;
 mod retention;
+mod send_back;
 mod steps;
 mod timers;
 mod transactions;
@@ -154,6 +155,24 @@ fn the_logs_carry_and_let_go() {
     assert!(reached.iter().zip(least).all(|(r, l)| *r >= l), "{reached:?} is not {least:?}");
 }
 
+#[test]
+fn the_logs_retry_and_give_up() {
+    let mut runner = TestRunner::deterministic();
+    let logs = log_with_retries();
+    let logs: Vec<_> = (0..150).map(|_| logs.new_tree(&mut runner).unwrap().current()).collect();
+    let places = || logs.iter().flat_map(|log| log.model.retries.keys());
+    let letters = places().filter(|(topic, ..)| topic.is_dead_letters()).count();
+    let redriven = logs.iter().flat_map(|log| log.model.redriven.values()).sum::<u64>();
+    let reached = [places().count() - letters, letters, usize::try_from(redriven).unwrap()];
+    let least = [200, 150, 50];
+    assert!(reached.iter().zip(least).all(|(r, l)| *r >= l), "{reached:?} is not {least:?}");
+}
+
+fn log_with_retries() -> impl Strategy<Value = Log> {
+    let entry = prop::collection::vec(prop_oneof![steps::step(), send_back::step()], 1..5);
+    prop::collection::vec(entry, 1..80).prop_map(|entries: Vec<Vec<Step>>| Log::of(&entries))
+}
+
 fn config(cases: u32) -> ProptestConfig {
     let failure_persistence = Some(Box::new(FileFailurePersistence::Off) as _);
     ProptestConfig { cases, failure_persistence, ..ProptestConfig::default() }
@@ -206,6 +225,22 @@ proptest! {
         for (index, digest) in other.marked() {
             prop_assert_eq!(plain.get(&index), Some(&digest), "as of {:?}", index);
         }
+    }
+}
+
+proptest! {
+    #![proptest_config(config(150))]
+
+    #[test]
+    fn retries_answer_like_the_model(
+        log in log_with_retries(),
+        events in prop::collection::vec(replica::event(), 1..20),
+    ) {
+        let (mut plain, mut other) = (Replica::in_memory(&log), Replica::in_memory(&log));
+        plain.run(&[]);
+        other.run(&events);
+        other.check_views();
+        prop_assert_eq!(other.digest(), plain.digest());
     }
 }
 

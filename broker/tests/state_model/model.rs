@@ -88,6 +88,7 @@ pub(crate) struct Model {
     /// Key hash, topic, queue, offset.
     pub(crate) keys: Vec<(u64, Topic, QueueId, QueueOffset)>,
     pub(crate) origins: Origins,
+    pub(crate) retries: crate::send_back::Retries,
     pub(crate) locks: crate::classic::Locks,
     /// How far dead letters were put back.
     pub(crate) redriven: BTreeMap<(Topic, QueueId), u64>,
@@ -132,6 +133,7 @@ impl Model {
             Command::LockQueues(c) => Ok(self.lock_queues(at, c, true)),
             Command::UnlockQueues(c) => Ok(self.lock_queues(at, c, false)),
             Command::AppendDeadLetter(c) => self.append_dead_letter(at, c),
+            Command::SendBack(c) => self.send_back(at, c),
             Command::ResetOffsets(c) => self.reset_offsets(at, c),
             Command::FollowReset(c) => self.follow_reset(c),
             Command::PopFifo(c) => self.pop_fifo(at, c),

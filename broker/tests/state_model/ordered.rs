@@ -204,9 +204,10 @@ impl Model {
         let name = self.dead_letter_topic(at, &place.0, &place.1);
         let graves = self.topics.get_mut(&name).unwrap();
         let at_end = graves.queues[0].len() as u64;
-        self.origins.insert((name, at_end), (place.1.clone(), place.2));
+        self.origins.insert((name.clone(), at_end), (place.1.clone(), place.2));
         let (offset, visible) = (QueueOffset(at_end), Timestamp(at.stamp));
         graves.queues[0].push(QueueEntry { offset, visible, ..entry });
+        self.copy_retry(&(place.1.clone(), place.2, entry.offset), (name, QueueId(0), offset));
     }
 
     /// The topic for a group's dead letters, created if need be.
@@ -252,11 +253,13 @@ impl Model {
         let end = (first + u64::from(c.count)).min(dead.len() as u64).max(next);
         for entry in dead.iter().skip(usize::try_from(first).unwrap()).take(c.count as usize) {
             let origin = self.origins.get(&(c.topic.clone(), entry.offset.0));
-            let Some((topic, queue)) = origin.filter(|_| c.queue.0 == 0).cloned() else { continue };
-            let topic = self.topics.get_mut(&topic).unwrap();
-            let queue = &mut topic.queues[(queue.0 % topic.config.queues.max(1)) as usize];
+            let Some((name, queue)) = origin.filter(|_| c.queue.0 == 0).cloned() else { continue };
+            let topic = self.topics.get_mut(&name).unwrap();
+            let id = QueueId(queue.0 % topic.config.queues.max(1));
+            let queue = &mut topic.queues[id.0 as usize];
             let (offset, visible) = (QueueOffset(queue.len() as u64), Timestamp(at.stamp));
             queue.push(QueueEntry { offset, visible, ..*entry });
+            self.copy_retry(&(c.topic.clone(), c.queue, entry.offset), (name, id, offset));
             count += 1;
         }
         self.redriven.insert((c.topic.clone(), c.queue), end);

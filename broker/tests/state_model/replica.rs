@@ -138,6 +138,7 @@ impl<'a> Replica<'a> {
         crate::administration::check(state, model);
         crate::live::check(state, model);
         crate::classic::check(state, model);
+        crate::send_back::check(state, model);
         crate::timers::check(state, model);
         crate::retention::check(state, self.log);
         for t in 0..TOPICS.len() {

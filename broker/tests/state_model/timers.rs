@@ -2,7 +2,7 @@
 
 use broker::command::{
     Accepted, AppendDelayed, Command, DelayedMessage, Fire, NewMessage, Outcome, Recall,
-    RecallOutcome, Rejection, TimerId,
+    RecallOutcome, Rejection, Retry, SendBack, TimerId,
 };
 use broker::state::State;
 use commitlog::position::LogOffset;
@@ -30,6 +30,7 @@ pub(crate) struct Timer {
     message: NewMessage,
     sent: u64,
     fate: Fate,
+    retry: Option<Retry>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,9 +82,30 @@ impl Model {
             message: message.clone(),
             sent: at.stamp,
             fate: Fate::Waits,
+            retry: None,
         });
         self.remember(at, &c.topic, message, Went::Delayed(number));
         Accepted::Waits { timer: TimerId { due: *due, number }, repeated: false }
+    }
+
+    pub(crate) fn delay_retry(
+        &mut self,
+        at: At,
+        (topic, due): (Topic, u64),
+        (position, message): (u64, NewMessage),
+        retry: Retry,
+    ) {
+        self.remember(at, &topic, &message, Went::Delayed(self.timers.len() as u64));
+        self.timers.push(Timer {
+            due,
+            topic: Some(topic),
+            queue: SendBack::QUEUE,
+            position,
+            message,
+            sent: at.stamp,
+            fate: Fate::Waits,
+            retry: Some(retry),
+        });
     }
 
     pub(crate) fn fire(&mut self, at: At, c: Fire) -> Outcome {
@@ -101,7 +123,8 @@ impl Model {
                 continue;
             };
             let queue = QueueId(timer.queue.0 % self.topics[&topic].config.queues.max(1));
-            self.enqueue(at, &topic, queue, timer.position, &timer.message);
+            let offset = self.enqueue(at, &topic, queue, timer.position, &timer.message);
+            self.retries.extend(timer.retry.map(|retry| ((topic, queue, offset), retry)));
             due.push(Timestamp(timer.due));
         }
         Outcome::Fired { stamp: Timestamp(at.stamp), due, dropped }

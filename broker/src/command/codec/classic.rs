@@ -3,8 +3,8 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::Queue;
 
-use super::{DecodeError, Input, count_u16, put_message_header, tag, text};
-use crate::command::{AppendDeadLetter, NewMessage, QueueLocks};
+use super::{DecodeError, Input, count_u16, put_dedupe_and_keys, put_message_header, tag, text};
+use crate::command::{AppendDeadLetter, NewMessage, QueueLocks, Retry, SendBack};
 
 pub(super) fn queue_locks(out: &mut BytesMut, tag: u8, c: &QueueLocks) {
     out.put_u8(tag);
@@ -27,7 +27,31 @@ pub(super) fn append_dead_letter(mut out: BytesMut, c: &AppendDeadLetter) -> Vec
     vec![out.freeze(), c.message.bytes.clone()]
 }
 
+pub(super) fn send_back(out: &mut BytesMut, c: &SendBack) {
+    out.put_u8(tag::SEND_BACK);
+    text(out, c.group.as_str());
+    text(out, c.topic.as_str());
+    out.put_u32(c.queue.0);
+    out.put_u64(c.offset.0);
+    out.put_u8(c.delay_ms.is_some().into());
+    if let Some(ms) = c.delay_ms {
+        out.put_u64(ms);
+    }
+    out.put_u32(c.retry.reconsume_times);
+    text(out, c.retry.origin_id.as_str());
+    put_dedupe_and_keys(out, c.dedupe, &c.key_hashes);
+}
+
 impl Input {
+    pub(super) fn send_back(&mut self) -> Result<SendBack, DecodeError> {
+        let (group, topic) = (self.name("consumer group")?, self.name("topic")?);
+        let (queue, offset) = (self.queue()?, self.offset()?);
+        let delay_ms = self.flag("delay")?.then(|| self.u64()).transpose()?;
+        let retry = Retry { reconsume_times: self.u32()?, origin_id: self.name("message id")? };
+        let (dedupe, key_hashes) = self.dedupe_and_keys()?;
+        Ok(SendBack { group, topic, queue, offset, delay_ms, retry, dedupe, key_hashes })
+    }
+
     pub(super) fn queue_locks(&mut self) -> Result<QueueLocks, DecodeError> {
         Ok(QueueLocks {
             group: self.name("consumer group")?,
@@ -63,7 +87,28 @@ mod tests {
             NewMessage { tag_hash: 5, key_hashes: vec![], dedupe: None, bytes: "hi".into() };
         let letter =
             AppendDeadLetter { group: group(), topic: topic(), queue, attempts: 4, message };
-        let cases: [(Command, &[u8]); 4] = [
+        let back = SendBack {
+            group: group(),
+            topic: topic(),
+            queue,
+            offset: QueueOffset(3),
+            delay_ms: None,
+            retry: Retry { reconsume_times: 4, origin_id: "o".parse().unwrap() },
+            dedupe: None,
+            key_hashes: vec![],
+        };
+        let later =
+            SendBack { delay_ms: Some(5), dedupe: Some(6), key_hashes: vec![7], ..back.clone() };
+        let cases: [(Command, &[u8]); 6] = [
+            (
+                Command::SendBack(back),
+                b"\x7c\0\x01g\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\x04\0\x01o\0\0",
+            ),
+            (
+                Command::SendBack(later),
+                b"\x7c\0\x01g\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x03\x01\0\0\0\0\0\0\0\x05\0\0\0\x04\0\x01o\
+                  \x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x06\x01\0\0\0\0\0\0\0\x07",
+            ),
             (Command::LockQueues(locks.clone()), b"\x78\0\x01g\0\x01c\0\x01\0\x01t\0\0\0\x02"),
             (Command::UnlockQueues(locks), b"\x79\0\x01g\0\x01c\0\x01\0\x01t\0\0\0\x02"),
             (Command::RewindOffset(rewind), b"\x7a\0\x01g\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x03"),

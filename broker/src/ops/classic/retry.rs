@@ -1,5 +1,5 @@
-//! Retries of classic consumers. As in RocketMQ, a message that is sent back is stored again: as a
-//! delayed message of `%RETRY%group`, or as a dead letter.
+//! Retries of classic consumers. A message that is sent back is not stored again: its entry in
+//! `%RETRY%group` or among the dead letters points to it, and delivery adds what has changed.
 
 use std::time::Instant;
 
@@ -7,6 +7,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use proto::{
     ConsumerGroup, Queue, QueueId, QueueOffset, Topic, classic,
+    clock::millis,
+    encoded_message::Malformed,
     remoting::{self, properties},
     v2,
 };
@@ -14,13 +16,15 @@ use proto::{
 use super::send::new_messages;
 use crate::{
     Error,
-    command::{AppendDeadLetter, Command, NewMessage, Outcome, Rejection, dead_letter_topic},
-    error::Bound,
-    ops::{Broker, unexpected},
+    command::{
+        AppendDeadLetter, Command, NewMessage, Outcome, Rejection, Retry, SendBack,
+        dead_letter_topic,
+    },
+    error::store,
+    ops::{Broker, assemble::Packed, unexpected},
+    state::QueueEntry,
 };
 
-/// The only queue of a retry topic in each broker group.
-const RETRY_QUEUE: QueueId = QueueId(0);
 /// The delay level of the first retry; each further one has the next.
 const FIRST_LEVEL: i64 = 3;
 
@@ -44,45 +48,60 @@ impl Broker {
         request: classic::SendBack,
         deadline: Instant,
     ) -> Result<(), Error> {
-        if self.disk.is_full() {
-            return Err(Error::Overloaded(Bound::Disk));
-        }
-        let mut message = self.classic_message(queue, QueueOffset(request.offset))?;
-        let lease = self.send_budget.take(message.body.len());
-        let _lease = lease.ok_or(Error::Overloaded(Bound::SendBytes))?;
+        let offset = QueueOffset(request.offset);
         let retries = remoting::retry_topic(&group);
         self.ensure_retry_topic(&retries, deadline).await?;
-
-        let classic = message.classic.get_or_insert_default();
-        let times = classic.reconsume_times.max(0);
-        classic.reconsume_times = times.saturating_add(1);
-        let first_topic = remoting::topic_name(queue.topic.as_str()).to_owned();
-        classic.properties.entry(properties::RETRY_TOPIC.to_owned()).or_insert(first_topic);
-        let origin = classic.properties.entry(properties::ORIGIN_MESSAGE_ID.to_owned());
-        origin.or_insert(request.origin_message_id);
+        let message = self.classic_message(queue, offset)?;
+        let (times, origin_id) = match self.retry_of(&queue.topic, queue.id, offset)?? {
+            Some(earlier) => (signed(earlier.reconsume_times), earlier.origin_id),
+            None => {
+                let times = message.classic.map_or(0, |classic| classic.reconsume_times.max(0));
+                (times, request.origin_message_id.parse()?)
+            }
+        };
         let level = match request.delay_level {
             0 => FIRST_LEVEL + i64::from(times),
             level => level.into(),
         };
         let exhausted = times >= self.max_reconsume_times(&group, request.max_reconsume_times);
-        let delay = remoting::delay_of_level(level).filter(|_| !exhausted);
-        // The message keeps its topic, which dead letters report as their origin.
-        let system = message.system_properties.get_or_insert_default();
-        system.message_type = v2::MessageType::Unspecified.into();
-        system.delivery_timestamp = delay.map(|delay| self.view.now().plus(delay).into());
+        let delay_ms = remoting::delay_of_level(level).filter(|_| !exhausted).map(millis);
 
-        let bytes = Bytes::from(message.encode_to_vec());
-        let copy = vec![v2::Message::decode(bytes.clone()).expect("it was just encoded")];
-        let mut new = new_messages(&retries, &copy, vec![bytes], &request.nonce);
-        match delay {
-            Some(_) => {
-                self.append(None, (retries, RETRY_QUEUE), copy, new, deadline).await.map(drop)
-            }
-            None => {
-                let attempts = times.saturating_add(1);
-                self.append_dead_letter(group, attempts, new.remove(0), deadline).await.map(drop)
-            }
+        let system_properties = message.system_properties.map(Into::into);
+        let head = [v2::Message { system_properties, ..Default::default() }];
+        let NewMessage { dedupe, key_hashes, .. } =
+            new_messages(&retries, &head, vec![Bytes::new()], &request.nonce).remove(0);
+        let retry = Retry { reconsume_times: times.unsigned_abs() + 1, origin_id };
+        let (topic, queue) = (queue.topic.clone(), queue.id);
+        let back = SendBack { group, topic, queue, offset, delay_ms, retry, dedupe, key_hashes };
+        self.propose(&Command::SendBack(back), deadline).await.map(drop)
+    }
+
+    /// Adds the reconsume count and the origin to a message that was sent back. `None` if its
+    /// entry has expired meanwhile.
+    pub(in crate::ops) fn with_retry(
+        &self,
+        (topic, queue): (&Topic, QueueId),
+        entry: &QueueEntry,
+        packed: Packed,
+        stored: &Bytes,
+    ) -> Result<Option<Packed>, Error> {
+        if !Retry::may_be_in(topic) {
+            return Ok(Some(packed));
         }
+        let Ok(retry) = self.retry_of(topic, queue, entry.offset)? else { return Ok(None) };
+        let Some(retry) = retry else { return Ok(Some(packed)) };
+        let bytes = retried(packed.bytes, stored, &retry)
+            .map_err(|error| Error::unreadable(entry.position, entry.len, &error))?;
+        Ok(Some(Packed { bytes, ..packed }))
+    }
+
+    fn retry_of(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        offset: QueueOffset,
+    ) -> Result<Result<Option<Retry>, Rejection>, Error> {
+        self.view.read(|state| state.retry(topic, queue, offset)).map_err(|error| store(&error))
     }
 
     /// Whether a message that a consumer sends to its retry topic is a dead letter. An orderly
@@ -116,7 +135,7 @@ impl Broker {
     ) -> Result<u64, Error> {
         let (topic, letters) = (remoting::retry_topic(&group), dead_letter_topic(&group));
         let attempts = attempts.try_into().unwrap_or_default();
-        let letter = AppendDeadLetter { group, topic, queue: RETRY_QUEUE, attempts, message };
+        let letter = AppendDeadLetter { group, topic, queue: SendBack::QUEUE, attempts, message };
         match self.propose(&Command::AppendDeadLetter(letter), deadline).await? {
             Outcome::Appended { messages, .. } => {
                 let tickets = self.view.read(|state| state.tickets(&letters, messages[0].queue));
@@ -139,4 +158,25 @@ impl Broker {
         classic::Message::decode(bytes.ok_or(expired)?)
             .map_err(|error| Error::unreadable(entry.position, entry.len, &error))
     }
+}
+
+/// The first topic is that of the `stored` message. A copy that a client sent to its retry topic
+/// has both properties already.
+fn retried(packed: Bytes, stored: &Bytes, retry: &Retry) -> Result<Bytes, Malformed> {
+    let first = classic::Message::decode(stored.clone())?.topic;
+    let first = Topic::from_resource(first.as_ref()).map_err(|_| Malformed)?;
+    let mut message = classic::Message::decode(packed)?;
+    let classic = message.classic.get_or_insert_default();
+    classic.reconsume_times = signed(retry.reconsume_times);
+    for (name, value) in [
+        (properties::RETRY_TOPIC, remoting::topic_name(first.as_str())),
+        (properties::ORIGIN_MESSAGE_ID, retry.origin_id.as_str()),
+    ] {
+        classic.properties.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+    }
+    Ok(message.encode_to_vec().into())
+}
+
+fn signed(times: u32) -> i32 {
+    times.try_into().unwrap_or(i32::MAX)
 }

@@ -12,7 +12,7 @@ use crate::kv::consume_queue::Entry;
 use crate::kv::dead_letter::Origin;
 use crate::kv::in_flight::Place;
 use crate::kv::{self, TopicId};
-use crate::state::{At, State, limits};
+use crate::state::{At, QueueEntry, State, limits};
 
 /// Dead letters of a broker group are in one queue, unless an administrator adds others.
 const QUEUE: QueueId = QueueId(0);
@@ -91,24 +91,34 @@ impl State {
         place: &Place,
         attempts: u32,
     ) -> Result<bool, kv::Error> {
-        let Some(graves) = self.ensure_dead_letter_topic(group, place.topic) else {
+        let Place { topic, queue, offset, .. } = *place;
+        let found = self.entries_at(topic, queue, &[offset])?[0];
+        let origin = Origin { topic, queue, offset, attempts };
+        let Some(letter) = self.add_dead_letter(stamp, group, &found, origin) else {
             return Ok(false);
         };
-        let found = self.entries_at(place.topic, place.queue, &[place.offset])?[0];
-        let entry = Entry {
-            position: found.position,
-            len: found.len,
-            tag_hash: found.tag_hash,
-            visible: stamp,
-        };
-        self.retained.add(graves, entry.position, 1, entry.len.into());
-        let offset = self.enqueue_late(graves, QUEUE, entry);
-        let origin =
-            Origin { topic: place.topic, queue: place.queue, offset: place.offset, attempts };
-        kv::dead_letter::put(&mut self.change.batch, (graves, QUEUE, offset), &origin);
-        self.change.origins.insert((graves, QUEUE, offset), origin);
+        self.copy_retry((topic, queue, offset), letter)?;
         self.subscriptions.remove(place);
         Ok(true)
+    }
+
+    /// Adds a dead letter that points to the message of an entry. `None`, and nothing is changed,
+    /// when there can be no dead-letter queue.
+    pub(in crate::state) fn add_dead_letter(
+        &mut self,
+        stamp: Timestamp,
+        group: &ConsumerGroup,
+        of: &QueueEntry,
+        origin: Origin,
+    ) -> Option<kv::dead_letter::Place> {
+        let graves = self.ensure_dead_letter_topic(group, origin.topic)?;
+        let QueueEntry { position, len, tag_hash, .. } = *of;
+        self.retained.add(graves, position, 1, len.into());
+        let entry = Entry { position, len, tag_hash, visible: stamp };
+        let letter = (graves, QUEUE, self.enqueue_late(graves, QUEUE, entry));
+        kv::dead_letter::put(&mut self.change.batch, letter, &origin);
+        self.change.origins.insert(letter, origin);
+        Some(letter)
     }
 
     /// Adds an entry to a queue for a message that is in the log already.

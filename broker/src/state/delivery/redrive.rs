@@ -86,6 +86,7 @@ impl State {
         self.retained.add(topic, position, 1, len.into());
         let offset =
             self.enqueue_late(topic, queue, Entry { position, len, tag_hash, visible: at.stamp });
+        self.copy_retry(place, (topic, queue, offset))?;
         if let Some(group) = only {
             self.make_exclusive((topic, queue, offset), group);
         }

@@ -4,6 +4,9 @@ mod access;
 mod failover;
 mod frames;
 mod java;
+mod operating;
+mod pop;
+mod retries;
 mod routes;
 
 use proto::remoting::Frame;
@@ -29,7 +32,8 @@ fn of_queue(code: i32) -> Frame {
 
 /// With its subscription, and without waiting.
 fn pull(offset: u64) -> Frame {
-    of_queue(11).with("queueOffset", offset).with("maxMsgNums", 1000).with("sysFlag", 4)
+    let pull = of_queue(11).with("queueOffset", offset).with("sysFlag", 4);
+    pull.with("maxMsgNums", 1000).with("maxMsgBytes", i32::MAX)
 }
 
 fn commit(offset: u64) -> Frame {

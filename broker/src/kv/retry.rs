@@ -1,0 +1,62 @@
+//! Entries of retry and dead-letter queues whose message was sent back by a classic consumer.
+//!
+//! ```text
+//! key    13 | topic id 4 | queue 4 | offset 8
+//! value  reconsume times 4 | length 2 | origin message id
+//! ```
+//! Written with the entry, deleted when it expires. Until then, its timer holds the value.
+
+use bytes::{Buf, BufMut};
+
+use super::dead_letter::{self, Place};
+use super::{Batch, Error, Family, Kv, corrupt, prefix, text};
+use crate::command::Retry;
+
+pub(crate) fn put(batch: &mut Batch, place: Place, retry: &Retry) {
+    let mut value = Vec::new();
+    put_value(&mut value, retry);
+    batch.put(Family::State, &key(place), &value);
+}
+
+pub(crate) fn get(kv: &dyn Kv, place: Place) -> Result<Option<Retry>, Error> {
+    let key = key(place);
+    let Some(value) = kv.get(Family::State, &key)? else { return Ok(None) };
+    let mut rest = &value[..];
+    let retry = take_value(&mut rest).filter(|_| rest.is_empty());
+    retry.ok_or_else(|| corrupt("retry", "value is not readable", &key)).map(Some)
+}
+
+pub(super) fn key(place: Place) -> [u8; 17] {
+    let mut key = dead_letter::key(place);
+    key[0] = prefix::RETRY;
+    key
+}
+
+pub(super) fn put_value(out: &mut Vec<u8>, retry: &Retry) {
+    out.put_u32(retry.reconsume_times);
+    text::put(out, retry.origin_id.as_str());
+}
+
+pub(super) fn take_value(input: &mut &[u8]) -> Option<Retry> {
+    Some(Retry { reconsume_times: input.try_get_u32().ok()?, origin_id: text::name(input).ok()? })
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::{QueueId, QueueOffset};
+
+    use super::*;
+    use crate::kv::TopicId;
+
+    #[test]
+    fn golden() {
+        let place = (TopicId(1), QueueId(2), QueueOffset(3));
+        assert_eq!(key(place), [0x13, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3]);
+        let retry = Retry { reconsume_times: 4, origin_id: "o".parse().unwrap() };
+        let mut value = vec![];
+        put_value(&mut value, &retry);
+        assert_eq!(value, b"\0\0\0\x04\0\x01o");
+        assert_eq!(take_value(&mut &value[..]), Some(retry));
+        assert!((0..value.len()).all(|end| take_value(&mut &value[..end]).is_none()));
+    }
+}

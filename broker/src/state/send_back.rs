@@ -1,0 +1,152 @@
+//! Retries of classic consumers: timers and entries that point to a message which is stored already.
+
+use std::time::Duration;
+
+use proto::{QueueId, QueueOffset, Topic, remoting};
+
+use super::append_delayed::DELAYED;
+use super::digest::Fold;
+use super::{At, QueueEntry, State, limits};
+use crate::command::{Effect, Outcome, Rejection, Retry, SendBack, dead_letter_topic};
+use crate::kv::dead_letter::{Origin, Place};
+use crate::kv::dedupe::Seen;
+use crate::kv::timer::Timer;
+use crate::kv::{self, TopicId};
+
+impl State {
+    pub(super) fn send_back(&mut self, at: At, c: SendBack) -> Result<Outcome, kv::Error> {
+        let retries = remoting::retry_topic(&c.group);
+        // A repeat may have been decided the other way, if the group's limit changed in between.
+        let is_repeat = [&retries, &dead_letter_topic(&c.group)].into_iter().any(|topic| {
+            let seen = c.dedupe.zip(self.topics.id(topic));
+            seen.is_some_and(|(id, topic)| self.dedupe.find(id, topic, at.stamp).is_some())
+        });
+        if is_repeat {
+            return Ok(Outcome::Done);
+        }
+        let entry = match self.holding(&c.topic, c.queue, c.offset) {
+            Ok(topic) => self.entries_at(topic, c.queue, &[c.offset])?[0],
+            Err(rejection) => return Ok(Outcome::Rejected(rejection)),
+        };
+        let dedupe = c.dedupe;
+        let placed = match c.delay_ms {
+            Some(ms) => self.schedule_retry(at, &retries, &entry, Duration::from_millis(ms), c),
+            None => self.give_up_retry(at, &retries, &entry, c),
+        };
+        Ok(placed.map_or_else(Outcome::Rejected, |(topic, queue, offset)| {
+            if let Some(id) = dedupe {
+                self.dedupe.remember(Seen { id, topic, queue, offset }, at.stamp);
+            }
+            Outcome::Done
+        }))
+    }
+
+    /// The id of the topic, if it holds this entry.
+    fn holding(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        offset: QueueOffset,
+    ) -> Result<TopicId, Rejection> {
+        let (id, topic) = self.topics.find(topic).ok_or(Rejection::TopicNotFound)?;
+        let queues = topic.readable();
+        let held = topic.offsets(queue).ok_or(Rejection::QueueNotFound { queues })?;
+        let expired = Rejection::OffsetOutOfRange { min: held.start, max: held.end };
+        held.contains(&offset).then_some(id).ok_or(expired)
+    }
+
+    /// Returns the timer as a dedupe record names it.
+    fn schedule_retry(
+        &mut self,
+        at: At,
+        retries: &Topic,
+        entry: &QueueEntry,
+        delay: Duration,
+        c: SendBack,
+    ) -> Result<Place, Rejection> {
+        let (topic, _) = self.writable(retries, SendBack::QUEUE)?;
+        if self.timers.total() >= limits::TIMERS {
+            return Err(Rejection::TooManyTimers { max: limits::TIMERS });
+        }
+        let timer = Timer {
+            topic,
+            queue: SendBack::QUEUE,
+            position: entry.position,
+            len: entry.len,
+            tag_hash: entry.tag_hash,
+            sent: at.stamp,
+            key_hashes: c.key_hashes.into(),
+            retry: Some(Box::new(c.retry)),
+        };
+        self.retained.add(topic, entry.position, 1, entry.len.into());
+        let timer = self.timers.set(&mut self.change.batch, at.stamp.plus(delay), timer);
+        self.change.effects.push(Effect::Scheduled { due: timer.due });
+        Ok((topic, DELAYED, QueueOffset(timer.number)))
+    }
+
+    /// A redrive puts the dead letter into the retry topic.
+    fn give_up_retry(
+        &mut self,
+        at: At,
+        retries: &Topic,
+        entry: &QueueEntry,
+        c: SendBack,
+    ) -> Result<Place, Rejection> {
+        let topic = self.topics.id(retries).ok_or(Rejection::TopicNotFound)?;
+        let attempts = c.retry.reconsume_times;
+        let origin = Origin { topic, queue: SendBack::QUEUE, offset: QueueOffset(0), attempts };
+        let letter = self.add_dead_letter(at.stamp, &c.group, entry, origin);
+        let letter = letter.ok_or(Rejection::TooManyTopics { max: limits::TOPICS })?;
+        self.put_retry(letter, c.retry);
+        Ok(letter)
+    }
+
+    /// Of the entry that was just added at `place`.
+    pub(super) fn put_retry(&mut self, place: Place, retry: Retry) {
+        let head = self.topics.get_mut(place.0).head_mut(place.1).expect("it has the entry");
+        head.digest = Fold(head.digest).retry(&retry).0;
+        kv::retry::put(&mut self.change.batch, place, &retry);
+        self.change.retries.insert(place, retry);
+    }
+
+    /// The entry that was just added at `to` is for the message at `from`.
+    pub(super) fn copy_retry(&mut self, from: Place, to: Place) -> Result<(), kv::Error> {
+        if let Some(retry) = self.retry_at(from)? {
+            self.put_retry(to, retry);
+        }
+        Ok(())
+    }
+
+    fn retry_at(&self, place: Place) -> Result<Option<Retry>, kv::Error> {
+        if !Retry::may_be_in(self.topics.get(place.0).name()) {
+            return Ok(None);
+        }
+        match self.change.retries.get(&place) {
+            Some(retry) => Ok(Some(retry.clone())),
+            None => kv::retry::get(&*self.kv, place),
+        }
+    }
+
+    /// The retry record of an entry, if it has one; rejected if the queue does not hold the entry.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn retry(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        offset: QueueOffset,
+    ) -> Result<Result<Option<Retry>, Rejection>, kv::Error> {
+        match self.holding(topic, queue, offset) {
+            Ok(topic) => self.retry_at((topic, queue, offset)).map(Ok),
+            Err(rejection) => Ok(Err(rejection)),
+        }
+    }
+}
+
+impl Fold {
+    #[must_use]
+    pub(super) fn retry(self, retry: &Retry) -> Self {
+        self.word(retry.reconsume_times.into()).bytes(retry.origin_id.as_str().as_bytes())
+    }
+}

@@ -1,0 +1,154 @@
+//! Messages that are sent back: their retries and dead letters point to the stored body.
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf, Bytes};
+use proto::admin::{self, change_request::Change};
+use proto::remoting::{Frame, properties};
+use tests::classic::Connection;
+use tests::cluster::{CATCH_UP, ELECTION};
+use tests::{Cluster, eventually};
+
+use super::{GROUP, TOPIC, of_queue, pull, send, send_back, ticket, until_served};
+
+const RETRIES: &str = "%RETRY%billing";
+const LETTERS: &str = "%DLQ%billing";
+const BODY_BYTES: u32 = 256 << 10;
+
+/// The first record of a response, with IPv4 hosts.
+#[derive(Debug, PartialEq)]
+struct Record {
+    ticket: u64,
+    reconsume_times: u32,
+    properties: BTreeMap<String, String>,
+}
+
+impl Record {
+    /// Checks that it has the body that was sent.
+    fn read(mut input: Bytes) -> Self {
+        let (ticket, reconsume_times) = (input.slice(28..).get_u64(), input.slice(72..).get_u32());
+        input.advance(84);
+        let length = input.get_u32() as usize;
+        assert!(input.split_to(length) == body(), "the body has changed");
+        let length = input.get_u8().into();
+        input.advance(length);
+        let length = input.get_u16().into();
+        let text = String::from_utf8(input.split_to(length).to_vec()).expect("UTF-8");
+        let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
+        Self { ticket, reconsume_times, properties: properties::parse(&text).map(owned).collect() }
+    }
+
+    fn assert_retry_of(&self, sent: &Frame, times: u32) {
+        let names = ["RETRY_TOPIC", "ORIGIN_MESSAGE_ID", "UNIQ_KEY"];
+        let found = names.map(|name| self.properties.get(name).map(String::as_str));
+        assert_eq!(found, [Some(TOPIC), sent.field("msgId"), Some("ID")]);
+        assert_eq!(self.reconsume_times, times);
+    }
+}
+
+fn body() -> String {
+    "abcd".repeat(BODY_BYTES as usize / 4)
+}
+
+/// After a second; the third failure makes a dead letter.
+fn fail(ticket: u64) -> Frame {
+    send_back(ticket).with("delayLevel", 1).with("maxReconsumeTimes", 2)
+}
+
+/// With a connection, and the response to the send of the one message.
+async fn started(cluster: &Cluster) -> (Connection, Frame) {
+    cluster.topic(TOPIC, 1).await;
+    let mut connection = Connection::open(cluster.nameservers[0].address).await;
+    until_served(&mut connection).await;
+    let message = send(TOPIC, &body()).with("i", "UNIQ_KEY\u{1}ID\u{2}KEYS\u{1}key");
+    let sent = connection.ok(message).await;
+    (connection, sent)
+}
+
+async fn arrives(connection: &mut Connection, topic: &str, offset: u64) -> Record {
+    eventually(&format!("{topic} has offset {offset}"), ELECTION, async || {
+        let response = connection.call(pull(offset).with("topic", topic)).await;
+        if response.code == 0 { Ok(Record::read(response.body)) } else { Err(response.remark) }
+    })
+    .await
+}
+
+async fn metric(cluster: &Cluster, name: &str) -> f64 {
+    cluster.leader().await.0.metric(name).await.expect("a metric")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retries_store_no_body_and_survive_the_leader() {
+    let cluster = Cluster::of(3).start().await;
+    let (mut consumer, sent) = started(&cluster).await;
+    let before = metric(&cluster, "raftmq_log_end_offset").await;
+    assert!(before > f64::from(BODY_BYTES));
+
+    let (leader, status) = cluster.leader().await;
+    consumer.ok(fail(ticket(&sent))).await;
+    leader.kill();
+    cluster.leader_after(status.term).await;
+    until_served(&mut consumer).await;
+    let first = arrives(&mut consumer, RETRIES, 0).await;
+    first.assert_retry_of(&sent, 1);
+    consumer.ok(fail(first.ticket)).await;
+    let second = arrives(&mut consumer, RETRIES, 1).await;
+    second.assert_retry_of(&sent, 2);
+    consumer.ok(fail(second.ticket)).await;
+    let letter = arrives(&mut consumer, LETTERS, 0).await;
+    letter.assert_retry_of(&sent, 3);
+
+    let redrive = admin::RedriveDeadLettersRequest { group: GROUP.into(), ..Default::default() };
+    let rpc = cluster.nameservers[0].rpc();
+    rpc.admin().redrive_dead_letters(redrive).await.expect("a response");
+    arrives(&mut consumer, RETRIES, 2).await.assert_retry_of(&sent, 3);
+    let grown = metric(&cluster, "raftmq_log_end_offset").await - before;
+    eprintln!("two retries, a dead letter, a redrive and an election took {grown} bytes of log");
+    assert!(grown < f64::from(BODY_BYTES / 16), "{grown}");
+
+    let by_key = Frame::new(12).with("key", "key").with("maxNum", 1).with("beginTimestamp", 0);
+    let by_key = by_key.with("endTimestamp", i64::MAX);
+    for (query, expected) in [
+        (by_key.clone().with("topic", RETRIES), second),
+        (by_key.with("topic", LETTERS), letter),
+        (Frame::new(33).with("offset", first.ticket), first),
+    ] {
+        assert_eq!(Record::read(consumer.ok(query).await.body), expected);
+    }
+    let original = arrives(&mut consumer, TOPIC, 0).await;
+    assert_eq!((original.reconsume_times, original.properties.get("RETRY_TOPIC")), (0, None));
+    leader.start();
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retries_outlive_their_message_and_its_segment() {
+    let cluster = Cluster::of(1).set("log.segment_size", "9MiB").start().await;
+    let (mut consumer, sent) = started(&cluster).await;
+    consumer.ok(fail(ticket(&sent))).await;
+    consumer.ok(send_back(ticket(&sent))).await;
+    let filler = "x".repeat(4 << 20);
+    for _ in 0..5 {
+        consumer.ok(send(TOPIC, &filler)).await;
+    }
+    let retention = admin::Retention { topic: TOPIC.into(), ms: 1, bytes: 0, version: 0 };
+    let change = admin::ChangeRequest { change: Some(Change::PutRetention(retention)) };
+    cluster.nameservers[0].rpc().admin().change(change).await.expect("a response");
+    eventually("the first segment is deleted", CATCH_UP, async || {
+        let start = metric(&cluster, "raftmq_log_start_offset").await;
+        if start > f64::from(BODY_BYTES) { Ok(()) } else { Err(start.to_string()) }
+    })
+    .await;
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start();
+    until_served(&mut consumer).await;
+
+    assert_ne!(consumer.ok(of_queue(31)).await.fields["offset"], "0");
+    assert_ne!(consumer.call(fail(ticket(&sent))).await.code, 0, "it has expired");
+    arrives(&mut consumer, LETTERS, 0).await.assert_retry_of(&sent, 1);
+    let retry = arrives(&mut consumer, RETRIES, 0).await;
+    retry.assert_retry_of(&sent, 1);
+    consumer.ok(send_back(retry.ticket)).await;
+    arrives(&mut consumer, LETTERS, 1).await.assert_retry_of(&sent, 2);
+    cluster.finish().await;
+}
