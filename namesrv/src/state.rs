@@ -60,7 +60,13 @@ impl State {
 
     /// See [`Registry::register`].
     pub fn register(&self, report: &RegisterRequest) -> RegisterResponse {
-        self.change(|registry| registry.register(Instant::now(), report))
+        let response = self.change(|registry| registry.register(Instant::now(), report));
+        let view = self.directory.view();
+        let leader = view.groups.get(report.broker_name.as_str()).and_then(|it| it.leader_id);
+        if response.refused.is_empty() && leader == Some(report.node_id) {
+            self.directory.set_remoting_address(&report.broker_name, &report.remoting_address);
+        }
+        response
     }
 
     /// See [`Registry::unregister`].
@@ -130,9 +136,14 @@ impl State {
         view: &View,
     ) -> SnapshotResponse {
         let groups = view.groups.values().filter(|group| is_wanted(cluster, &group.cluster));
+        let groups = groups.map(|group| {
+            let remoting_address =
+                self.directory.remoting_address(&group.broker_name).unwrap_or_default();
+            registry::GroupRoute { remoting_address, ..group.to_wire(listener) }
+        });
         SnapshotResponse {
             version,
-            groups: groups.map(|group| group.to_wire(listener)).collect(),
+            groups: groups.collect(),
             boot_id: self.boot_id,
             ..SnapshotResponse::default()
         }

@@ -51,6 +51,11 @@ impl Book {
         !self.own.config.admin.secret_file.as_os_str().is_empty()
     }
 
+    /// The address that stands for the group in the routes of classic clients; may be empty.
+    pub(crate) fn remoting_address(&self) -> &str {
+        self.own.config.remoting.group_address().unwrap_or_default()
+    }
+
     /// Of a node that was started so.
     pub fn new(own: Loaded) -> Self {
         Book { own }

@@ -3,7 +3,10 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-use gateway::layers::{Assignment, LayerError, Properties};
+use gateway::{
+    layers::{Assignment, LayerError, Properties},
+    remoting::VIP_KEY,
+};
 
 use super::{
     Config,
@@ -11,7 +14,7 @@ use super::{
     units::{Peers, dledger_id},
 };
 
-const DEFAULT_PORT: u16 = 10911;
+pub(super) const DEFAULT_PORT: u16 = 10911;
 const DEFAULT_METRICS_PORT: u16 = 5557;
 const ALL_INTERFACES: &str = "0.0.0.0";
 const LOOPBACK: &str = "127.0.0.1";
@@ -52,6 +55,7 @@ pub(super) fn translate(
     translation.settings.extend(translation.file.take_tls()?);
     translation.durability()?;
     translation.metrics()?;
+    translation.set(VIP_KEY.name, "true");
     let port = translation.port("listenPort", DEFAULT_PORT)?;
     let peer_host = translation.replication(port, is_given("raft_peers") || is_given("join"))?;
     // A peer listens on all interfaces unless its host is a loopback address.

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use gateway::layers::{Assignment, LayerError, Layers, Properties, assignments, flat};
+use gateway::{
+    layers::{Assignment, LayerError, Layers, Properties, assignments, flat},
+    remoting::VIP_KEY,
+};
 
 use super::{Args, Config, ConfigError, broker_conf, keys::KEYS, units::dledger_id};
 
@@ -67,7 +70,7 @@ pub fn load_with_warnings(
         Ok(true) => Config::dev(),
         Ok(false) | Err(_) => Config::default(),
     };
-    let config = checked(&layers, &preset)?;
+    let mut config = checked(&layers, &preset)?;
     let mut origins = layers.origins;
     warnings.extend(layers.warnings);
     if config.dev {
@@ -76,6 +79,14 @@ pub fn load_with_warnings(
         for (key, _) in set {
             origins.entry(key).or_insert_with(|| "--dev".to_owned());
         }
+    }
+    // Elsewhere the VIP port may be another broker's: that of 8083 is 8081.
+    let rocketmq_port = format!(":{}", broker_conf::DEFAULT_PORT);
+    if !origins.contains_key(VIP_KEY.name)
+        && config.listen.0.first().is_some_and(|first| first.ends_with(&rocketmq_port))
+    {
+        config.remoting.vip = true;
+        origins.insert(VIP_KEY.name.to_owned(), "listen".to_owned());
     }
     Ok((Loaded { config, origins }, warnings))
 }
@@ -189,6 +200,25 @@ mod tests {
         list.extend(["--set", "dev"]);
         let error = load(&args(&list), []).expect_err("no value").to_string();
         assert!(error.contains("\"dev\" is not KEY=VALUE"), "{error}");
+    }
+
+    #[test]
+    fn the_vip_port_is_on_for_dev_a_broker_conf_and_port_10911_unless_turned_off() {
+        let file = |text: &str| {
+            let mut file = tempfile::NamedTempFile::new().expect("a file");
+            write!(file, "{text}").expect("write");
+            file
+        };
+        let (conf, off) = (file("brokerName=b\nlistenPort=20911"), file("[remoting]\nvip = false"));
+        let [conf, off] = [&conf, &off].map(|file| file.path().to_str().expect("a path"));
+        let vip = |list: &[&str]| load(&args(list), []).expect("good settings").remoting.vip;
+        let on_10911 = [&of_three()[..], &["--listen", "127.0.0.1:10911"]].concat();
+        assert!(!vip(&of_three()));
+        assert!(!vip(&[&on_10911[..], &["--config", off]].concat()));
+        for list in [&["--dev"][..], &["--config", conf], &on_10911] {
+            assert!(vip(list), "{list:?}");
+            assert!(!vip(&[list, &["--set", "remoting.vip=false"]].concat()), "{list:?}");
+        }
     }
 
     #[test]

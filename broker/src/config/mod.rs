@@ -329,8 +329,11 @@ impl Default for Config {
 impl Config {
     /// The preset of `--dev`: a group of one that needs nothing else.
     pub fn dev() -> Self {
+        let mut remoting = RemotingConfig::default();
+        remoting.vip = true;
         Config {
             dev: true,
+            remoting,
             broker_name: "broker-a".into(),
             node_id: 1,
             raft_peers: Peers::one(1, "127.0.0.1:40911"),

@@ -99,6 +99,11 @@ pub trait Directory: Send + Sync + 'static {
     /// A node that refused named this client address as its group's leader. A hint: it counts only
     /// while no leader is known by a claim.
     fn report_leader(&self, name: &BrokerName, client_address: &str);
+
+    /// The `remoting.advertise` of the group's leader, or of its last one while it has none.
+    fn remoting_address(&self, _name: &BrokerName) -> Option<String> {
+        None
+    }
 }
 
 impl<D: Directory + ?Sized> Directory for Arc<D> {
@@ -120,5 +125,9 @@ impl<D: Directory + ?Sized> Directory for Arc<D> {
 
     fn report_leader(&self, name: &BrokerName, client_address: &str) {
         (**self).report_leader(name, client_address);
+    }
+
+    fn remoting_address(&self, name: &BrokerName) -> Option<String> {
+        (**self).remoting_address(name)
     }
 }

@@ -119,7 +119,15 @@ impl Inner {
         };
         let groups = groups.collect();
         let topics = (!snapshot.topics_same).then(topics);
-        self.update(|table| table.put(source, snapshot.boot_id, groups, topics, Instant::now()))
+        let again = self
+            .update(|table| table.put(source, snapshot.boot_id, groups, topics, Instant::now()));
+        for group in &snapshot.groups {
+            // A NameServer knows the address only once the leader has registered with it.
+            if group.alive.iter().any(|member| member.node_id == group.leader_id) {
+                self.shared.set_remoting_address(&group.broker_name, &group.remoting_address);
+            }
+        }
+        again
     }
 }
 
@@ -201,5 +209,9 @@ impl Directory for RemoteDirectory {
 
     fn report_leader(&self, name: &BrokerName, client_address: &str) {
         self.inner.shared.report_leader(name, client_address);
+    }
+
+    fn remoting_address(&self, name: &BrokerName) -> Option<String> {
+        self.inner.shared.remoting_address(name)
     }
 }

@@ -19,6 +19,8 @@ pub struct Shared {
     changes: watch::Sender<u64>,
     /// Leaders that refusing nodes named; each is dropped once a claim names one.
     hints: Mutex<HashMap<BrokerName, String>>,
+    /// Of the groups in the view that advertise one.
+    remoting_addresses: RwLock<HashMap<BrokerName, String>>,
 }
 
 impl Default for Shared {
@@ -28,6 +30,7 @@ impl Default for Shared {
             hosts: RwLock::default(),
             changes: watch::Sender::new(0),
             hints: Mutex::default(),
+            remoting_addresses: RwLock::default(),
         }
     }
 }
@@ -41,12 +44,28 @@ impl Shared {
                 return;
             }
             self.drop_answered_hints(&view);
+            let mut addresses = self.remoting_addresses.write().expect("no holder panics");
+            addresses.retain(|name, _| view.groups.contains_key(name));
             if !Arc::ptr_eq(&current.topics, &view.topics) {
                 *self.hosts.write().expect("no holder panics") = Arc::new(hosts(&view));
             }
             *current = Arc::new(view);
         }
         self.changes.send_modify(|count| *count += 1);
+    }
+
+    /// Sets [`Directory::remoting_address`] for a group of the view. An empty address clears it.
+    pub fn set_remoting_address(&self, name: &str, address: &str) {
+        let view = self.view();
+        let Some((name, _)) = view.groups.get_key_value(name) else { return };
+        let mut addresses = self.remoting_addresses.write().expect("no holder panics");
+        let old = match address {
+            "" => addresses.remove(name),
+            _ => addresses.insert(name.clone(), address.to_owned()),
+        };
+        if old.unwrap_or_default() != address {
+            self.changes.send_modify(|count| *count += 1);
+        }
     }
 
     /// The newest view.
@@ -93,6 +112,10 @@ impl Directory for Shared {
 
     fn changed(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
+    }
+
+    fn remoting_address(&self, name: &BrokerName) -> Option<String> {
+        self.remoting_addresses.read().expect("no holder panics").get(name).cloned()
     }
 
     fn report_leader(&self, name: &BrokerName, client_address: &str) {

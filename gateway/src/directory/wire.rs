@@ -137,6 +137,7 @@ impl GroupView {
             leader_id: self.leader_id.unwrap_or(0),
             alive: self.members.iter().filter(|member| member.alive).map(wire).collect(),
             members: self.members.iter().map(wire).collect(),
+            ..registry::GroupRoute::default()
         }
     }
 }

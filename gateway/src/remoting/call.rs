@@ -66,11 +66,11 @@ pub(super) fn store_host(
 ) -> SocketAddr {
     let routed = match server.config.route {
         RemotingRoute::AccessPoint => server.config.advertise.parse().ok(),
-        RemotingRoute::Broker => server
-            .leaders
-            .view()
-            .group(group)
-            .and_then(|view| view.leader_at(connection.listener)?.parse().ok()),
+        RemotingRoute::Broker => {
+            server.group_address(group).and_then(|it| it.parse().ok()).or_else(|| {
+                server.leaders.view().group(group)?.leader_at(connection.listener)?.parse().ok()
+            })
+        }
     };
     routed.unwrap_or(connection.local)
 }

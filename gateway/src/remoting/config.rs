@@ -13,15 +13,15 @@ use crate::{
 
 pub const ROUTE_KEY: Key = key(
     "remoting.route",
-    "The address that routes give classic clients for a broker group. broker: its leader.\naccess-point: the node that the client asked, which follows a failover at once.",
+    "The address that routes give classic clients for a broker group. broker: the group's\nremoting.advertise, else its leader. access-point: the node that the client asked.",
 );
 pub const ADVERTISE_KEY: Key = key(
     "remoting.advertise",
-    "HOST:PORT that stands for this node with remoting.route = access-point, such as a TCP\nbalancer's. Empty: the local address of the client's connection.",
+    "HOST:PORT to give classic clients, such as a TCP balancer's. With remoting.route = broker it\nstands for this broker's group: set it on every replica. With access-point it stands for this\nnode. Empty: the leader's address, or the local address of the client's connection.",
 );
 pub const VIP_KEY: Key = key(
     "remoting.vip",
-    "Also listen two ports below the first listener, where RocketMQ's Dashboard connects by default.",
+    "Also listen two ports below the first listener, where RocketMQ's Dashboard connects by default.\nOn by default for a broker with --dev, with a broker.conf, or on port 10911.",
 );
 
 /// RocketMQ's VIP channel is this far below the port in the route.
@@ -31,7 +31,7 @@ const VIP_PORT_DISTANCE: u16 = 2;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RemotingRoute {
-    /// The leader.
+    /// The group's advertised address, else its leader.
     #[default]
     Broker,
     /// The node that answers the route request.
@@ -58,6 +58,12 @@ impl RemotingConfig {
             return Ok(());
         }
         Err(InvalidSetting::new(ADVERTISE_KEY.name, &self.advertise, "expected HOST:PORT"))
+    }
+
+    /// On a broker: the address that stands for its whole group, if there is one.
+    pub fn group_address(&self) -> Option<&str> {
+        (self.route == RemotingRoute::Broker && !self.advertise.is_empty())
+            .then_some(&self.advertise)
     }
 
     /// The VIP port that belongs to `first`, if it is wanted and free.

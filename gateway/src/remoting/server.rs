@@ -27,6 +27,12 @@ impl Server {
         let _ = self.closing.clone().wait_for(|closing| *closing).await;
     }
 
+    /// The address that a broker group advertises in place of its leader's.
+    pub(super) fn group_address(&self, group: &BrokerName) -> Option<String> {
+        let own = self.config.group_address().filter(|_| self.leaders.own_group() == Some(group));
+        own.map(str::to_owned).or_else(|| self.leaders.view().remoting_address(group))
+    }
+
     /// The name of a broker group's cluster; empty while unknown.
     pub(super) fn cluster_of(&self, group: &BrokerName) -> String {
         self.leaders.view().group(group).map(|view| view.cluster.clone()).unwrap_or_default()

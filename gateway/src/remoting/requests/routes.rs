@@ -127,7 +127,10 @@ async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
             return Ok(groups.into_iter().map(one_queue).collect());
         }
     }
-    let route = leaders.find_topic(&call.caller, topic).await?;
+    let route = match leaders.find_topic(&call.caller, topic).await {
+        Err(Refusal::TopicNotFound(_)) => return groups_named(call, topic),
+        route => route?,
+    };
     let perm = perm(route.permission);
     let share = async |group: BrokerName, writable: u32| {
         // After a topic was shrunk, consumers must go on reading the queues that it lost.
@@ -142,6 +145,18 @@ async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
         shares if shares.is_empty() => Err(Refusal::TopicNotFound(topic.clone()).into()),
         shares => Ok(shares),
     }
+}
+
+/// RocketMQ has a topic named after each cluster and broker, by whose route `createTopic` finds
+/// them. Here it can be neither written nor read.
+fn groups_named(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
+    let (mut groups, name) = (call.server.leaders.view().groups(), topic.as_str());
+    groups.retain(|group| group.as_str() == name || call.server.cluster_of(group) == name);
+    if groups.is_empty() {
+        return Err(Refusal::TopicNotFound(topic.clone()).into());
+    }
+    let share = |group| Share { group, readable: 1, writable: 1, perm: INHERIT };
+    Ok(groups.into_iter().map(share).collect())
 }
 
 /// Clients send only to broker id 0. Every replica serves them, and forwards if it does not lead.
@@ -161,11 +176,11 @@ fn broker_data(call: &Call, group: &BrokerName, may_be_this_node: bool) -> Value
     } else if let Some(view) = call.server.leaders.view().group(group) {
         let alive = view.members.iter().filter(|it| it.alive && !it.client_address.is_empty());
         addresses.extend(alive.map(|it| (it.node_id, it.address_at(listener).to_owned())));
-        let master = view
-            .leader_at(listener)
-            .map(str::to_owned)
-            .or_else(|| addresses.values().next().cloned());
-        addresses.retain(|_, address| Some(&*address) != master.as_ref());
+        let leader = view.leader_at(listener);
+        let master = call.server.group_address(group).or_else(|| leader.map(str::to_owned));
+        let master = master.or_else(|| addresses.values().next().cloned());
+        addresses
+            .retain(|_, address| ![leader, master.as_deref()].contains(&Some(address.as_str())));
         addresses.extend(master.map(|address| (0, address)));
     }
     json!({ "cluster": call.server.cluster_of(group), "brokerName": group.as_str(), "brokerAddrs": addresses })

@@ -37,6 +37,27 @@ async fn id_0_is_the_leader_or_the_access_point() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn id_0_is_the_address_that_the_group_advertises() {
+    // Nothing connects to it.
+    const BALANCER: &str = "127.0.0.1:10911";
+    let cluster = Cluster::of(3).set("remoting.advertise", BALANCER).start().await;
+    cluster.topic(TOPIC, 1).await;
+    let followers = cluster.followers().await;
+    let mut expected = json!({ "0": BALANCER });
+    for follower in &followers {
+        expected[follower.id.to_string()] = follower.addresses.client.to_string().into();
+    }
+    for at in cluster.access_points() {
+        until_route(at, "/brokerDatas/0/brokerAddrs", &expected).await;
+    }
+    let mut client = Connection::open(followers[0].addresses.client).await;
+    until_served(&mut client).await;
+    let sent = client.ok(send(TOPIC, "x")).await;
+    assert!(sent.field("msgId").is_some_and(|id| id.starts_with("7F00000100002A9F")), "{sent:?}");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_vip_port_serves_a_client_that_mqadmin_lists_and_whose_topic_shrinks() {
     let cluster = Cluster::of(1).set("remoting.vip", "true").start().await;
     cluster.topic(TOPIC, 2).await;
