@@ -10,4 +10,5 @@ pub mod failure;
 pub mod output;
 mod security;
 pub mod terminal;
+mod text_file;
 mod yaml;

@@ -1,7 +1,7 @@
 //! YAML files that hold secret keys. Scalars stay as written, so `secretKey: 0012` is no number,
 //! and errors name a line without quoting it.
 
-use std::{collections::HashMap, fs, path::Path, rc::Rc};
+use std::{collections::HashMap, path::Path, rc::Rc};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use yaml_rust2::{
@@ -27,18 +27,8 @@ enum Value {
     Map(Vec<(String, usize, Node)>),
 }
 
-/// Reads UTF-8, or UTF-16 with a byte-order mark. Comments may be in any ASCII-compatible encoding.
 pub(crate) fn read(path: &Path) -> Result<Node> {
-    let bytes = fs::read(path)?;
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units)
-    };
-    parse(&match bytes.as_slice() {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        all => String::from_utf8_lossy(proto::text::without_byte_order_mark(all)).into_owned(),
-    })
+    parse(&crate::text_file::read(path)?)
 }
 
 pub(crate) fn parse(text: &str) -> Result<Node> {
@@ -208,10 +198,10 @@ mod tests {
         let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
         let file = tempfile::NamedTempFile::new().unwrap();
         for bytes in [text.as_bytes(), &little, &big, b"# \xc3\xdc\xc2\xeb\nkey: v"] {
-            fs::write(&file, bytes).unwrap();
+            std::fs::write(&file, bytes).unwrap();
             assert_eq!(read(file.path()).unwrap().text_of("key").unwrap(), "v");
         }
-        fs::write(&file, b"key: \xe9").unwrap();
+        std::fs::write(&file, b"key: \xe9").unwrap();
         assert!(read(file.path()).unwrap().text_of("key").is_err());
     }
 

@@ -49,7 +49,7 @@ pub(super) fn parse(attributes: &str) -> Result<Asked> {
 }
 
 /// Milliseconds of so many hours.
-fn reserved(hours: &str) -> Result<u64> {
+pub(super) fn reserved(hours: &str) -> Result<u64> {
     if hours == AS_THE_BROKER {
         return Ok(0);
     }
@@ -61,7 +61,7 @@ fn reserved(hours: &str) -> Result<u64> {
     }
 }
 
-fn types(name: &str) -> Result<Vec<MessageType>> {
+pub(super) fn types(name: &str) -> Result<Vec<MessageType>> {
     let name = name.to_ascii_uppercase();
     if name == "MIXED" {
         return Ok(MIXED.to_vec());

@@ -6,9 +6,9 @@ use clap::Subcommand;
 use super::{
     Session, acl, allocate, backup, balance, broker_config, change, clone_offsets, cluster,
     completion, connections, consume_message, consumer_group, consumer_status, dead_letters,
-    export, import_acl, in_flight, init_security, local_cluster, log_level, members, messages,
-    offsets, raft_status, replicas, route, send_message, send_time, snapshot, stats, timers, topic,
-    transaction, users, write_permission,
+    export, import_acl, import_metadata, in_flight, init_security, local_cluster, log_level,
+    members, messages, offsets, raft_status, replicas, route, send_message, send_time, snapshot,
+    stats, timers, topic, transaction, users, write_permission,
 };
 use crate::output::Report;
 
@@ -182,6 +182,9 @@ pub enum Command {
     /// Writes the settings of brokers as JSON.
     #[command(name = "exportConfigs")]
     ExportConfigs(export::Configs),
+    /// Creates the topics and consumer groups of a file from RocketMQ's exportMetadata.
+    #[command(name = "importMetadata")]
+    ImportMetadata(import_metadata::Import),
     /// Creates a user.
     #[command(name = "createUser")]
     CreateUser(users::Create),
@@ -293,6 +296,7 @@ impl Command {
             Self::TopicClusterList(command) => command.run(session).await,
             Self::ExportConfigs(command) => command.run(session).await,
             Self::ExportMetadata(command) => command.run(session).await,
+            Self::ImportMetadata(command) => command.run(session).await,
             Self::CreateUser(command) => command.run(session).await,
             Self::UpdateUser(command) => command.run(session).await,
             Self::DeleteUser(command) => command.run(session).await,

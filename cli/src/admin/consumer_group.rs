@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Retries that a new group gets, as in RocketMQ.
-const DEFAULT_RETRIES: u32 = 16;
+pub(super) const DEFAULT_RETRIES: u32 = 16;
 
 #[derive(Debug, Args)]
 pub struct Update {
@@ -277,7 +277,7 @@ pub(super) async fn all_settings(session: &Session) -> Result<Vec<Value>> {
     Ok(all.iter().map(settings_json).collect())
 }
 
-fn settings_json(config: &GroupConfig) -> Value {
+pub(super) fn settings_json(config: &GroupConfig) -> Value {
     let waits = match &config.exponential_backoff {
         Some(policy) => json!({
             "initial_ms": policy.initial_ms,

@@ -77,6 +77,7 @@ pub(super) const PAGES: &[Page] = &[
     looks("allocateMQ", "allocateMQ -t orders -i 10.0.0.1,10.0.0.2"),
     looks("topicClusterList", "topicClusterList -t orders"),
     changes("exportMetadata", "exportMetadata"),
+    changes("importMetadata", "importMetadata export/metadata.json --dryRun"),
     changes("exportConfigs", "exportConfigs -c DefaultCluster -k flush"),
     changes("createUser", "createUser -u billing --passwordFile billing.secret"),
     changes("updateUser", "updateUser -u billing -s disable"),

@@ -374,7 +374,7 @@ fn as_json(topic: &TopicInfo) -> Value {
     })
 }
 
-fn permission_name(number: i32) -> String {
+pub(super) fn permission_name(number: i32) -> String {
     Permission::try_from(number)
         .map_or_else(|_| number.to_string(), |permission| permission.as_str_name().to_owned())
 }

@@ -5,6 +5,7 @@
 //! change the file on purpose. `MQADMIN_WRITE=schema` writes it anew, `MQADMIN_WRITE=manual` writes
 //! `docs/operations/mqadmin.md` with what the commands print.
 
+mod import_metadata;
 mod local_cluster;
 mod manual;
 mod terminal;

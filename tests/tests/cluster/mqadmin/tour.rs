@@ -388,6 +388,8 @@ impl Tour {
         let accounts =
             "accounts:\n- accessKey: legacy\n  secretKey: 12345678\n  topicPerms: [orders=PUB]\n";
         fs::write(scratch.join("plain_acl.yml"), accounts).expect("a file");
+        let export = repository().join("cli/tests/metadata.json");
+        fs::copy(export, scratch.join("metadata.json")).expect("a file");
         fs::write(scratch.join("billing.secret"), "a secret key\n").expect("a file");
         for line in [
             "createUser -u billing --passwordFile DIR/billing.secret",
@@ -401,6 +403,7 @@ impl Tour {
             "deleteAcl -s User:billing -r Topic:orders",
             "deleteUser -u billing",
             "importAcl DIR/plain_acl.yml",
+            "importMetadata DIR/metadata.json",
             "initSecurity --dir DIR/security --hosts mq1.example.com,mq2.example.com",
             "issueCertificate --dir DIR/security --name mq3 --hosts mq3.example.com",
         ] {
