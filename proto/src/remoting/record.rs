@@ -117,6 +117,7 @@ fn text(
     for (name, value) in message.user_properties.iter().chain(&classic.properties) {
         push(&mut text, name, value);
     }
+    let transactional = system.message_type == i32::from(MessageType::Transaction);
     let origin = system.dead_letter_queue.as_ref();
     let origin = origin.filter(|_| !classic.properties.contains_key(properties::RETRY_TOPIC));
     for (name, value) in [
@@ -125,7 +126,8 @@ fn text(
         (properties::KEYS, Some(&system.keys.join(" "))),
         (properties::SHARDING_KEY, system.message_group.as_deref()),
         (properties::TRACE_CONTEXT, system.trace_context.as_deref()),
-        (properties::TRANSACTION, delivery.half.then_some("true")),
+        // Clients set a message's transaction id only if it has this.
+        (properties::TRANSACTION, transactional.then_some("true")),
         (properties::RETRY_TOPIC, origin.map(|origin| origin.topic.as_str())),
         (properties::CLUSTER, Some(delivery.cluster)),
         (properties::REGION, Some(properties::DEFAULT_REGION)),

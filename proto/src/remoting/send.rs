@@ -119,6 +119,7 @@ impl Envelope {
                 properties::TRANSACTION => half = value.eq_ignore_ascii_case("true"),
                 "DELAY" => {
                     level = Some(value.parse().map_err(|_| InvalidSend::NotANumber("DELAY"))?);
+                    classic.properties.insert(name.to_owned(), value.to_owned());
                 }
                 _ if TRANSIENT.contains(&name) => {}
                 _ if message::is_reserved(name) => {

@@ -1,9 +1,12 @@
 //! Topics, for tools.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Instant,
+};
 
 use proto::{
-    BrokerName, Topic,
+    BrokerName, Queue, QueueId, Topic,
     acl::Actions,
     admin::{
         ChangeRequest, DescribeTopicRequest, ListGroupsRequest, ListTopicsRequest, PutTopicRequest,
@@ -18,7 +21,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::{admin, data_version};
+use super::{admin, data_version, messages::store_time};
 use crate::{
     remoting::{
         call::{Call, Outcome, json, on_topic, success},
@@ -143,11 +146,21 @@ pub(in crate::remoting) async fn stats(call: &mut Call) -> Outcome {
         admin!(call, admin.describe_topic, DescribeTopicRequest { topic: topic.to_string() })
             .queues;
     let broker = call.broker_group().await?;
-    let entries =
-        queues.into_iter().filter(|queue| queue.broker_name == broker.as_str()).map(|queue| {
-            let offsets = json!({ "minOffset": queue.min_offset, "maxOffset": queue.max_offset });
-            (message_queue(topic.as_str(), queue.broker_name, queue.queue_id), offsets)
+    let mut entries = Vec::new();
+    for info in queues.into_iter().filter(|queue| queue.broker_name == broker.as_str()) {
+        // Each time costs a read. The offsets matter more, so they do not wait or fail for it.
+        let mut updated = None;
+        if info.max_offset > info.min_offset && Instant::now() < call.caller.deadline {
+            let queue = Queue { topic: topic.clone(), id: QueueId(info.queue_id) };
+            updated = store_time(call, &queue, info.max_offset - 1).await.ok().flatten();
+        }
+        let offsets = json!({
+            "minOffset": info.min_offset,
+            "maxOffset": info.max_offset,
+            "lastUpdateTimestamp": updated.map_or(0, |time| time.0),
         });
+        entries.push((message_queue(topic.as_str(), info.broker_name, info.queue_id), offsets));
+    }
     Ok(success().with_body(offset_table(entries)))
 }
 

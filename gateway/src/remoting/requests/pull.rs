@@ -38,6 +38,8 @@ const HAS_SUBSCRIPTION: i32 = 4;
 const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
 /// Before a client that does not read fast enough is told to pull again.
 const CONGESTION_PAUSE: Duration = Duration::from_millis(100);
+/// Clients before version 5 name no byte limit, and rely on RocketMQ's default for a response.
+const DEFAULT_MAX_MESSAGES: u32 = 32;
 /// A pull that fails with less time left was held for as long as it could be.
 const NEARLY_OVER: Duration = Duration::from_secs(1);
 
@@ -55,12 +57,14 @@ pub(in crate::remoting) async fn pull(call: &mut Call, change: Option<Change>) -
     let suspend = call.optional("suspendTimeoutMillis")?.filter(|_| flags & MAY_SUSPEND != 0);
     let wait = Duration::from_millis(suspend.unwrap_or(0)).min(limits::LONG_POLL_MAX);
     call.caller.deadline += wait;
+    let max_bytes = call.optional::<i64>("maxMsgBytes")?.and_then(|max| max.try_into().ok());
+    let max_messages = if max_bytes.is_some() { u32::MAX } else { DEFAULT_MAX_MESSAGES };
     let inline = flags & HAS_SUBSCRIPTION != 0;
     let request = classic::Pull {
         group: place.0.to_string(),
         queue: wire(&place.2),
         offset,
-        max_messages: call.required("maxMsgNums")?,
+        max_messages: max_messages.min(call.required("maxMsgNums")?),
         wait_ms: millis(wait),
         filter: inline.then(|| filter(call.text("expressionType"), call.text("subscription"))),
         subscription_version: call.optional("subVersion")?.unwrap_or_default(),
@@ -109,7 +113,6 @@ pub(in crate::remoting) async fn pull(call: &mut Call, change: Option<Change>) -
         tokio::time::sleep(CONGESTION_PAUSE).await;
         return Ok(nothing(PULL_RETRY_IMMEDIATELY));
     }
-    let max_bytes = call.optional::<i64>("maxMsgBytes")?.and_then(|max| max.try_into().ok());
     let max_bytes = max_bytes.filter(|max| *max > 0).unwrap_or(records::BODY_BYTES);
     let (host, cluster) = (call.store_host(&place.1), call.server.cluster_of(&place.1));
     let (body, cut) =
