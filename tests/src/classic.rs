@@ -20,6 +20,7 @@ use crate::scratch::Scratch;
 
 /// The client version of `make test`.
 pub const CURRENT: &str = "5.5.0";
+const SPRING_STARTER: &str = "2.3.5";
 /// The scenarios that every client version runs, on a cluster that creates topics on use.
 pub const SCENARIOS: [&str; 15] = [
     "transactions",
@@ -51,17 +52,28 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 /// When Maven fails.
 #[must_use]
 pub fn install(version: &str) -> String {
-    static BUILT: Mutex<Vec<String>> = Mutex::new(Vec::new());
-    let out = binaries::target().join(format!("clients/classic-java-{version}"));
+    build("classic-java", version)
+}
+
+/// Builds the application of the Spring starter, and returns its class path.
+#[must_use]
+pub fn install_spring() -> String {
+    build("classic-spring", SPRING_STARTER)
+}
+
+fn build(project: &str, version: &str) -> String {
+    static BUILT: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
+    let out = binaries::target().join(format!("clients/{project}-{version}"));
     let mut built = BUILT.lock().expect("no other installation failed");
-    if !built.iter().any(|known| known == version) {
+    // A test in a network namespace has built it before it went there.
+    if !built.contains(&out) && std::env::var_os(crate::network::INSIDE).is_none() {
         let mut maven = Command::new("mvn");
-        maven.current_dir(binaries::repository().join("tests/clients/classic-java"));
+        maven.current_dir(binaries::repository().join("tests/clients").join(project));
         maven.args([format!("-Dout={}", out.display()), format!("-Drocketmq.version={version}")]);
         let output = maven.args(["-q", "-B", "compile", "dependency:copy-dependencies"]).output();
         let output = output.expect("a JDK of 17 or later and maven are needed");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-        built.push(version.to_owned());
+        built.push(out.clone());
     }
     format!("{0}/classes:{0}/dependency/*", out.display())
 }
@@ -79,19 +91,35 @@ pub fn install_go() -> PathBuf {
 /// # Panics
 /// When one fails.
 pub async fn run(class_path: &str, name_server: &str, properties: &[&str], scenarios: &[&str]) {
+    let arguments = [&["Scenarios", name_server], scenarios].concat();
+    assert_passed(&java(class_path, &[], properties, &arguments).await, scenarios);
+}
+
+/// # Panics
+/// Unless the output says that each of the scenarios passed.
+pub fn assert_passed(output: &str, scenarios: &[&str]) {
+    let passed = output.lines().filter(|line| line.starts_with("ok ")).collect::<Vec<_>>();
+    assert_eq!(passed.len(), scenarios.len(), "{output}");
+    eprintln!("{}", passed.join("\n"));
+}
+
+/// Runs a main class to its end, and returns its output. Environment variables and system
+/// properties are `NAME=VALUE`.
+pub async fn java(
+    class_path: &str,
+    environment: &[&str],
+    properties: &[&str],
+    main_and_arguments: &[&str],
+) -> String {
     let home = Scratch::new();
     let own = format!("user.home={}", home.path().display());
     let properties = properties.iter().copied().chain([own.as_str()]);
     let properties: Vec<String> = properties.map(|property| format!("-D{property}")).collect();
-    let mut arguments = vec!["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", class_path];
+    let mut arguments = environment.to_vec();
+    arguments.extend(["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", class_path]);
     arguments.extend(properties.iter().map(String::as_str));
-    arguments.extend(["Scenarios", name_server]);
-    arguments.extend(scenarios);
-    let (status, output) =
-        run_to_end(Path::new("java"), &arguments, home.path(), SCENARIOS_TIMEOUT).await;
-    let passed = output.lines().filter(|line| line.starts_with("ok ")).collect::<Vec<_>>();
-    assert!(status.success() && passed.len() == scenarios.len(), "{output}");
-    eprintln!("{}", passed.join("\n"));
+    arguments.extend(main_and_arguments);
+    run_to_end(Path::new("env"), &arguments, home.path(), SCENARIOS_TIMEOUT).await.1
 }
 
 /// One remoting connection.

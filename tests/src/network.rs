@@ -17,7 +17,7 @@ use rustix::process::geteuid;
 use crate::cluster::alone;
 
 /// Set in the process that has the network.
-const INSIDE: &str = "MQTEST_IN_NETWORK";
+pub(crate) const INSIDE: &str = "MQTEST_IN_NETWORK";
 /// The network that everything is in.
 const NETWORK: [u8; 3] = [10, 99, 0];
 

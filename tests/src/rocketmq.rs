@@ -16,6 +16,7 @@ use crate::{binaries, eventually};
 
 /// The gRPC address.
 pub const PROXY: &str = "127.0.0.1:8081";
+pub const NAME_SERVER: &str = "127.0.0.1:9876";
 const TIMEOUT: Duration = Duration::from_secs(120);
 const BROKER_CONF: &str = "brokerName=broker-a
 brokerIP1=127.0.0.1
@@ -23,6 +24,8 @@ brokerIP2=127.0.0.1
 namesrvAddr=127.0.0.1:9876
 enablePropertyFilter=true
 recallMessageEnable=true
+traceTopicEnable=true
+transactionCheckInterval=3000
 waitTimeMillsInSendQueue=5000
 mappedFileSizeCommitLog=67108864
 ";
@@ -89,6 +92,12 @@ impl RocketMq {
         this
     }
 
+    /// The system property with which a JVM finds this machine's name on loopback.
+    #[must_use]
+    pub fn hosts_property(&self) -> String {
+        format!("jdk.net.hosts.file={}", self.home.path().join("hosts").display())
+    }
+
     fn java(&self, name: &str, line: &str) -> Process {
         let home = self.home.path().display();
         let mut arguments =
@@ -116,7 +125,7 @@ impl RocketMq {
     async fn mqadmin(&self, command: &str) {
         let _turn = self.admin.lock().await;
         let line =
-            format!("tools.command.MQAdminStartup {command} -n 127.0.0.1:9876 -b 127.0.0.1:10911");
+            format!("tools.command.MQAdminStartup {command} -n {NAME_SERVER} -b 127.0.0.1:10911");
         let mqadmin = self.java(&command.replace(' ', "_"), &line);
         // It takes seconds to exit after its work.
         eventually(command, TIMEOUT, async || {

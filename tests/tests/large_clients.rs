@@ -13,11 +13,17 @@ mod features;
 #[path = "cluster/security/official.rs"]
 mod signing;
 
+#[path = "large_clients/differential.rs"]
+mod differential;
+
+#[path = "large_clients/remoting.rs"]
+mod remoting;
+
 use std::time::Duration;
 
 use jepsen::History;
+use tests::Cluster;
 use tests::official::{LARGE, Language, Official};
-use tests::{Cluster, classic};
 
 const PATIENCE: Duration = Duration::from_secs(90);
 const COUNT: usize = 60;
@@ -120,27 +126,4 @@ fn the_sdk_and_mqbench_work_with_apache_rocketmq() {
             assert!(report["figures"][0]["messages"].as_u64() > Some(0), "{line}: {output}");
         }
     });
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_classic_java_client_4_9_works_with_two_broker_groups() {
-    let class_path = classic::install("4.9.8");
-    let cluster = Cluster::of(1).groups(2).set("auto_create_topics", "true").start().await;
-    let name_server = cluster.nameservers[0].address.to_string();
-    classic::run(&class_path, &name_server, &[], &classic::SCENARIOS).await;
-    cluster.finish().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_classic_go_client_works_through_a_follower() {
-    let program = classic::install_go();
-    let cluster = Cluster::of(3).set("remoting.route", "access-point").start().await;
-    for topic in ["go-plain", "go-orderly", "go-half"] {
-        cluster.topic(topic, 1).await;
-    }
-    let follower = cluster.followers().await[0].addresses.client.to_string();
-    let (status, output) =
-        tests::process::run_to_end(&program, &[&follower], cluster.scratch.path(), PATIENCE).await;
-    assert!(status.success() && output.contains("ok half"), "{output}");
-    cluster.finish().await;
 }

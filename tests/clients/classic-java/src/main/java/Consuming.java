@@ -137,7 +137,7 @@ final class Consuming {
     }
   }
 
-  private static List<MessageExt> deadLetters(Stage stage) throws Exception {
+  static List<MessageExt> deadLetters(Stage stage) throws Exception {
     String topic = "%DLQ%" + stage.name;
     Stage.until("dead letters", () -> stage.admin().examineTopicRouteInfo(topic) != null, true);
     var consumer = stage.consumer(stage.name + "-dead");

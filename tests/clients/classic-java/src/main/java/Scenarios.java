@@ -36,6 +36,16 @@ public final class Scenarios {
           Map.entry("orderly", Consuming::orderly),
           Map.entry("timestamp", Consuming::timestamp),
           Map.entry("reset", Consuming::reset),
+          Map.entry("discovery", Addressing::discovery),
+          Map.entry("namespaces", Addressing::namespaces),
+          Map.entry("deliveries", Observing::deliveries),
+          Map.entry("limits", Observing::limits),
+          Map.entry("edges", Observing::edges),
+          Map.entry("lookups", Observing::lookups),
+          Map.entry("dashboard", Dashboard::pages),
+          Map.entry("pop", Popping::pop),
+          Map.entry("direct", Administering::direct),
+          Map.entry("broadcastReset", Administering::broadcastReset),
           Map.entry("tools", Tools::tour),
           Map.entry("users", Tools::users));
 

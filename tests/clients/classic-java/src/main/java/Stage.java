@@ -13,6 +13,8 @@ import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
+import org.apache.rocketmq.client.exception.MQBrokerException;
+import org.apache.rocketmq.client.exception.MQClientException;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.common.TopicConfig;
 import org.apache.rocketmq.common.message.Message;
@@ -26,6 +28,11 @@ final class Stage {
   private static final long TIMEOUT_MS = 60_000;
   /** A JVM that is starting on a busy machine can need more than the default 3 s. */
   private static final int SEND_TIMEOUT_MS = 20_000;
+
+  /** In place of a NameServer's address: clients must find it by themselves. */
+  private static final String UNSET = "-";
+  /** The tools scenarios redirect System.out. */
+  private static final java.io.PrintStream OUT = System.out;
 
   /** Signs requests if the properties accessKey and secretKey are set. */
   static final RPCHook HOOK =
@@ -48,7 +55,9 @@ final class Stage {
 
   /** Gives a client connections of its own. */
   <T extends ClientConfig> T configure(T client, Runnable shutdown) {
-    client.setNamesrvAddr(nameServer);
+    if (!nameServer.equals(UNSET)) {
+      client.setNamesrvAddr(nameServer);
+    }
     client.setInstanceName(name + clients.incrementAndGet());
     client.setMqClientApiTimeout(SEND_TIMEOUT_MS);
     shutdowns.add(shutdown);
@@ -61,6 +70,29 @@ final class Stage {
       configure(admin, admin::shutdown).start();
     }
     return admin;
+  }
+
+  /** The address of the first broker group. */
+  String master() throws Exception {
+    return admin().examineBrokerClusterInfo().getBrokerAddrTable().get("broker-a").getBrokerAddrs().get(0L);
+  }
+
+  /** Prints {@code saw SCENARIO.WHAT -> OUTCOME}; that of a refused request is its response code. */
+  void observe(String what, Callable<Object> probe) {
+    Object outcome;
+    try {
+      outcome = probe.call();
+    } catch (Exception failure) {
+      outcome = failure;
+      for (Throwable cause = failure; cause != null; cause = cause.getCause()) {
+        if (cause instanceof MQBrokerException refusal) {
+          outcome = "code " + refusal.getResponseCode();
+        } else if (cause instanceof MQClientException refusal) {
+          outcome = "code " + refusal.getResponseCode();
+        }
+      }
+    }
+    OUT.println("saw " + name + "." + what + " -> " + outcome);
   }
 
   /** Creates the topic on every broker, and returns its queues once they have a route. */

@@ -10,7 +10,7 @@ final class Tools {
   private Tools() {}
 
   /** Runs a command, which must print no exception and each of the expected texts. */
-  private static synchronized String mqadmin(Stage stage, String command, String... expected) {
+  static synchronized String mqadmin(Stage stage, String command, String... expected) {
     var captured = new ByteArrayOutputStream();
     PrintStream out = System.out;
     PrintStream err = System.err;

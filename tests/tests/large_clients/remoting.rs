@@ -1,0 +1,86 @@
+//! Classic clients other than those of `make test`.
+
+use tests::{Cluster, classic};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+
+use crate::PATIENCE;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_classic_java_client_4_9_works_with_two_broker_groups() {
+    let class_path = classic::install("4.9.8");
+    let cluster = Cluster::of(1).groups(2).set("auto_create_topics", "true").start().await;
+    let name_server = cluster.nameservers[0].address.to_string();
+    let scenarios = [&classic::SCENARIOS[..], &["namespaces"]].concat();
+    classic::run(&class_path, &name_server, &[], &scenarios).await;
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_classic_go_client_works_through_a_follower() {
+    let program = classic::install_go();
+    let cluster = Cluster::of(3).set("remoting.route", "access-point").start().await;
+    for topic in ["go-plain", "go-orderly", "go-half"] {
+        cluster.topic(topic, 1).await;
+    }
+    let follower = cluster.followers().await[0].addresses.client.to_string();
+    let (status, output) =
+        tests::process::run_to_end(&program, &[&follower], cluster.scratch.path(), PATIENCE).await;
+    assert!(status.success() && output.contains("ok half"), "{output}");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_spring_starter_works() {
+    let class_path = classic::install_spring();
+    let cluster = Cluster::of(3).start().await;
+    for topic in ["plain", "orderly", "half", "ask", "pulled"] {
+        cluster.topic(topic, 2).await;
+    }
+    let properties = [
+        &format!("rocketmq.name-server={}", cluster.nameservers[0].address),
+        "rocketmq.producer.group=spring",
+        // A JVM that is starting on a busy machine can need more than the default 3 s.
+        "rocketmq.producer.send-message-timeout=20000",
+        "rocketmq.pull-consumer.group=pulled",
+        "rocketmq.pull-consumer.topic=pulled",
+    ];
+    let output = classic::java(&class_path, &[], &properties, &["raftmq.Application"]).await;
+    classic::assert_passed(&output, &["spring"]);
+    cluster.finish().await;
+}
+
+/// RocketMQ's address server: any request gets the list of NameServers.
+async fn serve_addresses(listener: TcpListener, addresses: String) -> std::io::Result<()> {
+    let head =
+        format!("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}", addresses.len());
+    loop {
+        let (mut stream, _) = listener.accept().await?;
+        let mut request = BufReader::new(&mut stream).lines();
+        while request.next_line().await?.is_some_and(|line| !line.is_empty()) {}
+        stream.write_all(format!("{head}\r\n\r\n{addresses}").as_bytes()).await?;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_classic_java_client_finds_name_servers_in_all_four_ways() {
+    let class_path = classic::install(classic::CURRENT);
+    let cluster = Cluster::of(1).nameservers(2).start().await;
+    let list = format!("{};{}", cluster.nameservers[0].address, cluster.nameservers[1].address);
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    // Set in every run: the default address server is on the internet.
+    let domain = format!("rocketmq.namesrv.domain={}", listener.local_addr().expect("its port"));
+    let run = async |setter: &str, environment: &[&str], properties: &[&str]| {
+        let (properties, main) =
+            ([properties, &[&domain]].concat(), ["Scenarios", setter, "discovery"]);
+        let output = classic::java(&class_path, environment, &properties, &main).await;
+        classic::assert_passed(&output, &["discovery"]);
+    };
+    run(&list, &[], &[]).await;
+    run("-", &[&format!("NAMESRV_ADDR={list}")], &[]).await;
+    run("-", &[], &[&format!("rocketmq.namesrv.addr={list}")]).await;
+    let address_server = tokio::spawn(serve_addresses(listener, list));
+    run("-", &[], &[]).await;
+    address_server.abort();
+    cluster.finish().await;
+}
