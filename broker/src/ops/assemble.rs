@@ -96,7 +96,7 @@ impl Broker {
         let packed = filter.sift(&stored).and_then(|wanted| wanted.map(pack).transpose());
         match packed.map_err(|error| Error::unreadable(position, len, &error))? {
             Some(packed) if body == Body::AsSent => {
-                self.with_retry((topic, queue), entry, packed, &stored)
+                self.with_retry((topic, queue, offset), (position, len), packed, &stored)
             }
             packed => Ok(packed),
         }

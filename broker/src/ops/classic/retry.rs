@@ -12,6 +12,7 @@ use proto::{
     remoting::{self, properties},
     v2,
 };
+use raft::LogOffset;
 
 use super::send::new_messages;
 use crate::{
@@ -22,7 +23,6 @@ use crate::{
     },
     error::store,
     ops::{Broker, assemble::Packed, unexpected},
-    state::QueueEntry,
 };
 
 /// The delay level of the first retry; each further one has the next.
@@ -80,18 +80,18 @@ impl Broker {
     /// entry has expired meanwhile.
     pub(in crate::ops) fn with_retry(
         &self,
-        (topic, queue): (&Topic, QueueId),
-        entry: &QueueEntry,
+        (topic, queue, offset): (&Topic, QueueId, QueueOffset),
+        (position, len): (LogOffset, u32),
         packed: Packed,
         stored: &Bytes,
     ) -> Result<Option<Packed>, Error> {
         if !Retry::may_be_in(topic) {
             return Ok(Some(packed));
         }
-        let Ok(retry) = self.retry_of(topic, queue, entry.offset)? else { return Ok(None) };
+        let Ok(retry) = self.retry_of(topic, queue, offset)? else { return Ok(None) };
         let Some(retry) = retry else { return Ok(Some(packed)) };
         let bytes = retried(packed.bytes, stored, &retry)
-            .map_err(|error| Error::unreadable(entry.position, entry.len, &error))?;
+            .map_err(|error| Error::unreadable(position, len, &error))?;
         Ok(Some(Packed { bytes, ..packed }))
     }
 

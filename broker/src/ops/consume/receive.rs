@@ -437,6 +437,11 @@ impl Broker {
             };
             let message =
                 assemble(self, poll, granted, stamp, &message, body).map_err(unreadable)?;
+            let message = match body {
+                Body::AsSent => self.with_retry(entry, seen, message, &stored)?,
+                Body::Decompressed => Some(message),
+            };
+            let Some(message) = message else { continue };
             let tally = if granted.attempt > 1 { &mut again } else { &mut first };
             tally.add(Tally::of(message.body));
             let Granted { since, attempt, before, repeated, .. } = *granted;

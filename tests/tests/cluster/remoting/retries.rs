@@ -9,6 +9,7 @@ use tests::classic::Connection;
 use tests::cluster::{CATCH_UP, ELECTION};
 use tests::{Cluster, eventually};
 
+use super::pop::pop;
 use super::{GROUP, TOPIC, of_queue, pull, send, send_back, ticket, until_served};
 
 const RETRIES: &str = "%RETRY%billing";
@@ -146,6 +147,8 @@ async fn retries_outlive_their_message_and_its_segment() {
     assert_ne!(consumer.ok(of_queue(31)).await.fields["offset"], "0");
     assert_ne!(consumer.call(fail(ticket(&sent))).await.code, 0, "it has expired");
     arrives(&mut consumer, LETTERS, 0).await.assert_retry_of(&sent, 1);
+    let popped = Record::read(consumer.ok(pop().with("topic", LETTERS)).await.body).properties;
+    assert_eq!(popped["ORIGIN_MESSAGE_ID"], sent.fields["msgId"]);
     let retry = arrives(&mut consumer, RETRIES, 0).await;
     retry.assert_retry_of(&sent, 1);
     consumer.ok(send_back(retry.ticket)).await;
