@@ -6,6 +6,7 @@ mod listener;
 mod membership;
 pub mod message;
 pub mod outcome;
+mod remoting;
 pub mod rpc;
 mod settings;
 mod users;
@@ -13,6 +14,7 @@ mod wire;
 
 pub use listener::{Question, listen};
 pub use outcome::Failure;
+pub use remoting::{Remoting, RemotingState};
 pub use rpc::Rpc;
 pub use settings::puller;
 pub use users::PROBED_TOPIC;

@@ -21,7 +21,7 @@ mod worker;
 pub use apart::{Ended, judged, run_apart};
 pub use evidence::{Keep, keep_disks};
 pub use inside::{RUN_ID, enter, scratch};
-pub use options::{Options, programs};
+pub use options::{Options, Protocol, programs};
 pub use recorder::Recorder;
 pub use session::run;
 pub use store::{directory, stale};

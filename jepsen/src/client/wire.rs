@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use bytes::Bytes;
 use proto::admin;
 use proto::v2;
 
@@ -12,6 +13,7 @@ use super::body;
 use super::membership::Members;
 use super::message::{id_of, normal_message, timestamp};
 use super::outcome::Failure;
+use super::remoting::{Remoting, RemotingState};
 use super::rpc::{DEADLINE, Rpc, duration, resource};
 use super::users::{grant, probe, revoke};
 use crate::history::{
@@ -27,11 +29,11 @@ const LARGE_IN: u64 = 8;
 const BATCH: i32 = 32;
 /// Messages of one receive at most. They are acknowledged one after the other, on a busy machine too
 /// before their second is over.
-const RECEIVED: i32 = 8;
+pub(super) const RECEIVED: i32 = 8;
 /// Messages of one poll of who has much to read.
 const ALL: i32 = 1024;
 /// The group on whose behalf readers without one read.
-const READERS: &str = "readers";
+pub(super) const READERS: &str = "readers";
 
 /// What clients were told and need again: handles, ids of transactions. Shared by all of a run.
 #[derive(Debug)]
@@ -40,6 +42,8 @@ pub struct Known {
     /// Groups that read by offset.
     pulling: Vec<String>,
     words: Mutex<Words>,
+    /// Present if clients speak remoting.
+    remoting: Option<Arc<RemotingState>>,
 }
 
 #[derive(Debug, Default)]
@@ -61,9 +65,15 @@ impl Known {
     /// Nothing yet but what was planned.
     #[must_use]
     pub fn new(plan: &Plan) -> Arc<Self> {
+        Self::with_remoting(plan, None)
+    }
+
+    /// The same for clients that speak remoting, if there is a state for them.
+    #[must_use]
+    pub fn with_remoting(plan: &Plan, remoting: Option<Arc<RemotingState>>) -> Arc<Self> {
         let pulling = plan.groups.iter().filter(|group| group.pulls);
         let pulling = pulling.map(|group| group.name.clone()).collect();
-        Arc::new(Self { keys: plan.keys.clone(), pulling, words: Mutex::default() })
+        Arc::new(Self { keys: plan.keys.clone(), pulling, words: Mutex::default(), remoting })
     }
 
     /// How many queues there are.
@@ -109,6 +119,7 @@ pub struct Wire {
     members: Members,
     /// Messages of one poll at most.
     polls: i32,
+    remoting: Option<Remoting>,
 }
 
 impl Wire {
@@ -116,7 +127,9 @@ impl Wire {
     #[must_use]
     pub fn new(known: &Arc<Known>, points: Vec<(String, Rpc)>, at: usize) -> Self {
         let known = Arc::clone(known);
-        Self { known, points, at, members: Members::default(), polls: BATCH }
+        let id = points.first().map_or("", |(_, rpc)| rpc.client_id());
+        let remoting = known.remoting.as_ref().map(|state| Remoting::new(state, id));
+        Self { known, points, at, members: Members::default(), polls: BATCH, remoting }
     }
 
     /// Reads much at a time, as who is far behind does.
@@ -158,6 +171,12 @@ impl Wire {
     /// Asks once. Local calls (what a producer decides) need nobody.
     pub async fn perform(&mut self, call: &Call) -> Result<Answer, Failure> {
         let rpc = self.rpc();
+        // A decision is local, and only the admin API lists parked transactions.
+        if let Some(remoting) = &mut self.remoting
+            && !matches!(call, Call::Decide { .. } | Call::Parked {})
+        {
+            return remoting.perform(rpc.address(), call, self.polls).await;
+        }
         match call {
             Call::Send { key, ids, message_group, deliver_at } => {
                 self.send(&rpc, *key, ids, message_group.as_deref(), *deliver_at).await
@@ -234,8 +253,7 @@ impl Wire {
         let messages: Vec<v2::Message> = ids
             .iter()
             .map(|id| {
-                let size = if id.count().is_multiple_of(LARGE_IN) { LARGE_BODY } else { BODY };
-                let mut message = normal_message(topic, *id, body::of(*id, size));
+                let mut message = normal_message(topic, *id, body_of(*id));
                 let properties = message.system_properties.as_mut().expect("it was built so");
                 properties.keys = vec![id.to_string()];
                 properties.queue_id = i32::try_from(*queue).unwrap_or(i32::MAX);
@@ -515,6 +533,10 @@ impl Wire {
         });
         Ok(Answer::Route { leader })
     }
+}
+
+pub(super) fn body_of(id: Message) -> Bytes {
+    body::of(id, if id.count().is_multiple_of(LARGE_IN) { LARGE_BODY } else { BODY })
 }
 
 fn entry(receipt: &Receipt) -> v2::AckMessageEntry {

@@ -6,7 +6,7 @@ use tokio::sync::Mutex as Turn;
 use tokio::sync::mpsc::Receiver;
 
 use super::recorder::Recorder;
-use crate::client::{Failure, Question, Rpc, wire_resolution};
+use crate::client::{Failure, Question, Remoting, Rpc, wire_resolution};
 use crate::generator::Ledger;
 use crate::history::{Answer, Body, Call, Failure as Told, Process, Resolution};
 
@@ -18,7 +18,7 @@ pub(super) const AT_ONCE: u64 = 8;
 /// another question.
 pub(super) async fn answer(
     questions: Arc<Turn<Receiver<Question>>>,
-    points: Vec<(String, Rpc)>,
+    (points, mut remoting): (Vec<(String, Rpc)>, Option<Remoting>),
     topic: String,
     ledger: Arc<Mutex<Ledger>>,
     (mut process, processes): (u64, u64),
@@ -33,10 +33,14 @@ pub(super) async fn answer(
         let call = Call::Check { tx };
         recorder.record(who, Body::Invoke { call, node: Some(node.clone()) });
         let (id, transaction) = (&question.message_id, &question.transaction);
-        let result = match resolution {
+        let result = match (resolution, &mut remoting) {
+            // A classic producer also responds when it does not know yet.
+            (_, Some(classic)) => classic.answer_check(rpc.address(), &question, resolution).await,
             // Who does not know yet says nothing, and is asked again.
-            Resolution::Undecided => Ok(()),
-            known => rpc.answer_check(&topic, id, transaction, wire_resolution(known)).await,
+            (Resolution::Undecided, None) => Ok(()),
+            (known, None) => {
+                rpc.answer_check(&topic, id, transaction, wire_resolution(known)).await
+            }
         };
         let name = String::from("check");
         let told =

@@ -4,12 +4,24 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use super::evidence::Keep;
 use super::shape::CROWDS;
 use crate::history::Workload;
 use crate::nemesis::{Class, SCENARIO, Scenario, Schedule, Target};
+
+/// The protocol of a run's clients.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum Protocol {
+    #[default]
+    Grpc,
+    /// That of classic clients; for the workloads log, offset, fifo and txn.
+    Remoting,
+}
+
+const OVER_REMOTING: [Workload; 4] =
+    [Workload::Log, Workload::Offset, Workload::Fifo, Workload::Txn];
 
 /// A run against a real cluster.
 #[derive(Debug, Clone, Args)]
@@ -18,6 +30,9 @@ pub struct Options {
     /// or several of them: log+offset.
     #[arg(long, short, default_value = "log")]
     pub workload: String,
+    /// The protocol that clients speak.
+    #[arg(long, value_enum, default_value = "grpc")]
+    pub protocol: Protocol,
     /// What breaks: classes or packages of `jepsen nemeses`, separated by commas; `none`, `all`;
     /// or scenarios, `scenario:NAME`, which are played one after the other.
     #[arg(long, short, default_value = "kill")]
@@ -98,6 +113,15 @@ impl Options {
 
     /// The workloads by their names.
     pub fn workloads(&self) -> Result<Vec<Workload>> {
+        let workloads = self.named_workloads()?;
+        let supported = |workload| OVER_REMOTING.contains(workload);
+        if self.protocol == Protocol::Remoting && !workloads.iter().all(supported) {
+            bail!("--protocol remoting supports only the workloads log, offset, fifo and txn");
+        }
+        Ok(workloads)
+    }
+
+    fn named_workloads(&self) -> Result<Vec<Workload>> {
         let all = [
             ("queue", Workload::Queue),
             ("log", Workload::Log),
@@ -235,6 +259,15 @@ mod tests {
 
     fn classes(line: &str) -> Result<Vec<Class>> {
         Program::parse_from(line.split(' ')).options.classes()
+    }
+
+    #[test]
+    fn remoting_is_refused_for_workloads_that_need_grpc() {
+        let workloads = |names| {
+            Program::parse_from(["run", "--protocol", "remoting", "-w", names]).options.workloads()
+        };
+        assert!(workloads("log+offset+fifo+txn").is_ok());
+        assert!(workloads("log+queue").is_err() && workloads("mix").is_err());
     }
 
     #[test]

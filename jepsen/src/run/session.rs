@@ -20,8 +20,8 @@ use super::metrics::measure;
 use super::progress::Progress;
 use super::shape::{Frame, INVISIBLE_MS, Pace, Shape, crowds};
 use super::worker::{Stage, Worker};
-use super::{Options, Recorder, Watch, inside, programs, setup, store};
-use crate::client::{Known, Wire, listen};
+use super::{Options, Protocol, Recorder, Watch, inside, programs, setup, store};
+use crate::client::{Known, Remoting, RemotingState, Wire, listen};
 use crate::db::{Cluster, Layout, Memory};
 use crate::generator::DUE_WITHIN;
 use crate::history::{Call, Key, Limits, Observation, Plan, Wants, Workload};
@@ -97,6 +97,7 @@ impl Session<'_> {
             ends,
             wall_start_ms: 0,
             crowds: self.options.crowds.unwrap_or_else(|| crowds(self.options.rate)),
+            protocol: self.options.protocol,
         };
         let shape = Shape::of(&workloads, frame);
         setup::topics(&cluster, &shape.topics).await?;
@@ -318,6 +319,10 @@ impl Session<'_> {
         let mut wants = Wants::default();
         for workload in workloads {
             let (names, rare): (&[&str], &[&str]) = match workload {
+                // Remoting has no invisible duration.
+                Workload::Fifo if self.options.protocol == Protocol::Remoting => {
+                    (&["send", "receive", "ack"], &[])
+                }
                 Workload::Queue | Workload::Fifo => {
                     (&["send", "receive", "ack"], &["change_invisible"])
                 }
@@ -380,7 +385,10 @@ impl Session<'_> {
     ) -> Clients {
         let (to, stage) = watch::channel(Stage::Busy);
         let progress = Arc::new(Progress::default());
-        let known = Known::new(plan);
+        let (asks, asked) = mpsc::channel(256);
+        let remoting = (self.options.protocol == Protocol::Remoting)
+            .then(|| RemotingState::new(plan, asks.clone()));
+        let known = Known::with_remoting(plan, remoting.clone());
         let count = shape.parts.len() as u64;
         let shares = shape.parts.iter().map(|part| match part.pace {
             Pace::Shared(entails) => entails,
@@ -416,15 +424,18 @@ impl Session<'_> {
         }
         let mut listening = JoinSet::new();
         if let Some(ledger) = &shape.ledger {
-            let (asks, asked) = mpsc::channel(256);
             let points = cluster.points("listener");
-            let rpcs = points.iter().map(|(_, rpc)| rpc.clone()).collect();
-            listening.spawn(listen(rpcs, vec!["txn-0".to_owned()], asks));
+            let classic = || remoting.as_ref().map(|state| Remoting::new(state, "listener"));
+            let rpcs = points.iter().map(|(_, rpc)| rpc.clone());
+            match classic() {
+                Some(it) => listening.spawn(it.listen(rpcs.map(|rpc| rpc.address()).collect())),
+                None => listening.spawn(listen(rpcs.collect(), vec!["txn-0".to_owned()], asks)),
+            };
             let asked = Arc::new(Mutex::new(asked));
             for nth in 0..AT_ONCE {
                 let numbers = (count + ANSWERS + nth, processes);
                 let (ledger, recorder) = (Arc::clone(ledger), Arc::clone(recorder));
-                let (asked, points) = (Arc::clone(&asked), points.clone());
+                let (asked, points) = (Arc::clone(&asked), (points.clone(), classic()));
                 let answers = answer(asked, points, "txn-0".into(), ledger, numbers, recorder);
                 listening.spawn(answers);
             }

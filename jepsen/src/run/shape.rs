@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use proto::v2::MessageType;
 
+use super::Protocol;
 use crate::client::PROBED_TOPIC;
 use crate::generator::{
-    Administrator, Client, Committer, Consumer, Delays, Keys, Ledger, Member, Presence, Producer,
-    Reader, Teller, Tenant, Visitor,
+    Administrator, Client, Committer, Consumer, Delays, Keys, Ledger, Member, OrderlyConsumer,
+    Presence, Producer, Reader, Teller, Tenant, Visitor,
 };
 use crate::history::{Call, Group, Key, Queue, Workload};
 
@@ -104,6 +105,7 @@ pub(super) struct Frame<'a> {
     pub wall_start_ms: u64,
     /// How many times over the clients that can be many are there.
     pub crowds: u32,
+    pub protocol: Protocol,
 }
 
 impl Shape {
@@ -164,7 +166,7 @@ impl Shape {
                     message_groups: 4,
                     ..Producer::new(sender, keys)
                 });
-                self.consumers(4 * crowds, |_| Consumer {
+                self.consumers_over(frame.protocol, 4 * crowds, || Consumer {
                     names_attempts: true,
                     ..consumer("fifo-audit", keys)
                 });
@@ -176,7 +178,7 @@ impl Shape {
                 let tellers: Vec<Teller> =
                     (0..6 * crowds).map(|_| Teller::new(self.sender(), keys, &ledger)).collect();
                 self.paced(tellers);
-                self.consumers(3 * crowds, |_| consumer("txn-audit", keys));
+                self.consumers_over(frame.protocol, 3 * crowds, || consumer("txn-audit", keys));
                 self.ledger = Some(ledger);
             }
             Workload::Delay => {
@@ -323,6 +325,18 @@ impl Shape {
                 _ => make(nth),
             }),
         );
+    }
+
+    /// Over remoting, orderly consumers of the same group and queues take their place.
+    fn consumers_over(&mut self, protocol: Protocol, count: u32, make: impl Fn() -> Consumer) {
+        match protocol {
+            Protocol::Grpc => self.consumers(count, |_| make()),
+            Protocol::Remoting => {
+                let Consumer { group, keys, wait_ms, .. } = make();
+                let orderly = (0..count).map(|_| OrderlyConsumer::new(&group, keys, wait_ms));
+                self.add_clients(Pace::Free, orderly);
+            }
+        }
     }
 
     fn paced(&mut self, clients: impl IntoIterator<Item = impl Client + 'static>) {

@@ -1,0 +1,120 @@
+//! Receives and acks as a classic orderly consumer makes them. A receive locks the queue and pulls
+//! from the group's offset, an ack commits, and the next receive unlocks. So the lock is the lease
+//! that the checkers see.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
+
+use proto::remoting::Frame;
+use serde_json::{Value, json};
+
+use super::{Remoting, malformed};
+use crate::client::Failure;
+use crate::client::wire::RECEIVED;
+use crate::history::{Answer, Delivery, Key};
+
+const LOCK: i32 = 41;
+const UNLOCK: i32 = 42;
+/// Locks in doubt that are remembered; older ones lapse by themselves.
+const MAX_IN_DOUBT: usize = 16;
+
+/// Each lock is taken under a new client id: the protocol cannot tell a delayed unlock from one of
+/// the same client's next lock.
+#[derive(Debug, Clone)]
+struct Lock {
+    key: Key,
+    number: usize,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Locks {
+    attempts: usize,
+    held: Option<Lock>,
+    /// Those that the server may hold for this client, although it does not use them.
+    in_doubt: VecDeque<Lock>,
+    /// The queue and offset of each delivery under the held lock, by its handle.
+    delivered: BTreeMap<u64, (Key, u64)>,
+}
+
+impl Remoting {
+    pub(super) async fn receive(
+        &mut self,
+        at: SocketAddr,
+        group: &str,
+        key: Key,
+        wait_ms: u64,
+    ) -> Result<Answer, Failure> {
+        self.locks.delivered.clear();
+        if let Some(lock) = self.locks.held.take() {
+            self.change_lock(at, UNLOCK, group, &lock).await?;
+        }
+        self.lock(at, group, key).await?;
+        let from = self.committed(at, group, key).await?.unwrap_or(0);
+        let (entries, corrupt) = self.pull(at, (group, key, from), RECEIVED, wait_ms).await?;
+        let deliveries = entries.into_iter().map(|entry| {
+            let handle = self.state.handles.fetch_add(1, Ordering::Relaxed);
+            self.locks.delivered.insert(handle, (key, entry.offset));
+            Delivery { id: entry.id, offset: Some(entry.offset), key: None, handle, attempt: 1 }
+        });
+        Ok(Answer::Receive { deliveries: deliveries.collect(), corrupt })
+    }
+
+    pub(super) async fn ack(
+        &mut self,
+        at: SocketAddr,
+        group: &str,
+        handle: u64,
+    ) -> Result<Answer, Failure> {
+        let (key, offset) = self.locks.delivered[&handle];
+        self.commit(at, group, key, offset + 1).await.map(|()| Answer::Ack {})
+    }
+
+    async fn lock(&mut self, at: SocketAddr, group: &str, key: Key) -> Result<(), Failure> {
+        self.locks.attempts += 1;
+        let lock = Lock { key, number: self.locks.attempts };
+        let response = self.change_lock(at, LOCK, group, &lock).await?;
+        let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+        if !body["lockOKMQSet"].as_array().ok_or_else(|| malformed("lockOKMQSet"))?.is_empty() {
+            self.locks.held = Some(lock);
+            return Ok(());
+        }
+        // The holder may be this client. A lock stays in doubt after that: its request may yet come.
+        let suspects: Vec<&Lock> = self.locks.in_doubt.iter().filter(|it| it.key == key).collect();
+        if !suspects.is_empty() {
+            let suspect = suspects[rand::random_range(0..suspects.len())];
+            self.connections.ok(at, self.lock_request(UNLOCK, group, suspect)).await?;
+        }
+        Err(Failure::NotDone { code: 0, message: "the queue is locked".into() })
+    }
+
+    /// The lock is in doubt while the request is in flight, and stays so if it may be held unused.
+    async fn change_lock(
+        &mut self,
+        at: SocketAddr,
+        code: i32,
+        group: &str,
+        lock: &Lock,
+    ) -> Result<Frame, Failure> {
+        if self.locks.in_doubt.len() > MAX_IN_DOUBT {
+            self.locks.in_doubt.pop_front();
+        }
+        self.locks.in_doubt.push_back(lock.clone());
+        let result = self.connections.ok(at, self.lock_request(code, group, lock)).await;
+        let never_taken = code == LOCK && !matches!(result, Err(Failure::Unknown { .. }));
+        if result.is_ok() || never_taken {
+            self.locks.in_doubt.pop_back();
+        }
+        result
+    }
+
+    fn lock_request(&self, code: i32, group: &str, lock: &Lock) -> Frame {
+        let queue = self.queue(lock.key);
+        let body = json!({
+            "consumerGroup": group,
+            "clientId": format!("{}-{}", self.id, lock.number),
+            "mqSet": [{ "topic": queue.topic, "brokerName": queue.broker, "queueId": queue.id }],
+        });
+        Frame::new(code).with_body(body.to_string())
+    }
+}
