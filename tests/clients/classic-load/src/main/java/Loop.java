@@ -26,7 +26,7 @@ abstract class Loop {
   /** Consumes the topic from its start as a new group, until the result is closed. */
   abstract AutoCloseable consume(String topic, IntConsumer received) throws Exception;
 
-  /** Fails until all replicas are up. */
+  /** Fails until all replicas are up and the topic takes messages. */
   abstract void createTopic(String topic) throws Exception;
 
   private String produce(String topic, int size, int batch, int inFlight, double seconds, long most)

@@ -84,6 +84,10 @@ final class RemotingLoop extends Loop {
     }
     int permission = PermName.PERM_READ | PermName.PERM_WRITE;
     admin.createAndUpdateTopicConfig(brokers.get(0L), new TopicConfig(topic, QUEUES, QUEUES, permission));
-    admin.examineTopicRouteInfo(topic);
+    // RocketMQ refuses sends until a slave is in sync.
+    SendStatus status = producer.send(new Message(topic, new byte[1])).getSendStatus();
+    if (status != SendStatus.SEND_OK) {
+      throw new IllegalStateException(status.name());
+    }
   }
 }
