@@ -26,10 +26,10 @@ TEST_FLAGS := --test-threads $(TEST_THREADS) $(if $(filter 0,$(shell id -u)),--i
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help demo cluster install test test-long test-clients lint fix check bench bench-clients \
-	bench-acl bench-long jepsen doc dist package release build programs clients packages packages-clients packages-faults
+	bench-acl bench-long bench-remoting jepsen doc dist package release build programs clients packages packages-clients packages-faults
 
 help: ## list the targets
-	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
+	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 16
 
 demo: packages ## stream a file through a cluster whose leader is killed half way (INPUT=FILE, COUNT=N)
 	$(BUILD_RELEASE) --bin demo
@@ -55,6 +55,7 @@ test-long: programs clients ## cluster tests at full volume with their time limi
 test-clients: programs ## official clients with large toolchains: Java and Go
 	@.ci/packages large
 	$(TEST) --test large_clients -- --nocapture $(ONLY)
+	$(TEST) --test classic_faults -- --nocapture --test-threads 1 $(ONLY)
 
 jepsen: programs packages-faults ## five minutes of fault runs
 	@"$(PROGRAMS)/jepsen" ci --store "$(TARGET)/jepsen"
@@ -80,6 +81,9 @@ bench-clients: packages-clients ## benchmark the SDK against the official Rust c
 bench-acl: packages ## benchmark sends with 10,000 enforced policies against sends without
 	$(BUILD_RELEASE) --bin bench_acl
 	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_acl"
+
+bench-remoting: release packages-clients ## benchmark the classic Java client against RaftMQ and RocketMQ (ARGS=--help)
+	@PATH="$$PATH:/usr/sbin:/sbin" python3 -B tests/bench/run.py "$(RELEASE)" "$(TARGET)/bench" $(ARGS)
 
 bench-long: packages ## benchmark large logs; half an hour and 45 GiB of disk (SCENARIO=NAME, SCALE=0.01)
 	$(BUILD_RELEASE) --bin bench_long

@@ -1,0 +1,135 @@
+import java.nio.charset.StandardCharsets;
+import java.util.List;
+import java.util.concurrent.Semaphore;
+import java.util.function.Consumer;
+import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
+import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
+import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
+import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
+import org.apache.rocketmq.client.producer.DefaultMQProducer;
+import org.apache.rocketmq.client.producer.SendCallback;
+import org.apache.rocketmq.client.producer.SendResult;
+import org.apache.rocketmq.client.producer.SendStatus;
+import org.apache.rocketmq.common.message.Message;
+import org.apache.rocketmq.common.message.MessageExt;
+
+/**
+ * `FaultLoad NAMESRV TOPIC`: a sync, an async and a selector producer, and a concurrent and an
+ * orderly push consumer, all with default settings, until it is killed. The consumer groups are
+ * TOPIC-push and TOPIC-orderly.
+ *
+ * <p>Prints a line for each event: `MILLISECONDS CLIENT ok BODY BROKER QUEUE OFFSET` or
+ * `MILLISECONDS CLIENT failed ERROR`.
+ */
+final class FaultLoad {
+  private static final long SEND_INTERVAL_MS = 25;
+  private static final int ASYNC_IN_FLIGHT = 256;
+  private static final int START_ATTEMPTS = 3;
+  private static final long START = System.nanoTime();
+
+  private interface Send {
+    void send(DefaultMQProducer producer, Message message, int number, SendCallback done) throws Exception;
+  }
+
+  private final String nameServers;
+  private final String topic;
+
+  private FaultLoad(String nameServers, String topic) {
+    this.nameServers = nameServers;
+    this.topic = topic;
+  }
+
+  public static void main(String[] arguments) throws Exception {
+    var load = new FaultLoad(arguments[0], arguments[1]);
+    load.consume("push", consumer -> consumer.registerMessageListener(
+        (MessageListenerConcurrently) (messages, context) -> {
+          received("push", messages);
+          return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+        }));
+    load.consume("orderly", consumer -> consumer.registerMessageListener(
+        (MessageListenerOrderly) (messages, context) -> {
+          received("orderly", messages);
+          return ConsumeOrderlyStatus.SUCCESS;
+        }));
+    load.produce("sync", (producer, message, number, done) -> done.onSuccess(producer.send(message)));
+    load.produce("async", (producer, message, number, done) -> producer.send(message, done));
+    load.produce("selector", (producer, message, number, done) -> done.onSuccess(
+        producer.send(message, (queues, sent, key) -> queues.get(number % queues.size()), null)));
+  }
+
+  /** On a busy machine, the first request of a JVM can time out while its classes are loaded. */
+  private void consume(String name, Consumer<DefaultMQPushConsumer> addListener) throws Exception {
+    for (int attempt = 1; ; attempt++) {
+      var consumer = new DefaultMQPushConsumer(topic + "-" + name);
+      consumer.setNamesrvAddr(nameServers);
+      consumer.subscribe(topic, "*");
+      addListener.accept(consumer);
+      try {
+        consumer.start();
+        return;
+      } catch (IllegalStateException error) {
+        consumer.shutdown();
+        if (attempt == START_ATTEMPTS) {
+          throw error;
+        }
+      }
+    }
+  }
+
+  private void produce(String name, Send send) throws Exception {
+    var producer = new DefaultMQProducer(topic + "-" + name);
+    producer.setNamesrvAddr(nameServers);
+    producer.start();
+    var free = new Semaphore(ASYNC_IN_FLIGHT);
+    new Thread(() -> {
+      for (int number = 0; ; number++) {
+        String body = name + "-" + number;
+        SendCallback done = callback(name, body, free);
+        try {
+          free.acquire();
+          Thread.sleep(SEND_INTERVAL_MS);
+          send.send(producer, new Message(topic, body.getBytes(StandardCharsets.UTF_8)), number, done);
+        } catch (Exception error) {
+          done.onException(error);
+        }
+      }
+    }).start();
+  }
+
+  private static SendCallback callback(String name, String body, Semaphore free) {
+    return new SendCallback() {
+      @Override
+      public void onSuccess(SendResult result) {
+        if (result.getSendStatus() != SendStatus.SEND_OK) {
+          onException(new IllegalStateException(result.getSendStatus().name()));
+          return;
+        }
+        var queue = result.getMessageQueue();
+        ok(name, body, queue.getBrokerName(), queue.getQueueId(), result.getQueueOffset());
+        free.release();
+      }
+
+      @Override
+      public void onException(Throwable error) {
+        print(name, "failed " + (error + "; cause: " + error.getCause()).replace('\n', ' '));
+        free.release();
+      }
+    };
+  }
+
+  private static void received(String name, List<MessageExt> messages) {
+    for (MessageExt message : messages) {
+      String body = new String(message.getBody(), StandardCharsets.UTF_8);
+      ok(name, body, message.getBrokerName(), message.getQueueId(), message.getQueueOffset());
+    }
+  }
+
+  private static void ok(String name, String body, String broker, int queue, long offset) {
+    print(name, "ok " + body + " " + broker + " " + queue + " " + offset);
+  }
+
+  private static synchronized void print(String name, String event) {
+    System.out.println((System.nanoTime() - START) / 1_000_000 + " " + name + " " + event);
+  }
+}

@@ -1,0 +1,120 @@
+//! A JVM that runs `FaultLoad.java`, and the events that it prints.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::Command;
+use std::sync::LazyLock;
+
+use tests::process::Process;
+use tests::{Cluster, binaries};
+
+pub(crate) const PRODUCERS: [&str; 3] = ["sync", "async", "selector"];
+pub(crate) const CONSUMERS: [&str; 2] = ["push", "orderly"];
+
+/// Client versions, with their class paths.
+pub(crate) static VERSIONS: LazyLock<[(&str, String); 2]> =
+    LazyLock::new(|| ["4.9.8", "5.5.0"].map(|version| (version, install(version))));
+
+fn install(version: &str) -> String {
+    let out = binaries::target().join(format!("clients/classic-load-{version}"));
+    let mut maven = Command::new("mvn");
+    maven.current_dir(binaries::repository().join("tests/clients/classic-load"));
+    maven.args([format!("-Dout={}", out.display()), format!("-Drocketmq.version={version}")]);
+    let output = maven.args(["-q", "-B", "compile", "dependency:copy-dependencies"]).output();
+    let output = output.expect("a JDK of 17 or later and maven are needed");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    format!("{0}/classes:{0}/dependency/*", out.display())
+}
+
+/// A message that a producer got acknowledged, or that a consumer received.
+#[derive(Debug)]
+pub(crate) struct Event {
+    pub(crate) millisecond: u64,
+    pub(crate) body: String,
+    pub(crate) broker: String,
+    pub(crate) queue: u32,
+    pub(crate) offset: u64,
+}
+
+/// What one producer or consumer has done so far.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    pub(crate) events: Vec<Event>,
+    pub(crate) failures: Vec<String>,
+}
+
+pub(crate) type Histories = BTreeMap<&'static str, History>;
+
+#[derive(Debug)]
+pub(crate) struct Load {
+    pub(crate) version: &'static str,
+    process: Process,
+}
+
+impl Load {
+    pub(crate) fn start(
+        cluster: &Cluster,
+        (version, class_path): &(&'static str, String),
+        name_servers: &str,
+        topic: &str,
+    ) -> Self {
+        let home = format!("-Duser.home={}", cluster.scratch.path().join(topic).display());
+        let small = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m"];
+        let arguments = [&home, "-cp", class_path, "FaultLoad", name_servers, topic];
+        let arguments = small.into_iter().chain(arguments).map(Into::into).collect();
+        let log = cluster.scratch.path().join(format!("{topic}.log"));
+        let mut process = Process::new(topic.to_owned(), "java".into(), arguments, log);
+        process.start();
+        Self { version, process }
+    }
+
+    pub(crate) fn histories(&self) -> Histories {
+        let clients = PRODUCERS.into_iter().chain(CONSUMERS);
+        let mut histories: Histories = clients.map(|name| (name, History::default())).collect();
+        let log = self.process.log();
+        for line in log.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')) {
+            let words: Vec<_> = line.split(' ').collect();
+            let Some(history) = words.get(1).and_then(|name| histories.get_mut(*name)) else {
+                continue;
+            };
+            match words[..] {
+                [millisecond, _, "ok", body, broker, queue, offset] => history.events.push(Event {
+                    millisecond: millisecond.parse().expect("a time"),
+                    body: body.to_owned(),
+                    broker: broker.to_owned(),
+                    queue: queue.parse().expect("a queue"),
+                    offset: offset.parse().expect("an offset"),
+                }),
+                _ => history.failures.push(line.to_owned()),
+            }
+        }
+        histories
+    }
+
+    /// Whether both consumers have each message of `sent`, at the position that its send returned.
+    pub(crate) fn has_received(&self, sent: &Histories) -> Result<(), String> {
+        let now = self.histories();
+        for consumer in CONSUMERS {
+            let received: BTreeSet<_> = now[consumer].events.iter().map(Event::key).collect();
+            let mut acknowledged = PRODUCERS.iter().flat_map(|producer| &sent[producer].events);
+            if let Some(event) = acknowledged.find(|event| !received.contains(&event.key())) {
+                return Err(format!("{} {consumer} lacks {event:?}", self.version));
+            }
+        }
+        Ok(())
+    }
+
+    /// The orderly consumer may see a message again, but must skip none.
+    pub(crate) fn assert_order(&self) {
+        let mut next = BTreeMap::new();
+        for event in &self.histories()["orderly"].events {
+            let expected = next.insert((&event.broker, event.queue), event.offset + 1);
+            assert!(event.offset <= expected.unwrap_or(0), "{} skipped to {event:?}", self.version);
+        }
+    }
+}
+
+impl Event {
+    fn key(&self) -> (&str, &str, u32, u64) {
+        (&self.body, &self.broker, self.queue, self.offset)
+    }
+}

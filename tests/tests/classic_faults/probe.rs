@@ -1,0 +1,85 @@
+//! Checks queue locks and committed offsets while faults happen, as another client.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use proto::remoting::Frame;
+use serde_json::{Value, json};
+use tests::classic::Connection;
+
+use crate::load::CONSUMERS;
+
+const QUERY_OFFSET: i32 = 14;
+const LOCK_QUEUES: i32 = 41;
+const OFFSET_NOT_FOUND: i32 = 22;
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Queue {
+    pub(crate) topic: String,
+    pub(crate) broker: String,
+    pub(crate) id: u32,
+}
+
+#[derive(Debug)]
+pub(crate) struct Probe {
+    connection: Connection,
+    queues: Vec<Queue>,
+    /// By consumer group and queue.
+    committed: BTreeMap<(String, Queue), u64>,
+    refusals: usize,
+}
+
+impl Probe {
+    /// The orderly consumers must hold all `queues` by now.
+    pub(crate) async fn open(access_point: SocketAddr, queues: Vec<Queue>) -> Self {
+        let connection = Connection::open(access_point).await;
+        Self { connection, queues, committed: BTreeMap::new(), refusals: 0 }
+    }
+
+    pub(crate) async fn check(&mut self) {
+        for queue in self.queues.clone() {
+            self.lock_is_refused(&queue).await;
+            for consumer in CONSUMERS {
+                self.offset_did_not_go_back(format!("{}-{consumer}", queue.topic), &queue).await;
+            }
+        }
+    }
+
+    /// Whether there was anything to check: locks were refused, and every offset has advanced.
+    pub(crate) fn has_evidence(&self) -> Result<(), String> {
+        let advanced = self.committed.values().filter(|offset| **offset > 0).count();
+        match self.refusals > 0 && advanced == self.queues.len() * CONSUMERS.len() {
+            true => Ok(()),
+            false => Err(format!("{self:?}")),
+        }
+    }
+
+    async fn lock_is_refused(&mut self, queue: &Queue) {
+        let body = json!({
+            "consumerGroup": format!("{}-orderly", queue.topic),
+            "clientId": "rival",
+            "mqSet": [{ "topic": queue.topic, "brokerName": queue.broker, "queueId": queue.id }],
+        });
+        let request = Frame::new(LOCK_QUEUES).with_body(body.to_string());
+        if let Some(response) = self.connection.try_call(request).await.filter(|it| it.code == 0) {
+            let granted: Value = serde_json::from_slice(&response.body).expect("JSON");
+            assert_eq!(granted["lockOKMQSet"], json!([]), "a queue has two orderly holders");
+            self.refusals += 1;
+        }
+    }
+
+    async fn offset_did_not_go_back(&mut self, group: String, queue: &Queue) {
+        let request = Frame::new(QUERY_OFFSET)
+            .with("consumerGroup", &group)
+            .with("topic", &queue.topic)
+            .with("bname", &queue.broker)
+            .with("queueId", queue.id);
+        let Some(response) = self.connection.try_call(request).await else { return };
+        let offset = match response.code {
+            OFFSET_NOT_FOUND => 0,
+            _ => response.field("offset").and_then(|it| it.parse().ok()).expect("an offset"),
+        };
+        let before = self.committed.insert((group.clone(), queue.clone()), offset).unwrap_or(0);
+        assert!(offset >= before, "{group} went back from {before} to {offset} in {queue:?}");
+    }
+}
