@@ -12,7 +12,10 @@ use proto::{
 
 use super::routes::TEMPLATE_TOPIC;
 use crate::{
-    remoting::call::{Call, Outcome, on_topic, success},
+    remoting::{
+        call::{Call, Outcome, on_topic, success},
+        config::RemotingRoute,
+    },
     status::remoting::Rejection,
 };
 
@@ -41,7 +44,11 @@ pub(super) fn name<'a>(request: &Frame, long: &'a str, short: &'a str) -> &'a st
 pub(in crate::remoting) async fn prepare(call: &mut Call) -> Result<Prepared, Rejection> {
     let topic = remoting::topic(call.text(name(&call.frame, "topic", "b")))?;
     call.authorize("SendMessage", [on_topic(&topic, Actions::PUB)])?;
-    let group = call.broker_group().await?;
+    let group = match (call.server.config.route, call.server.leaders.own_group()) {
+        // Java retries an async send at another broker without changing the name in it.
+        (RemotingRoute::Broker, Some(own)) => own.clone(),
+        _ => call.broker_group().await?,
+    };
     let name = |long, short| name(&call.frame, long, short);
     let number =
         |long, short| call.optional::<i32>(name(long, short)).map(Option::unwrap_or_default);
