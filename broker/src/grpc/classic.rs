@@ -1,6 +1,7 @@
-//! `raftmq.classic.v1`: what access points ask this leader on behalf of classic clients.
+//! `raftmq.classic.v1`: requests that access points send to the leader for classic clients.
 
 use std::{
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -139,7 +140,7 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
         Operation::Consumers(group) => {
             let members = broker.classic_consumers(&group).await?;
             response.clients = members.into_iter().map(Arc::unwrap_or_clone).collect();
-            // Of other groups the caller is to learn nothing.
+            // Do not reveal the client's other groups.
             for client in &mut response.clients {
                 client.consumers.retain(|consumer| consumer.group == group);
             }
@@ -156,12 +157,21 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
                 |topic| broker.view().read(|state| Some(state.topic(&topic)?.readable()));
             response.readable_queues = topic.parse().ok().and_then(readable).unwrap_or_default();
         }
-        Operation::GroupsOf(topic) => {
-            let groups = broker.view().consumptions(&topic.parse()?, QueueId(0), QueueOffset(0));
-            response.groups = groups.into_iter().map(|(group, _)| group.to_string()).collect();
-        }
+        Operation::GroupsOf(topic) => response.groups = groups_of(broker, &topic.parse()?),
     }
     Ok(response)
+}
+
+/// The consumer groups that have offsets in a topic, or a classic member that subscribes to it.
+fn groups_of(broker: &Broker, topic: &Topic) -> Vec<String> {
+    let known = broker.view().consumptions(topic, QueueId(0), QueueOffset(0));
+    let mut groups: BTreeSet<_> = known.into_iter().map(|(group, _)| group.to_string()).collect();
+    let subscribes =
+        |it: &&classic::Consumer| it.subscriptions.iter().any(|to| to.topic == topic.as_str());
+    for (_, client) in broker.classic.find(|_| true) {
+        groups.extend(client.consumers.iter().filter(subscribes).map(|it| it.group.clone()));
+    }
+    groups.into_iter().collect()
 }
 
 /// If one send must go to another leader, all do: their nonces keep them from being stored twice.

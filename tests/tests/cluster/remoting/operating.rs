@@ -5,7 +5,7 @@ use tests::classic::Connection;
 use tests::cluster::ELECTION;
 use tests::{Cluster, eventually};
 
-use super::{TOPIC, heartbeat, until_served};
+use super::{GROUP, TOPIC, body, heartbeat, until_served};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_count_classic_clients_and_tools_change_live_settings() {
@@ -24,6 +24,8 @@ async fn metrics_count_classic_clients_and_tools_change_live_settings() {
     until_served(&mut client).await;
     client.ok(heartbeat("c")).await;
     counted(1.0).await;
+    let groups = body(&client.ok(Frame::new(300).with("topic", TOPIC)).await);
+    assert_eq!(groups["groupList"][0], GROUP, "a member counts before its first commit");
     drop(client);
     counted(0.0).await;
 
