@@ -77,7 +77,7 @@ impl Pages for NodePages {
         let (kept, now) = (self.broker.view.kept(), self.broker.view.clock().wall());
         let oldest_ms = kept.since.map_or(0, |since| millis(now.since(since)));
         let standing = self.broker.standing().unwrap_or_else(|error| {
-            tracing::warn!(%error, "read how consumer groups stand");
+            tracing::warn!(%error, "failed to collect consumer group metrics");
             None
         });
         let sample = Sample {

@@ -187,7 +187,7 @@ impl Reporter {
         let mut client = match self.registration.connect(&self.address) {
             Ok(client) => client,
             Err(reason) => {
-                warn!(name_server = %self.address, %reason, "name server cannot be dialled");
+                warn!(name_server = %self.address, %reason, "failed to connect to a NameServer");
                 return;
             }
         };
@@ -248,7 +248,7 @@ impl Reporter {
     fn note_away(&mut self, reason: &str) -> bool {
         self.told_version = None;
         if !self.away {
-            warn!(name_server = %self.address, %reason, "name server did not take the report");
+            warn!(name_server = %self.address, %reason, "failed to register with a NameServer");
             self.away = true;
         }
         false

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 macro_rules! bugs {
     ($($(#[doc = $what:literal])+ $bug:ident = $number:literal,)*) => {
-        /// What is wrong, and where. The names are those of `docs/testing.md`.
+        /// What is wrong, and where. The names are those of `docs/testing/injected-bugs.md`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Bug {
             $($(#[doc = $what])+ $bug = $number,)*

@@ -519,7 +519,7 @@ impl<O: Send + 'static> Inner<O> {
         if let Some(consensus) = self.parts.consensus.get()
             && let Err(error) = consensus.raft.shutdown().await
         {
-            tracing::warn!(%error, "stop consensus");
+            tracing::warn!(%error, "failed to stop Raft");
         }
         let mut tasks = std::mem::take(&mut *self.tasks.lock().expect("no holder panics"));
         // The server ends by itself, once it has said good-bye; everything else is cut off.

@@ -120,7 +120,7 @@ impl Port for TcpListener {
         let incoming = TcpIncoming::from(*self).with_nodelay(Some(true));
         let incoming = incoming.then(async |accepted| {
             if let Err(error) = &accepted {
-                tracing::warn!(%error, "accept a connection on the Raft port");
+                tracing::warn!(%error, "failed to accept a connection on the Raft port");
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
             accepted

@@ -254,7 +254,7 @@ fn resolve<O: Send + 'static>(
             error @ (ClientWriteError::ChangeMembershipError(_)
             | ClientWriteError::PreconditionFailed(_)),
         ) => {
-            tracing::error!(%error, "unexpected answer to a batch");
+            tracing::error!(%error, "unexpected response to a batch");
             ProposeError::Unknown
         }
     };

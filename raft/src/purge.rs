@@ -201,7 +201,7 @@ impl Remover {
             Ok(()) => {
                 tracing::info!(start = %self.log.state().start, "log removed up to its start");
             }
-            Err(error) => tracing::warn!(%error, "remove the log's oldest segments"),
+            Err(error) => tracing::warn!(%error, "failed to remove the log's oldest segments"),
         }
     }
 }

@@ -161,7 +161,7 @@ async fn follow(
             said = incoming.message() => match said {
                 Ok(Some(up)) => {
                     if let Err(mismatch) = understood(&up) {
-                        warn!(%mismatch, "an access point cannot be talked to");
+                        warn!(%mismatch, "access point has an incompatible protocol version");
                         let end = Status::failed_precondition(mismatch.to_string());
                         // It may have gone itself.
                         let _ = down.try_send(Err(end));

@@ -107,7 +107,7 @@ impl Disk {
                 (before, now) if before == now => {}
                 (_, Use::Full) => tracing::warn!(%node, used, "the disk of a replica is full"),
                 (Use::Fine, Use::High) => {
-                    tracing::warn!(%node, used, "the disk of a replica fills up: old messages end early");
+                    tracing::warn!(%node, used, "the disk of a replica fills up: deleting the oldest messages before they expire");
                 }
                 (_, Use::High | Use::Fine) => {
                     tracing::info!(%node, used, "there is more space on the disk of a replica");

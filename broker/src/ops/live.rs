@@ -44,7 +44,7 @@ impl Broker {
     fn take_over_live_settings(&self) {
         let laid_over = self.settings.book.with(&self.view.live_settings());
         for (key, why) in &laid_over.refused {
-            warn!(key, %why, "a replicated setting does not go with this node's own");
+            warn!(key, %why, "a replicated setting conflicts with this node's settings, and is ignored here");
         }
         let tunables = Arc::new(tunables(&laid_over.config));
         *self.tunables.write().expect("no holder panics") = tunables;

@@ -234,7 +234,7 @@ impl Broker {
         };
         let mut found = off_thread(search).await.unwrap_or_else(|error| {
             // It is an extra, which does not keep the rest from being told.
-            tracing::warn!(%error, "the log does not tell when a message was consumed");
+            tracing::warn!(%error, "failed to find the time of consumption in the log");
             BTreeMap::new()
         });
         for track in &mut tracks {

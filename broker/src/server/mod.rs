@@ -342,11 +342,11 @@ async fn hand_over(broker: &Broker) -> bool {
             true
         }
         Ok(Err(error)) => {
-            warn!(%error, "leadership not handed over");
+            warn!(%error, "failed to transfer leadership");
             false
         }
         Err(_) => {
-            warn!(waited = ?HAND_OVER_WAIT, "leadership not handed over in time");
+            warn!(waited = ?HAND_OVER_WAIT, "leadership transfer timed out");
             false
         }
     }

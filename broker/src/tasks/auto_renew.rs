@@ -61,7 +61,10 @@ pub(super) async fn renew_all(
     };
     let held = broker.view().holdings(until, MOST, trusted_since);
     if held.len() == MOST {
-        warn!(most = MOST, "more renewals are due than one round does");
+        warn!(
+            most = MOST,
+            "renewals of invisible durations are behind; messages may be redelivered"
+        );
     }
     let living = held.into_iter().filter(|held| lives(&held.client));
     stream::iter(living).for_each_concurrent(AT_ONCE, |held| renew(broker, held)).await;

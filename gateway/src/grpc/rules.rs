@@ -1,4 +1,4 @@
-//! How each RPC is authorized. One that is missing here is refused.
+//! Authorization rules of the RPCs. An RPC without a rule is refused.
 
 use proto::{acl::Actions, admin, users::Permission};
 

@@ -13,7 +13,7 @@ const MIN_CONNECTIONS: u64 = 16;
 pub fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
-        warn!(%error, "raise the limit of open files");
+        warn!(%error, "failed to raise the limit of open files");
     }
 }
 

@@ -1,4 +1,4 @@
-//! What precedes the first request on a connection, each part optional: a PROXY protocol header,
+//! Connection setup before the first request, each part optional: a PROXY protocol header,
 //! the TLS handshake, the node handshake.
 
 use std::{io, net::SocketAddr, sync::Arc};

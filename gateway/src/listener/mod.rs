@@ -111,7 +111,7 @@ impl Accepting {
                 Ok((socket, peer)) => self.welcome(socket, peer, permit),
                 Err(error) => {
                     if is_exhausted(&error) {
-                        warn!(%error, "accept connection");
+                        warn!(%error, "failed to accept a connection");
                     }
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }

@@ -1,4 +1,4 @@
-//! What the adapter needs of a gateway, without its type parameters.
+//! The adapter's interface to a gateway, without the gateway's type parameters.
 
 use std::{
     sync::Arc,

@@ -53,7 +53,10 @@ impl Remoting {
             config,
             authorizer: gateway.inner.authorizer.clone(),
             closing: gateway.inner.closing(),
-            clients: Clients::new(gateway.inner.config.clients_max, Arc::clone(&gateway.inner.classic_clients)),
+            clients: Clients::new(
+                gateway.inner.config.clients_max,
+                Arc::clone(&gateway.inner.classic_clients),
+            ),
             leaders: Box::new(gateway.clone()),
             admin,
             users,

@@ -1,4 +1,4 @@
-//! What all remoting connections of an access point share.
+//! State shared by all remoting connections of an access point.
 
 use std::sync::Arc;
 

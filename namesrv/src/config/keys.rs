@@ -10,9 +10,12 @@ use gateway::{
 pub(super) const KEYS: Keys = Keys(&[
     key(
         "listen",
-        "Where brokers and clients connect: plaintext HTTP/2 and TLS on one port. HOST:PORT,HOST:PORT\nfor several networks: who comes in on one is told the addresses of brokers that belong to their\nlistener in the same place.",
+        "Address for brokers and clients: gRPC and remoting, plaintext and TLS. HOST:PORT,HOST:PORT\nfor several networks: a client gets the brokers' addresses for the listener in that position.",
     ),
-    key("metrics", "HTTP for /metrics, /health, /ready, /status, /rocketmq/nsaddr. Empty: off."),
+    key(
+        "metrics",
+        "HTTP address for /metrics, /health, /ready, /status and /rocketmq/nsaddr. Empty: off.",
+    ),
     key(
         "addresses",
         "All NameServers of the cluster, for /rocketmq/nsaddr: HOST:PORT;HOST:PORT.\nEmpty: this one.",
@@ -20,7 +23,7 @@ pub(super) const KEYS: Keys = Keys(&[
     key("workers", "Threads that serve requests."),
     key(
         "route.mode",
-        "What routes name. access-point: the address that the client dialled; split: producers\nspread over the replicas; direct: the leader.",
+        "Addresses in the routes of gRPC clients. access-point: the one that the client dialled.\nsplit: producers are spread over the replicas. direct: the leader's.",
     ),
     security::MODE,
     security::SECRET_FILE,
@@ -33,17 +36,17 @@ pub(super) const KEYS: Keys = Keys(&[
     remoting::VIP_KEY,
     key(
         "tls.certificates",
-        "PEM file with the certificate chain. Empty: one is made at each start.",
+        "PEM file with the certificate chain. Empty: self-signed at each start.",
     ),
     key("tls.key", "PEM file with its private key."),
     security::TLS_CA_FILE,
     security::TLS_MODE,
-    key("limits.clients", "Clients that this access point keeps a registration of."),
-    key("tracing.filter", "Which log lines: error, warn, info, debug, trace, or per module."),
-    key("tracing.format", "Log lines on stderr: text or json."),
+    key("limits.clients", "Clients that can be registered with this access point."),
+    key("tracing.filter", "Log level: error, warn, info, debug or trace; or one per module."),
+    key("tracing.format", "Format of the log on stderr: text or json."),
     key(
         "otlp.endpoint",
-        "Where metrics are pushed to besides being shown: http://HOST:PORT of an OpenTelemetry\ncollector (OTLP over HTTP). Empty: nowhere.",
+        "http://HOST:PORT of an OpenTelemetry collector to push metrics to (OTLP over HTTP).\nEmpty: off.",
     ),
-    key("otlp.interval", "Between two pushes; at least 1 s."),
+    key("otlp.interval", "Time between pushes; at least 1 s."),
 ]);

@@ -1,6 +1,6 @@
 //! Which messages a consumer wants: by their tags, or by an SQL92 expression over their properties.
 //!
-//! What an expression means is told in `docs/semantics.md`.
+//! What an expression means is told in `docs/semantics/filters.md`.
 
 pub mod sql;
 mod tags;

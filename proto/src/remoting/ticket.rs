@@ -1,4 +1,4 @@
-//! What classic clients get in place of a position in the log, and hand back to name a message.
+//! Tickets: message references that classic clients get in place of a CommitLog offset.
 //!
 //! A real position would change when retention relocates the message, and would let a caller point
 //! at any byte.

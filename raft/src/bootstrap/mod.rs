@@ -181,7 +181,7 @@ impl Bootstrap {
                         self.presence.introduced(*node, from);
                     }
                     if !response.accepted {
-                        tracing::warn!(peer = %node, "peer does not accept the invitation");
+                        tracing::warn!(peer = %node, "a peer refused to bootstrap the group");
                     }
                 }
                 Ok(Err(status)) => tracing::info!(peer = %node, %status, "invite peer"),
@@ -216,7 +216,7 @@ impl Bootstrap {
     }
 
     async fn refuse(&self, refusal: Refusal) {
-        tracing::error!(%refusal, "this node must not take part");
+        tracing::error!(%refusal, "this node cannot join the group");
         sleep(LINGER).await;
         self.failure.report(Error::Refused(refusal));
     }

@@ -204,7 +204,7 @@ impl Presence {
         let mut peers = self.peers.lock().expect("no holder panics");
         let state = peers.entry(node).or_insert(UNKNOWN);
         if state.mismatch.replace(mismatch) != Some(mismatch) {
-            tracing::warn!(peer = %node, %mismatch, "a peer cannot be talked to");
+            tracing::warn!(peer = %node, %mismatch, "peer has an incompatible protocol version");
         }
     }
 

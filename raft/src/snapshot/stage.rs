@@ -188,7 +188,7 @@ impl Stage {
                     }
                     Ok(None) => {}
                     Err(error) => {
-                        tracing::warn!(%error, base = %extent.base, "a segment is fetched anew");
+                        tracing::warn!(%error, base = %extent.base, "fetching a segment again");
                         files::remove_file(&self.dir(dir).join(segment_name(extent.base)))?;
                     }
                 }

@@ -87,7 +87,7 @@ impl Drop for Stored {
             && let Err(error) = files::remove_dir(&self.dir)
         {
             // The next start tries again.
-            tracing::warn!(%error, "remove an old snapshot");
+            tracing::warn!(%error, "failed to remove an old snapshot");
         }
     }
 }

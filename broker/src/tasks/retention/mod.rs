@@ -83,7 +83,10 @@ impl Task {
         let cut = cut(&settings, &kept, span, self.broker.disk.excess());
         let before = cut.and_then(|base| self.broker.view().segment_started(base));
         if before.is_some() && !self.pressed {
-            warn!(?cut, "the log is over its bound, or the disk: the oldest messages end early");
+            warn!(
+                ?cut,
+                "log.retention_bytes or log.disk_high exceeded; deleting the oldest messages before they expire"
+            );
         }
         self.pressed = before.is_some();
         let rules = Rules { settings, now: self.broker.view().clock().retention_time(), before };

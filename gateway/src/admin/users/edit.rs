@@ -1,4 +1,4 @@
-//! What a change makes of a user.
+//! Applies a requested change to a user record.
 
 use proto::{
     acl::{self, InvalidAcl, Pattern},

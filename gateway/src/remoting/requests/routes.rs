@@ -1,4 +1,4 @@
-//! Where topics and brokers are.
+//! Route and cluster information requests.
 
 use std::{collections::BTreeMap, time::Duration};
 

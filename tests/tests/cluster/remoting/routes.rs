@@ -1,4 +1,4 @@
-//! What routes and listings tell classic clients and operators.
+//! Routes and connection listings of classic clients.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! What one user holds or learns gives it nothing of another's, and a revocation reaches what is open.
+//! Isolation between users, and revocation on open streams.
 
 use std::time::Duration;
 
