@@ -30,6 +30,7 @@ mod given_back;
 mod growth;
 mod listeners;
 mod long_life;
+mod manual;
 mod membership;
 mod mqadmin;
 mod nameservers;
