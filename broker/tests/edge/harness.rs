@@ -128,8 +128,9 @@ pub(crate) fn free_addr() -> String {
     // Of this process alone: its id has 22 bits at most.
     let [_, a, b, c] = std::process::id().to_be_bytes();
     let own = Ipv4Addr::new(127, a + 1, b, c);
+    // Three apart: a node also listens two below its port, for the VIP channel.
     let addrs =
-        std::iter::repeat_with(|| format!("{own}:{}", NEXT.fetch_add(1, Ordering::Relaxed)));
+        std::iter::repeat_with(|| format!("{own}:{}", NEXT.fetch_add(3, Ordering::Relaxed)));
     // Not tried by binding it: a child that another test starts just then would hold it for a moment.
     addrs.take(100).find(|addr| std::net::TcpStream::connect(addr).is_err()).expect("a free port")
 }

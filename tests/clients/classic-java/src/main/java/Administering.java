@@ -15,9 +15,12 @@ final class Administering {
     Tools.mqadmin(stage, "queryMsgById -t direct -i " + sent.getOffsetMsgId() + member, "CR_SUCCESS");
     Stage.check("bodies", Stage.bodies(received), List.of("twice", "twice"));
     Stage.until(
-        "the group is listed",
-        () -> Tools.mqadmin(stage, "brokerConsumeStats -b " + stage.master()).matches("(?s).*direct +direct .*"),
+        "the group has an offset",
+        () -> stage.admin().examineConsumeStats(stage.name).getOffsetTable().containsKey(sent.getMessageQueue()),
         true);
+    // The command works only once in a JVM: it keeps its client after shutting it down.
+    String stats = Tools.mqadmin(stage, "brokerConsumeStats -b " + stage.master());
+    Stage.check("the group is listed in " + stats, stats.matches("(?s).*direct +direct .*"), true);
   }
 
   static void broadcastReset(Stage stage) throws Exception {
