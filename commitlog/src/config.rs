@@ -23,7 +23,7 @@ pub struct Config {
     /// Bytes written before they are synced, even if more is queued. Default 8 MiB.
     pub sync_group_bytes: u64,
     /// Bytes of the log's end that are kept in memory. What is not written yet is always kept, on
-    /// top of this bound. Default 64 MiB.
+    /// top of this bound. Default 16 MiB.
     pub tail_cache_bytes: u64,
     /// Segments reserved ahead of need. Default 1.
     pub spare_segments: u32,
@@ -63,7 +63,7 @@ impl Default for Config {
             max_body: 16 << 20,
             flush: Flush::Sync,
             sync_group_bytes: 8 << 20,
-            tail_cache_bytes: 64 << 20,
+            tail_cache_bytes: 16 << 20,
             spare_segments: 1,
             zero_fill: false,
             mark_every_bytes: 32 << 20,

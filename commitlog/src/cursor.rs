@@ -13,6 +13,8 @@ use crate::position::LogOffset;
 
 /// Bytes read at once from a file.
 const CHUNK: u64 = 256 << 10;
+/// So much is read at once if it is all that is left: the head of a large entry is not read twice.
+const LAST_CHUNK: u64 = 1 << 20;
 
 /// An entry as it was found. Its header is sound; its body is checked by [`Entry::check`].
 #[derive(Clone, Debug)]
@@ -110,7 +112,8 @@ impl Cursor {
     }
 
     fn refill(&mut self, len: u64) -> Result<(), Stop> {
-        let len = len.max(CHUNK).min(self.end - self.at);
+        let left = self.end - self.at;
+        let len = if left <= LAST_CHUNK { left } else { len.max(CHUNK).min(left) };
         let mut buf = vec![0; size(len)];
         self.file.read_at(&mut buf, self.at - self.base).map_err(Stop::Io)?;
         self.bytes = buf.into();

@@ -1,7 +1,8 @@
 //! Groups concurrent proposals so that one entry, one write and one fsync carry many of them.
 //!
 //! Batching is by back-pressure: a few entries are in flight, and whatever arrives meanwhile is
-//! the next one. Nothing lingers.
+//! the next one. Nothing lingers. Fewer small entries are in flight than large ones: an entry costs
+//! every replica a write, an fsync and several wake-ups, whatever it holds.
 //!
 //! Invariants: commands leave in the order in which they were accepted; the number of entries in
 //! flight, the bytes accepted and unanswered, and the bytes committed and unapplied are bounded;
@@ -13,6 +14,9 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use crate::Limits;
+
+/// With so many entries in flight, the next one leaves only if it is at least half full.
+const SMALL_IN_FLIGHT: usize = 2;
 
 /// Names an accepted command until it leaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,6 +58,7 @@ pub(crate) enum Declined {
 pub(crate) struct Batcher<A> {
     limits: Limits,
     queue: VecDeque<Waiting<A>>,
+    queued_bytes: usize,
     next_ticket: u64,
     /// Accepted and not answered: queued, in flight, or committed and unapplied.
     unacked: Size,
@@ -67,6 +72,7 @@ impl<A> Batcher<A> {
         Batcher {
             limits,
             queue: VecDeque::new(),
+            queued_bytes: 0,
             next_ticket: 0,
             unacked: Size { bytes: 0, commands: 0 },
             entries_in_flight: 0,
@@ -94,6 +100,7 @@ impl<A> Batcher<A> {
         self.next_ticket += 1;
         self.unacked.bytes += len;
         self.unacked.commands += 1;
+        self.queued_bytes += len;
         self.queue.push_back(Waiting { ticket, parts, len, ack });
         Ok(ticket)
     }
@@ -102,21 +109,29 @@ impl<A> Batcher<A> {
     pub(crate) fn withdraw(&mut self, ticket: Ticket) -> Option<Waiting<A>> {
         let at = self.queue.binary_search_by_key(&ticket, |waiting| waiting.ticket).ok()?;
         let waiting = self.queue.remove(at)?;
+        self.queued_bytes -= waiting.len;
         self.release(Size { bytes: waiting.len, commands: 1 });
         Some(waiting)
     }
 
-    /// The next entry's commands, if there are any and there is room for an entry.
-    pub(crate) fn next(&mut self) -> Option<Load<A>> {
+    /// Whether [`Batcher::next`] has an entry.
+    pub(crate) fn is_ready(&self) -> bool {
         let room = self.entries_in_flight < self.limits.entries_in_flight
             && self.unapplied_bytes < self.limits.apply_lag_bytes;
-        if !room || self.queue.is_empty() {
+        let large = self.queued_bytes >= self.limits.entry_bytes / 2;
+        room && !self.queue.is_empty() && (large || self.entries_in_flight < SMALL_IN_FLIGHT)
+    }
+
+    /// The next entry's commands, if there are any and there is room for an entry.
+    pub(crate) fn next(&mut self) -> Option<Load<A>> {
+        if !self.is_ready() {
             return None;
         }
         let count = self.first_entry();
         let commands: Vec<Waiting<A>> = self.queue.drain(..count).collect();
         let bytes = commands.iter().map(|waiting| waiting.len).sum();
         self.entries_in_flight += 1;
+        self.queued_bytes -= bytes;
         Some(Load { size: Size { bytes, commands: commands.len() }, commands })
     }
 
@@ -156,6 +171,7 @@ impl<A> Batcher<A> {
     /// Hands back everything that has not left.
     pub(crate) fn drain(&mut self) -> Vec<Waiting<A>> {
         let drained: Vec<_> = self.queue.drain(..).collect();
+        self.queued_bytes = 0;
         for waiting in &drained {
             self.release(Size { bytes: waiting.len, commands: 1 });
         }
@@ -231,6 +247,16 @@ mod tests {
         batcher.committed(first.size);
         assert_eq!(acks(&batcher.next().unwrap()), [2, 3]);
         batcher.committed(second.size);
+    }
+
+    #[test]
+    fn only_a_large_entry_follows_two_in_flight() {
+        let mut batcher = Batcher::new(Limits { entries_in_flight: 3, ..limits() });
+        let mut leaves_after = |len| {
+            batcher.offer(command(len), 0).unwrap();
+            batcher.next().is_some()
+        };
+        assert_eq!([1, 1, 1, 4, 9].map(&mut leaves_after), [true, true, false, true, false]);
     }
 
     #[test]

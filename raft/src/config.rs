@@ -222,11 +222,11 @@ impl Timing {
 /// Bounds on what a group holds in memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// An entry takes further commands until it has this many bytes. Default 256 KiB.
+    /// An entry takes further commands until it has this many bytes. Default 512 KiB.
     pub entry_bytes: usize,
     /// The largest single command. It gets an entry of its own if need be. Default 8 MiB.
     pub command_bytes: usize,
-    /// Entries proposed and not yet committed. Default 4.
+    /// Entries proposed and not yet committed; of small ones two at most. Default 4.
     pub entries_in_flight: usize,
     /// Bytes accepted from proposers and not answered yet; more is `Overloaded`. Default 64 MiB.
     pub unacked_bytes: usize,
@@ -239,7 +239,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Limits {
         Limits {
-            entry_bytes: 256 << 10,
+            entry_bytes: 512 << 10,
             command_bytes: 8 << 20,
             entries_in_flight: 4,
             unacked_bytes: 64 << 20,

@@ -56,8 +56,14 @@ impl<O: Send + 'static> Proposals<O> {
         let hasty = Instant::now() + Duration::from_millis(300);
         let deadline = if Bug::B26.is_sown() { deadline.min(hasty) } else { deadline };
         let (ack, outcome) = oneshot::channel();
-        let ticket = self.batcher().offer(parts, ack).map_err(|declined| self.error(declined))?;
-        self.moved.notify_one();
+        let (ticket, is_ready) = {
+            let mut batcher = self.batcher();
+            (batcher.offer(parts, ack), batcher.is_ready())
+        };
+        let ticket = ticket.map_err(|declined| self.error(declined))?;
+        if is_ready {
+            self.moved.notify_one();
+        }
         match tokio::time::timeout_at(deadline, outcome).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_dropped)) => Err(ProposeError::Unknown),

@@ -29,6 +29,7 @@ use tokio::time::{Instant, timeout};
 use tonic::{Code, Status, Streaming};
 
 use super::auth::Method;
+use super::commit_notices::coalesced;
 use super::convert;
 use super::links::{Link, Links};
 use crate::NodeId;
@@ -194,6 +195,7 @@ impl Client {
         let sent = Sent::default();
         let note = sent.clone();
         let boot_id = self.boot_id;
+        let input = coalesced(input, |request| request.entries.is_empty());
         let outbound = stream::iter([first]).chain(input).map(move |message| {
             note.push(Instant::now(), message.entries.last().map(|entry| entry.log_id));
             convert::append_request(message, boot_id)

@@ -2,6 +2,7 @@
 
 pub(crate) mod auth;
 pub(crate) mod client;
+mod commit_notices;
 pub(crate) mod convert;
 pub(crate) mod hello;
 pub(crate) mod links;
@@ -15,6 +16,8 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 128 << 20;
 /// HTTP/2 flow-control windows: the defaults of 64 KiB would stop the pipeline at every entry.
 pub(crate) const STREAM_WINDOW: u32 = 8 << 20;
 pub(crate) const CONNECTION_WINDOW: u32 = 16 << 20;
+/// Bytes of one HTTP/2 frame, each of which costs a system call; the default is 16 KiB.
+pub(crate) const FRAME_BYTES: u32 = 256 << 10;
 
 /// How soon a connection whose other end fell silent is given up.
 pub(crate) const KEEP_ALIVE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);

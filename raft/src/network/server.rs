@@ -19,7 +19,8 @@ use super::auth::{Credentials, Method};
 use super::convert;
 use super::presence::Presence;
 use super::{
-    CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, STREAM_WINDOW,
+    CONNECTION_WINDOW, FRAME_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX,
+    STREAM_WINDOW,
 };
 use crate::bootstrap::adoption::Adoption;
 use crate::bootstrap::stopped;
@@ -80,6 +81,7 @@ impl Server {
         let calls = TonicServer::builder()
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
+            .max_frame_size(FRAME_BYTES)
             .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
             .add_service(service);
