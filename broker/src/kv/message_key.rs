@@ -7,9 +7,9 @@
 //! A block holds the keys of a stretch of the log, sorted by topic and hash, in chunks of up to
 //! [`CHUNK_MAX`]. Blocks are written with ascending keys, so that the store never has to merge
 //! them; one is written again, or deleted, when most of its messages are kept no longer. A query
-//! looks into each block.
+//! looks into the blocks that their summaries (`key_summary`) do not rule out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut};
@@ -20,6 +20,9 @@ use super::{Batch, Error, Family, Kv, TopicId, corrupt};
 
 /// Keys in one record: 2.5 KiB.
 pub const CHUNK_MAX: usize = 128;
+
+/// No topic has this id: a block that names it is a summary.
+pub(super) const SUMMARY_TOPIC: TopicId = TopicId(u32::MAX);
 
 const ENTRY: usize = 20;
 const RECORD: &str = "message key";
@@ -55,13 +58,18 @@ pub fn delete(batch: &mut Batch, block: u64) {
 /// # Errors
 /// The store cannot be read or holds a damaged record.
 pub fn blocks(kv: &dyn Kv) -> Result<BTreeSet<u64>, Error> {
-    let mut found = BTreeSet::new();
+    Ok(blocks_and_summaries(kv)?.into_keys().collect())
+}
+
+/// The same, each with whether it is a summary.
+pub(crate) fn blocks_and_summaries(kv: &dyn Kv) -> Result<BTreeMap<u64, bool>, Error> {
+    let mut found = BTreeMap::new();
     let mut next = Some(0);
     while let Some(block) = next.take() {
         let from = key(block, TopicId(0), 0, 0);
         kv.scan(Family::Keys, &from, &[u8::MAX; 25], &mut |key, _| {
-            let (block, _) = parse_key(key)?;
-            found.insert(block);
+            let (block, topic) = parse_key(key)?;
+            found.insert(block, topic == SUMMARY_TOPIC);
             next = Some(block + 1);
             Ok(ControlFlow::Break(()))
         })?;
@@ -132,7 +140,7 @@ pub fn find(
     })
 }
 
-fn key(block: u64, topic: TopicId, highest: u64, chunk: u32) -> [u8; 24] {
+pub(super) fn key(block: u64, topic: TopicId, highest: u64, chunk: u32) -> [u8; 24] {
     let mut key = [0; 24];
     key[..8].copy_from_slice(&block.to_be_bytes());
     key[8..12].copy_from_slice(&topic.0.to_be_bytes());

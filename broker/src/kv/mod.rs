@@ -11,7 +11,7 @@
 //! | [`Family::Queue`] | [`consume_queue`] |
 //! | [`Family::Dedupe`] | [`dedupe`] |
 //! | [`Family::KeyLog`] | [`key_log`] |
-//! | [`Family::Keys`] | [`message_key`] |
+//! | [`Family::Keys`] | [`message_key`], `key_summary` |
 //!
 //! One file per kind of record; `docs/protocol/keys.md` has the pictures. Integers are big-endian,
 //! so that bytes sort as numbers, and must remain so.
@@ -29,6 +29,7 @@ pub mod half;
 mod ids;
 pub mod in_flight;
 pub mod key_log;
+pub(crate) mod key_summary;
 pub mod level;
 pub mod live_setting;
 pub mod membership;

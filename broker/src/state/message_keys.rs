@@ -1,10 +1,14 @@
 //! The index by message key: the latest keys in memory and in the key log, the rest in blocks.
+//!
+//! A summary speaks for a block of its run as long as the block before that one exists: keys move
+//! only from a block to the next, which deletes the first, and never past a summary.
 
 use std::collections::BTreeSet;
 
 use proto::{QueueId, QueueOffset};
 
 use crate::kv::key_log::Keyed;
+use crate::kv::key_summary::{self, RUN};
 use crate::kv::{self, Batch, Frontier, Kv, TopicId};
 
 /// Keys that are not in a block at most; then they become one. 1.5 MiB, and a query looks at each.
@@ -25,6 +29,11 @@ pub(super) struct MessageKeys {
     counters: KeyCounters,
     /// Those that are there.
     blocks: BTreeSet<u64>,
+    /// Those of them that are summaries.
+    summaries: BTreeSet<u64>,
+    /// The entries of the next summary, and how many blocks they are of. After a restart a new run
+    /// begins.
+    run: (Vec<u32>, u32),
     /// Where tidying goes on.
     tidied: u64,
 }
@@ -57,8 +66,10 @@ impl MessageKeys {
             blocks: frontier.key_blocks,
         };
         assert_eq!(counters.sealed + open.len() as u64, counters.next, "the key log is complete");
-        let blocks = kv::message_key::blocks(kv)?;
-        Ok(Self { written: open.len(), open, counters, blocks, tidied: 0 })
+        let found = kv::message_key::blocks_and_summaries(kv)?;
+        let summaries = found.iter().filter(|(_, is)| **is).map(|(block, _)| *block).collect();
+        let (blocks, run) = (found.into_keys().collect(), Default::default());
+        Ok(Self { written: open.len(), open, counters, blocks, summaries, run, tidied: 0 })
     }
 
     pub(super) fn counters(&self) -> KeyCounters {
@@ -81,6 +92,7 @@ impl MessageKeys {
             self.blocks.insert(self.counters.blocks);
             self.counters.blocks += 1;
             self.counters.sealed = self.counters.next;
+            self.summarize(batch);
             self.open.clear();
             self.written = 0;
             return true;
@@ -91,6 +103,31 @@ impl MessageKeys {
             self.written = self.open.len();
         }
         false
+    }
+
+    /// Adds the block that was just written to the run, and ends a full run with its summary.
+    fn summarize(&mut self, batch: &mut Batch) {
+        let (entries, blocks) = &mut self.run;
+        entries.extend(self.open.iter().map(|it| key_summary::entry(it.topic, it.hash, *blocks)));
+        *blocks += 1;
+        if *blocks == RUN {
+            key_summary::put(batch, self.counters.blocks, std::mem::take(&mut self.run).0);
+            self.blocks.insert(self.counters.blocks);
+            self.summaries.insert(self.counters.blocks);
+            self.counters.blocks += 1;
+        }
+    }
+
+    /// The place of a block in the run of a summary, if that speaks for it.
+    fn place_in(&self, summary: u64, block: u64) -> Option<u64> {
+        let place = (block + u64::from(RUN)).checked_sub(summary)?;
+        self.blocks.contains(&block.checked_sub(1)?).then_some(place)
+    }
+
+    /// Whether a summary saves more look-ups than its own.
+    fn is_useful(&self, summary: u64) -> bool {
+        let run = self.blocks.range(summary - u64::from(RUN)..summary);
+        run.filter_map(|block| self.place_in(summary, *block)).count() > 1
     }
 
     /// After a block was written: looks at some others, in turn, and writes those anew of which
@@ -104,6 +141,7 @@ impl MessageKeys {
     ) -> Result<(), kv::Error> {
         // The newest is in the batch, and young.
         let end = self.counters.blocks.saturating_sub(1);
+        let end = end - u64::from(self.summaries.contains(&end));
         let mut before: Option<Tidied> = None;
         let mut looked_at = 0;
         while looked_at < TIDIED_KEYS {
@@ -112,6 +150,16 @@ impl MessageKeys {
                 break;
             };
             self.tidied = block + 1;
+            if self.summaries.contains(&block) {
+                if !self.is_useful(block) {
+                    kv::message_key::delete(batch, block);
+                    self.blocks.remove(&block);
+                    self.summaries.remove(&block);
+                } else if let Some(earlier) = before.take() {
+                    self.put_tidied(batch, &earlier);
+                }
+                continue;
+            }
             let all = kv::message_key::load(kv, block)?;
             looked_at += all.len().max(LOOK);
             let mut here = Tidied { block, changed: false, keys: all };
@@ -159,11 +207,16 @@ impl MessageKeys {
         let open = self.open.iter().rev().filter(|k| k.topic == topic && k.hash == hash);
         let open = open.filter(|k| wanted(k.queue, k.offset));
         let mut found: Vec<_> = open.map(|k| (k.queue, k.offset)).take(limit).collect();
+        let (mut summary, mut places) = (u64::MAX, 0);
         for block in self.blocks.iter().rev().copied() {
             if found.len() >= limit {
                 break;
             }
-            kv::message_key::find(kv, block, topic, hash, limit, wanted, &mut found)?;
+            if self.summaries.contains(&block) {
+                (summary, places) = (block, key_summary::places(kv, block, topic, hash)?);
+            } else if self.place_in(summary, block).is_none_or(|place| places >> place & 1 == 1) {
+                kv::message_key::find(kv, block, topic, hash, limit, wanted, &mut found)?;
+            }
         }
         Ok(found)
     }
@@ -251,6 +304,66 @@ mod tests {
         assert!(keys.blocks.len() <= 2, "{:?}", keys.blocks);
         let again = MessageKeys::load(&kv, &frontier(&keys)).unwrap();
         assert_eq!(again.blocks, keys.blocks);
+    }
+
+    /// Blocks of 10 keys each, with hashes that count up.
+    fn seal(kv: &Memory, keys: &mut MessageKeys, blocks: u64, kept: Option<fn(&Keyed) -> bool>) {
+        for _ in 0..blocks {
+            let first = keys.counters().next;
+            (first..first + 10).for_each(|n| keys.add(keyed(n, n)));
+            let mut batch = Batch::default();
+            keys.write(&mut batch, true);
+            if let Some(kept) = kept {
+                keys.tidy(kv, &mut batch, kept).unwrap();
+            }
+            kv.write(&batch).unwrap();
+        }
+    }
+
+    fn assert_all_found(kv: &Memory, keys: &MessageKeys) {
+        for n in 0..keys.counters().next {
+            let found = keys.find(kv, TopicId(1), n, 9, &ALL).unwrap();
+            assert_eq!(found, [(QueueId(0), QueueOffset(n))]);
+        }
+    }
+
+    #[test]
+    fn a_query_skips_the_blocks_that_a_summary_rules_out() {
+        let kv = Memory::new();
+        let mut keys = MessageKeys::load(&kv, &Frontier::default()).unwrap();
+        seal(&kv, &mut keys, 70, None);
+        let keys = MessageKeys::load(&kv, &frontier(&keys)).unwrap();
+        assert_eq!(keys.summaries, [32, 65].into());
+        // A query that looked into block 40 would find this.
+        let mut batch = Batch::default();
+        kv::message_key::put(&mut batch, 40, &[keyed(5, 999)]);
+        kv.write(&batch).unwrap();
+        assert_all_found(&kv, &keys);
+    }
+
+    #[test]
+    fn keys_are_found_while_summarized_blocks_are_merged() {
+        let kv = Memory::new();
+        let mut keys = MessageKeys::load(&kv, &Frontier::default()).unwrap();
+        seal(&kv, &mut keys, 70, None);
+        for first in [20, 50, 0, 0, 0] {
+            keys.tidied = first;
+            seal(&kv, &mut keys, 1, Some(|_| true));
+            assert_all_found(&kv, &keys);
+        }
+        assert!(keys.summaries.is_empty() && keys.blocks.len() <= 2, "{:?}", keys.blocks);
+    }
+
+    #[test]
+    fn an_older_release_reads_a_summary_as_keys_of_no_topic() {
+        let kv = Memory::new();
+        let mut keys = MessageKeys::load(&kv, &Frontier::default()).unwrap();
+        seal(&kv, &mut keys, 70, None);
+        keys.summaries.clear();
+        seal(&kv, &mut keys, 1, Some(|key| key.topic == TopicId(1)));
+        let keys = MessageKeys::load(&kv, &frontier(&keys)).unwrap();
+        assert!(keys.summaries.is_empty());
+        assert_all_found(&kv, &keys);
     }
 
     #[test]

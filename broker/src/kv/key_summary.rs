@@ -1,0 +1,62 @@
+//! Summaries of the index by message key: one look-up tells which of [`RUN`] blocks may hold a key.
+//!
+//! ```text
+//! key    block 8 | ffffffff | highest entry 8 | chunk 4
+//! value  4 * n, sorted:  27 bits of the key's fingerprint | 5 bits of its block's place in the run
+//! ```
+//! A summary takes the block number after its run, and its values are padded to a multiple of 20
+//! bytes. To a release that does not know summaries it is a block of a deleted topic.
+
+use std::ops::ControlFlow;
+
+use bytes::{Buf, BufMut};
+
+use super::message_key::{self, SUMMARY_TOPIC};
+use super::{Batch, Error, Family, Kv, TopicId};
+
+/// Blocks that one summary covers.
+pub(crate) const RUN: u32 = 32;
+/// Entries in one record: 2.5 KiB.
+const CHUNK_ENTRIES: usize = 640;
+/// Entries in 20 bytes.
+const PADDED_TO: usize = 5;
+
+/// The entry for a key in the block at this place of its run.
+pub(crate) fn entry(topic: TopicId, hash: u64, place: u32) -> u32 {
+    let mixed = (hash ^ u64::from(topic.0)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    u32::try_from(mixed >> 37).expect("27 bits") * RUN + place
+}
+
+/// Writes a summary as this block.
+pub(crate) fn put(batch: &mut Batch, block: u64, mut entries: Vec<u32>) {
+    entries.sort_unstable();
+    entries.dedup();
+    for (number, chunk) in (0..).zip(entries.chunks(CHUNK_ENTRIES)) {
+        let last = chunk[chunk.len() - 1];
+        let padded = chunk.iter().chain(std::iter::repeat(&last));
+        let mut value = Vec::with_capacity(4 * CHUNK_ENTRIES);
+        padded.take(chunk.len().next_multiple_of(PADDED_TO)).for_each(|it| value.put_u32(*it));
+        let key = message_key::key(block, SUMMARY_TOPIC, last.into(), number);
+        batch.put(Family::Keys, &key, &value);
+    }
+}
+
+/// A bit for each place in the run whose block may hold the key.
+pub(crate) fn places(kv: &dyn Kv, block: u64, topic: TopicId, hash: u64) -> Result<u32, Error> {
+    let (lowest, highest) = (entry(topic, hash, 0), entry(topic, hash, RUN - 1));
+    let from = message_key::key(block, SUMMARY_TOPIC, lowest.into(), 0);
+    let below = message_key::key(block, SUMMARY_TOPIC, u64::MAX, 0);
+    let mut places = 0;
+    kv.scan(Family::Keys, &from, &below, &mut |_, value| {
+        for entry in value.chunks_exact(4).map(|mut bytes| bytes.get_u32()) {
+            if entry > highest {
+                return Ok(ControlFlow::Break(()));
+            }
+            if entry >= lowest {
+                places |= 1 << (entry - lowest);
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(places)
+}
