@@ -14,7 +14,7 @@ const V2: [&str; 3] = [
 ];
 const ADMIN: &str = "raftmq/admin.proto";
 /// What our own processes say to each other.
-const OURS: [&str; 9] = [
+const OURS: [&str; 10] = [
     "raftmq/raft.proto",
     "raftmq/registry.proto",
     "raftmq/session.proto",
@@ -24,6 +24,7 @@ const OURS: [&str; 9] = [
     "raftmq/backup.proto",
     "raftmq/users.proto",
     "raftmq/classic.proto",
+    "raftmq/forward.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -34,8 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // In several passes, because types that `extern_path` maps to a module are not generated: a
     // pass leaves an incomplete file for them, which a later one replaces.
-    tonic_prost_build::configure()
-        .bytes(".")
+    configure()
         .extern_path(".apache.rocketmq.v2", "crate::v2")
         .extern_path(".raftmq.admin.v1", "crate::admin")
         .skip_debug([".raftmq.users.v1.Secret"])
@@ -43,13 +43,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     // With default methods, so that a new RPC breaks no implementation of the service.
     let admin = protox::compile([ADMIN], ["protos"])?;
     fs::write(out.join("admin_rpcs.rs"), admin_rpcs(&admin))?;
-    tonic_prost_build::configure()
-        .bytes(".")
+    configure()
         .extern_path(".apache.rocketmq.v2", "crate::v2")
         .generate_default_stubs(true)
         .compile_fds(admin)?;
-    tonic_prost_build::configure()
-        .bytes(".")
+    configure()
         .extern_path(".apache.rocketmq.v2.SendMessageRequest", "crate::SendMessageRequest")
         .extern_path(
             ".apache.rocketmq.v2.ReceiveMessageResponse",
@@ -63,6 +61,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".apache.rocketmq.v2.Message.system_properties")
         .compile_fds(without(all, &OURS))?;
     Ok(())
+}
+
+fn configure() -> tonic_prost_build::Builder {
+    tonic_prost_build::configure().bytes(".").codec_path("crate::codec::Codec")
 }
 
 /// The source of a macro that lists the RPCs of the admin service.

@@ -52,6 +52,8 @@ pub struct Caller {
     pub scope: Scope,
     /// The principal and its permissions; `None` while `auth.mode` is off, and for this node itself.
     pub access: Option<Access>,
+    /// It sent [`header::BULK_RECEIVE`].
+    pub bulk_receive: bool,
 }
 
 /// How long a caller without a deadline of its own is served.
@@ -85,6 +87,7 @@ impl Caller {
             operator: metadata.get(operator::PROOF).cloned(),
             scope: Scope::read(metadata),
             access: access.cloned(),
+            bulk_receive: metadata.contains_key(header::BULK_RECEIVE),
         }
     }
 
@@ -103,6 +106,7 @@ impl Caller {
             operator: None,
             scope: Scope::default(),
             access: None,
+            bulk_receive: false,
         }
     }
 

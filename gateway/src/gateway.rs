@@ -9,8 +9,8 @@ use std::{
 };
 
 use proto::{
-    limits::GRPC_BYTES, produce::produce_server::ProduceServer,
-    v2::messaging_service_server::MessagingServiceServer,
+    forward::forward_server::ForwardServer, limits::GRPC_BYTES,
+    produce::produce_server::ProduceServer, v2::messaging_service_server::MessagingServiceServer,
 };
 use tokio::{sync::watch, task::JoinSet};
 
@@ -49,6 +49,12 @@ impl<L, D> Inner<L, D> {
     /// Becomes true when this node is about to stop.
     pub(crate) fn closing(&self) -> watch::Receiver<bool> {
         self.closing.subscribe()
+    }
+
+    /// Returns when this node is about to stop, or the gateway is gone.
+    pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<L, D> {
+        let mut closing = self.closing();
+        async move { drop(closing.wait_for(|closing| *closing).await) }
     }
 }
 
@@ -98,6 +104,11 @@ impl<L: Local, D: Directory> Gateway<L, D> {
         ProduceServer::new(self.clone())
             .max_decoding_message_size(GRPC_BYTES)
             .max_encoding_message_size(GRPC_BYTES)
+    }
+
+    /// The service for the sends that other access points forward.
+    pub fn forward_service(&self) -> ForwardServer<Self> {
+        ForwardServer::new(self.clone()).max_decoding_message_size(GRPC_BYTES)
     }
 
     /// The operations of the node itself.

@@ -150,6 +150,9 @@ impl<'a> EncodedMessage<'a> {
 
     /// How a classic producer compressed the body, as bits of its sysFlag; 0 if none did.
     pub fn classic_compression(&self) -> i32 {
+        if self.classic.is_empty() {
+            return 0;
+        }
         crate::classic::Classic::decode(self.classic).map_or(0, |classic| classic.compression)
     }
 

@@ -16,3 +16,6 @@ pub const SESSION_TOKEN: &str = "x-mq-session-token";
 /// The broker group that a send is meant for, because the client chose one of its queues. A wish; no
 /// official client has it.
 pub const BROKER_NAME: &str = "x-raftmq-broker-name";
+/// With any value, on ReceiveMessage: the client takes CRC-32 digests instead of MD5, and up to
+/// [`crate::limits::BULK_RECEIVE_BATCH`] messages. No official client has it.
+pub const BULK_RECEIVE: &str = "x-raftmq-bulk-receive";

@@ -8,6 +8,7 @@ pub mod acl;
 mod answers;
 pub mod backup;
 pub mod clock;
+mod codec;
 mod credentials;
 pub mod encoded_message;
 pub mod filter;
@@ -119,6 +120,11 @@ ours! {
 ours! {
     /// `raftmq.classic.v1`: access points to leaders, for clients of the remoting protocol.
     classic, "raftmq.classic.v1"
+}
+
+ours! {
+    /// `raftmq.forward.v1`: access points to leaders, sends in a stream.
+    forward, "raftmq.forward.v1"
 }
 
 include!(concat!(env!("OUT_DIR"), "/admin_rpcs.rs"));

@@ -58,6 +58,8 @@ pub const TRANSACTION_ID_BYTES: usize = 256;
 
 /// Messages in one answer to ReceiveMessage; a request for more gets this many.
 pub const RECEIVE_BATCH: usize = 32;
+/// The same for a client that sends [`crate::header::BULK_RECEIVE`].
+pub const BULK_RECEIVE_BATCH: usize = 1024;
 /// Messages in one answer to PullMessage; a request for more gets this many.
 pub const PULL_BATCH: usize = 1024;
 /// Entries of one AckMessage.
@@ -119,4 +121,4 @@ const _: () = assert!(AUTO_RENEW_INVISIBLE.as_millis() <= AUTO_RENEW_TOTAL.as_mi
 const _: () = assert!(AUTO_RENEW_TOTAL.as_millis() <= INVISIBLE_MAX.as_millis());
 const _: () = assert!(LONG_POLL_MIN.as_millis() <= LONG_POLL_MAX.as_millis());
 // A consumer cannot ask for more in one answer than it can acknowledge in one request.
-const _: () = assert!(RECEIVE_BATCH <= ACK_ENTRIES);
+const _: () = assert!(BULK_RECEIVE_BATCH <= ACK_ENTRIES);

@@ -47,7 +47,7 @@ impl Edge {
             }
         };
         let (result, answer) = oneshot::channel();
-        tokio::spawn(serve(Arc::clone(&self.broker), poll, result));
+        tokio::spawn(serve(Arc::clone(&self.broker), poll, caller.bulk_receive, result));
         Ok(Box::pin(Answer { state: State::Waiting(answer) }))
     }
 }
@@ -68,13 +68,14 @@ fn parse(
     let asked =
         request.long_polling_timeout.as_ref().map(|d| clock::duration(d).unwrap_or_default());
     let wait = polling_time(asked, caller.remaining(now))?;
+    let most = if caller.bulk_receive { limits::BULK_RECEIVE_BATCH } else { limits::RECEIVE_BATCH };
     Ok(Poll {
         client,
         group,
         topic,
         queue: QueueId::try_from(queue.id).ok(),
         filter,
-        batch: usize::try_from(request.batch_size).unwrap_or(0).clamp(1, limits::RECEIVE_BATCH),
+        batch: usize::try_from(request.batch_size).unwrap_or(0).clamp(1, most),
         invisible,
         auto_renew: request.auto_renew,
         attempt_id: attempt_id(request.attempt_id.as_deref()),
@@ -92,7 +93,7 @@ fn attempt_id(text: Option<&str>) -> Option<u64> {
 type Outcome = Result<Batch, Error>;
 
 /// Waits, pops and hands over. A client that goes away while it waits takes nothing along.
-async fn serve(broker: Arc<Broker>, poll: Poll, mut result: oneshot::Sender<Outcome>) {
+async fn serve(broker: Arc<Broker>, poll: Poll, crc32: bool, mut result: oneshot::Sender<Outcome>) {
     let start = Instant::now();
     let outcome = loop {
         let found = tokio::select! {
@@ -104,7 +105,11 @@ async fn serve(broker: Arc<Broker>, poll: Poll, mut result: oneshot::Sender<Outc
             Err(error) => break Err(error),
             Ok(Some(taking)) => {
                 let is_last = taking.is_final_skip() && Instant::now() >= poll.wait_until;
-                match broker.take(&poll, taking).await {
+                let taken = match crc32 {
+                    true => broker.take_with_crc32(&poll, taking).await,
+                    false => broker.take(&poll, taking).await,
+                };
+                match taken {
                     // Others were faster, or the leader before: that says nothing about what is ready
                     // now. So there is another look, also when the time to wait is over.
                     Ok(delivery) if delivery.messages.is_empty() && !is_last && poll.has_time() => {

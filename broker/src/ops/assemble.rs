@@ -29,6 +29,8 @@ pub struct Packed {
 pub(super) enum Body {
     /// For gRPC clients, which do not know its formats.
     Decompressed,
+    /// The same for a client that takes a CRC-32 digest.
+    DecompressedWithCrc32,
     AsSent,
 }
 
@@ -39,7 +41,7 @@ fn pack(
     known: v2::SystemProperties,
     (digest, body): (fn(&[u8]) -> v2::Digest, Body),
 ) -> Result<Packed, Malformed> {
-    let compression = if body == Body::Decompressed { message.classic_compression() } else { 0 };
+    let compression = if body == Body::AsSent { 0 } else { message.classic_compression() };
     let plain = gateway::remoting::decompress(compression, message.body());
     let replaced = plain.as_deref().map(|plain| message.with_body(plain));
     let message = replaced.as_ref().unwrap_or(message);
@@ -71,7 +73,7 @@ pub(super) fn assemble(
         delivery_attempt: Some(i32::try_from(granted.attempt).unwrap_or(i32::MAX)),
         ..broker.place(granted.queue, granted.offset, stamp)
     };
-    let digest = if body == Body::AsSent { crc32 } else { md5 };
+    let digest = if body == Body::Decompressed { md5 } else { crc32 };
     pack(message, &poll.topic, known, (digest, body))
 }
 

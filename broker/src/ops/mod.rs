@@ -42,7 +42,7 @@ use bytes::Bytes;
 use commitlog::Bug;
 use proto::{BrokerName, Topic, message::Rules};
 use raft::{Group, LogOffset, Role};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 pub use admin::{GroupSpec, QueueRange, TopicSpec};
 pub use alarm::Alarm;
@@ -83,6 +83,9 @@ const TURN_COUNTERS: usize = 1024;
 const INLINE_BYTES: u64 = 1 << 18;
 /// The end of the log that was written so recently that it is in memory.
 const WARM_BYTES: u64 = 64 << 20;
+/// Responses that are read from older parts of the log at a time. Each takes a thread, which keeps
+/// a few MiB.
+const COLD_READS: usize = 8;
 /// Half of the request timeout that clients add to the time they want to wait.
 const CLIENT_RESERVE: Duration = Duration::from_millis(1500);
 /// The empty answer must arrive before the deadline.
@@ -204,6 +207,7 @@ pub struct Broker {
     pub(crate) disk: Disk,
     pub(crate) send_budget: Arc<Budget>,
     pub(crate) receive_budget: Arc<Budget>,
+    cold_reads: Arc<Semaphore>,
     pub(crate) filters: Compiled,
     pub(crate) buckets: quota::Buckets,
     pub(crate) couriers: Couriers,
@@ -233,6 +237,7 @@ impl Broker {
             disk: Disk::new(settings.disk),
             send_budget: Budget::new(settings.send_bytes),
             receive_budget: Budget::new(settings.receive_bytes),
+            cold_reads: Arc::new(Semaphore::new(COLD_READS)),
             clients: Mutex::new(Clients::new(settings.clients)),
             introductions: Mutex::default(),
             doubts: Mutex::default(),
@@ -313,6 +318,20 @@ impl Broker {
     fn is_cold(&self, position: LogOffset) -> bool {
         let end = self.group.log_span().map_or(LogOffset(0), |span| span.end);
         end.0.saturating_sub(position.0) > WARM_BYTES
+    }
+
+    /// Reads the messages of a response: here if they are few and in memory, else on another thread.
+    async fn read_response<T: Send + 'static>(
+        &self,
+        (first, bytes): (Option<LogOffset>, u64),
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let permit = match first.is_some_and(|position| self.is_cold(position)) {
+            true => Arc::clone(&self.cold_reads).acquire_owned().await.ok(),
+            false if bytes <= INLINE_BYTES => return read(),
+            false => None,
+        };
+        gateway::off_thread(move || (read(), permit).0).await
     }
 
     /// From now on no receive call waits: those that do are answered as empty. Sessions with

@@ -106,14 +106,15 @@ impl Broker {
         if message::message_type(&messages[0]) == MessageType::Transaction {
             assert_eq!(new.len(), 1, "a transactional message was checked to be alone");
             let new = new.remove(0);
-            let sent = self.send_half(client, (topic, queue), &messages[0], new, deadline).await?;
-            return Ok(vec![sent]);
+            // The rarer paths are boxed, so that the future of every send stays small.
+            let sent = self.send_half(client, (topic, queue), &messages[0], new, deadline);
+            return Ok(vec![Box::pin(sent).await?]);
         }
         if messages.iter().any(|message| message::message_type(message) == MessageType::Delay) {
-            return self.send_delayed((topic, queue), messages, new, deadline).await;
+            return Box::pin(self.send_delayed((topic, queue), messages, new, deadline)).await;
         }
         let mut placed = match Bug::B27.is_sown() && new.len() > 1 {
-            true => sown::append_first(self, (&topic, queue), &mut new, deadline).await?,
+            true => Box::pin(sown::append_first(self, (&topic, queue), &mut new, deadline)).await?,
             false => Vec::new(),
         };
         let command = Command::Append(Append { topic: topic.clone(), queue, messages: new });

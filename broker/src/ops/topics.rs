@@ -35,7 +35,7 @@ impl Broker {
         if let Some(config) = self.view.topic(topic) {
             return Ok(Some(config));
         }
-        self.catch_up(deadline).await?;
+        Box::pin(self.catch_up(deadline)).await?;
         Ok(self.view.topic(topic))
     }
 
@@ -51,7 +51,7 @@ impl Broker {
         if found.is_some() || !creates {
             return Ok(found);
         }
-        self.create_on_use(topic, self.tunables().auto_create_queues, deadline).await?;
+        Box::pin(self.create_on_use(topic, self.tunables().auto_create_queues, deadline)).await?;
         Ok(self.view.topic(topic))
     }
 

@@ -535,6 +535,7 @@ fn serve(
         .layer(Admission::new(security))
         .add_service(gateway.service())
         .add_service(gateway.produce_service())
+        .add_service(gateway.forward_service())
         .add_service(OfficialAdmin::new(Arc::clone(&admin), log).into_service())
         .add_service(SessionsServer::new(SessionService::new(Arc::clone(broker))))
         .add_service(ReplicaService::new(Arc::clone(broker)))

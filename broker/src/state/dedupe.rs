@@ -19,6 +19,9 @@ use crate::kv::{self, Batch, Frontier, Kv, TopicId};
 /// Sends in one record of the store, so that one can be found by a number within it.
 const RECORD_MAX: usize = 1024;
 
+/// Room beyond the window, for the sends of one call of `apply`.
+const SLACK: usize = 16_384;
+
 /// The index is split so that growing it never takes long: only one part grows at a time.
 const PARTS: usize = 64;
 
@@ -130,6 +133,13 @@ impl Dedupe {
 
     fn keep(&mut self, seen: Seen, stamp: Timestamp) {
         let number = self.next();
+        // Doubling once more would take twice what the full window needs.
+        if self.sends.len() == self.sends.capacity()
+            && 2 * self.sends.len() as u64 >= limits::DEDUPE_SENDS
+        {
+            let missing = limits::DEDUPE_SENDS.saturating_sub(self.sends.len() as u64);
+            self.sends.reserve_exact(usize::try_from(missing).expect("it is small") + SLACK);
+        }
         self.sends.push_back(seen);
         if self.stamps.back().is_none_or(|(_, last)| *last != stamp) {
             self.stamps.push_back((number, stamp));

@@ -331,3 +331,26 @@ async fn any_queue_id_serves_all_queues() {
     assert_eq!(client.receive(only_zero).await.bodies(), ["body"]);
     node.stop().await;
 }
+
+#[tokio::test]
+async fn only_a_bulk_receive_gets_more_than_32_messages_and_crc32() {
+    let node = Node::start().await;
+    let client = node.client("c").await;
+    let messages: Vec<_> = (0..100).map(|n| message("t", &format!("id-{n}"), "body")).collect();
+    client.sent(&messages).await;
+    let many = |group| v2::ReceiveMessageRequest { batch_size: 100, ..poll(group, "t") };
+    let digest = |message: &v2::Message| {
+        message.system_properties.as_ref().unwrap().body_digest.as_ref().unwrap().r#type()
+    };
+
+    let official = client.receive(many("official")).await.messages;
+    assert_eq!((official.len(), digest(&official[0])), (32, v2::DigestType::Md5));
+
+    let mut request = client.request(many("bulk"));
+    request.metadata_mut().insert(proto::header::BULK_RECEIVE, "1".parse().unwrap());
+    let stream = client.rpc.clone().receive_message(request).await.unwrap().into_inner();
+    let bulk = finish(stream).await.messages;
+    assert_eq!((bulk.len(), digest(&bulk[0])), (100, v2::DigestType::Crc32));
+    assert_eq!(client.ack("bulk", "t", &bulk).await.status.unwrap().code, OK);
+    node.stop().await;
+}

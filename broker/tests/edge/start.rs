@@ -91,7 +91,10 @@ fn bad_flags_and_keys_end_the_program_with_a_clear_text() {
 fn print_config_documents_every_setting() {
     let (code, stdout, _) = run(&["--dev", "--print-config"]);
     assert_eq!(code, Some(0));
-    assert!(stdout.contains("# Time between the leader's heartbeats") && stdout.contains("[limits]"), "{stdout}");
+    assert!(
+        stdout.contains("# Time between the leader's heartbeats") && stdout.contains("[limits]"),
+        "{stdout}"
+    );
 }
 
 #[test]

@@ -37,7 +37,7 @@ pub(super) async fn ack_many(
     let requests: Vec<&[usize]> =
         parts.values().flat_map(|part| part.chunks(limits::ACK_ENTRIES)).collect();
     let answers = requests.iter().map(|part| {
-        let part: Vec<MessageView> = part.iter().map(|at| messages[*at].clone()).collect();
+        let part: Vec<_> = part.iter().map(|at| &messages[*at]).collect();
         async move { rpc::ack(client, group, &part).await }
     });
     let answers = join_all(answers).await;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use proto::{clock, v2};
+use proto::{clock, header, v2};
 use tokio::time::timeout;
+use tonic::metadata::MetadataValue;
 use tracing::warn;
 
 use crate::{
@@ -79,7 +80,9 @@ async fn receive_at(
         Error::Timeout { address: address.to_string(), waited: wait }
     };
     let mut rpc = client.pool.messaging(&address)?;
-    let answer = rpc.receive_message(client.request(request, wait));
+    let mut request = client.request(request, wait);
+    request.metadata_mut().insert(header::BULK_RECEIVE, MetadataValue::from_static("1"));
+    let answer = rpc.receive_message(request);
     let mut parts = timeout(wait, answer).await.map_err(late)?.map_err(failed)?.into_inner();
     let (mut status, mut messages) = (None, Vec::new());
     let broker = receive.placed.queue.broker_name();
@@ -123,20 +126,19 @@ fn ways_back(client: &Client, message: &MessageView) -> Vec<Address> {
 pub(super) async fn ack(
     client: &Client,
     group: &str,
-    messages: &[MessageView],
+    messages: &[&MessageView],
 ) -> Vec<Result<(), Error>> {
     let Some(first) = messages.first() else { return Vec::new() };
-    let request = v2::AckMessageRequest {
-        group: Some(client.config.resource(group)),
-        topic: Some(client.config.resource(first.topic())),
-        entries: messages.iter().map(entry).collect(),
-    };
     let wait = client.config.request_timeout;
-    let request = &request;
     let answer = client
         .anywhere(ways_back(client, first), |address| async move {
+            let request = v2::AckMessageRequest {
+                group: Some(client.config.resource(group)),
+                topic: Some(client.config.resource(first.topic())),
+                entries: messages.iter().copied().map(entry).collect(),
+            };
             let answer = client
-                .unary(&address, request.clone(), wait, |mut rpc, request| async move {
+                .unary(&address, request, wait, |mut rpc, request| async move {
                     rpc.ack_message(request).await
                 })
                 .await?;

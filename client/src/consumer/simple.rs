@@ -31,6 +31,7 @@ pub struct SimpleConsumerBuilder {
     group: String,
     subscriptions: Vec<(String, FilterExpression)>,
     wait: Duration,
+    max_batch: usize,
     start_from: StartFrom,
 }
 
@@ -40,6 +41,13 @@ impl SimpleConsumerBuilder {
     /// How long a receive waits for messages, 20 s at most. Default: 15 s.
     pub fn await_duration(mut self, wait: Duration) -> Self {
         self.wait = wait;
+        self
+    }
+
+    /// The most messages that one receive returns: 1 to 1024. Large batches drain a backlog several
+    /// times as fast. Apache RocketMQ returns 32 at most. Default: 32.
+    pub fn max_batch(mut self, messages: usize) -> Self {
+        self.max_batch = messages.clamp(1, limits::BULK_RECEIVE_BATCH);
         self
     }
 
@@ -69,6 +77,7 @@ impl SimpleConsumerBuilder {
             group: self.group,
             subscriptions: RwLock::new(self.subscriptions),
             wait: self.wait.min(limits::LONG_POLL_MAX),
+            max_batch: self.max_batch,
             turn: AtomicUsize::new(usize::from(rand::random::<u16>())),
         };
         for (topic, _) in &inner.subscriptions() {
@@ -104,6 +113,7 @@ struct Inner {
     group: String,
     subscriptions: RwLock<Vec<(String, FilterExpression)>>,
     wait: Duration,
+    max_batch: usize,
     turn: AtomicUsize,
 }
 
@@ -127,12 +137,15 @@ impl SimpleConsumer {
             group: group.into(),
             subscriptions: Vec::new(),
             wait: AWAIT,
+            max_batch: limits::RECEIVE_BATCH,
             start_from: StartFrom::Server,
         }
     }
 
-    /// Up to `max` messages (32 at a time), of the subscribed topics in turn; none when none arrived
-    /// in time. Nobody else of the group is given them for `invisible` (10 s to 12 h): acknowledge
+    /// Up to `max` messages (see [`SimpleConsumerBuilder::max_batch`]), of the subscribed topics in
+    /// turn; none when none arrived in time.
+    ///
+    /// Nobody else of the group is given them for `invisible` (10 s to 12 h): acknowledge
     /// them before it ends.
     ///
     /// # Errors
@@ -159,7 +172,7 @@ impl SimpleConsumer {
             group: &inner.group,
             placed,
             filter,
-            batch: max.clamp(1, limits::RECEIVE_BATCH),
+            batch: max.clamp(1, inner.max_batch),
             invisible: Some(invisible),
             poll: inner.wait,
             attempt_id: &attempt_id,
@@ -179,7 +192,7 @@ impl SimpleConsumer {
             if failed {
                 tokio::time::sleep(PAUSE).await;
             }
-            let batch = consumer.receive(limits::RECEIVE_BATCH, invisible).await;
+            let batch = consumer.receive(usize::MAX, invisible).await;
             if matches!(batch, Err(Error::Closed)) {
                 return None;
             }
@@ -198,7 +211,7 @@ impl SimpleConsumer {
     /// # Errors
     /// With the code INVALID_RECEIPT_HANDLE when its time was over; it may be delivered again then.
     pub async fn ack(&self, message: &MessageView) -> Result<(), Error> {
-        let results = rpc::ack(&self.0.client, &self.0.group, std::slice::from_ref(message)).await;
+        let results = rpc::ack(&self.0.client, &self.0.group, &[message]).await;
         results.into_iter().next().unwrap_or(Ok(()))
     }
 

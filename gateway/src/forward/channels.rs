@@ -13,6 +13,7 @@ use tokio::{sync::OnceCell, time::timeout};
 use tonic::transport::{Channel, Endpoint};
 use tracing::debug;
 
+use super::send_stream::SendStream;
 use crate::transport::Transport;
 
 /// Which of the two connections to a node.
@@ -37,6 +38,9 @@ const PING_WAIT: Duration = Duration::from_secs(2);
 const STREAM_WINDOW: u32 = 8 * 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 64 * 1024 * 1024;
 
+/// Bytes of one frame from a node, which makes a system call for each.
+const FRAME_BYTES: u32 = 64 * 1024;
+
 /// Addresses kept. Far above the size of a cluster; over it, all that are idle are dropped.
 const ADDRESSES_MAX: usize = 1024;
 
@@ -52,8 +56,14 @@ pub(crate) struct Channels {
 }
 
 #[derive(Debug)]
+pub(crate) struct Connection {
+    pub(crate) channel: Channel,
+    pub(crate) sends: SendStream,
+}
+
+#[derive(Debug)]
 struct Slot {
-    channel: OnceCell<Channel>,
+    connection: OnceCell<Arc<Connection>>,
     refused_at: Mutex<Option<Instant>>,
 }
 
@@ -65,15 +75,27 @@ impl Channels {
     /// The connection to this `host:port`, made now if there is none. Callers that come together
     /// share one attempt.
     pub(crate) async fn get(&self, address: &str, lane: Lane) -> Result<Channel, NotConnected> {
+        Ok(self.connection(address, lane).await?.channel.clone())
+    }
+
+    /// The same with its stream of sends.
+    pub(crate) async fn connection(
+        &self,
+        address: &str,
+        lane: Lane,
+    ) -> Result<Arc<Connection>, NotConnected> {
         let slot = self.slot(address, lane);
-        if let Some(channel) = slot.channel.get() {
-            return Ok(channel.clone());
+        if let Some(connection) = slot.connection.get() {
+            return Ok(Arc::clone(connection));
         }
         if slot.is_refused(Instant::now()) {
             return Err(NotConnected);
         }
-        let made = slot.channel.get_or_try_init(|| slot.connect(&self.transport, address)).await;
-        made.cloned()
+        let connect = || async {
+            let channel = slot.connect(&self.transport, address).await?;
+            Ok(Arc::new(Connection { channel, sends: SendStream::default() }))
+        };
+        Box::pin(slot.connection.get_or_try_init(connect)).await.cloned()
     }
 
     /// Forgets a connection that failed, so that the next caller dials anew.
@@ -88,7 +110,7 @@ impl Channels {
             slots.retain(|_, slot| Arc::strong_count(slot) > 1);
         }
         let slot = slots.entry((address.to_owned(), lane)).or_insert_with(|| {
-            Arc::new(Slot { channel: OnceCell::new(), refused_at: Mutex::new(None) })
+            Arc::new(Slot { connection: OnceCell::new(), refused_at: Mutex::new(None) })
         });
         Arc::clone(slot)
     }
@@ -135,6 +157,7 @@ fn endpoint(address: &str) -> Result<Endpoint, tonic::transport::Error> {
         .connect_timeout(CONNECT_WAIT)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_frame_size(FRAME_BYTES)
         .http2_keep_alive_interval(PING_EVERY)
         .keep_alive_timeout(PING_WAIT)
         .keep_alive_while_idle(true))

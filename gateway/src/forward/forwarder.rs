@@ -103,7 +103,8 @@ impl<L: Local, D: Directory> Forwarder<L, D> {
                     in_time(attempts.until, O::local(&self.local, caller, request)).await
                 }
                 Target::Remote(address) => {
-                    self.remote::<O>(passage, &attempts, address, request).await
+                    // Boxed, so that the future of a local request stays small.
+                    Box::pin(self.remote::<O>(passage, &attempts, address, request)).await
                 }
             };
             let failure = match failure {
@@ -174,14 +175,26 @@ impl<L: Local, D: Directory> Forwarder<L, D> {
     ) -> Result<O::Response, Failure> {
         let term = self.directory.group(passage.group).map_or(0, |view| view.term);
         let attempt = async {
-            let channel = self
+            let connection = self
                 .channels
-                .get(address, O::LANE)
+                .connection(address, O::LANE)
                 .await
                 .map_err(|_not_connected| Failure::NotSent)?;
             self.hops.another();
-            let request = with_metadata(passage, request);
-            O::remote(channel, request).await.map_err(|status| {
+            let streamed = match attempts.repeat() {
+                Repeat::Safe => {
+                    O::streamed(&connection, (passage.caller, passage.group), &request).await
+                }
+                Repeat::NotDoneOnly => None,
+            };
+            let result = match streamed {
+                Some(result) => result,
+                None => {
+                    let request = with_metadata(passage, request);
+                    Box::pin(O::remote(connection.channel.clone(), request)).await
+                }
+            };
+            result.map_err(|status| {
                 let failure = classify(&status);
                 if matches!(failure, Failure::NotSent | Failure::Broken) {
                     debug!(%address, %status, "connection dropped");

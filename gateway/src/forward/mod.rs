@@ -7,4 +7,5 @@ pub(crate) mod forwarder;
 pub(crate) mod hops;
 pub(crate) mod operation;
 pub(crate) mod retry;
+pub(crate) mod send_stream;
 mod user_sync;

@@ -21,7 +21,7 @@ use crate::{
     forward::{
         answer::{Answer, Call},
         answers::Answers,
-        channels::Lane,
+        channels::{Connection, Lane},
         retry::Failure,
     },
     status::Refusal,
@@ -63,6 +63,16 @@ pub(crate) trait Operation: Send + Sync + 'static {
         caller: &Caller,
         request: Self::Request,
     ) -> impl Future<Output = Result<Self::Response, Failure>> + Send;
+
+    /// Performs it over a stream that the connection has for it; `None` if it needs a call. Only
+    /// for requests that may be repeated.
+    fn streamed(
+        _connection: &Connection,
+        _caller_and_group: (&Caller, &BrokerName),
+        _request: &Self::Request,
+    ) -> impl Future<Output = Option<Result<Self::Response, Status>>> + Send {
+        std::future::ready(None)
+    }
 
     /// Performs it on the node at the other end.
     fn remote(
@@ -126,7 +136,7 @@ fn caused_by_connect(status: &Status) -> bool {
 /// A call of the official protocol that is answered with one message, and that a leader performs
 /// under the same name.
 macro_rules! unary {
-    ($name:ident, $rpc:ident, $request:ty, $response:ty) => {
+    ($name:ident, $rpc:ident, $request:ty, $response:ty $(, $more:item)?) => {
         #[derive(Debug)]
         pub(crate) struct $name;
 
@@ -134,6 +144,8 @@ macro_rules! unary {
             type Request = $request;
             type Response = $response;
             const LANE: Lane = Lane::Unary;
+
+            $($more)?
 
             fn is_busy(answer: &Self::Response) -> bool {
                 crate::status::is_busy(answer.status.as_ref())
@@ -158,7 +170,19 @@ macro_rules! unary {
 }
 use unary;
 
-unary!(SendMessage, send_message, SendMessageRequest, v2::SendMessageResponse);
+unary!(
+    SendMessage,
+    send_message,
+    SendMessageRequest,
+    v2::SendMessageResponse,
+    async fn streamed(
+        connection: &Connection,
+        caller_and_group: (&Caller, &BrokerName),
+        request: &Self::Request,
+    ) -> Option<Result<Self::Response, Status>> {
+        connection.sends.send(&connection.channel, caller_and_group, request).await
+    }
+);
 unary!(AckMessage, ack_message, v2::AckMessageRequest, v2::AckMessageResponse);
 unary!(
     ChangeInvisibleDuration,

@@ -2,6 +2,7 @@
 //! responses.
 
 pub(crate) mod admission;
+mod forwarded;
 mod messaging;
 mod produce;
 pub(crate) mod rules;

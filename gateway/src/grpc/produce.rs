@@ -40,17 +40,12 @@ impl<L: Local, D: Directory> produce_server::Produce for Gateway<L, D> {
         }
         let (metadata, _, sends) = request.into_parts();
         let metadata = Arc::new(metadata);
-        let mut closing = self.inner.closing();
-        let closed = async move {
-            // A gateway that is gone is closed as well.
-            let _ = closing.wait_for(|closing| *closing).await;
-        };
         let gateway = self.clone();
         // A stream that breaks is one that ends: what was read is answered as far as it can be.
         let sends = sends.take_while(|sends| std::future::ready(sends.is_ok()));
         let results = sends
             .flat_map(|sends| stream::iter(sends.unwrap_or_default().sends))
-            .take_until(closed)
+            .take_until(self.inner.closed())
             .map(move |one| send(gateway.clone(), caller.clone(), Arc::clone(&metadata), one))
             .buffer_unordered(UNDER_WAY)
             .ready_chunks(RESULTS_TOGETHER)

@@ -35,7 +35,8 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
         (
             "raftmq.session.v1.Sessions"
             | "raftmq.users.v1.UserRecords"
-            | "raftmq.classic.v1.Operations",
+            | "raftmq.classic.v1.Operations"
+            | "raftmq.forward.v1.Forward",
             _,
         )
         | (REGISTRY, "Register" | "Unregister") => Rule::Node,

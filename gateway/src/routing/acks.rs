@@ -27,6 +27,15 @@ pub(crate) struct Split {
     pub(crate) parts: BTreeMap<BrokerName, Part>,
 }
 
+/// The broker group of all entries, if they have the same.
+pub(crate) fn only_group(request: &AckMessageRequest) -> Option<BrokerName> {
+    let group = |entry: &AckMessageEntry| {
+        entry.receipt_handle.parse::<ReceiptHandle>().ok().map(|handle| handle.broker)
+    };
+    let (first, rest) = request.entries.split_first()?;
+    group(first).filter(|first| rest.iter().all(|entry| group(entry).as_ref() == Some(first)))
+}
+
 pub(crate) fn split(mut request: AckMessageRequest) -> Split {
     let entries = std::mem::take(&mut request.entries);
     let mut parts: BTreeMap<BrokerName, Part> = BTreeMap::new();
@@ -42,13 +51,6 @@ pub(crate) fn split(mut request: AckMessageRequest) -> Split {
 }
 
 impl Split {
-    /// The whole request, when it is all for one group.
-    pub(crate) fn whole(&self) -> Option<(BrokerName, AckMessageRequest)> {
-        let (group, part) = self.parts.first_key_value()?;
-        let whole = part.places.len() == self.entries.len();
-        whole.then(|| (group.clone(), part.request.clone()))
-    }
-
     /// The answer to the client, from those to the parts in their order. A part that got no answer
     /// is that refusal for each of its entries; a handle that is none of ours is invalid.
     pub(crate) fn join(
@@ -145,16 +147,15 @@ mod tests {
 
     #[test]
     fn handles_of_one_group_stay_together() {
-        let split = split(request(&[handle("broker-a", 1), handle("broker-a", 2)]));
-        let (group, whole) = split.whole().expect("one group");
-        assert_eq!((group.as_str(), whole.entries.len()), ("broker-a", 2));
+        let group = only_group(&request(&[handle("broker-a", 1), handle("broker-a", 2)]));
+        assert_eq!(group.expect("one group").as_str(), "broker-a");
     }
 
     #[test]
     fn answers_come_back_in_the_order_of_the_request() {
         let handles = [handle("broker-b", 1), "garbage".into(), handle("broker-a", 2)];
         let split = split(request(&handles));
-        assert!(split.whole().is_none());
+        assert!(only_group(&request(&handles)).is_none());
         let lost = Refusal::Lost { group: "broker-b".parse().expect("valid") };
         let answers = split
             .parts

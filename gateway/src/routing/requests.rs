@@ -149,7 +149,7 @@ impl<L: Local, D: Directory> Gateway<L, D> {
             let (group, _queue) = fifo_queue(&route, message_group);
             let passage =
                 Passage { caller, metadata, group, repeat: head.repeat, hold, elsewhere: false };
-            return self.inner.forwarder.call::<SendMessage>(&passage, request).await;
+            return self.inner.forwarder.call_by_ref::<SendMessage>(&passage, &request).await;
         }
         let open = route.placement.iter().filter(|(_, queues)| *queues > 0);
         let open: Vec<_> = open.map(|(name, _)| name).collect();
@@ -160,7 +160,7 @@ impl<L: Local, D: Directory> Gateway<L, D> {
             // While another group can take the message, there is no point in waiting for this one.
             let elsewhere = reachable_after.next() == Some(true);
             let passage = Passage { caller, metadata, group, repeat: head.repeat, hold, elsewhere };
-            let answer = self.inner.forwarder.call::<SendMessage>(&passage, request.clone()).await;
+            let answer = self.inner.forwarder.call_by_ref::<SendMessage>(&passage, &request).await;
             match &answer {
                 Ok(_) => self.inner.suspects.clear(group),
                 Err(Refusal::NoLeader { .. } | Refusal::Lost { .. } | Refusal::Timeout { .. }) => {
@@ -206,10 +206,10 @@ impl<L: Local, D: Directory> Gateway<L, D> {
         if caller.client_id.is_none() {
             return Err(Refusal::ClientIdRequired);
         }
-        let split = acks::split(request);
-        if let Some((group, request)) = split.whole() {
+        if let Some(group) = acks::only_group(&request) {
             return self.repeatable::<AckMessage>(caller, metadata, &group, request).await;
         }
+        let split = acks::split(request);
         let parts = split.parts.iter().map(|(group, part)| {
             self.repeatable::<AckMessage>(caller, metadata, group, part.request.clone())
         });

@@ -65,11 +65,14 @@ impl<L: Local, D: Directory> Forwarder<L, D> {
         if known.is_some() {
             return Ok(known);
         }
-        let groups = self.some_groups(caller, hold).await?;
-        let found = match &groups[..] {
-            [only] => self.ask(caller, only, topic, create, hold).await?,
-            _ => self.ask_all(caller, &groups, topic, create, hold).await?,
-        };
+        // Boxed, so that the future of every request stays small.
+        let found = Box::pin(async {
+            match &self.some_groups(caller, hold).await?[..] {
+                [only] => self.ask(caller, only, topic, create, hold).await,
+                groups => self.ask_all(caller, groups, topic, create, hold).await,
+            }
+        });
+        let found = found.await?;
         Ok(found.map(|route| {
             let route = Arc::new(route);
             learned.put(&route, Instant::now());

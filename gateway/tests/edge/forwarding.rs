@@ -514,3 +514,50 @@ async fn a_stream_of_sends_needs_a_name() {
     let refused = producer.open(tokio_stream::iter([produce::Sends::default()])).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
 }
+
+/// Sends until one came over the stream, which does not carry the client's version.
+async fn open_the_stream(access: &Node, leader: &ScriptedBroker) {
+    let mut producer = client(&access.address).await;
+    for _ in 0..1000 {
+        producer.send_message(from_client(send(ORDERS, "m0"))).await.expect("a response");
+        if leader.scene().callers.last().is_some_and(|caller| caller.version.is_empty()) {
+            return;
+        }
+    }
+    panic!("no send came over the stream");
+}
+
+#[tokio::test]
+async fn sends_share_a_stream_and_do_not_wait_for_each_other() {
+    let leader = ScriptedBroker::leading("broker-a");
+    let (_node, access) = led_by(&leader).await;
+    open_the_stream(&access, &leader).await;
+    leader.scene().script.push_back(Script::Hang);
+    let mut producer = client(&access.address).await;
+    let mut stuck = producer.clone();
+    tokio::spawn(async move { stuck.send_message(from_client(send(ORDERS, "m1"))).await });
+    eventually("the first send hangs", || leader.scene().script.is_empty().then_some(())).await;
+
+    let response = producer.send_message(from_client(send(ORDERS, "m2"))).await.expect("OK");
+    assert_eq!(code(response.get_ref().status.as_ref()), 20000);
+    let scene = leader.scene();
+    assert_eq!(scene.sends.last(), Some(&send(ORDERS, "m2")));
+    let caller = scene.callers.last().expect("a send");
+    assert_eq!(caller.client_id.as_ref().expect("set").as_str(), "client@1");
+    assert!(caller.hop && caller.version.is_empty() && caller.language == Language::Java);
+    assert!(caller.remaining(Instant::now()) > Duration::from_secs(6));
+}
+
+#[tokio::test]
+async fn a_streamed_send_follows_the_hint_of_a_former_leader() {
+    let (old, new) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-a"));
+    let succession = Succession::of(&old, &new).await;
+    open_the_stream(&succession.access, &old).await;
+    old.scene()
+        .script
+        .push_back(Script::Miss(Miss::NotLeader { leader: Some(succession.new.address.clone()) }));
+    let mut producer = client(&succession.access.address).await;
+    let response = producer.send_message(from_client(send(ORDERS, "m1"))).await.expect("OK");
+    assert_eq!(code(response.get_ref().status.as_ref()), 20000);
+    assert_eq!(new.scene().sends, [send(ORDERS, "m1")]);
+}

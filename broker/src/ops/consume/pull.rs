@@ -5,11 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use gateway::off_thread;
 use proto::{ClientId, ConsumerGroup, Filter, QueueId, QueueOffset, Topic, limits, v2::Permission};
 
 use crate::ops::{
-    ANSWER_BYTES, ANSWER_RESERVE, Broker, CLIENT_RESERVE, INLINE_BYTES, Reading,
+    ANSWER_BYTES, ANSWER_RESERVE, Broker, CLIENT_RESERVE, Reading,
     assemble::{Body, Packed},
     quota::limited,
 };
@@ -247,13 +246,10 @@ impl Broker {
         let bytes = entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
         let lease = self.receive_budget.take(usize::try_from(bytes).unwrap_or(usize::MAX));
         let lease = lease.ok_or(Error::Overloaded(Bound::ReceiveBytes))?;
-        let cold = entries.first().is_some_and(|entry| self.is_cold(entry.position));
-        let mut pulled = if bytes <= INLINE_BYTES && !cold {
-            self.read_entries(pull, &entries, next, body)?
-        } else {
-            let (broker, pull) = (Arc::clone(self), pull.clone());
-            off_thread(move || broker.read_entries(&pull, &entries, next, body)).await?
-        };
+        let extent = (entries.first().map(|entry| entry.position), bytes);
+        let (broker, pull) = (Arc::clone(self), pull.clone());
+        let read = move || broker.read_entries(&pull, &entries, next, body);
+        let mut pulled = self.read_response(extent, read).await?;
         pulled._lease = Some(lease);
         Ok(pulled)
     }

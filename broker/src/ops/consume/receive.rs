@@ -9,14 +9,13 @@ use std::{
 };
 
 use futures::future::join_all;
-use gateway::off_thread;
 use proto::{
     ClientId, ConsumerGroup, Filter, QueueId, Topic, clock::millis, hop::CallId, limits,
     v2::Permission,
 };
 
 use crate::ops::{
-    ANSWER_BYTES, ANSWER_RESERVE, Broker, CLIENT_RESERVE, INLINE_BYTES,
+    ANSWER_BYTES, ANSWER_RESERVE, Broker, CLIENT_RESERVE,
     assemble::{Body, Packed, assemble},
     quota::limited,
     unexpected,
@@ -336,6 +335,15 @@ impl Broker {
         self.take_as(poll, taking, Body::Decompressed).await
     }
 
+    /// The same with CRC-32 digests, which cost a twentieth of MD5.
+    pub(crate) async fn take_with_crc32(
+        self: &Arc<Self>,
+        poll: &Poll,
+        taking: Taking,
+    ) -> Result<Delivery, Error> {
+        self.take_as(poll, taking, Body::DecompressedWithCrc32).await
+    }
+
     pub(in crate::ops) async fn take_as(
         self: &Arc<Self>,
         poll: &Poll,
@@ -385,13 +393,10 @@ impl Broker {
             self.give_back(poll, handles);
             return Err(Error::Overloaded(Bound::ReceiveBytes));
         };
-        let cold = granted.first().is_some_and(|granted| self.is_cold(granted.position));
-        let read = if bytes <= INLINE_BYTES && !cold {
-            self.read_all(poll, &granted, &plan, body)
-        } else {
-            let (broker, poll) = (Arc::clone(self), poll.clone());
-            off_thread(move || broker.read_all(&poll, &granted, &plan, body)).await
-        };
+        let extent = (granted.first().map(|granted| granted.position), bytes);
+        let (broker, asked) = (Arc::clone(self), poll.clone());
+        let read = move || broker.read_all(&asked, &granted, &plan, body);
+        let read = self.read_response(extent, read).await;
         match read {
             Ok((messages, unwanted)) => {
                 let bodies = messages.iter().map(|delivered| delivered.message.body);
@@ -439,7 +444,7 @@ impl Broker {
                 assemble(self, poll, granted, stamp, &message, body).map_err(unreadable)?;
             let message = match body {
                 Body::AsSent => self.with_retry(entry, seen, message, &stored)?,
-                Body::Decompressed => Some(message),
+                Body::Decompressed | Body::DecompressedWithCrc32 => Some(message),
             };
             let Some(message) = message else { continue };
             let tally = if granted.attempt > 1 { &mut again } else { &mut first };

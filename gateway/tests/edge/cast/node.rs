@@ -39,6 +39,7 @@ impl Node {
             gateway::server::builder()
                 .add_service(gateway.service())
                 .add_service(gateway.produce_service())
+                .add_service(gateway.forward_service())
                 .add_optional_service(broker.map(SessionsServer::new))
                 .serve_with_incoming(listener::incoming(vec![listener], tls))
                 .await

@@ -16,8 +16,15 @@ use super::raw::{Call, GROUP, TOPIC, all_calls};
 use super::{DEADLINE, client, until_sent};
 
 /// Parts of the paths that only nodes may call.
-const NODES: [&str; 6] =
-    [".Operations/", ".Raft/", ".Sessions/", ".UserRecords/", "/Register", "/Unregister"];
+const NODES: [&str; 7] = [
+    ".Forward/",
+    ".Operations/",
+    ".Raft/",
+    ".Sessions/",
+    ".UserRecords/",
+    "/Register",
+    "/Unregister",
+];
 /// Parts of the paths that only super users may call.
 const SUPER_USERS: [&str; 2] = [".Backup/", "/ChangeUser"];
 /// Any user may call these, and sees what is its own.
