@@ -26,7 +26,7 @@ TEST_FLAGS := --test-threads $(TEST_THREADS) $(if $(filter 0,$(shell id -u)),--i
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help demo cluster install test test-long test-clients lint fix check bench bench-clients \
-	bench-acl bench-long bench-remoting jepsen doc dist package release build programs clients packages packages-clients packages-faults
+	bench-acl bench-long bench-peers jepsen doc dist package release build programs clients packages packages-clients packages-faults
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 16
@@ -82,7 +82,9 @@ bench-acl: packages ## benchmark sends with 10,000 enforced policies against sen
 	$(BUILD_RELEASE) --bin bench_acl
 	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_acl"
 
-bench-remoting: release packages-clients ## benchmark the classic Java client against RaftMQ and RocketMQ (ARGS=--help)
+bench-peers: packages-clients ## benchmark beside RocketMQ, Kafka and NATS; 20 minutes (ARGS=--help)
+	@.ci/packages large
+	$(BUILD_RELEASE) --bin bench_peers
 	@PATH="$$PATH:/usr/sbin:/sbin" python3 -B tests/bench/run.py "$(RELEASE)" "$(TARGET)/bench" $(ARGS)
 
 bench-long: packages ## benchmark large logs; half an hour and 45 GiB of disk (SCENARIO=NAME, SCALE=0.01)

@@ -1,67 +1,106 @@
-"""Prints the median sample of each load, and RaftMQ's results beside their targets."""
+"""Prints the median sample of each load as Markdown, and RaftMQ's ratios beside their targets."""
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 
 from client import Sample
-from loads import BACKLOG, BODY_BYTES, DRAIN, SEND
+from loads import BODY_BYTES, LOADS, compiler_share
 
-# The samples of each system and load.
+# The samples of each contender and load.
 Results = Mapping[tuple[str, str], Sequence[Sample]]
 
-OURS = "raftmq"
-# The least ratio of our rate to a peer's.
-RATE_TARGETS = {("rocketmq", SEND): 3.0, ("rocketmq", DRAIN): 1.0}
-WRITE_TARGET = 1.25
 
-LEGEND = """
-server us, client us: CPU time per message. JIT %: the compilers' part of the servers' CPU time;
-above 10, raise --warm. other %: what other processes took of the machine. written: bytes that a
-replica wrote to disk per body byte."""
+@dataclass(frozen=True)
+class Target:
+    """The least ratio of our rate to a peer's; for latency, the largest ratio of the p50s."""
+
+    ours: tuple[str, str]
+    peer: tuple[str, str]
+    ratio: float
 
 
-def show(results: Results) -> None:
-    titles = ("msg/s", "lowest", "highest", "server us", "client us", "JIT %", "other %", "written")
-    print(f"{'system':10}{'load':12}", *(f"{title:>9}" for title in titles))
-    for (system, load), samples in results.items():
-        print(f"{system:10}{load:12}", *(f"{cell:>9}" for cell in _cells(load, samples)))
-    print(LEGEND, end="\n\n")
-    for (peer, load), target in RATE_TARGETS.items():
-        if (OURS, load) in results and (peer, load) in results:
-            ratio = _median(results[OURS, load]).rate / _median(results[peer, load]).rate
-            _verdict(f"{load}: {ratio:.2f}x {peer}, target at least {target}x", ratio >= target)
-    for load in (SEND, BACKLOG):
-        if (OURS, load) in results:
-            ratio = _written(results[OURS, load])
-            text = f"{load}: {ratio:.2f} bytes written per body byte, target at most {WRITE_TARGET}"
-            _verdict(text, ratio <= WRITE_TARGET)
+def _target(load: str, ours: str, peer: str, ratio: float) -> Target:
+    return Target((ours, load), (peer, load), ratio)
+
+
+TARGETS = (
+    _target("single", "raftmq-sdk", "nats-fsync", 1.3),
+    _target("single", "raftmq-remoting", "nats-fsync", 1.3),
+    _target("single", "raftmq-remoting", "rocketmq", 3),
+    _target("single", "raftmq-unary", "baseline", 1.5),
+    _target("single", "raftmq-unary", "echo", 0.7),
+    _target("single", "raftmq-forwarded", "raftmq-unary", 0.85),
+    _target("latency", "raftmq-sdk", "nats-fsync", 0.8),
+    _target("round-trip", "raftmq-sdk", "nats-fsync", 1.5),
+    _target("batch", "raftmq-sdk", "kafka", 1.5),
+    Target(("raftmq-sdk", "receive-32"), ("kafka-fsync", "receive"), 0.6),
+    _target("receive", "raftmq-sdk", "kafka-fsync", 1),
+    _target("pull", "raftmq-sdk", "kafka-fsync", 0.8),
+    _target("pull", "raftmq-remoting", "rocketmq", 1),
+)
+
+LEGEND = """\
+server us, client us: CPU time per message. JIT %: the compilers' part of both; above 10, raise
+--warm. other %: what other processes took of the machine. written: bytes that a replica wrote to
+disk per body byte. MiB: anonymous memory of the largest replica; a JVM's follows its heap flags.
+"""
+
+
+def show(results: Results, durability: Mapping[str, str]) -> None:
+    titles = ["msg/s", "lowest", "highest", "p50 ms", "server us", "client us"]
+    titles += ["JIT %", "other %", "written", "MiB"]
+    rows = (
+        [load, name, *_cells(load, results[name, load])]
+        for load in LOADS
+        for name in durability
+        if (name, load) in results
+    )
+    _table(["load", "system", *titles], rows)
+    print(LEGEND)
+    _table(["system", "a send is acknowledged when"], durability.items())
+    targets = [it for it in TARGETS if it.ours in results and it.peer in results]
+    _table(["load", "ours", "peer", "ratio", "target"], (_verdict(it, results) for it in targets))
+
+
+def _table(titles: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
+    lines = [titles, *rows]
+    widths = [max(map(len, column)) for column in zip(*lines)]
+    lines.insert(1, ["-" * width for width in widths])
+    for line in lines:
+        print("|", " | ".join(cell.ljust(width) for cell, width in zip(line, widths)), "|")
+    print()
 
 
 def _cells(load: str, samples: Sequence[Sample]) -> list[str]:
-    sample, rates = _median(samples), [sample.rate for sample in samples]
-    used = sample.usage
+    sample, rates = _median(load, samples), [sample.rate for sample in samples]
+    used, sends = sample.usage, LOADS[load].kind == "produce"
     other = max(used.machine_cpu - used.server_cpu - used.client_cpu, 0)
-    numbers = (
-        sample.rate,
-        min(rates),
-        max(rates),
-        1e6 * used.server_cpu / sample.messages,
-        1e6 * used.client_cpu / sample.messages,
-        100 * used.compiler_cpu / used.server_cpu if used.server_cpu else 0,
-        100 * other / sample.seconds / (os.cpu_count() or 1),
-    )
-    cells = [f"{number:.0f}" if number >= 100 else f"{number:.1f}" for number in numbers]
-    return [*cells, "-" if load == DRAIN else f"{_written(samples):.2f}"]
-
-
-def _median(samples: Sequence[Sample]) -> Sample:
-    return sorted(samples, key=lambda sample: sample.rate)[len(samples) // 2]
-
-
-def _written(samples: Sequence[Sample]) -> float:
     bodies = BODY_BYTES * sum(sample.messages for sample in samples)
-    return sum(sample.usage.bytes_per_replica for sample in samples) / bodies
+    written = sum(sample.usage.bytes_per_replica for sample in samples) / bodies
+    return [
+        *(f"{rate:.0f}" for rate in (sample.rate, min(rates), max(rates))),
+        f"{sample.p50_ms:.2f}" if sends else "",
+        *(f"{1e6 * cpu / sample.messages:.1f}" for cpu in (used.server_cpu, used.client_cpu)),
+        f"{100 * compiler_share(sample):.0f}",
+        f"{100 * other / sample.seconds / (os.cpu_count() or 1):.0f}",
+        f"{written:.2f}" if sends else "",
+        f"{max(sample.anonymous_mib for sample in samples):.0f}",
+    ]
 
 
-def _verdict(text: str, reached: bool) -> None:
-    print(text if reached else f"{text}: MISSED")
+def _value(load: str, sample: Sample) -> float:
+    return sample.p50_ms if load == "latency" else sample.rate
+
+
+def _median(load: str, samples: Sequence[Sample]) -> Sample:
+    return sorted(samples, key=lambda sample: _value(load, sample))[len(samples) // 2]
+
+
+def _verdict(target: Target, results: Results) -> list[str]:
+    (name, load), (peer, _) = target.ours, target.peer
+    ours, theirs = (_value(load, _median(load, results[it])) for it in (target.ours, target.peer))
+    ratio = ours / theirs
+    reached = ratio <= target.ratio if load == "latency" else ratio >= target.ratio
+    verdict = f"{target.ratio:g}" if reached else f"{target.ratio:g}: missed"
+    return [LOADS[load].title, name, peer, f"{ratio:.2f}", verdict]

@@ -1,9 +1,10 @@
-"""CPU time and disk writes, read from /proc."""
+"""CPU time, memory and disk writes, read from /proc."""
 
 import contextlib
 import os
 from dataclasses import astuple, dataclass
 from pathlib import Path
+from statistics import mean
 
 from cluster import Cluster
 
@@ -13,9 +14,9 @@ class Usage:
     """CPU times are in seconds."""
 
     server_cpu: float
-    # The part of `server_cpu` that JIT compilers took.
-    compiler_cpu: float
     client_cpu: float
+    # The part of those two that JIT compilers took.
+    compiler_cpu: float
     # Of the whole machine: what exceeds the servers' and the client's disturbed the measurement.
     machine_cpu: float
     bytes_per_replica: float
@@ -24,14 +25,21 @@ class Usage:
         return Usage(*(now - then for now, then in zip(astuple(self), astuple(earlier))))
 
 
-def usage(cluster: Cluster, client: int) -> Usage:
+def usage(cluster: Cluster, client: int | None) -> Usage:
+    """Without a pid, the client is the child processes that have ended."""
+    clients = [client] if client else []
     return Usage(
         server_cpu=sum(_cpu(_read(pid, "stat")) for pid in cluster.servers),
-        compiler_cpu=sum(_compiler_cpu(pid) for pid in cluster.servers),
-        client_cpu=_cpu(_read(client, "stat")),
+        compiler_cpu=sum(_compiler_cpu(pid) for pid in cluster.servers + clients),
+        client_cpu=_cpu(_read(client, "stat")) if client else sum(os.times()[2:4]),
         machine_cpu=_machine_cpu(),
-        bytes_per_replica=sum(map(_written, cluster.replicas)) / len(cluster.replicas),
+        bytes_per_replica=mean(_field(pid, "io", "write_bytes") for pid in cluster.replicas),
     )
+
+
+def anonymous_mib(cluster: Cluster) -> float:
+    """Of the replica that has most."""
+    return max(_field(pid, "status", "RssAnon") for pid in cluster.replicas) / 1024
 
 
 def _read(pid: int, name: str) -> str:
@@ -61,5 +69,5 @@ def _machine_cpu() -> float:
     return _seconds(user, nice, system)
 
 
-def _written(pid: int) -> int:
-    return int(dict(line.split(": ") for line in _read(pid, "io").splitlines())["write_bytes"])
+def _field(pid: int, file: str, name: str) -> int:
+    return int(_read(pid, file).partition(f"\n{name}:")[2].split()[0])

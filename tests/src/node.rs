@@ -246,6 +246,14 @@ impl Node {
         let pid = self.process().pid().context("not running")?;
         crate::process::resident_memory(pid)
     }
+
+    /// The same without mapped files.
+    pub fn anonymous_memory(&self) -> Result<u64> {
+        let pid = self.process().pid().context("not running")?;
+        let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
+        Ok(line.context("no RssAnon")?.trim_end_matches("kB").trim().parse::<u64>()? << 10)
+    }
 }
 
 /// One value of the `/metrics` there, summed over its labels.

@@ -1,12 +1,12 @@
 """Apache RocketMQ in controller mode with SYNC_FLUSH, the controller inside the NameServer."""
 
+from collections.abc import Iterator
 from pathlib import Path
 
 import install
-from client import Client
 from cluster import HOST, NAME_SERVER, REPLICAS, Cluster
 
-from . import Paths, System, install_remoting_client, remoting_client
+from . import Contender, Paths, System, install_java_clients, remoting
 
 CONTROLLER = 1
 REPLICATION = 1
@@ -14,10 +14,10 @@ REPLICATION = 1
 
 def _install(work: Path) -> None:
     install.build("rocketmq", work)
-    install_remoting_client(work)
+    install_java_clients(work)
 
 
-def start(cluster: Cluster, paths: Paths) -> Client:
+def start(cluster: Cluster, paths: Paths) -> Iterator[Contender]:
     def command(name: str, flags: str, main: str, settings: dict[str, object]) -> list[object]:
         java = cluster.java(name, install.class_path("rocketmq", paths.work))
         file = cluster.properties(f"{name}.conf", {"bindAddress": HOST, **settings})
@@ -35,7 +35,8 @@ def start(cluster: Cluster, paths: Paths) -> Client:
         )
     for node in REPLICAS:
         cluster.await_line(f"node{node}", "boot success")
-    return remoting_client(cluster, paths.work)
+    durability = "the master has fsynced, and one slave has it in memory"
+    yield remoting("rocketmq", durability, cluster, paths)
 
 
 def _name_server(cluster: Cluster) -> dict[str, object]:
@@ -74,4 +75,4 @@ def _broker(cluster: Cluster, node: int) -> dict[str, object]:
     }
 
 
-SYSTEM = System("the master has fsynced, and one slave has it in memory", _install, start, 1.0)
+SYSTEM = System(("rocketmq",), _install, start)

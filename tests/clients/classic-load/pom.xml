@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Loads for Apache's classic Java client, unmodified: one for fault tests and one for benchmarks. -->
+<!-- The load of the fault tests, over Apache's classic Java client, unmodified. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>raftmq</groupId>

@@ -12,6 +12,7 @@ mod backlog;
 mod empty;
 mod flush;
 mod groups;
+mod growth;
 mod load;
 mod queues;
 mod restart;
@@ -32,8 +33,8 @@ use self::table::Table;
 struct Args {
     /// All of them unless some are named.
     scenarios: Vec<Scenario>,
-    /// Of the full sizes: 4 GiB of log, 10,000,000 messages of backlog, 100,000 queues, a snapshot
-    /// of 1 GiB.
+    /// Of the full sizes: 4 GiB of log, 10,000,000 messages of backlog, 1,000,000 queues, a
+    /// snapshot of 1 GiB, 100,000,000 small messages.
     #[arg(long, env = "BENCH_SCALE", default_value = "1")]
     scale: Size,
     /// How long each load is measured.
@@ -57,6 +58,8 @@ enum Scenario {
     Empty,
     /// Asynchronous beside synchronous flush.
     Flush,
+    /// Ten times the messages.
+    Growth,
 }
 
 /// What a scenario is given.
@@ -100,6 +103,7 @@ async fn run(args: &Args, table: &mut Table) -> Result<()> {
             Scenario::Snapshot => snapshot::run(plan, table).await?,
             Scenario::Groups => groups::run(plan, table).await?,
             Scenario::Empty => empty::run(table).await?,
+            Scenario::Growth => growth::run(plan, table).await?,
             Scenario::Flush => flush::run(plan, table).await?,
         }
     }

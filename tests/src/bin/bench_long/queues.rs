@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use proto::{admin, v2};
+use raftmq_client::{ClientConfig, Message, Producer, SimpleConsumer};
 use tests::Cluster;
 
 use crate::Plan;
@@ -12,13 +13,13 @@ use crate::load;
 use crate::restart::{ms, ready};
 use crate::table::Table;
 
-const FULL: u64 = 100_000;
-const LEAST: u64 = 1000;
+const FULL: u64 = 1_000_000;
+const LEAST: u64 = 2000;
 const QUEUES_PER_TOPIC: u64 = 1000;
-/// Topics that are created at a time.
+/// Topics that are created or used at a time.
 const AT_ONCE: usize = 4;
 const CREATED: Duration = Duration::from_secs(60);
-const RESIDENT_MIB: u64 = 300;
+const RESIDENT_MIB: u64 = 1024;
 
 pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     let queues = plan.size.of(FULL, LEAST);
@@ -28,18 +29,26 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     cluster.topic("few", 8).await;
     let few = load::figure(&cluster, &latency).await?;
 
-    let took = create(&cluster, queues).await?;
-    let what = format!("{queues} queues created");
+    // The limit of a group counts the first topic too.
+    let topics = queues / QUEUES_PER_TOPIC - 1;
+    let took = create(&cluster, topics).await?;
+    let what = format!("{} queues created", topics * QUEUES_PER_TOPIC);
     let measured = format!("{:.1} s", took.as_secs_f64());
     table.reach(what, measured, ms(CREATED), took <= CREATED);
+    let began = Instant::now();
+    let config = ClientConfig::new(&cluster.nameservers[0].address.to_string())?;
+    let uses = stream::iter(0..topics).map(|number| use_every_queue(config.clone(), number));
+    uses.buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+    let what = "a message sent to each, received and acknowledged, by the NameServer's routes";
+    table.note(what, format!("{:.0} s", began.elapsed().as_secs_f64()));
     cluster.replicas_agree().await;
     let mut resident = Vec::new();
     for node in &cluster.nodes {
-        resident.push(node.memory()? >> 20);
+        resident.push(node.anonymous_memory()? >> 20);
     }
     let most = resident.iter().max().copied().unwrap_or(0);
     let reach = format!("{RESIDENT_MIB} MiB");
-    let what = "resident with them, the largest node";
+    let what = "anonymous memory with them, the largest node";
     table.reach(what, format!("{most} MiB"), reach, most <= RESIDENT_MIB);
     let many = load::figure(&cluster, &latency).await?;
     let ratio = many.p50_ms / few.p50_ms;
@@ -56,11 +65,30 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     Ok(())
 }
 
-/// Creates topics with so many queues in all.
-async fn create(cluster: &Cluster, queues: u64) -> Result<Duration> {
+async fn use_every_queue(config: ClientConfig, number: u64) -> Result<()> {
+    let topic = format!("many-{number}");
+    let producer = Producer::builder(config.clone()).topic(&*topic).build().await?;
+    // Sends take the queues in turn.
+    let sends = (0..QUEUES_PER_TOPIC).map(|_| producer.send(Message::new(&*topic, "one")));
+    let mut left = try_join_all(sends).await?.len();
+    producer.close().await;
+    let consumer = SimpleConsumer::builder(config, "many").subscribe(&*topic, "*").max_batch(left);
+    let consumer = consumer.build().await?;
+    while left > 0 {
+        let messages = consumer.receive(left, Duration::from_secs(60)).await?;
+        ensure!(!messages.is_empty(), "{left} messages of {topic} are missing");
+        ensure!(messages.iter().all(|it| it.offset() == 0), "a queue of {topic} was left out");
+        consumer.ack_all(&messages).await.into_iter().try_for_each(|acked| acked)?;
+        left -= messages.len();
+    }
+    consumer.close().await;
+    Ok(())
+}
+
+async fn create(cluster: &Cluster, topics: u64) -> Result<Duration> {
     let (leader, _) = cluster.leader().await;
     let started = Instant::now();
-    let mut made = stream::iter(0..queues.div_ceil(QUEUES_PER_TOPIC))
+    let mut made = stream::iter(0..topics)
         .map(|number| {
             let config = admin::TopicConfig {
                 topic: format!("many-{number}"),

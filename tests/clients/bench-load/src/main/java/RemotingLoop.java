@@ -16,8 +16,6 @@ import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 
 /** The benchmark loads over the classic client. The property rocketmq.namesrv.addr names the cluster. */
 final class RemotingLoop extends Loop {
-  private static final int REPLICAS = 3;
-  private static final int QUEUES = 8;
   private static final int PULL_MESSAGES = 256;
   private static final int CONSUME_THREADS = 4;
   private static final int TIMEOUT_MS = 20_000;
@@ -59,8 +57,9 @@ final class RemotingLoop extends Loop {
     producer.send(batch, callback);
   }
 
+  /** The push consumer pulls by offset, also where the other clients acknowledge each message. */
   @Override
-  AutoCloseable consume(String topic, IntConsumer received) throws Exception {
+  AutoCloseable consume(String topic, boolean ack, IntConsumer received) throws Exception {
     var consumer = new DefaultMQPushConsumer("push-" + groups++);
     consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
     consumer.subscribe(topic, "*");

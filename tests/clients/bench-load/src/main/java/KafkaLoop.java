@@ -1,0 +1,140 @@
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
+import java.util.function.IntConsumer;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.KafkaShareConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.Producer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.serialization.ByteArrayDeserializer;
+import org.apache.kafka.common.serialization.ByteArraySerializer;
+
+/** The benchmark loads over Kafka's client. The argument is its bootstrap.servers. */
+final class KafkaLoop extends Loop {
+  private static final Duration POLL = Duration.ofMillis(100);
+  /** 64 records of 1 KiB. */
+  private static final String BATCH_BYTES = "67584";
+  private static final String POLL_RECORDS = "1024";
+
+  private final String servers;
+  private final Admin admin;
+  private final Producer<byte[], byte[]> eager;
+  private final Producer<byte[], byte[]> lingering;
+  private int groups;
+
+  private KafkaLoop(String servers) {
+    this.servers = servers;
+    admin = Admin.create(config(Map.of()));
+    eager = producer("0");
+    lingering = producer("5");
+  }
+
+  public static void main(String[] arguments) throws Exception {
+    new KafkaLoop(arguments[0]).serve();
+  }
+
+  private Map<String, Object> config(Map<String, String> settings) {
+    var all = new HashMap<String, Object>(settings);
+    all.put("bootstrap.servers", servers);
+    return all;
+  }
+
+  private Producer<byte[], byte[]> producer(String linger) {
+    var settings = config(Map.of("acks", "all", "linger.ms", linger, "batch.size", BATCH_BYTES));
+    return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+  }
+
+  @Override
+  void send(String topic, byte[] body, int count, Consumer<Throwable> done) {
+    Consumer<Throwable> each = afterAll(count, done);
+    for (int i = 0; i < count; i++) {
+      (count == 1 ? eager : lingering).send(new ProducerRecord<>(topic, body), (where, error) -> each.accept(error));
+    }
+  }
+
+  @Override
+  AutoCloseable consume(String topic, boolean ack, IntConsumer received) throws Exception {
+    var bytes = new ByteArrayDeserializer();
+    String group = "group-" + groups++;
+    var settings = config(Map.of("group.id", group, "max.poll.records", POLL_RECORDS));
+    if (!ack) {
+      settings.put("auto.offset.reset", "earliest");
+      var consumer = new KafkaConsumer<>(settings, bytes, bytes);
+      consumer.subscribe(List.of(topic));
+      return repeat(() -> received.accept(consumer.poll(POLL).count()), consumer);
+    }
+    set(new ConfigResource(ConfigResource.Type.GROUP, group), "share.auto.offset.reset", "earliest");
+    // Acks wait behind a fetch at a broker that has nothing, 500 ms by default.
+    settings.put("fetch.max.wait.ms", "50");
+    var consumer = new KafkaShareConsumer<>(settings, bytes, bytes);
+    consumer.setAcknowledgementCommitCallback((offsets, error) -> {
+      if (error == null) {
+        offsets.values().forEach(acknowledged -> received.accept(acknowledged.size()));
+      } else {
+        fail(error);
+      }
+    });
+    consumer.subscribe(List.of(topic));
+    return repeat(() -> consumer.poll(POLL), consumer);
+  }
+
+  /** Polls on a thread of its own until the result is closed. */
+  private AutoCloseable repeat(Runnable poll, AutoCloseable consumer) {
+    var stop = new AtomicBoolean();
+    var thread = new Thread(() -> {
+      while (!stop.get()) {
+        poll.run();
+      }
+    });
+    thread.setUncaughtExceptionHandler((ended, error) -> fail(error));
+    thread.start();
+    return () -> {
+      stop.set(true);
+      thread.join();
+      consumer.close();
+    };
+  }
+
+  @Override
+  void createTopic(String topic) throws Exception {
+    if (admin.describeCluster().nodes().get().size() < REPLICAS) {
+      throw new IllegalStateException("not all brokers are up");
+    }
+    if (!admin.listTopics().names().get().contains(topic)) {
+      admin.createTopics(List.of(new NewTopic(topic, QUEUES, (short) REPLICAS))).all().get();
+    }
+    for (int partition = 0; partition < QUEUES; partition++) {
+      eager.send(new ProducerRecord<>(topic, partition, null, new byte[1])).get();
+    }
+  }
+
+  /** `fsync` deletes the topics so far, and makes every later write fsync, those of acks too. */
+  @Override
+  void configure(String command) throws Exception {
+    if (!command.equals("fsync")) {
+      super.configure(command);
+    }
+    admin.deleteTopics(admin.listTopics().names().get()).all().get();
+    set(new ConfigResource(ConfigResource.Type.BROKER, ""), "log.flush.interval.messages", "1");
+    createTopic(command);
+    var topic = new ConfigResource(ConfigResource.Type.TOPIC, command);
+    var settings = admin.describeConfigs(List.of(topic)).all().get().get(topic);
+    if (!settings.get("flush.messages").value().equals("1")) {
+      throw new IllegalStateException("flush.messages is not in force yet");
+    }
+  }
+
+  private void set(ConfigResource resource, String key, String value) throws Exception {
+    var change = new AlterConfigOp(new ConfigEntry(key, value), AlterConfigOp.OpType.SET);
+    admin.incrementalAlterConfigs(Map.of(resource, List.of(change))).all().get();
+  }
+}

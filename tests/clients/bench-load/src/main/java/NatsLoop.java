@@ -1,0 +1,85 @@
+import io.nats.client.Connection;
+import io.nats.client.ConsumeOptions;
+import io.nats.client.JetStream;
+import io.nats.client.Nats;
+import io.nats.client.api.AckPolicy;
+import io.nats.client.api.ConsumerConfiguration;
+import io.nats.client.api.StorageType;
+import io.nats.client.api.StreamConfiguration;
+import java.util.function.Consumer;
+import java.util.function.IntConsumer;
+
+/** The benchmark loads over NATS JetStream. The arguments are the URLs of the servers n0, n1 and n2. */
+final class NatsLoop extends Loop {
+  private static final int PULL_MESSAGES = 1024;
+  private static final int MAX_ACK_PENDING = 4096;
+
+  private final String[] servers;
+  private Connection connection;
+  private JetStream streams;
+  private int consumers;
+
+  private NatsLoop(String[] servers) {
+    this.servers = servers;
+  }
+
+  public static void main(String[] servers) throws Exception {
+    new NatsLoop(servers).serve();
+  }
+
+  private void connect(int node) throws Exception {
+    Connection next = Nats.connect(servers[node]);
+    if (connection != null) {
+      connection.close();
+    }
+    connection = next;
+    streams = connection.jetStream();
+  }
+
+  /** Connects to the stream's leader, as the other clients do. */
+  @Override
+  void prepare(String topic) throws Exception {
+    String leader = connection.jetStreamManagement().getStreamInfo(topic).getClusterInfo().getLeader();
+    connect(Integer.parseInt(leader.substring(1)));
+  }
+
+  @Override
+  void send(String topic, byte[] body, int count, Consumer<Throwable> done) {
+    Consumer<Throwable> each = afterAll(count, done);
+    for (int i = 0; i < count; i++) {
+      streams.publishAsync(topic, body).whenComplete((stored, error) -> each.accept(error));
+    }
+  }
+
+  /** The server's confirmation of an ack is not awaited. */
+  @Override
+  AutoCloseable consume(String topic, boolean ack, IntConsumer received) throws Exception {
+    String name = "consumer-" + consumers++;
+    var config = ConsumerConfiguration.builder().durable(name);
+    if (ack) {
+      config.ackPolicy(AckPolicy.Explicit).maxAckPending(MAX_ACK_PENDING);
+    } else {
+      config.ackPolicy(AckPolicy.None).numReplicas(1).memStorage(true);
+    }
+    var stream = connection.getStreamContext(topic);
+    var options = ConsumeOptions.builder().batchSize(PULL_MESSAGES).build();
+    var consumer = stream.createOrUpdateConsumer(config.build()).consume(options, message -> {
+      if (ack) {
+        message.ack();
+      }
+      received.accept(1);
+    });
+    return () -> {
+      consumer.close();
+      stream.deleteConsumer(name);
+    };
+  }
+
+  @Override
+  void createTopic(String topic) throws Exception {
+    connect(0);
+    var stream = StreamConfiguration.builder().name(topic).subjects(topic);
+    connection.jetStreamManagement().addStream(stream.replicas(REPLICAS).storageType(StorageType.File).build());
+    streams.publish(topic, new byte[1]);
+  }
+}

@@ -1,0 +1,103 @@
+//! One replica with ten times the messages: send rate, memory, restart and queries.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use proto::admin::{QueryMessagesRequest, query_messages_request::By};
+use raftmq_client::{ClientConfig, Message, Producer};
+use tests::Cluster;
+use tests::node::Node;
+
+use crate::Plan;
+use crate::load;
+use crate::restart::ready;
+use crate::table::Table;
+
+const FULL: u64 = 100_000_000;
+const LEAST: u64 = 100_000;
+const TOPIC: &str = "growth";
+const BATCH: u64 = 250;
+const IN_FLIGHT: usize = 16;
+/// Bytes of a message in the log and the state.
+const STORED: u64 = 220;
+const QUERIES: usize = 101;
+const RESTARTS: usize = 3;
+const MOST_RATIO: f64 = 1.5;
+
+/// Each is better when lower.
+const COSTS: [&str; 5] = [
+    "send, us per message",
+    "anonymous memory, MiB",
+    "query by id, ms",
+    "query by key, ms",
+    "restart after SIGKILL, ms",
+];
+
+pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
+    let large = plan.size.of(FULL, LEAST);
+    let small = large / 10;
+    let cluster = Cluster::of(1).start().await;
+    let what = format!("{large} messages against {small}");
+    if load::fits(&cluster, &what, large * STORED, table)? {
+        cluster.topic(TOPIC, 8).await;
+        let node = &cluster.nodes[0];
+        let config = ClientConfig::new(&node.addresses.client.to_string())?;
+        let producer = Producer::builder(config).topic(TOPIC).build().await?;
+        let first = producer.send(Message::new(TOPIC, "first").key("first")).await?;
+        let before = costs(node, &producer, small, first.message_id()).await?;
+        send(&producer, large - 2 * small).await?;
+        let after = costs(node, &producer, small, first.message_id()).await?;
+        for (cost, (before, after)) in COSTS.into_iter().zip(before.into_iter().zip(after)) {
+            let ratio = after / before;
+            let measured = format!("{after:.1} against {before:.1}: {ratio:.1}x");
+            let reach = format!("{MOST_RATIO}x");
+            table.reach(format!("{what}: {cost}"), measured, reach, ratio <= MOST_RATIO);
+        }
+    }
+    cluster.finish().await;
+    Ok(())
+}
+
+/// Sends so many more messages, and measures [`COSTS`]. The queries are for the oldest message.
+async fn costs(node: &Node, producer: &Producer, messages: u64, id: &str) -> Result<[f64; 5]> {
+    let began = Instant::now();
+    send(producer, messages).await?;
+    let send_us = began.elapsed().as_secs_f64() * 1e6 / f64::from(u32::try_from(messages)?);
+    let memory = f64::from(u32::try_from(node.anonymous_memory()? >> 20)?);
+    let by_id = query(node, By::MessageId(id.to_owned())).await?;
+    let by_key = query(node, By::Key("first".to_owned())).await?;
+    let mut restarts = Vec::new();
+    for _ in 0..RESTARTS {
+        node.kill();
+        let began = Instant::now();
+        node.start();
+        ready(node, began).await?;
+        restarts.push(began.elapsed());
+    }
+    Ok([send_us, memory, by_id, by_key, median_ms(restarts)])
+}
+
+async fn send(producer: &Producer, messages: u64) -> Result<()> {
+    let batch = || (0..BATCH).map(|_| Message::new(TOPIC, "sixteen bytes...")).collect();
+    let sends = stream::iter(0..messages / BATCH).map(|_| producer.send_batch(batch()));
+    Ok(sends.buffer_unordered(IN_FLIGHT).try_for_each(async |_| Ok(())).await?)
+}
+
+async fn query(node: &Node, by: By) -> Result<f64> {
+    let request =
+        QueryMessagesRequest { topic: TOPIC.to_owned(), by: Some(by), ..Default::default() };
+    let (mut admin, mut times) = (node.rpc().admin(), Vec::new());
+    for _ in 0..QUERIES {
+        let began = Instant::now();
+        let found = admin.query_messages(request.clone()).await?.into_inner();
+        times.push(began.elapsed());
+        ensure!(found.messages.len() == 1, "the query found {found:?}");
+    }
+    Ok(median_ms(times))
+}
+
+fn median_ms(mut times: Vec<Duration>) -> f64 {
+    times.sort_unstable();
+    times[times.len() / 2].as_secs_f64() * 1e3
+}
