@@ -82,12 +82,12 @@ bench-acl: packages ## benchmark sends with 10,000 enforced policies against sen
 	$(BUILD_RELEASE) --bin bench_acl
 	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_acl"
 
-bench-peers: packages-clients ## benchmark beside RocketMQ, Kafka and NATS; 20 minutes (ARGS=--help)
+bench-peers: packages-clients ## benchmark beside RocketMQ, Kafka and NATS; half an hour (ARGS=--help)
 	@.ci/packages large
 	$(BUILD_RELEASE) --bin bench_peers
 	@PATH="$$PATH:/usr/sbin:/sbin" python3 -B tests/bench/run.py "$(RELEASE)" "$(TARGET)/bench" $(ARGS)
 
-bench-long: packages ## benchmark large logs; half an hour and 45 GiB of disk (SCENARIO=NAME, SCALE=0.01)
+bench-long: packages ## benchmark large logs; an hour and 45 GiB of disk (SCENARIO=NAME, SCALE=0.01)
 	$(BUILD_RELEASE) --bin bench_long
 	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_long" --scale "$(or $(SCALE),1)" $(SCENARIO)
 
