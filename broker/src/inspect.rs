@@ -25,25 +25,25 @@ const DAMAGED: u8 = 3;
 /// Bytes of the state that are read in one go.
 const PIECE: u64 = 4 << 20;
 
-/// Prints what a data directory holds. Ends with 0 if nothing is wrong, with 3 if something is
-/// damaged, with 1 if the directory cannot be looked at.
+/// Prints the contents of a data directory. Exit code: 0 intact, 3 corruption found, 1 the
+/// directory cannot be read.
 #[derive(Debug, Clone, Args)]
 pub struct Inspect {
-    /// The data directory of a broker that does not run.
+    /// Data directory of a stopped broker.
     pub dir: PathBuf,
-    /// JSON instead of lines.
+    /// Print JSON instead of text.
     #[arg(long)]
     pub json: bool,
-    /// Compare everything with its checksums.
+    /// Verify all checksums.
     #[arg(long)]
     pub check: bool,
-    /// List entries of the log from this index on.
+    /// List log entries starting at this index.
     #[arg(long, value_name = "INDEX")]
     pub from: Option<u64>,
-    /// List at most so many entries.
+    /// Maximum number of entries to list.
     #[arg(long, value_name = "N", default_value_t = 20)]
     pub limit: usize,
-    /// Look although a broker uses the directory. What changes meanwhile may look damaged.
+    /// Inspect even if a broker is using the directory. Concurrent writes may appear as corruption.
     #[arg(long)]
     pub force_read_only: bool,
 }

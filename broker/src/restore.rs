@@ -15,20 +15,20 @@ use crate::data_dir::{self, DataDir};
 /// Between two lines about how far it is.
 const TELL_EVERY: Duration = Duration::from_secs(1);
 
-/// Makes the data directory of one replica of a new group. Do this for each node of --raft-peers,
-/// from the same backup and with the same list; then start them.
+/// Restores a backup into the data directory of one replica of a new group. Run it for each node of
+/// --raft-peers, with the same backup and peer list; then start them.
 #[derive(Debug, Clone, Args)]
 pub struct Restore {
     /// The directory that `mqadmin backup` wrote.
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
-    /// Where the replica's log and state are to live: missing or empty.
+    /// Directory for the replica's log and state; must be missing or empty.
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// The broker group's name: as it was.
+    /// Name of the broker group; must match the backup.
     #[arg(long, value_name = "NAME")]
     broker_name: BrokerName,
-    /// This replica's number within the new group.
+    /// Node id of this replica within the new group.
     #[arg(long, value_name = "N")]
     node_id: u64,
     /// The voters of the new group, this node included: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT

@@ -78,7 +78,7 @@ const MAX_RESPONSE_BYTES: usize = 1 << 30;
 #[derive(Debug, Parser)]
 #[command(name = "mqadmin", version, about = "Administers a RaftMQ cluster.")]
 pub struct Args {
-    /// NameServers or brokers, any of which will do: HOST:PORT, several with `;` between them.
+    /// Addresses of any NameServers or brokers: HOST:PORT, separated by `;`.
     #[arg(
         short = 'n',
         long = "namesrvAddr",
@@ -92,7 +92,7 @@ pub struct Args {
     #[arg(long = "secret-file", global = true, env = "RAFTMQ_SECRET_FILE", value_name = "FILE")]
     pub secret_file: Option<PathBuf>,
 
-    /// JSON instead of tables.
+    /// Print JSON instead of tables.
     #[arg(long, global = true)]
     pub json: bool,
 

@@ -39,7 +39,7 @@ pub use load::LoadArgs;
     about = "Loads a RaftMQ or RocketMQ 5 cluster and measures it."
 )]
 pub struct Args {
-    /// JSON instead of tables.
+    /// Print JSON instead of tables.
     #[arg(long, global = true)]
     pub json: bool,
 
@@ -59,40 +59,42 @@ pub enum Command {
         #[arg(long, conflicts_with_all = ["rate", "in_flight", "connections", "batch"])]
         latency: bool,
     },
-    /// Receives and acknowledges what is there and what comes.
+    /// Receives and acknowledges the backlog and new messages.
     Consume {
         #[command(flatten)]
         load: LoadArgs,
         #[command(flatten)]
         consume: consume::ConsumeArgs,
     },
-    /// Sends, receives and acknowledges at once, until all that was sent has arrived.
+    /// Sends, receives and acknowledges concurrently, until every sent message has arrived.
     Both {
         #[command(flatten)]
         load: LoadArgs,
         #[command(flatten)]
         consume: consume::ConsumeArgs,
     },
-    /// Sends one message, waits for its arrival at a consumer, sends the next.
+    /// Measures end-to-end latency: sends one message, and waits for a consumer to receive it
+    /// before the next.
     SendToReceive {
         #[command(flatten)]
         load: LoadArgs,
         #[command(flatten)]
         round_trip: Box<round_trip::RoundTripArgs>,
     },
-    /// The same load sent to the leader and to another access point: what forwarding costs.
+    /// Measures forwarding overhead: sends the same load to the leader and to another access point.
     Hop {
         #[command(flatten)]
         load: LoadArgs,
         #[command(flatten)]
         hop: hop::HopArgs,
     },
-    /// A server that checks messages as a broker does and stores nothing: the ceiling.
+    /// Runs an echo server, which validates messages like a broker and stores nothing: the upper
+    /// bound for throughput.
     Echo {
-        /// Port 0 takes a free one; the address is printed.
+        /// Port 0 picks a free port; the address is printed.
         #[arg(long, default_value = "127.0.0.1:0")]
         listen: SocketAddr,
-        /// Ends with standard input, that is, with the process that started it.
+        /// Exits when standard input closes, that is, with the parent process.
         #[arg(long, hide = true)]
         as_child: bool,
     },

@@ -30,7 +30,7 @@ use crate::net::{HOLD_PACKETS, Late, hold};
 pub use doctor::{Ability, abilities};
 pub use run_dir::RunDir;
 
-/// Runs a broker cluster under faults, and judges what clients saw.
+/// Runs a broker cluster under faults, and checks the clients' history.
 #[derive(Debug, Parser)]
 #[command(name = "jepsen", version, about)]
 pub struct Args {
@@ -40,50 +40,52 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Starts a cluster in a network of its own, breaks it while clients work, and judges it.
+    /// Starts a cluster in its own network namespace, injects faults while clients run, and checks
+    /// the history.
     ///
     /// Exit code: 0 valid, 1 invalid, 2 unknown, 3 the harness itself failed, 64 usage.
     Run(crate::run::Options),
-    /// Five composite runs and what belongs to them, in five minutes: what has to hold before a change
-    /// is good.
+    /// The five-minute suite that every change must pass: five composite runs and their
+    /// accompanying checks.
     Ci(campaign::Campaign),
-    /// Every workload under every package of faults, one run each.
+    /// Runs every workload under every fault package, once each.
     TestAll {
         #[command(flatten)]
         campaign: campaign::Campaign,
         #[command(flatten)]
         matrix: campaign::Matrix,
     },
-    /// Every fault and every scenario, again and again, for as long as there is time.
+    /// Repeats every fault and every scenario until the time is up.
     Soak {
         #[command(flatten)]
         campaign: campaign::Campaign,
-        /// How long, in minutes.
+        /// Duration in minutes.
         #[arg(long, default_value_t = 60)]
         time: u64,
-        /// Goes on with the soak in this store that was ended on the way.
+        /// Resumes the interrupted soak in this store.
         #[arg(long, conflicts_with = "seed")]
         resume: bool,
     },
-    /// Sows bugs in the brokers, one at a time, and shows that each is found.
+    /// Injects bugs into the brokers, one at a time, and verifies that each is detected.
     ///
-    /// Exit code: 0 all were found and nothing else was, 1 something was missed, 2 unknown, 3 the
-    /// harness itself failed, 64 usage.
+    /// Exit code: 0 all were detected and nothing else was, 1 something was missed, 2 unknown, 3
+    /// the harness itself failed, 64 usage.
     Selftest(selftest::Selftest),
-    /// Runs groups in a simulation, in which a seed decides everything, down to the last message.
+    /// Runs groups in a deterministic simulation: the seed determines every event.
     ///
     /// Exit code: 0 valid, 1 invalid, 2 unknown, 3 the harness itself failed, 64 usage.
     Sim(sim::Simulation),
     /// Lists the faults.
     Nemeses,
-    /// Judges recorded runs; writes results.json, report.html and the slice of each anomaly.
+    /// Checks recorded runs; writes results.json, report.html and the history slice of each
+    /// anomaly.
     ///
     /// Exit code: 0 valid, 1 invalid, 2 unknown, 3 the record itself is broken, 64 usage.
     Check {
         /// Directories with test.json and history.jsonl.
         #[arg(required = true)]
         dirs: Vec<PathBuf>,
-        /// Only these checkers of properties, by name; writes nothing.
+        /// Only these property checkers, by name; writes nothing.
         #[arg(long, value_delimiter = ',')]
         checker: Vec<String>,
         /// Prints the results as JSON, one object per run.
@@ -93,51 +95,51 @@ enum Command {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Writes a history for a checker of others.
+    /// Exports a history for an external checker.
     Export {
         dir: PathBuf,
         #[arg(long, value_enum)]
         format: Format,
-        /// Where to; the terminal unless given.
+        /// Output file [default: standard output].
         #[arg(long, short)]
         output: Option<PathBuf>,
     },
-    /// Writes index.html over all judged runs below a directory.
+    /// Writes index.html for all checked runs below a directory.
     Index { store: PathBuf },
-    /// Finds out which of its faults an invalid run needs to go wrong; writes shrunk.json beside its
-    /// schedule, and says how to run it.
+    /// Minimizes the fault schedule of an invalid run; writes shrunk.json beside its schedule, and
+    /// prints how to replay it.
     Shrink(shrink::Shrink),
-    /// Shows reports, of a run or of a store, to the browsers of this machine.
+    /// Serves the reports of a run or a store over HTTP on loopback.
     Serve {
         dir: PathBuf,
-        /// Where to listen at 127.0.0.1; anywhere unless given.
+        /// Port on 127.0.0.1 [default: any free port].
         #[arg(long, default_value_t = 0)]
         port: u16,
     },
-    /// Holds packets on the machine that it runs on: a run's own means to delay them.
+    /// Delays packets on this machine; used internally by runs.
     #[command(name = HOLD_PACKETS, hide = true)]
     HoldPackets {
-        /// For how long at least and at most, in microseconds.
+        /// Minimum and maximum delay, in microseconds.
         least: u64,
         most: u64,
     },
-    /// Shows a directory as a disk that tears writes: a run's own means to do so.
+    /// Mounts a directory as a disk with torn writes; used internally by runs.
     #[command(name = TORN_DISK, hide = true)]
     TornDisk { below: PathBuf, at: PathBuf },
-    /// Says which faults this machine can make.
+    /// Reports which faults this machine can inject.
     Doctor {
         #[arg(long)]
         json: bool,
-        /// Removes what runs left behind that were ended by force.
+        /// Removes the leftovers of killed runs.
         #[arg(long)]
         clean: bool,
-        /// Where runs made the disks of nodes.
+        /// Directory in which runs created the nodes' disks.
         #[arg(long, default_value = "/dev/shm", requires = "clean")]
         disks: PathBuf,
     },
 }
 
-/// Whose form.
+/// An export format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Format {
     /// A JSON array of operations.

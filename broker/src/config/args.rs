@@ -7,41 +7,41 @@ use clap::{Parser, Subcommand};
 use crate::inspect::Inspect;
 use crate::restore::Restore;
 
-/// A RocketMQ-compatible broker whose replicated log is its store.
+/// A RocketMQ-compatible broker that stores messages in a Raft log.
 #[derive(Debug, Clone, Default, Parser)]
 #[command(name = "broker", version, about, max_term_width = 100)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct Args {
-    /// A group of one that is its own access point, with topics created on use.
+    /// Run a single node for development: it is its own access point, and creates topics on first
+    /// use.
     #[arg(long)]
     pub dev: bool,
-    /// The broker group's name, equal on all its replicas.
+    /// Name of the broker group, the same on all its replicas.
     #[arg(long, value_name = "NAME")]
     pub broker_name: Option<String>,
-    /// This replica's number within the group.
+    /// Node id of this replica within the group.
     #[arg(long, value_name = "N")]
     pub node_id: Option<String>,
     /// Initial voters, this node included: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT, or DLedger's
     /// n0-HOST:PORT;n1-HOST:PORT;n2-HOST:PORT, in which n0 is node 1.
     #[arg(long, value_name = "LIST")]
     pub raft_peers: Option<String>,
-    /// Raft addresses of members of a group that exists, any of them, in which this node waits to
-    /// be added.
+    /// Raft addresses of any members of an existing group. This node waits there to be added.
     #[arg(long, value_name = "LIST")]
     pub join: Option<String>,
-    /// Where this replica listens for its peers; needed with --join.
+    /// Raft address to listen on for peers; required with --join.
     #[arg(long, value_name = "HOST:PORT")]
     pub raft_listen: Option<String>,
-    /// The address of --raft-listen as the peers reach it; only with --join.
+    /// Address of --raft-listen that is advertised to peers; only with --join.
     #[arg(long, value_name = "HOST:PORT")]
     pub raft_advertise: Option<String>,
     /// File with the secret that the group's replicas share.
     #[arg(long, value_name = "FILE")]
     pub raft_secret_file: Option<String>,
-    /// Where clients connect; several times for several networks, the one of the nodes first.
+    /// Address to listen on for clients. Repeat it for several networks, the nodes' network first.
     #[arg(long, value_name = "HOST:PORT")]
     pub listen: Vec<String>,
-    /// The address of --listen as others reach it; for each --listen one, in the same order.
+    /// Advertised address of --listen; one for each --listen, in the same order.
     #[arg(long, value_name = "HOST:PORT")]
     pub advertise: Vec<String>,
     /// NameServers to register with, separated by commas.
@@ -50,13 +50,13 @@ pub struct Args {
     /// HTTP address for /metrics, /health, /ready and /status.
     #[arg(long, value_name = "HOST:PORT")]
     pub metrics: Option<String>,
-    /// Where the log and the state live.
+    /// Directory for the log and the state.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
     /// The cluster that this broker group belongs to.
     #[arg(long, value_name = "NAME")]
     pub cluster: Option<String>,
-    /// When a write counts: sync or async.
+    /// Whether a write is acknowledged after fsync (sync) or before it (async).
     #[arg(long, value_name = "HOW")]
     pub flush: Option<String>,
     /// A TOML file with any of the keys that --print-config shows, or RocketMQ's broker.conf.
@@ -65,15 +65,15 @@ pub struct Args {
     /// Any setting by its key, for example --set raft.heartbeat_interval=100ms
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Print every setting with its value and its meaning, and exit.
+    /// Print every setting with its value and description, and exit.
     #[arg(long, short = 'p')]
     pub print_config: bool,
-    /// Without one the broker runs.
+    /// Without a subcommand, the broker runs.
     #[command(subcommand)]
     pub command: Option<Command>,
 }
 
-/// What is done instead of running, on a directory that no broker uses.
+/// Offline subcommands, for a data directory that no broker is using.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Command {
     Inspect(Inspect),

@@ -37,14 +37,15 @@ pub struct Put {
     /// User:NAME.
     #[arg(short = 's', long = "subject", value_parser = subject)]
     subject: String,
-    /// With commas: *, or Cluster, Namespace, Topic or Group with a name or prefix, such as
+    /// Comma-separated: *, or Cluster, Namespace, Topic or Group with a name or prefix, such as
     /// Topic:orders or Group:billing*.
     #[arg(short = 'r', long = "resources", required = true, value_delimiter = ',')]
     resources: Vec<Pattern>,
-    /// With commas: All, Pub, Sub, Create, Update, Delete, Get, List.
+    /// Comma-separated: All, Pub, Sub, Create, Update, Delete, Get, List.
     #[arg(short = 'a', long = "actions", required = true, value_delimiter = ',')]
     actions: Vec<String>,
-    /// Only for clients at these addresses, with commas: 10.0.0.1, 10.0.0.0/24, 10.0.0.1-10.0.0.9.
+    /// Only for clients at these addresses, comma-separated: 10.0.0.1, 10.0.0.0/24,
+    /// 10.0.0.1-10.0.0.9.
     #[arg(short = 'i', long = "sourceIp", value_delimiter = ',')]
     source_ips: Vec<String>,
     /// A matching Deny wins over every Allow.
@@ -103,7 +104,7 @@ pub struct Delete {
     /// User:NAME.
     #[arg(short = 's', long = "subject", value_parser = subject)]
     subject: String,
-    /// With commas, as getAcl shows them [default: all].
+    /// Comma-separated, as getAcl shows them [default: all].
     #[arg(short = 'r', long = "resources", value_delimiter = ',')]
     resources: Vec<Pattern>,
 }

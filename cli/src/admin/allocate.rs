@@ -18,7 +18,7 @@ use crate::{
 pub struct Allocate {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
-    /// The consumers that would share the queues, with commas between them.
+    /// Consumers to allocate the queues to, comma-separated.
     #[arg(short = 'i', long = "ipList", value_delimiter = ',', required = true)]
     consumers: Vec<String>,
 }

@@ -18,7 +18,7 @@ pub struct Balance {
     /// Only this cluster.
     #[arg(short = 'c', long = "clusterName")]
     cluster: Option<String>,
-    /// Only says what it would do.
+    /// Shows the planned transfers, and changes nothing.
     #[arg(long = "dryRun")]
     dry_run: bool,
 }

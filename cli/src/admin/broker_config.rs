@@ -24,7 +24,7 @@ pub struct Get {
     /// Only this setting.
     #[arg(short = 'k', long = "key")]
     key: Option<String>,
-    /// Only what is not the default.
+    /// Only settings that differ from the default.
     #[arg(long = "changed")]
     changed: bool,
 }
@@ -102,13 +102,13 @@ async fn config(through: &Session, node: &Node) -> Result<GetConfigResponse> {
 pub struct Update {
     #[command(flatten)]
     of: Chosen,
-    /// One that getBrokerConfig shows as live.
+    /// A setting that getBrokerConfig shows as live.
     #[arg(short = 'k', long = "key")]
     key: String,
-    /// As in the configuration file.
+    /// New value, written as in the configuration file.
     #[arg(short = 'v', long = "value", required_unless_present = "own", conflicts_with = "own")]
     value: Option<String>,
-    /// Each node has the value again that it was started with.
+    /// Resets the setting to each node's startup value.
     #[arg(long = "own")]
     own: bool,
 }

@@ -26,11 +26,12 @@ pub struct DeleteTopic {
     /// Only in this cluster.
     #[arg(short = 'c', long = "clusterName", conflicts_with = "broker")]
     cluster: Option<String>,
-    /// On this broker alone: the topic must be closed there (updateTopic -b BROKER -w 0) and all its
+    /// Only on this broker: the topic must be closed there (updateTopic -b BROKER -w 0) and all its
     /// messages there consumed.
     #[arg(short = 'b', long = "brokerName")]
     broker: Option<BrokerName>,
-    /// With -b: also with messages left, which are lost, and also if the broker does not answer.
+    /// With -b: deletes even if unconsumed messages remain, which are lost, or if the broker does
+    /// not respond.
     #[arg(short = 'f', long = "force", requires = "broker")]
     force: bool,
     #[command(flatten)]
@@ -70,7 +71,7 @@ pub struct DeleteGroup {
     /// Only in this cluster.
     #[arg(short = 'c', long = "clusterName")]
     cluster: Option<String>,
-    /// Taken for compatibility: progress always goes with the group.
+    /// Accepted for compatibility: offsets are always deleted with the group.
     #[arg(short = 'r', long = "removeOffset", action = clap::ArgAction::Set)]
     _remove_offset: Option<bool>,
     #[command(flatten)]
@@ -90,13 +91,13 @@ impl DeleteGroup {
 #[derive(Debug, Args)]
 #[group(id = "of", required = true, multiple = false)]
 pub(super) struct Limited {
-    /// What is sent to this topic.
+    /// Limits sends to this topic.
     #[arg(short = 't', long = "topic", group = "of")]
     topic: Option<Topic>,
-    /// What is delivered to this consumer group.
+    /// Limits deliveries to this consumer group.
     #[arg(short = 'g', long = "groupName", group = "of")]
     consumers: Option<ConsumerGroup>,
-    /// What this client sends and what is delivered to it.
+    /// Limits sends from and deliveries to this client.
     #[arg(short = 'i', long = "clientId", group = "of")]
     client: Option<ClientId>,
 }
@@ -105,10 +106,10 @@ pub(super) struct Limited {
 pub struct UpdateQuota {
     #[command(flatten)]
     of: Limited,
-    /// Messages per second on each broker; 0 is without bound.
+    /// Messages per second on each broker; 0 is unlimited.
     #[arg(long = "messages", default_value_t = 0)]
     messages: u64,
-    /// Bytes of bodies per second on each broker; 0 is without bound.
+    /// Body bytes per second on each broker; 0 is unlimited.
     #[arg(long = "bytes", default_value_t = 0)]
     bytes: u64,
 }

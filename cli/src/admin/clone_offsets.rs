@@ -16,15 +16,15 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct Clone {
-    /// The group whose place is taken over.
+    /// Source consumer group.
     #[arg(short = 's', long = "srcGroup")]
     from: ConsumerGroup,
-    /// The group that is put there. It must exist (updateSubGroup).
+    /// Destination consumer group. It must exist (updateSubGroup).
     #[arg(short = 'd', long = "destGroup")]
     to: ConsumerGroup,
     #[arg(short = 't', long = "topic")]
     topic: Topic,
-    /// Taken for RocketMQ's sake.
+    /// Accepted for compatibility with RocketMQ.
     #[arg(short = 'o', long = "offline", num_args = 0..=1, default_missing_value = "true")]
     _offline: Option<bool>,
     #[command(flatten)]

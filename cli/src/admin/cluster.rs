@@ -20,7 +20,7 @@ pub struct List {
     /// Only this cluster.
     #[arg(short = 'c', long = "clusterName")]
     cluster: Option<String>,
-    /// Also what passes through each node.
+    /// Also shows each node's throughput.
     #[arg(short = 'm', long = "moreStats")]
     more: bool,
 }
@@ -177,7 +177,7 @@ pub struct Transfer {
     /// The broker's name.
     #[arg(short = 'b', long = "brokerName")]
     broker: BrokerName,
-    /// The node that is to lead; without it, the follower that has most of the log.
+    /// The new leader [default: the most up-to-date follower].
     #[arg(short = 'i', long = "nodeId", default_value_t = 0)]
     node_id: u64,
 }

@@ -14,16 +14,16 @@ use crate::output::Report;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Creates a topic or changes one. What is not given stays as it is.
+    /// Creates or updates a topic. Omitted settings are unchanged.
     #[command(name = "updateTopic")]
     UpdateTopic(topic::Update),
     /// Deletes a topic with its messages.
     #[command(name = "deleteTopic")]
     DeleteTopic(change::DeleteTopic),
-    /// Deletes a consumer group with its progress.
+    /// Deletes a consumer group with its offsets.
     #[command(name = "deleteSubGroup")]
     DeleteSubGroup(change::DeleteGroup),
-    /// Bounds what a topic, a consumer group or a client may pass in a second.
+    /// Sets the rate limit of a topic, a consumer group or a client.
     #[command(name = "updateQuota")]
     UpdateQuota(change::UpdateQuota),
     /// Lists the quotas.
@@ -32,145 +32,144 @@ pub enum Command {
     /// Lists the topics.
     #[command(name = "topicList")]
     TopicList,
-    /// Shows where each queue of a topic begins and ends.
+    /// Shows the minimum and maximum offset of each queue of a topic.
     #[command(name = "topicStatus")]
     TopicStatus(topic::Status),
-    /// Changes whether a topic may be read and written.
+    /// Changes a topic's read and write permission.
     #[command(name = "updateTopicPerm")]
     UpdateTopicPerm(topic::UpdatePermission),
-    /// Has a broker take no more messages: its topics go on at the other ones.
+    /// Removes a broker's write permission; its topics stay writable on the other brokers.
     #[command(name = "wipeWritePerm")]
     WipeWritePerm(write_permission::Wipe),
-    /// Has a broker take messages of its topics again.
+    /// Restores a broker's write permission.
     #[command(name = "addWritePerm")]
     AddWritePerm(write_permission::Add),
-    /// Shows the queues of a topic and where they are, as a client is told.
+    /// Shows a topic's route as clients get it: its queues and their brokers.
     #[command(name = "topicRoute")]
     TopicRoute(route::Route),
-    /// Sends a message, to try a topic out.
+    /// Sends a test message.
     #[command(name = "sendMessage")]
     SendMessage(send_message::Send),
     /// Reads messages of a topic without consuming them.
     #[command(name = "consumeMessage")]
     ConsumeMessage(consume_message::Consume),
-    /// Lists the brokers, their replicas and who leads.
+    /// Lists the brokers, their replicas and leaders.
     #[command(name = "clusterList")]
     ClusterList(cluster::List),
-    /// Creates a consumer group or changes one. What is not given stays as it is.
+    /// Creates or updates a consumer group. Omitted settings are unchanged.
     #[command(name = "updateSubGroup")]
     UpdateSubGroup(consumer_group::Update),
     /// Shows the settings of a consumer group.
     #[command(name = "getConsumerConfig")]
     GetConsumerConfig(consumer_group::Settings),
-    /// Shows how far consumer groups have come.
+    /// Shows the offsets and lag of consumer groups.
     #[command(name = "consumerProgress")]
     ConsumerProgress(consumer_group::Progress),
-    /// Puts the dead letters of a consumer group back into the queues that they come from.
+    /// Redrives a consumer group's dead letters to their original queues.
     #[command(name = "dlqRedrive")]
     DlqRedrive(dead_letters::Redrive),
-    /// Puts a consumer group where the topic was at a time, or at an offset.
+    /// Resets a consumer group's offsets to a time or an offset.
     #[command(name = "resetOffsetByTime")]
     ResetOffsetByTime(offsets::Reset),
-    /// Has a consumer group skip everything that it has not consumed.
+    /// Skips a consumer group's backlog.
     #[command(name = "skipAccumulatedMessage")]
     SkipAccumulatedMessage(offsets::Skip),
-    /// Shows a message and what became of it.
+    /// Shows a message by its id, with its consumption status.
     #[command(name = "queryMsgById", visible_aliases = ["queryMsgByUniqueKey", "queryMsgTraceById"])]
     QueryMsgById(messages::ById),
-    /// Lists the messages that have a key.
+    /// Finds messages by key.
     #[command(name = "queryMsgByKey")]
     QueryMsgByKey(messages::ByKey),
-    /// Shows the message at a place of a queue and what became of it.
+    /// Shows the message at a queue offset, with its consumption status.
     #[command(name = "queryMsgByOffset")]
     QueryMsgByOffset(messages::ByOffset),
     /// Lists the messages of a topic by time.
     #[command(name = "printMsg", visible_alias = "printMsgByQueue")]
     PrintMsg(messages::Print),
-    /// Lists a consumer group's connected consumers and what they subscribe to.
+    /// Lists a consumer group's connected consumers and their subscriptions.
     #[command(name = "consumerConnection")]
     ConsumerConnection(connections::Consumers),
     /// Lists the connected producers.
     #[command(name = "producerConnection")]
     ProducerConnection(connections::Producers),
-    /// Lists the delayed messages of a topic that wait for their time.
+    /// Lists the pending delayed messages of a topic.
     #[command(name = "timerList")]
     TimerList(timers::List),
-    /// Lists transactions that have not ended.
+    /// Lists unresolved transactions.
     #[command(name = "txList")]
     TxList(transaction::List),
-    /// Commits a transaction or rolls it back in place of its producer.
+    /// Commits or rolls back a transaction on behalf of its producer.
     #[command(name = "txResolve")]
     TxResolve(transaction::Resolve),
-    /// Asks the leader of a broker to hand over to another replica.
+    /// Transfers a broker's leadership to another replica.
     #[command(name = "transferLeader")]
     TransferLeader(cluster::Transfer),
-    /// Spreads leadership of the brokers evenly over the machines.
+    /// Balances the brokers' leaders across the machines.
     #[command(name = "balanceLeaders")]
     BalanceLeaders(balance::Balance),
-    /// Shows how far each replica of a broker has come, and who waits to be added.
+    /// Shows the replication progress of a broker's replicas, and nodes waiting to join.
     #[command(name = "raftStatus")]
     RaftStatus(raft_status::Status),
-    /// Adds a node that waits (broker --join) as a learner.
+    /// Adds a waiting node (broker --join) as a learner.
     #[command(name = "addLearner")]
     AddLearner(members::AddLearner),
-    /// Gives a learner that has caught up a vote.
+    /// Promotes a learner that has caught up to a voter.
     #[command(name = "promote")]
     Promote(members::Promote),
-    /// Takes a voter's vote; it goes on following.
+    /// Demotes a voter to a learner.
     #[command(name = "demote")]
     Demote(members::Demote),
-    /// Takes a node out of its broker for good.
+    /// Permanently removes a node from its broker group.
     #[command(name = "removePeer")]
     RemovePeer(members::Remove),
-    /// Puts another node in the place of one that is dead or to go.
+    /// Replaces a dead or retiring node with another.
     #[command(name = "replacePeer")]
     ReplacePeer(members::Replace),
-    /// Tells a broker's replicas the new address of one of them.
+    /// Changes the Raft address of a replica.
     #[command(name = "updatePeer")]
     UpdatePeer(members::Update),
-    /// Has a node hand leadership away and not lead, for maintenance.
+    /// Transfers leadership away from a node and keeps it from leading, for maintenance.
     #[command(name = "drain")]
     Drain(members::Drain),
-    /// Compares the replicas of each broker group: the digests of their states, and the checksums of
-    /// the segments on their disks.
+    /// Compares the replicas of each broker group by state digests and segment checksums.
     #[command(name = "verifyReplicas")]
     VerifyReplicas(replicas::Verify),
-    /// Copies a broker group into a directory while it runs.
+    /// Backs up a running broker group into a directory.
     Backup(backup::Backup),
-    /// Changes how much the nodes that are named with -n write to their logs, while they run.
+    /// Changes the log level of the nodes given with -n, at run time.
     #[command(name = "changeLogLevel")]
     ChangeLogLevel(log_level::Change),
-    /// Shows the runtime table of brokers: rates, totals, positions in the log.
+    /// Shows the runtime statistics of brokers: rates, totals and log positions.
     #[command(name = "brokerStatus")]
     BrokerStatus(stats::BrokerStatus),
-    /// Shows for each topic and consumer group what passes, and what is not consumed.
+    /// Shows the throughput and lag of each topic and consumer group.
     #[command(name = "statsAll")]
     StatsAll(stats::StatsAll),
-    /// Shows what each consumer group of a broker has not consumed.
+    /// Shows the lag of each consumer group on a broker.
     #[command(name = "brokerConsumeStats")]
     BrokerConsumeStats(stats::BrokerConsumeStats),
     /// Shows the settings of brokers, and where each value comes from.
     #[command(name = "getBrokerConfig")]
     GetBrokerConfig(broker_config::Get),
-    /// Changes a setting of brokers while they run, on all replicas.
+    /// Changes a broker setting at run time, on all replicas.
     #[command(name = "updateBrokerConfig")]
     UpdateBrokerConfig(broker_config::Update),
-    /// Shows the consumers of a group and what each of them holds.
+    /// Shows the consumers of a group, with their queues and in-flight messages.
     #[command(name = "consumerStatus")]
     ConsumerStatus(consumer_status::Status),
-    /// Lists deliveries that are not acknowledged.
+    /// Lists in-flight messages: delivered and not acknowledged.
     #[command(name = "popInflight")]
     PopInflight(in_flight::List),
-    /// Puts a consumer group where another one is.
+    /// Copies the offsets of one consumer group to another.
     #[command(name = "cloneGroupOffset")]
     CloneGroupOffset(clone_offsets::Clone),
-    /// Makes a snapshot of each replica of a broker now.
+    /// Creates a snapshot on each replica of a broker now.
     #[command(name = "snapshotNow")]
     SnapshotNow(snapshot::SnapshotNow),
-    /// Sends messages one after the other, and shows how long each takes.
+    /// Sends messages one at a time, and shows the latency of each.
     #[command(name = "checkMsgSendRT")]
     CheckMsgSendRt(send_time::Check),
-    /// Shows how pull consumers would share the queues of a topic.
+    /// Shows how the queues of a topic would be allocated to pull consumers.
     #[command(name = "allocateMQ")]
     AllocateMq(allocate::Allocate),
     /// Lists the clusters that a topic is in.
@@ -227,7 +226,7 @@ pub enum Command {
     /// Runs two NameServers and three brokers on this machine until Ctrl-C.
     #[command(name = "localCluster")]
     LocalCluster(local_cluster::LocalCluster),
-    /// Prints what a shell needs to complete commands and flags.
+    /// Prints a shell completion script.
     Completion(completion::Completion),
 }
 

@@ -27,16 +27,16 @@ const SHOWN: usize = 60;
 pub struct Consume {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
-    /// Reads as this group; it is not made, and stays where it is.
+    /// Reads as this group, without creating it or changing its offsets.
     #[arg(short = 'g', long = "consumerGroup", default_value = "TOOLS_CONSUMER")]
     group: ConsumerGroup,
     /// Only queues of this broker.
     #[arg(short = 'b', long = "brokerName")]
     broker: Option<String>,
-    /// Only this queue of it.
+    /// Only this queue of the broker.
     #[arg(short = 'i', long = "queueId", requires = "broker")]
     queue: Option<i32>,
-    /// From this offset of the queue on; else from its beginning.
+    /// Start offset in the queue [default: its first message].
     #[arg(short = 'o', long = "offset", requires = "queue")]
     offset: Option<i64>,
     /// Stored at this time or later: now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS
@@ -49,7 +49,7 @@ pub struct Consume {
     /// Tags, as in `a || b`.
     #[arg(long = "subExpression", default_value = "*")]
     expression: String,
-    /// How many messages at most.
+    /// Maximum number of messages.
     #[arg(short = 'c', long = "messageNumber", alias = "MessageNumber", default_value_t = 128,
           value_parser = clap::value_parser!(u32).range(1..=i64::from(MOST)))]
     most: u32,

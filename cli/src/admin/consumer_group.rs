@@ -38,10 +38,10 @@ pub struct Update {
     /// Whether the group consumes in order.
     #[arg(short = 'o', long = "consumeMessageOrderly", action = ArgAction::Set)]
     orderly: Option<bool>,
-    /// How often a message is tried again before it becomes a dead letter [default: 16].
+    /// Maximum retries before a message becomes a dead letter [default: 16].
     #[arg(short = 'r', long = "retryMaxTimes")]
     retries: Option<u32>,
-    /// When: {"type":"CUSTOMIZED","customizedRetryPolicy":{"next":[1000,5000]}} or
+    /// Retry delays: {"type":"CUSTOMIZED","customizedRetryPolicy":{"next":[1000,5000]}} or
     /// {"type":"EXPONENTIAL","exponentialRetryPolicy":{"initial":5000,"max":7200000,"multiplier":2}}
     #[arg(short = 'p', long = "groupRetryPolicy")]
     retry_policy: Option<String>,
@@ -133,7 +133,7 @@ impl Update {
 
 #[derive(Debug, Args)]
 pub struct Progress {
-    /// Without a group: a line for each.
+    /// Consumer group [default: one summary line for each].
     #[arg(short = 'g', long = "groupName")]
     group: Option<ConsumerGroup>,
     /// Only this topic.

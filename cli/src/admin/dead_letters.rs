@@ -10,10 +10,10 @@ use crate::{failure::Failure, output::Report};
 
 #[derive(Debug, Args)]
 pub struct Redrive {
-    /// Whose dead letters.
+    /// Consumer group whose dead letters are redriven.
     #[arg(short = 'g', long = "groupName")]
     group: ConsumerGroup,
-    /// In each broker group at most so many [default: all].
+    /// Maximum number of messages per broker group [default: all].
     #[arg(short = 'm', long = "maxCount", default_value_t = 0, hide_default_value = true)]
     max: u64,
     /// Delivers them to this group alone, not to every group that consumes their topics.

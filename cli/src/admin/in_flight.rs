@@ -21,10 +21,10 @@ const LIST: u32 = 64;
 pub struct List {
     #[arg(short = 'g', long = "groupName")]
     group: ConsumerGroup,
-    /// Only of this topic.
+    /// Only this topic.
     #[arg(short = 't', long = "topic")]
     topic: Option<Topic>,
-    /// So many of each broker at most.
+    /// Maximum number of messages per broker.
     #[arg(short = 'm', long = "maxNum", default_value_t = LIST)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     max: u32,

@@ -31,7 +31,7 @@ pub struct Init {
     /// Directory for the files. No file is overwritten.
     #[arg(long)]
     dir: PathBuf,
-    /// Every host name and IP address under which a node is dialled, with commas.
+    /// All host names and IP addresses by which nodes are reached, comma-separated.
     #[arg(long, required = true, value_delimiter = ',', value_parser = certificates::host)]
     hosts: Vec<String>,
     #[command(flatten)]
@@ -93,7 +93,7 @@ pub struct Issue {
     /// Writes NAME.pem and NAME.key there. No file is overwritten.
     #[arg(long, value_parser = file_stem)]
     name: String,
-    /// For a node: every host name and IP address under which it is dialled, with commas.
+    /// For a node: all host names and IP addresses by which it is reached, comma-separated.
     #[arg(long, value_delimiter = ',', value_parser = certificates::host)]
     #[arg(required_unless_present = "client", conflicts_with = "client")]
     hosts: Vec<String>,

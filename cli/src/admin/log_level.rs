@@ -10,7 +10,7 @@ use serde_json::json;
 use super::operator::Operator;
 use crate::{connect, output::Report};
 
-/// How much is written.
+/// A log level.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Level {
     Error,
@@ -34,7 +34,7 @@ impl Level {
 
 #[derive(Debug, Args)]
 pub struct Change {
-    /// Until it is changed again or the node is started again.
+    /// Applies until it is changed again or the node restarts.
     #[arg(short = 'l', long = "level")]
     level: Level,
 }

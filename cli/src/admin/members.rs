@@ -34,14 +34,14 @@ pub(super) struct Group {
 
 #[derive(Debug, Args)]
 pub(super) struct Patience {
-    /// Seconds that a replica may take to catch up.
+    /// Seconds to wait for a replica to catch up.
     #[arg(long = "timeout", default_value_t = 3600)]
     timeout: u64,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Consent {
-    /// Does not ask.
+    /// Skips the confirmation.
     #[arg(short = 'y', long = "yes")]
     yes: bool,
 }
@@ -71,10 +71,10 @@ impl Consent {
 pub struct AddLearner {
     #[command(flatten)]
     group: Group,
-    /// The new node, which was started with --join and waits.
+    /// The new node, started with --join and waiting to be added.
     #[arg(short = 'i', long = "nodeId")]
     node_id: u64,
-    /// Where its peers reach it; without it, where it said that it waits.
+    /// Its Raft address [default: the address that it advertised].
     #[arg(short = 'r', long = "raftAddress", default_value = "")]
     raft_address: String,
     /// Returns once it has caught up.
@@ -132,7 +132,7 @@ impl Promote {
 struct Loss {
     #[command(flatten)]
     group: Group,
-    /// A member, dead or alive. If it leads, it hands over first.
+    /// A member, dead or alive. If it is the leader, it transfers leadership first.
     #[arg(short = 'i', long = "nodeId")]
     node_id: u64,
     #[command(flatten)]
@@ -190,10 +190,10 @@ impl Remove {
 pub struct Replace {
     #[command(flatten)]
     group: Group,
-    /// The node that is to go, mostly a dead one.
+    /// The node to remove, usually a dead one.
     #[arg(short = 'i', long = "nodeId")]
     node_id: u64,
-    /// The node that takes its place: started with --join and waiting, or a learner.
+    /// Its replacement: a node started with --join and waiting, or a learner.
     #[arg(long = "with")]
     with: u64,
     #[command(flatten)]
@@ -229,10 +229,10 @@ impl Replace {
 pub struct Update {
     #[command(flatten)]
     group: Group,
-    /// A member that runs at its new address already, with its data.
+    /// A member that is already running at its new address, with its data.
     #[arg(short = 'i', long = "nodeId")]
     node_id: u64,
-    /// Where its peers reach it from now on.
+    /// Its new Raft address.
     #[arg(short = 'r', long = "raftAddress")]
     raft_address: String,
 }
@@ -252,10 +252,10 @@ impl Update {
 pub struct Drain {
     #[command(flatten)]
     group: Group,
-    /// The node that is to hand leadership away and not to lead, until it is started again.
+    /// The node to drain. It transfers leadership and does not lead until it restarts.
     #[arg(short = 'i', long = "nodeId")]
     node_id: u64,
-    /// It may lead again.
+    /// Ends the drain, so that the node may lead again.
     #[arg(long = "off")]
     off: bool,
 }

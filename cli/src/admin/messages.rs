@@ -52,8 +52,8 @@ const FACTS: [&str; 16] = [
 /// Which replica answers.
 #[derive(Debug, Args)]
 struct Replica {
-    /// The broker that -n names answers for its group, as far as it has come, though it may not
-    /// lead.
+    /// Reads the applied state of the broker at -n, even if it is not the leader; the result may be
+    /// stale.
     #[arg(long = "applied")]
     applied: bool,
 }
@@ -66,10 +66,10 @@ impl Replica {
 
 #[derive(Debug, Args)]
 pub struct ById {
-    /// Only in this topic; without it, all topics are searched.
+    /// Only in this topic [default: all topics].
     #[arg(short = 't', long = "topic", alias = "traceTopic")]
     topic: Option<Topic>,
-    /// The id that the producer was told.
+    /// The message id that the producer received.
     #[arg(short = 'i', long = "msgId")]
     id: String,
     #[command(flatten)]
@@ -152,7 +152,7 @@ struct Span {
     /// Stored before this time.
     #[arg(short = 'e', long = "endTimestamp")]
     end: Option<When>,
-    /// So many messages at most.
+    /// Maximum number of messages.
     #[arg(short = 'm', long = "maxNum", default_value_t = LIST)]
     max: u32,
     #[command(flatten)]
@@ -196,10 +196,10 @@ impl ByKey {
 pub struct Print {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
-    /// Only of this broker.
+    /// Only this broker.
     #[arg(short = 'a', long = "brokerName")]
     broker: Option<BrokerName>,
-    /// Only of this queue.
+    /// Only this queue.
     #[arg(short = 'i', long = "queueId", requires = "broker")]
     queue: Option<u32>,
     #[command(flatten)]

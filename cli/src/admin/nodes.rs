@@ -10,7 +10,7 @@ use crate::failure::Failure;
 /// Without either: every broker.
 #[derive(Debug, Default, Args)]
 pub(super) struct Chosen {
-    /// This broker, by its name or by HOST:PORT of one of its nodes; several with commas.
+    /// Broker name, or HOST:PORT of one of its nodes; comma-separated for several.
     #[arg(short = 'b', long = "brokerAddr", alias = "brokerName", conflicts_with = "cluster")]
     broker: Option<String>,
     /// All brokers of this cluster.

@@ -33,7 +33,8 @@ pub struct Reset {
     /// To this offset instead of a time.
     #[arg(short = 'o', long = "offset", requires = "queue", conflicts_with = "timestamp")]
     offset: Option<u64>,
-    /// Taken for RocketMQ's sake: a reset goes ahead as well as back. It does not ask.
+    /// Accepted for compatibility with RocketMQ: offsets always move forward as well as back. Skips
+    /// the confirmation.
     #[arg(short = 'f', long = "force", num_args = 0..=1, default_missing_value = "true")]
     force: Option<bool>,
     #[command(flatten)]
@@ -88,7 +89,7 @@ pub struct Skip {
     group: ConsumerGroup,
     #[arg(short = 't', long = "topic")]
     topic: Topic,
-    /// Does not ask.
+    /// Skips the confirmation.
     #[arg(short = 'f', long = "force", num_args = 0..=1, default_missing_value = "true")]
     force: Option<bool>,
     #[command(flatten)]

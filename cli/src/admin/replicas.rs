@@ -26,7 +26,7 @@ pub struct Verify {
     /// Only this broker group.
     #[arg(short = 'b', long = "brokerName")]
     broker_name: Option<String>,
-    /// Compare the states and leave the segments on the disks unread.
+    /// Compares only the state digests, without reading the segments.
     #[arg(long = "digestOnly")]
     digest_only: bool,
 }

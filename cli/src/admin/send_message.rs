@@ -20,22 +20,22 @@ pub struct Send {
     /// The body, as text.
     #[arg(short = 'p', long = "body")]
     body: String,
-    /// Keys to look it up by, with blanks between them.
+    /// Message keys for queries, separated by spaces.
     #[arg(short = 'k', long = "key")]
     keys: Option<String>,
-    /// Its tag.
+    /// Message tag.
     #[arg(short = 'c', long = "tag", alias = "tags")]
     tag: Option<String>,
-    /// NAME=VALUE; may be given several times.
+    /// User property, as NAME=VALUE; may be repeated.
     #[arg(long = "property", value_parser = property)]
     properties: Vec<(String, String)>,
-    /// Makes it an ordered message.
+    /// Message group; makes it an ordered message.
     #[arg(long = "messageGroup", conflicts_with_all = ["delay_ms", "delay_level"])]
     message_group: Option<MessageGroup>,
-    /// Delivers it so many milliseconds later.
+    /// Delivery delay in milliseconds.
     #[arg(long = "delayMs", conflicts_with = "delay_level")]
     delay_ms: Option<u64>,
-    /// Delivers it later, by one of the 18 levels: 1 is 1 s, 18 is 2 h.
+    /// Delay level, 1 to 18: 1 is 1 s, 18 is 2 h.
     #[arg(long = "delayLevel", value_parser = clap::value_parser!(u8).range(1..=18))]
     delay_level: Option<u8>,
 }

@@ -13,14 +13,14 @@ use crate::output::{Report, Rows};
 
 #[derive(Debug, Args)]
 pub struct Check {
-    /// Gets the messages, which stay there.
+    /// Topic to send to; the messages stay in it.
     #[arg(short = 't', long = "topic")]
     topic: Topic,
-    /// So many, one after the other.
+    /// Number of messages, sent one at a time.
     #[arg(short = 'a', long = "amount", default_value_t = 100)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=100_000))]
     amount: u64,
-    /// Bytes of each body.
+    /// Body size in bytes.
     #[arg(short = 's', long = "size", default_value_t = 128)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=4_194_304))]
     size: u64,

@@ -136,8 +136,7 @@ pub struct StatsAll {
     /// Only this topic.
     #[arg(short = 't', long = "topic")]
     topic: Option<Topic>,
-    /// Only topics to which something was sent, or of which something was delivered, in the last
-    /// minute.
+    /// Only topics with sends or deliveries in the last minute.
     #[arg(short = 'a', long = "activeTopic")]
     active: bool,
 }
@@ -257,7 +256,7 @@ async fn lags(session: &Session) -> Result<BTreeMap<(String, String), u64>> {
 pub struct BrokerConsumeStats {
     #[command(flatten)]
     of: Chosen,
-    /// Only queues of which so many messages or more are not consumed.
+    /// Only queues with at least this lag.
     #[arg(short = 'l', long = "level", default_value_t = 0)]
     level: u64,
 }

@@ -29,7 +29,7 @@ pub struct List {
     /// Due before this time.
     #[arg(short = 'e', long = "endTimestamp")]
     end: Option<When>,
-    /// So many messages at most.
+    /// Maximum number of messages.
     #[arg(short = 'm', long = "maxNum", default_value_t = LIST, value_parser = clap::value_parser!(u32).range(1..))]
     max: u32,
 }

@@ -28,31 +28,31 @@ pub struct Update {
     /// On all brokers of this cluster.
     #[arg(short = 'c', long = "clusterName", conflicts_with = "broker")]
     cluster: Option<String>,
-    /// On these brokers only: names, or the address of one of a broker's replicas; `,` between.
+    /// Only on these brokers, comma-separated: names, or the address of one of a broker's replicas.
     #[arg(short = 'b', long = "brokerAddr")]
     broker: Option<String>,
-    /// Queues to read on each broker [default for a new topic: 8].
+    /// Read queues on each broker [default for a new topic: 8].
     #[arg(short = 'r', long = "readQueueNums")]
     read_queues: Option<u32>,
-    /// Queues to write on each broker; the same number, or 0: then the brokers named take no more
-    /// messages of the topic, and those that they have are still read. See deleteTopic -b.
+    /// Write queues on each broker: equal to the read queues, or 0 to close the topic for sends on
+    /// the named brokers, whose messages stay readable. See deleteTopic -b.
     #[arg(short = 'w', long = "writeQueueNums")]
     write_queues: Option<u32>,
     /// 2: write, 4: read, 6: both [default for a new topic: 6].
     #[arg(short = 'p', long = "perm")]
     permission: Option<u8>,
-    /// +message.type=NORMAL|FIFO|DELAY|TRANSACTION|MIXED [default for a new topic: NORMAL] and
-    /// +reserve.time=HOURS, how long messages are kept; `,` between. -NAME takes one back.
+    /// Comma-separated: +message.type=NORMAL|FIFO|DELAY|TRANSACTION|MIXED [default for a new topic:
+    /// NORMAL] and +reserve.time=HOURS, the retention time. -NAME removes an attribute.
     #[arg(short = 'a', long = "attributes", allow_hyphen_values = true)]
     attributes: Option<String>,
     /// true: a new topic is a FIFO topic, unless -a gives its type.
     #[arg(short = 'o', long = "order", num_args = 0..=1, default_missing_value = "true", value_parser = clap::builder::BoolishValueParser::new())]
     ordered: Option<bool>,
-    /// How long messages are kept, in milliseconds, or `forever`; 0 leaves it to the brokers
-    /// [default for a new topic: 0].
+    /// Retention time in milliseconds, or `forever`; 0 uses the brokers' setting [default for a new
+    /// topic: 0].
     #[arg(long = "retentionMs", value_parser = retention_ms)]
     retention_ms: Option<u64>,
-    /// How many bytes of messages are kept on each broker; 0 is without bound [default for a new topic: 0].
+    /// Retention size in bytes on each broker; 0 is unlimited [default for a new topic: 0].
     #[arg(long = "retentionBytes")]
     retention_bytes: Option<u64>,
 }

@@ -19,7 +19,7 @@ pub struct List {
     /// Only transactions of this topic.
     #[arg(short = 't', long = "topic")]
     topic: Option<Topic>,
-    /// Only those that were given up and wait for txResolve.
+    /// Only parked transactions, which wait for txResolve.
     #[arg(long)]
     parked: bool,
     /// Only those after this transaction of the same broker.
@@ -81,7 +81,7 @@ fn as_json(one: &Transaction) -> Value {
 
 #[derive(Debug, Args)]
 pub struct Resolve {
-    /// The transaction, as txList names it.
+    /// Transaction id, as txList shows it.
     #[arg(short = 'i', long = "transactionId")]
     id: String,
     /// Deliver the message.

@@ -13,7 +13,7 @@ use crate::{failure::Failure, output::Report};
 
 #[derive(Debug, Args)]
 pub struct Wipe {
-    /// The broker's name. What it has is still delivered.
+    /// The broker's name. Its stored messages are still delivered.
     #[arg(short = 'b', long = "brokerName")]
     broker: String,
     #[command(flatten)]

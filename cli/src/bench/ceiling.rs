@@ -14,10 +14,10 @@ const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Args)]
 pub struct CeilingArgs {
-    /// Also send the same load to an echo, which stores nothing, and print the ratio.
+    /// Also send the same load to an echo server, which stores nothing, and print the ratio.
     #[arg(long)]
     pub ceiling: bool,
-    /// The address of an echo that runs already (`mqbench echo`), instead of starting one.
+    /// Address of a running echo server (`mqbench echo`), instead of starting one.
     #[arg(long, value_name = "HOST:PORT")]
     pub ceiling_at: Option<String>,
 }

@@ -31,23 +31,23 @@ const BACKOFF: Duration = Duration::from_millis(50);
 pub struct ConsumeArgs {
     #[arg(short = 'g', long, default_value = "mqbench")]
     pub group: ConsumerGroup,
-    /// ReceiveMessages under way at once.
+    /// Concurrent ReceiveMessage calls.
     #[arg(long, default_value_t = 16)]
     pub receivers: usize,
-    /// Messages that one ReceiveMessage asks for.
+    /// Messages per ReceiveMessage call.
     #[arg(long, default_value_t = limits::RECEIVE_BATCH)]
     pub receive_batch: usize,
-    /// An AckMessage for each message, or one for all that came together.
+    /// One AckMessage call per message, or one per received batch.
     #[arg(long, default_value = "each")]
     pub ack: Ack,
-    /// How long a message is kept from others.
+    /// Invisible duration of received messages.
     #[arg(long, value_parser = units::duration, default_value = "30s")]
     pub invisible: Duration,
-    /// How long an empty poll waits.
+    /// Long polling timeout.
     #[arg(long, value_parser = units::duration, default_value = "5s")]
     pub long_poll: Duration,
-    /// After sending has ended: how long to wait for what has not arrived. Longer than --invisible,
-    /// because a message whose delivery got lost on the way comes again only after that.
+    /// How long to wait for missing messages after sending ends. Make it longer than --invisible,
+    /// because a lost delivery is repeated only after that.
     #[arg(long, value_parser = units::duration, default_value = "60s")]
     pub drain: Duration,
 }

@@ -8,7 +8,7 @@ use crate::connect::Connector;
 
 #[derive(Clone, Debug, Args)]
 pub struct HopArgs {
-    /// The leader's client address. Found out where there is one broker.
+    /// The leader's client address. Discovered if there is only one broker group.
     #[arg(long, requires = "access_point", value_name = "HOST:PORT")]
     pub leader: Option<String>,
     /// A node that forwards to it: a NameServer, or another replica.

@@ -19,47 +19,46 @@ pub struct LoadArgs {
     pub endpoint: String,
     #[arg(short = 't', long, default_value = "mqbench")]
     pub topic: Topic,
-    /// Creates the topic first, with so many queues on each broker, if it is not there.
+    /// Creates the topic if it does not exist, with this many queues on each broker.
     #[arg(long, value_name = "QUEUES")]
     pub create_topic: Option<NonZeroU32>,
-    /// Bytes of each body.
+    /// Body size in bytes.
     #[arg(long, value_parser = units::size, default_value = "1KiB")]
     pub size: usize,
-    /// Messages in each SendMessage.
+    /// Messages per SendMessage call.
     #[arg(long, default_value_t = 1)]
     pub batch: usize,
-    /// Send through one produce stream for each connection, not with a call for each SendMessage.
-    /// Only RaftMQ has them.
+    /// Send over one produce stream per connection instead of unary SendMessage calls. RaftMQ only.
     #[arg(long)]
     pub streamed: bool,
-    /// SendMessages under way at once.
+    /// Concurrent SendMessage calls.
     #[arg(long, default_value_t = 256)]
     pub in_flight: usize,
-    /// Connections that they share: so many producers.
+    /// Connections that the calls share, one per producer.
     #[arg(long, default_value_t = 4)]
     pub connections: usize,
-    /// Open loop: so many messages a second, whether the answers come or not, with latency counted
-    /// from the time when a send was due. Without it a send follows each answer.
+    /// Open loop: messages per second regardless of responses, with latency measured from each
+    /// send's scheduled time. Without it, each response triggers the next send.
     #[arg(long, value_name = "PER_SECOND")]
     pub rate: Option<NonZeroU64>,
-    /// Load that is not counted, before that which is.
+    /// Warm-up time before the measurement.
     #[arg(long, value_parser = units::duration, default_value = "2s")]
     pub warm_up: Duration,
     #[arg(long, value_parser = units::duration, default_value = "10s")]
     pub duration: Duration,
-    /// No request waits longer for its answer.
+    /// Request timeout.
     #[arg(long, value_parser = units::duration, default_value = "10s")]
     pub timeout: Duration,
     /// Give each message a tag.
     #[arg(long)]
     pub tag: Option<String>,
-    /// Give each message a key of its own, as searchable messages have.
+    /// Give each message a unique key, which the broker indexes.
     #[arg(long)]
     pub keys: bool,
-    /// Replicas of a message, where the cluster does not tell.
+    /// Number of replicas, if the cluster does not report it.
     #[arg(long)]
     pub replicas: Option<u32>,
-    /// How the brokers store, where the cluster does not tell.
+    /// The brokers' flush mode, if the cluster does not report it.
     #[arg(long)]
     pub flush: Option<Flush>,
     /// Where to measure fdatasync: a directory on the brokers' disk.
@@ -67,7 +66,7 @@ pub struct LoadArgs {
     pub disk: std::path::PathBuf,
 }
 
-/// When a broker counts a write as stored.
+/// A broker's flush mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Flush {

@@ -34,7 +34,7 @@ pub struct RoundTripArgs {
     /// Messages to send.
     #[arg(long, default_value_t = 200)]
     pub samples: u64,
-    /// Rest after each arrival, so that the cluster is idle.
+    /// Pause after each arrival, so that the cluster is idle.
     #[arg(long, value_parser = units::duration, default_value = "20ms")]
     pub pause: Duration,
 }

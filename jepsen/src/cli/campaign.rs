@@ -41,22 +41,22 @@ const DISKS_MIB: u64 = 4_096;
 /// What runs of a campaign share.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Campaign {
-    /// Decides the seeds of all runs. Chosen and told if absent.
+    /// Seed from which all runs' seeds are derived; chosen and printed if absent.
     #[arg(long)]
     seed: Option<u64>,
-    /// Directory of `broker` and `namesrv`; that of this program unless given.
+    /// Directory of `broker` and `namesrv` [default: that of this binary].
     #[arg(long)]
     pub bin: Option<PathBuf>,
-    /// Directory of an earlier release: nodes begin with it where `upgrade` is among the faults.
+    /// Directory of an earlier release, on which nodes start if `upgrade` is among the faults.
     #[arg(long)]
     pub prev_bin: Option<PathBuf>,
-    /// Where runs are kept.
+    /// Directory for the results of runs.
     #[arg(long, default_value = "store")]
     pub store: PathBuf,
-    /// Where disks of nodes are made.
+    /// Directory for the nodes' disks.
     #[arg(long, default_value = "/dev/shm")]
     pub disks: PathBuf,
-    /// Requests per second that clients aim at; as many as fit the command if absent.
+    /// Target request rate per second [default: chosen for the command].
     #[arg(long)]
     rate: Option<u64>,
 }
@@ -124,16 +124,16 @@ pub(super) struct Matrix {
         default_value = "queue,log,offset,fifo,txn,delay,rebalance,idem,broadcast,meta"
     )]
     workload: Vec<String>,
-    /// What breaks; each package or class has runs of its own. All packages unless given.
+    /// Faults to inject; each package or class gets its own runs [default: all packages].
     #[arg(long, short, value_delimiter = ',')]
     nemesis: Vec<String>,
-    /// Runs of each pair, each with a seed of its own.
+    /// Runs per pair of workload and fault, each with its own seed.
     #[arg(long, default_value_t = 1)]
     count: u32,
-    /// Seconds of work under faults, of each run.
+    /// Seconds of workload under faults, per run.
     #[arg(long, default_value_t = 20)]
     time: u64,
-    /// With five, nodes are also cut into rings and halves with a bridge.
+    /// Replicas. With five, ring and bridge partitions are injected too.
     #[arg(long, default_value_t = 3)]
     nodes: u8,
 }

@@ -12,25 +12,25 @@ use crate::selftest::{self, CASES, Case, FAST, Place, SIMULATED, Simulated};
 /// Which bugs, and where.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Selftest {
-    /// Bugs and positive controls by their names, B07 or PC1; all unless given.
+    /// Bugs and positive controls by name, such as B07 or PC1 [default: all].
     names: Vec<String>,
     /// Only the fast ones.
     #[arg(long, conflicts_with = "names")]
     fast: bool,
-    /// Seeds that are tried until a bug is found.
+    /// Maximum number of seeds to try per bug.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 2, 3])]
     seeds: Vec<u64>,
-    /// Runs at a time.
+    /// Parallel runs.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=2))]
     jobs: u8,
-    /// Directory of `broker` and `namesrv`; that of this program unless given. Release builds have
-    /// no bugs to offer.
+    /// Directory of `broker` and `namesrv` [default: that of this binary]. Release builds have no
+    /// injectable bugs.
     #[arg(long)]
     bin: Option<PathBuf>,
-    /// Where runs are kept.
+    /// Directory for the results of runs.
     #[arg(long, default_value = "store/selftest")]
     store: PathBuf,
-    /// Where disks of nodes are made.
+    /// Directory for the nodes' disks.
     #[arg(long, default_value = "/dev/shm")]
     disks: PathBuf,
     /// Prints the results as JSON.

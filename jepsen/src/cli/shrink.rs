@@ -27,14 +27,14 @@ const ATTEMPTS: &str = "shrink";
 pub(super) struct Shrink {
     /// The directory of an invalid run.
     dir: PathBuf,
-    /// Runs of each smaller schedule at most: threads and disks keep their own time, so that a
-    /// fault does not show each time.
+    /// Maximum runs of each smaller schedule: thread and disk timing varies, so a failure does not
+    /// reproduce every time.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     repeats: u32,
-    /// How many of them have to go wrong in the same way.
+    /// How many of them must fail in the same way.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     shows: u32,
-    /// Minutes after which the best so far is taken.
+    /// Time limit in minutes, after which the smallest schedule so far is used.
     #[arg(long, default_value_t = 30)]
     time: u64,
 }

@@ -24,22 +24,22 @@ pub(super) struct Simulation {
     /// One seed.
     #[arg(long, required_unless_present = "seeds", conflicts_with = "seeds")]
     seed: Option<u64>,
-    /// Several: FROM..TO, without TO.
+    /// A range of seeds: FROM..TO, excluding TO.
     #[arg(long, value_name = "FROM..TO")]
     seeds: Option<Seeds>,
-    /// Seeds at a time.
+    /// Seeds to run in parallel.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=64))]
     jobs: u8,
     /// Simulated seconds with faults.
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..=3600))]
     time: u64,
-    /// Runs each seed twice, and wants the same to happen, line by line.
+    /// Runs each seed twice, and requires identical journals.
     #[arg(long)]
     meta: bool,
-    /// A bug that is sown first, by its name. Release builds have none to offer.
+    /// Name of a bug to inject. Release builds have none.
     #[arg(long)]
     bug: Option<String>,
-    /// Where to write what happened; of several seeds, that of the last to end.
+    /// File for the event journal; with several seeds, that of the last to finish.
     #[arg(long, value_name = "FILE")]
     journal: Option<PathBuf>,
 }

@@ -5,21 +5,21 @@ use serde::{Deserialize, Serialize};
 
 use super::Need;
 
-/// Whom a fault hits.
+/// The target of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Target {
-    /// Whoever leads when it begins.
+    /// The leader at the start of the fault.
     Leader,
-    /// One that does not lead.
+    /// A follower.
     Follower,
-    /// Any one.
+    /// Any one node.
     One,
-    /// Just so many, by chance, that the others are no majority.
+    /// Just enough random nodes that the others are not a majority.
     Majority,
-    /// Everybody.
+    /// All nodes.
     All,
-    /// The cluster as such, and nobody in particular.
+    /// The cluster as a whole, no particular node.
     Cluster,
     /// A NameServer.
     NameServer,

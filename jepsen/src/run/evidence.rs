@@ -11,7 +11,7 @@ use crate::net::command;
 /// Which runs keep the disks of their nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Keep {
-    /// Those in which something is wrong.
+    /// Runs that failed.
     Fail,
     Always,
     Never,

@@ -16,7 +16,7 @@ use crate::nemesis::{Class, SCENARIO, Scenario, Schedule, Target};
 pub enum Protocol {
     #[default]
     Grpc,
-    /// That of classic clients; for the workloads log, offset, fifo and txn.
+    /// The protocol of classic clients; for the workloads log, offset, fifo and txn.
     Remoting,
 }
 
@@ -26,78 +26,78 @@ const OVER_REMOTING: [Workload; 4] =
 /// A run against a real cluster.
 #[derive(Debug, Clone, Args)]
 pub struct Options {
-    /// What clients do: queue, log, offset, fifo, txn, delay, rebalance, idem, broadcast, meta, acl,
-    /// or several of them: log+offset.
+    /// Client workload: queue, log, offset, fifo, txn, delay, rebalance, idem, broadcast, meta,
+    /// acl, or a combination such as log+offset.
     #[arg(long, short, default_value = "log")]
     pub workload: String,
     /// The protocol that clients speak.
     #[arg(long, value_enum, default_value = "grpc")]
     pub protocol: Protocol,
-    /// What breaks: classes or packages of `jepsen nemeses`, separated by commas; `none`, `all`;
-    /// or scenarios, `scenario:NAME`, which are played one after the other.
+    /// Faults to inject: classes or packages of `jepsen nemeses`, comma-separated; `none`, `all`;
+    /// or scenarios, `scenario:NAME`, which run in sequence.
     #[arg(long, short, default_value = "kill")]
     pub nemesis: String,
-    /// Whom faults hit, where they may hit several: leader or follower, for example.
+    /// Targets of faults that allow a choice, such as leader or follower.
     #[arg(long, value_enum, value_delimiter = ',', conflicts_with = "schedule")]
     pub targets: Vec<Target>,
-    /// Seconds of work under faults.
+    /// Seconds of workload under faults.
     #[arg(long, default_value_t = 30)]
     pub time: u64,
-    /// Requests per second that clients aim at.
+    /// Target request rate per second.
     #[arg(long, default_value_t = 1_000)]
     pub rate: u64,
-    /// How many times over there are clients, each of which has one request under way at most; as
-    /// the rate needs it unless given.
+    /// Multiplier for the number of clients, each with at most one request in flight [default: as
+    /// the rate requires].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=i64::from(CROWDS)))]
     pub crowds: Option<u32>,
     /// Replicas of the broker group.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     pub nodes: u8,
-    /// Decides what clients ask and what breaks when. Chosen and told if absent.
+    /// Seed for the clients' requests and the fault schedule; chosen and printed if absent.
     #[arg(long)]
     pub seed: Option<u64>,
     /// Seconds between the end of a fault and the next, on average.
     #[arg(long, default_value_t = 1.0)]
     pub nemesis_interval: f64,
-    /// Faults at a time, where a majority stays whole.
+    /// Concurrent faults, as long as a majority stays intact.
     #[arg(long, default_value_t = 1)]
     pub lanes: u64,
-    /// Damage hits any node, also while others are not whole again. The cluster may then stop for good;
-    /// what it says is judged all the same.
+    /// Corrupts any node, even before others are repaired. The cluster may then stop permanently;
+    /// its responses are still checked.
     #[arg(long)]
     pub beyond_model: bool,
-    /// The schedule of an earlier run: these faults, whatever the seed says.
+    /// Replays the fault schedule of an earlier run, regardless of the seed.
     #[arg(long)]
     pub schedule: Option<PathBuf>,
-    /// Directory of `broker` and `namesrv`; that of this program unless given.
+    /// Directory of `broker` and `namesrv` [default: that of this binary].
     #[arg(long)]
     pub bin: Option<PathBuf>,
-    /// Directory of the programs that nodes begin with; `upgrade` takes them to those of --bin.
+    /// Directory of the binaries that nodes start on; `upgrade` moves them to those of --bin.
     #[arg(long)]
     pub prev_bin: Option<PathBuf>,
-    /// Where runs are kept.
+    /// Directory for the results of runs.
     #[arg(long, default_value = "store")]
     pub store: PathBuf,
-    /// Where disks of nodes are made; memory unless given.
+    /// Directory for the nodes' disks [default: in memory].
     #[arg(long, default_value = "/dev/shm")]
     pub disks: PathBuf,
     /// Which runs keep the disks of their nodes: `nodes/disks.tar.gz`.
     #[arg(long, value_enum, default_value = "fail")]
     pub keep: Keep,
-    /// Small files, so that the log rolls and purges all the time.
+    /// Small segments, so that the log rolls and purges constantly.
     #[arg(long, value_parser = ["tight", "prod"], default_value = "tight")]
     pub profile: String,
-    /// Further keys of the brokers' configuration: KEY=VALUE.
+    /// Additional broker settings: KEY=VALUE.
     #[arg(long)]
     pub set: Vec<String>,
-    /// Seconds for the last reads after the faults.
+    /// Time limit in seconds for the final reads after the faults.
     #[arg(long, default_value_t = 60)]
     pub final_time_limit: u64,
-    /// Seconds after which the whole run is given up.
+    /// Time limit in seconds for the whole run.
     #[arg(long, default_value_t = 0)]
     pub time_limit: u64,
-    /// How much has to have happened: WHAT=COUNT, of leader-changes, lost-bytes, or whatever else the
-    /// results count.
+    /// Minimum coverage: WHAT=COUNT, for leader-changes, lost-bytes, or any other counter of the
+    /// results.
     #[arg(long)]
     pub want: Vec<String>,
 }

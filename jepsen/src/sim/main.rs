@@ -50,13 +50,13 @@ pub(crate) struct Args {
     /// Simulated seconds with faults.
     #[arg(long, default_value_t = 15)]
     pub(crate) time: u64,
-    /// A bug that is sown first.
+    /// Name of a bug to inject.
     #[arg(long)]
     pub(crate) bug: Option<Bug>,
     /// An empty directory for identities and snapshots.
     #[arg(long)]
     pub(crate) dir: PathBuf,
-    /// Where to write everything that happened.
+    /// File for the event journal.
     #[arg(long)]
     pub(crate) journal: Option<PathBuf>,
 }

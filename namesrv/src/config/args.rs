@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
-/// A NameServer: knows which broker leads what, and is an access point for every client.
-/// It keeps everything in memory; any number of them may run, and any of them may die.
+/// A NameServer: tracks broker leaders and topic routes, and is an access point for every client.
+/// It is stateless: any number may run, and any of them may fail.
 #[derive(Debug, Clone, Default, Parser)]
 #[command(name = "namesrv", version, about, max_term_width = 100)]
 pub struct Args {
-    /// Where brokers and clients connect: plaintext and TLS on one port. Several times for several
-    /// networks, in the order in which brokers have them.
+    /// Address to listen on for brokers and clients, plaintext and TLS on one port. Repeat it for
+    /// several networks, in the same order as on the brokers.
     #[arg(long, value_name = "HOST:PORT")]
     pub listen: Vec<String>,
     /// HTTP address for /metrics, /health, /ready, /status and /rocketmq/nsaddr.
@@ -25,7 +25,7 @@ pub struct Args {
     /// Any setting by its key, for example --set route.mode=direct
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Print every setting with its value and its meaning, and exit.
+    /// Print every setting with its value and description, and exit.
     #[arg(long, short = 'p')]
     pub print_config: bool,
 }

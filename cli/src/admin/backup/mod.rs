@@ -29,17 +29,17 @@ pub struct Backup {
     /// The broker group.
     #[arg(short = 'b', long = "brokerName", alias = "broker-name")]
     broker: BrokerName,
-    /// The directory that keeps the backup. What it holds of an earlier one is not sent again.
+    /// Backup directory. Files of an earlier backup in it are not transferred again.
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
-    /// The replica that is copied; without it one that does not lead.
+    /// Replica to back up [default: a follower].
     #[arg(short = 'i', long = "nodeId", alias = "node-id", default_value_t = 0)]
     node_id: u64,
-    /// Bytes per second, such as 20MiB; without it as the broker sends snapshots.
+    /// Rate limit in bytes per second, such as 20MiB [default: the broker's snapshot rate].
     #[arg(long, value_parser = size, default_value = "0")]
     rate: usize,
-    /// Copies everything that the broker at -n has stored, although the group has no leader: what
-    /// was acknowledged without it is missing.
+    /// Backs up everything that the broker at -n has stored, even if the group has no leader.
+    /// Writes acknowledged without that replica are missing.
     #[arg(long)]
     without_leader: bool,
 }
