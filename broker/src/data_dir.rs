@@ -25,7 +25,8 @@ pub enum DataDirError {
     },
     /// It holds files, and none of them are a broker's.
     #[error(
-        "data directory {path} holds {found}, which is not a broker's: name a directory of its own"
+        "data directory {path} contains {found}, which is not broker data: use a dedicated \
+         directory"
     )]
     Foreign {
         /// The directory.
@@ -56,7 +57,7 @@ const LOST_FOUND: &str = "lost+found";
 
 /// Lets nobody but the owner into a data directory, which holds secret keys once there are users.
 pub(crate) fn make_private(path: &Path) -> Result<(), DataDirError> {
-    let action = "restrict to its owner the data directory";
+    let action = "restrict permissions of the data directory";
     std::fs::set_permissions(path, Permissions::from_mode(0o700))
         .map_err(|source| DataDirError::Io { action, path: path.to_owned(), source })
 }

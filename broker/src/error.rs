@@ -46,7 +46,7 @@ pub enum Error {
     #[error(transparent)]
     TransactionId(#[from] InvalidTransactionId),
     /// A transaction of another topic or broker.
-    #[error("the transaction is of another {0}")]
+    #[error("the transaction belongs to another {0}")]
     ForeignTransaction(&'static str),
     /// A recall handle that is no handle.
     #[error("recall handle is invalid: {0}")]
@@ -76,11 +76,11 @@ pub enum Error {
     #[error("the messages of one request must be of one message group")]
     MixedMessageGroups,
     /// The message group's queue is in another broker group: the topic's placement is changing.
-    #[error("the queue of the message group is at {0}")]
+    #[error("the queue of the message group is on {0}")]
     PlacedElsewhere(BrokerName),
     /// The topic, or the queue that was chosen, takes no messages in this broker group any more;
     /// another queue or group does.
-    #[error("closed for messages in this broker group")]
+    #[error("not writable in this broker group")]
     ClosedHere,
     /// A command that not all replicas understand yet.
     #[error(
@@ -163,10 +163,10 @@ pub enum Error {
     #[error("too many requests: {0}")]
     Overloaded(Bound),
     /// Its quota is used up; nothing was proposed.
-    #[error("too many requests: the quota of {0} is used up")]
+    #[error("too many requests: the quota of {0} is exceeded")]
     QuotaExceeded(Limited),
     /// Another node leads, or none.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader {
         /// Client address of the leader, where it is known.
         leader: Option<String>,
@@ -199,22 +199,22 @@ pub enum Error {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Bound {
     /// Commands accepted and not yet applied.
-    #[error("the log has a full queue of proposals")]
+    #[error("the log's proposal queue is full")]
     Proposals,
     /// The disk of the leader.
     #[error("the disk of the leader is full")]
     Disk,
     /// Bytes of sends in progress.
-    #[error("the bytes of sends in progress are at their limit")]
+    #[error("limits.send_bytes reached")]
     SendBytes,
     /// Bytes of deliveries in progress.
-    #[error("the bytes of deliveries in progress are at their limit")]
+    #[error("limits.receive_bytes reached")]
     ReceiveBytes,
     /// Receive calls that wait.
-    #[error("polling full: as many receive calls wait as may")]
+    #[error("polling full: limits.long_polls reached")]
     LongPolls,
     /// Answers that nobody has read yet.
-    #[error("too many answers are on their way to consumers")]
+    #[error("too many responses to consumers are in flight")]
     Answers,
 }
 

@@ -90,7 +90,7 @@ impl Inspect {
             Ok(()) => Ok(Some(lock)),
             Err(_) if self.force_read_only => Ok(None),
             Err(_) => bail!(
-                "{} is in use by a broker; stop it, or look all the same with --force-read-only",
+                "{} is in use by a broker; stop it, or use --force-read-only",
                 self.dir.display()
             ),
         }

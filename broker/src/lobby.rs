@@ -36,7 +36,7 @@ impl Lobby {
     }
 
     fn starting(&self) -> String {
-        self.startup.waits_for().unwrap_or_else(|| "replaying what it holds".to_owned())
+        self.startup.waits_for().unwrap_or_else(|| "replaying the log".to_owned())
     }
 }
 

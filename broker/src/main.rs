@@ -89,7 +89,7 @@ fn serve(args: &Args) -> anyhow::Result<()> {
     runtime.shutdown_timeout(LAST_TASKS_WAIT);
     match ended {
         Err(error) if is_damaged_state(&error) && told_to_end.load(Ordering::Relaxed) => {
-            tracing::info!("told to end: the next start does without the damaged state");
+            tracing::info!("shutdown requested; the next start discards the corrupt state");
             Ok(())
         }
         Err(error) if is_damaged_state(&error) => Err(start_over(error)),
@@ -106,9 +106,9 @@ fn is_damaged_state(error: &anyhow::Error) -> bool {
 fn start_over(error: anyhow::Error) -> anyhow::Error {
     let before = std::env::var(STARTED_OVER).ok().and_then(|times| times.parse().ok()).unwrap_or(0);
     if before >= START_OVER_MOST {
-        return error.context(format!("started over {before} times"));
+        return error.context(format!("already restarted {before} times"));
     }
-    tracing::warn!("starting over without the damaged state");
+    tracing::warn!("corruption detected: starting over without the damaged state");
     let program = match std::env::current_exe() {
         Ok(program) => program,
         Err(why) => return error.context(why),
@@ -123,7 +123,7 @@ async fn run(loaded: Loaded, log: LogLevel, told_to_end: &Arc<AtomicBool>) -> an
     let mut terminate = signal(SignalKind::terminate()).context("wait for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("wait for SIGINT")?;
     for number in [SIGTERM, SIGINT] {
-        flag::register(number, Arc::clone(told_to_end)).context("note signals")?;
+        flag::register(number, Arc::clone(told_to_end)).context("install signal handlers")?;
     }
     // It may wait for other replicas, and is as good as killed when it is told to end meanwhile.
     let started = tokio::select! {
@@ -132,7 +132,7 @@ async fn run(loaded: Loaded, log: LogLevel, told_to_end: &Arc<AtomicBool>) -> an
         _ = interrupt.recv() => None,
     };
     let Some(mut server) = started else {
-        tracing::info!("told to end before it served");
+        tracing::info!("shutdown requested during startup");
         return Ok(());
     };
     let ended = tokio::select! {

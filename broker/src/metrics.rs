@@ -206,63 +206,61 @@ const GAUGES: [(&str, &str, Source); 26] = [
     ("raft_applied_index", "Last index applied to the state", |s| s.applied),
     ("raft_committed_index", "Last index known to be committed", |s| s.committed),
     ("raft_last_index", "Last index in the log", |s| s.last),
-    ("long_polls", "Receive calls that wait for messages", |s| count(s.long_polls)),
+    ("long_polls", "Long polls waiting for messages", |s| count(s.long_polls)),
     ("clients", "Clients registered with this node", |s| count(s.clients)),
-    ("transactions_pending", "Transactions that producers may still end", |s| {
+    ("transactions_pending", "Unresolved transactions that producers may still end", |s| {
         count(s.transactions.pending)
     }),
-    ("timers_pending", "Delayed messages that wait for their time", |s| s.timers),
-    ("transactions_parked", "Transactions given up, left to an administrator", |s| {
+    ("timers_pending", "Delayed messages that are not due yet", |s| s.timers),
+    ("transactions_parked", "Parked transactions, left to an administrator", |s| {
         count(s.transactions.parked)
     }),
-    ("log_start_offset", "Where the log begins on this node", |s| s.log.start),
-    ("log_end_offset", "Where it ends", |s| s.log.end),
-    ("log_floor_offset", "Nothing that is kept lies below", |s| s.kept.floor.0),
+    ("log_start_offset", "Start offset of the log on this node", |s| s.log.start),
+    ("log_end_offset", "End offset of the log on this node", |s| s.log.end),
+    ("log_floor_offset", "Log offset below which nothing is retained", |s| s.kept.floor.0),
     ("log_retained_bytes", "Bytes of the log on this node", |s| s.log.end - s.log.start),
-    ("log_live_bytes", "Bytes of messages that are kept", |s| s.kept.bytes),
-    ("log_carried_bytes", "Bytes of messages stored again so that old files can go", |s| {
+    ("log_live_bytes", "Bytes of retained messages", |s| s.kept.bytes),
+    ("log_carried_bytes", "Bytes of messages relocated so that old segments can be deleted", |s| {
         s.kept.carried_bytes
     }),
-    ("log_oldest_seconds", "Since the oldest file that is needed was begun", |s| {
+    ("log_oldest_seconds", "Age of the oldest segment that is still needed", |s| {
         s.oldest_ms / 1000
     }),
-    ("disk_used_percent", "Of the fullest file system that the node uses", |s| s.disk_percent),
-    ("snapshot_made_milliseconds", "What the last snapshot of this node's took", |s| {
+    ("disk_used_percent", "Usage of this node's fullest file system", |s| s.disk_percent),
+    ("snapshot_made_milliseconds", "Duration of this node's last snapshot", |s| {
         s.upkeep.snapshot_made_ms
     }),
-    ("snapshot_installed_milliseconds", "What installing the last one took", |s| {
+    ("snapshot_installed_milliseconds", "Duration of the last snapshot installation", |s| {
         s.upkeep.snapshot_installed_ms
     }),
-    ("replica_disk_used_percent", "Of the fullest disk of all replicas", |s| {
+    ("replica_disk_used_percent", "Usage of the fullest disk among all replicas", |s| {
         s.fullest_disk_percent
     }),
     ("replicas_short_of_disk", "Replicas whose disk is above log.disk_high", |s| s.short_replicas),
-    ("clock_skew_ms", "Distance of the wall clock from the quorum's", |s| s.clock_skew_ms),
+    ("clock_skew_ms", "Offset of the wall clock from the quorum's", |s| s.clock_skew_ms),
     ("log_time_ahead_ms", "Lead of log time over the quorum's clocks", |s| s.log_time_ahead_ms),
-    ("feature_level", "Commands that the group may use", |s| s.feature_level),
+    ("feature_level", "Feature level of the group", |s| s.feature_level),
     ("send_bytes_in_progress", "Bytes of sends in progress", |s| count(s.send_bytes)),
 ];
 
 /// Name, help and source of each counter that others keep.
 const SUMS: [(&str, &str, Sum); 12] = [
-    ("log_syncs", "How often the log was made durable", |s| s.syncs.count),
-    ("log_sync_milliseconds", "What that took in all", |s| millis(s.syncs.took)),
+    ("log_syncs", "Log fsyncs", |s| s.syncs.count),
+    ("log_sync_milliseconds", "Total duration of log fsyncs", |s| millis(s.syncs.took)),
     ("snapshots_made", "Snapshots of this node's state", |s| s.upkeep.snapshots_made),
-    ("snapshots_sent", "Snapshots that other replicas got from here", |s| s.upkeep.snapshots_sent),
-    ("snapshot_sent_bytes", "Bytes that went to them", |s| s.upkeep.snapshot_sent_bytes),
-    ("snapshot_spared_bytes", "Bytes that they had already", |s| s.upkeep.snapshot_spared_bytes),
-    ("snapshots_installed", "Snapshots of other replicas that were installed here", |s| {
+    ("snapshots_sent", "Snapshots sent to other replicas", |s| s.upkeep.snapshots_sent),
+    ("snapshot_sent_bytes", "Snapshot bytes sent", |s| s.upkeep.snapshot_sent_bytes),
+    ("snapshot_spared_bytes", "Snapshot bytes that the receivers already had", |s| {
+        s.upkeep.snapshot_spared_bytes
+    }),
+    ("snapshots_installed", "Snapshots installed from other replicas", |s| {
         s.upkeep.snapshots_installed
     }),
-    ("scrubbed_bytes", "Bytes that were read again in search of damage", |s| {
-        s.upkeep.scrubbed_bytes
-    }),
-    ("scrub_rounds", "How often everything was read again", |s| s.upkeep.scrub_rounds),
-    ("damage_found", "Places on the disk that were not what had been written", |s| {
-        s.upkeep.damage_found
-    }),
-    ("damage_repaired", "What is whole again", |s| s.upkeep.damage_repaired),
-    ("forwarded_calls", "Calls of clients that were sent on to other nodes", |s| s.forwarded),
+    ("scrubbed_bytes", "Bytes scrubbed for corruption", |s| s.upkeep.scrubbed_bytes),
+    ("scrub_rounds", "Completed scrub passes", |s| s.upkeep.scrub_rounds),
+    ("damage_found", "Corruptions found on disk", |s| s.upkeep.damage_found),
+    ("damage_repaired", "Corruptions repaired", |s| s.upkeep.damage_repaired),
+    ("forwarded_calls", "Client requests forwarded to other nodes", |s| s.forwarded),
 ];
 
 impl Default for Metrics {
@@ -276,9 +274,9 @@ impl Metrics {
     pub fn new(base: Base) -> Self {
         let mut registry = base.prefixed("raftmq");
         let calls = Family::default();
-        registry.register("calls", "RPCs answered, by RocketMQ status code", calls.clone());
+        registry.register("calls", "RPCs completed, by RocketMQ status code", calls.clone());
         let seconds: Seconds = Family::new_with_constructor(latency_buckets);
-        registry.register("call_seconds", "Time until the answer", seconds.clone());
+        registry.register("call_seconds", "RPC latency", seconds.clone());
         let mut counter = |name: &str, help: &str| {
             let counter = Counter::default();
             registry.register(name, help, counter.clone());
@@ -286,14 +284,17 @@ impl Metrics {
         };
         let sent_messages = counter("sent_messages", "Messages stored");
         let sent_bytes = counter("sent_bytes", "Bytes of messages stored, as received");
-        let delivered_messages = counter("delivered_messages", "Messages handed to consumers");
-        let delivered_bytes = counter("delivered_bytes", "Bytes of messages handed to consumers");
-        let redelivered_messages = counter("redelivered_messages", "Deliveries after the first");
+        let delivered_messages = counter("delivered_messages", "Messages delivered to consumers");
+        let delivered_bytes =
+            counter("delivered_bytes", "Bytes of messages delivered to consumers");
+        let redelivered_messages = counter("redelivered_messages", "Redeliveries");
         let acked_messages = counter("acked_messages", "Deliveries acknowledged");
-        let undeliverable_messages =
-            counter("undelivered_messages", "Deliveries given back: the consumer was gone");
+        let undeliverable_messages = counter(
+            "undelivered_messages",
+            "Deliveries released because the consumer disconnected",
+        );
         let transaction_checks =
-            counter("transaction_checks", "Questions about transactions handed to producers");
+            counter("transaction_checks", "Transaction checks sent to producers");
         let timer_lateness = lateness_buckets();
         let help = "Seconds of log time from when a delayed message was due until it was visible";
         registry.register("timer_lateness_seconds", help, timer_lateness.clone());

@@ -60,12 +60,13 @@ fn lacks(status: &Status, health: &Health) -> Option<String> {
     }
     match status.leader {
         None => Some("no leader".to_owned()),
-        Some(leader) if !status.met_leader => {
-            Some(format!("node {leader} led, and has not been heard since this one started"))
-        }
+        Some(leader) if !status.met_leader => Some(format!(
+            "node {leader} was the leader, and has not been in contact since this node \
+                 started"
+        )),
         // Elected, and still catching up.
         Some(leader) if leader == status.node_id && !status.role.is_leader() => {
-            Some("about to lead".to_owned())
+            Some("becoming the leader".to_owned())
         }
         Some(_) => None,
     }
@@ -115,7 +116,9 @@ impl Pages for NodePages {
         let status = self.broker.group.status();
         let mut why = lacks(&status, &self.broker.group.health().borrow())?;
         for (node, mismatch) in &status.mismatches {
-            why.push_str(&format!("; node {node} cannot be talked to: {mismatch}"));
+            why.push_str(&format!(
+                "; node {node} has an incompatible protocol version: {mismatch}"
+            ));
         }
         Some(why)
     }

@@ -233,7 +233,7 @@ impl Reporter {
                 if let Ok(fresh) = self.registration.connect(&self.address) {
                     *client = fresh;
                 }
-                self.note_away("no answer in time")
+                self.note_away("timed out")
             }
         }
     }
@@ -258,7 +258,7 @@ impl Reporter {
         if response.refused.is_empty() {
             self.refusal = None;
         } else if self.refusal.as_ref() != Some(&response.refused) {
-            warn!(name_server = %self.address, reason = %response.refused, "report refused");
+            warn!(name_server = %self.address, reason = %response.refused, "broker registration refused");
             self.refusal = Some(response.refused.clone());
         }
     }

@@ -47,7 +47,7 @@ impl Restore {
         let data_dir = DataDir::lock(&self.data_dir)?;
         anyhow::ensure!(
             !data_dir.state().exists(),
-            "{} holds a state: restore into a directory of its own",
+            "{} already contains broker state: restore into an empty directory",
             self.data_dir.display()
         );
         // The backup may hold secret keys.

@@ -33,11 +33,7 @@ pub(crate) mod units;
 pub use load::LoadArgs;
 
 #[derive(Debug, Parser)]
-#[command(
-    name = "mqbench",
-    version,
-    about = "Loads a RaftMQ or RocketMQ 5 cluster and measures it."
-)]
+#[command(name = "mqbench", version, about = "Benchmarks a RaftMQ or RocketMQ 5 cluster.")]
 pub struct Args {
     /// Print JSON instead of tables.
     #[arg(long, global = true)]

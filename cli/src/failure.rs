@@ -18,7 +18,7 @@ pub enum Failure {
     /// Nothing was changed this time.
     #[error("not done: {0}; nothing was changed, try again")]
     NotDone(String),
-    #[error("outcome unknown: {0}; it may or may not have happened, look before trying again")]
+    #[error("outcome unknown: {0}; it may or may not have happened, check before trying again")]
     Unknown(String),
 }
 

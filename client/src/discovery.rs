@@ -149,7 +149,7 @@ async fn fetch(url: &Url) -> Result<Vec<Address>, Error> {
         .map_err(|_| Error::Timeout { address: address.clone(), waited: HTTP_TIMEOUT })?
         .map_err(|error| failed(error.to_string()))?;
     let line = body(&answer)
-        .ok_or_else(|| failed("the discovery endpoint did not answer with 200".to_owned()))?;
+        .ok_or_else(|| failed("the discovery endpoint did not respond with 200".to_owned()))?;
     Ok(address::list(line.lines().next().unwrap_or_default())?)
 }
 

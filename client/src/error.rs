@@ -58,7 +58,7 @@ pub enum Error {
         status: Box<tonic::Status>,
     },
     /// No answer in time.
-    #[error("no answer from {address} within {} ms", waited.as_millis())]
+    #[error("no response from {address} within {} ms", waited.as_millis())]
     Timeout {
         /// Who was called.
         address: String,
@@ -66,7 +66,7 @@ pub enum Error {
         waited: Duration,
     },
     /// An answer that breaks the protocol.
-    #[error("{address} answered without {missing}")]
+    #[error("the response of {address} lacks {missing}")]
     Malformed {
         /// Who was called.
         address: String,
@@ -99,7 +99,7 @@ pub enum Error {
         count: usize,
     },
     /// Too much is under way in this client, and it was told not to wait.
-    #[error("{in_flight} messages are under way, the most that this client allows")]
+    #[error("{in_flight} messages are in flight, which is this client's limit")]
     Overloaded {
         /// The bound.
         in_flight: usize,
@@ -114,7 +114,7 @@ pub enum Error {
         what: &'static str,
     },
     /// A body is not what its checksum says, or says that it is compressed and is not.
-    #[error("the body of message {message_id} is damaged")]
+    #[error("the body of message {message_id} is corrupt")]
     Corrupt {
         /// The message.
         message_id: String,
@@ -152,7 +152,7 @@ pub enum ConfigError {
         setting: &'static str,
     },
     /// A consumer without a subscription.
-    #[error("the consumer subscribes to nothing")]
+    #[error("the consumer has no subscription")]
     NoSubscription,
     /// The TLS set-up was refused.
     #[error("TLS cannot be set up: {reason}")]

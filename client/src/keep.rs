@@ -101,7 +101,7 @@ async fn access_points(client: Arc<Client>) {
         sleep(every).await;
         match client.config.discovery.find().await {
             Ok(found) => client.set_access_points(found),
-            Err(error) => info!(%error, "access points not found anew"),
+            Err(error) => info!(%error, "failed to refresh the access points"),
         }
     }
 }

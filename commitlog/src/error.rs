@@ -21,7 +21,8 @@ pub enum Error {
     /// Bytes that were once written and synced are not what they were. Never mistaken for the end
     /// of the log. The replica must be repaired from a peer.
     #[error(
-        "log is damaged: segment {segment}, offset {offset}: {check} is {found:#x}, expected {expected:#x}"
+        "log is corrupt: segment {segment}, offset {offset}: {check} is {found:#x}, expected \
+         {expected:#x}"
     )]
     Corrupt { segment: LogOffset, offset: LogOffset, check: Check, expected: u64, found: u64 },
     /// A file that must be there is not.
@@ -29,8 +30,8 @@ pub enum Error {
     Missing { file: String },
     /// Neither copy of the hard state can be read, so the vote is unknown.
     #[error(
-        "hard state is damaged in both copies, so that this node's vote is unknown; remove the node \
-         from the group, and let it join under a new id with an empty data directory"
+        "hard state is corrupt in both copies, so that this node's vote is unknown; remove the \
+         node from the group, and let it join under a new id with an empty data directory"
     )]
     HardStateDamaged,
     /// Entries before `first` are gone.
@@ -68,7 +69,7 @@ pub enum Error {
     )]
     NewerVersion { file: String, found: u32, supported: u32 },
     /// The segment size of a group never changes.
-    #[error("log has segments of {found} bytes, configured are {expected}")]
+    #[error("log has segments of {found} bytes, but log.segment_size is {expected}")]
     SegmentSize { expected: u64, found: u64 },
     /// Entries were appended before the group had a name.
     #[error("the group has no id yet")]

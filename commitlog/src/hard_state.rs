@@ -191,7 +191,7 @@ impl HardStateFile {
                     newest = Some(state);
                 }
                 Some(_) => {}
-                None => tracing::warn!(slot = at, "a slot of the hard state is torn or damaged"),
+                None => tracing::warn!(slot = at, "a slot of the hard state is torn or corrupt"),
             }
         }
         if let Some(state) = newest {

@@ -152,7 +152,7 @@ impl Mending {
         };
         let at = if offset < first_frame(base) { 0 } else { offset - base };
         self.write(at, &bytes)?;
-        tracing::warn!(%base, %offset, "a copy is damaged too, and was repaired from the original");
+        tracing::warn!(%base, %offset, "a copy is corrupt too, and was repaired from the original");
         Ok(true)
     }
 }

@@ -92,7 +92,7 @@ impl Writer {
     fn tell_if_slow(&self) {
         let took = self.worked.elapsed();
         if took >= SLOW {
-            tracing::warn!(took_ms = took.as_millis(), "the log's disk was slow");
+            tracing::warn!(took_ms = took.as_millis(), "slow log disk");
         }
     }
 
@@ -368,7 +368,7 @@ impl Writer {
                 }
                 Err(Error::DiskFull) => {
                     if !std::mem::replace(&mut self.told_full, true) {
-                        tracing::warn!("disk is full: no space for a segment in reserve");
+                        tracing::warn!("disk is full: cannot preallocate a spare segment");
                     }
                     return;
                 }

@@ -45,10 +45,10 @@ pub enum Refusal {
     NoReadableQueue,
     #[error("the topic has no such queue")]
     NoSuchQueue,
-    #[error("more than {max} clients at this access point")]
+    #[error("more than {max} clients at this access point: limits.clients reached")]
     TooManyClients { max: usize },
     /// A poll that found nothing, as far as the client is concerned: its leader was lost on the way.
-    #[error("no message arrived before the poll had to end")]
+    #[error("no message arrived before the poll timed out")]
     PollEnded,
     #[error("{rpc} is not implemented")]
     NotImplemented { rpc: &'static str },
@@ -64,7 +64,7 @@ pub enum Refusal {
     )]
     Lost { group: BrokerName },
     /// Outcome unknown.
-    #[error("no answer from broker group {group} in time; outcome unknown")]
+    #[error("no response from broker group {group} in time; outcome unknown")]
     Timeout { group: BrokerName },
     /// This node refuses the caller.
     #[error(transparent)]

@@ -40,18 +40,18 @@ impl Default for Metrics {
         let mut registry = Registry::with_prefix("raftmq_namesrv");
         let (taken, refused) = (Counter::default(), Counter::default());
         let forwarded = Counter::default();
-        let help = "Calls of clients that were sent on to brokers";
+        let help = "Client requests forwarded to brokers";
         registry.register("forwarded_calls", help, forwarded.clone());
-        registry.register("reports", "Reports of brokers taken in", taken.clone());
-        registry.register("reports_refused", "Reports of brokers refused", refused.clone());
+        registry.register("reports", "Broker reports accepted", taken.clone());
+        registry.register("reports_refused", "Broker reports rejected", refused.clone());
         let mut gauge = |name: &str, help: &str| {
             let gauge: Gauge = Gauge::default();
             registry.register(name, help, gauge.clone());
             gauge
         };
-        let groups = gauge("groups", "Broker groups with a living node");
+        let groups = gauge("groups", "Broker groups with a live node");
         let leaders = gauge("leaders", "Broker groups with a known leader");
-        let nodes = gauge("nodes", "Living broker nodes");
+        let nodes = gauge("nodes", "Live broker nodes");
         let nodes_down = gauge("nodes_down", "Members of broker groups that do not report");
         let topics = gauge("topics", "Topics with a route");
         let clients = gauge("clients", "Clients of this access point");

@@ -43,11 +43,11 @@ pub enum Refused {
     SecondGroup { name: BrokerName, known: String, reported: String },
     #[error("node {node_id} reported term {known} before, and {reported} now")]
     StaleTerm { node_id: u64, known: u64, reported: u64 },
-    #[error("node {node_id} said good-bye; a new start has a new boot id")]
+    #[error("node {node_id} has deregistered; a restart needs a new boot id")]
     Left { node_id: u64 },
-    #[error("{max} nodes are registered, which is the bound")]
+    #[error("the limit of {max} registered nodes is reached")]
     TooManyNodes { max: usize },
-    #[error("node {node_id} cannot be talked to: {mismatch}")]
+    #[error("node {node_id} has an incompatible protocol version: {mismatch}")]
     Wire { node_id: u64, mismatch: wire::Mismatch },
 }
 

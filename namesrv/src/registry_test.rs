@@ -181,7 +181,7 @@ fn a_node_that_leaves_is_out_at_once_and_its_late_reports_are_refused() {
     let left = group(&mut registry);
     assert_eq!(left.leader_id, None, "the others' word about it is old");
     assert!(left.members.iter().all(|member| member.node_id != 1 || !member.alive));
-    assert!(refused(&mut registry, now, &report(1, 4, 1)).contains("good-bye"));
+    assert!(refused(&mut registry, now, &report(1, 4, 1)).contains("deregistered"));
     let mut again = report(1, 6, 1);
     again.boot_id = 2;
     taken(&mut registry, now, &again);

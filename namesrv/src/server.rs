@@ -181,7 +181,9 @@ impl NameServer {
         drop(stopping);
         match timeout(FINISH_WITHIN, serve).await {
             Ok(ended) => ended?,
-            Err(_) => warn!(after = ?FINISH_WITHIN, "requests in progress were cut off"),
+            Err(_) => {
+                warn!(after = ?FINISH_WITHIN, "requests in progress were aborted by the shutdown")
+            }
         }
         Ok(())
     }

@@ -72,7 +72,7 @@ impl State {
     /// See [`Registry::unregister`].
     pub fn unregister(&self, request: &UnregisterRequest) {
         let UnregisterRequest { broker_name, node_id, .. } = request;
-        info!(%broker_name, node_id, "node left");
+        info!(%broker_name, node_id, "node deregistered");
         self.change(|registry| registry.unregister(request));
     }
 
@@ -162,7 +162,7 @@ impl State {
             ticks.tick().await;
             let dead = self.change(|registry| registry.expire(Instant::now()));
             if dead > 0 {
-                info!(dead, "nodes were silent for too long");
+                info!(dead, "nodes timed out");
             }
         }
     }

@@ -44,7 +44,7 @@ pub fn check(manifest: &Manifest) -> Result<(), Unreadable> {
         return Err(Unreadable::Damaged("it has no group id"));
     }
     if !manifest.state.iter().all(|file| is_plain(&file.name)) {
-        return Err(Unreadable::Damaged("the name of a file is no plain name"));
+        return Err(Unreadable::Damaged("a file name is not a plain name"));
     }
     let size = manifest.segment_size;
     let Some((last, whole)) = manifest.segments.split_last() else {
@@ -53,10 +53,10 @@ pub fn check(manifest: &Manifest) -> Result<(), Unreadable> {
     let follow = |pair: &[Segment]| pair[0].base.checked_add(size) == Some(pair[1].base);
     let joined = manifest.segments.windows(2).all(follow);
     if size == 0 || !joined || whole.iter().any(|segment| segment.len != size) || last.len > size {
-        return Err(Unreadable::Damaged("its segments do not follow each other"));
+        return Err(Unreadable::Damaged("its segments are not contiguous"));
     }
     if end(manifest) < (manifest.term, manifest.index) {
-        return Err(Unreadable::Damaged("its log does not reach as far as its state"));
+        return Err(Unreadable::Damaged("its log ends before its state"));
     }
     Ok(())
 }

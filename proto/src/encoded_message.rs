@@ -48,7 +48,7 @@ mod system {
 
 /// Bytes that are no message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("the bytes are no message")]
+#[error("the bytes are not a message")]
 pub struct Malformed;
 
 impl From<DecodeError> for Malformed {

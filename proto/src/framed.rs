@@ -62,11 +62,11 @@ impl Kind {
     /// See [`Unreadable`].
     pub fn decode<M: Message + Default>(self, bytes: &[u8]) -> Result<M, Unreadable> {
         let word = |at: usize| {
-            let word = bytes.get(at..at + 4).ok_or(Unreadable::Damaged("it ends early"))?;
+            let word = bytes.get(at..at + 4).ok_or(Unreadable::Damaged("it is truncated"))?;
             Ok::<[u8; 4], Unreadable>(word.try_into().expect("four bytes"))
         };
         if word(0)? != self.magic {
-            return Err(Unreadable::Damaged("it does not begin like one"));
+            return Err(Unreadable::Damaged("it has a wrong magic number"));
         }
         let (version, len) = (u32::from_le_bytes(word(8)?), u32::from_le_bytes(word(12)?));
         if u32::from_le_bytes(word(4)?) != crc32fast::hash(&bytes[8..]) {
@@ -77,9 +77,9 @@ impl Kind {
         }
         let body = &bytes[HEADER..];
         if body.len() as u64 != u64::from(len) {
-            return Err(Unreadable::Damaged("it has another length"));
+            return Err(Unreadable::Damaged("it has a wrong length"));
         }
-        M::decode(body).map_err(|_undecodable| Unreadable::Damaged("it holds something else"))
+        M::decode(body).map_err(|_undecodable| Unreadable::Damaged("its content cannot be decoded"))
     }
 }
 

@@ -29,7 +29,7 @@ pub enum SecretError {
     #[error(transparent)]
     Unreadable(#[from] io::Error),
     /// It is too short.
-    #[error("a secret of {bytes} bytes could be guessed; it takes {SHORTEST}")]
+    #[error("a secret of {bytes} bytes is too short; the minimum is {SHORTEST}")]
     Short {
         /// Its length.
         bytes: usize,
@@ -49,13 +49,13 @@ pub fn byte_order_mark_warning(path: &Path) -> Option<String> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotAnOperator {
     /// There is no proof.
-    #[error("this takes the operators' secret: give --secret-file")]
+    #[error("this request needs the operators' secret: give --secret-file")]
     NoProof,
     /// It was made with another secret, or is not one.
-    #[error("the operators' secret is another one here")]
+    #[error("the operators' secret does not match")]
     OtherSecret,
     /// It was made too long ago, or is yet to be made.
-    #[error("the proof is {} s off the clock here; it is good for {} s", off.as_secs(), VALID.as_secs())]
+    #[error("the HMAC token's time is {} s off this node's clock; the limit is {} s", off.as_secs(), VALID.as_secs())]
     OutOfTime {
         /// By how much the clocks differ.
         off: Duration,

@@ -27,7 +27,7 @@ pub enum InvalidRecallHandle {
     Base64,
     #[error("the recall handle has version {0}, which is unknown")]
     Version(u8),
-    #[error("the recall handle is cut short")]
+    #[error("the recall handle is truncated")]
     Truncated,
     #[error("the recall handle's checksum does not match")]
     Checksum,

@@ -27,7 +27,7 @@ pub enum InvalidReceiptHandle {
     Base64,
     #[error("the receipt handle has version {0}, which is unknown")]
     Version(u8),
-    #[error("the receipt handle is cut short")]
+    #[error("the receipt handle is truncated")]
     Truncated,
     #[error("the receipt handle's checksum does not match")]
     Checksum,

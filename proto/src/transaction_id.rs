@@ -27,7 +27,7 @@ pub enum InvalidTransactionId {
     Base64,
     #[error("the transaction id has version {0}, which is unknown")]
     Version(u8),
-    #[error("the transaction id is cut short")]
+    #[error("the transaction id is truncated")]
     Truncated,
     #[error("the transaction id's checksum does not match")]
     Checksum,

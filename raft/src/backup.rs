@@ -20,13 +20,13 @@ use crate::snapshot::{self};
 pub enum BackupError {
     #[error("this node does not belong to a group yet")]
     NoGroup,
-    #[error("another backup is being taken from this node")]
+    #[error("another backup of this node is in progress")]
     Busy,
     /// It gets a snapshot, and has let go of old messages that the snapshot does without.
-    #[error("this replica is being brought back by a snapshot and is not whole: copy another one")]
+    #[error("this replica is recovering from a snapshot and is incomplete: back up another one")]
     NotWhole,
     /// It is behind, and did not get there in time.
-    #[error("this node has applied entries up to {applied:?}, and is asked for {wanted}")]
+    #[error("this node has applied entries up to {applied:?}, but {wanted} is required")]
     Behind { wanted: LogIndex, applied: Option<LogIndex> },
     #[error("make a snapshot")]
     Snapshot(#[from] snapshot::Error),

@@ -48,12 +48,12 @@ pub(crate) fn decode(body: &Bytes, position: LogOffset) -> Result<Vec<Command>, 
     let malformed = |reason| Malformed { body: body.len(), reason };
     let count = read_u32(body, 0).ok_or(malformed("no count"))?;
     let table = count.checked_mul(4).and_then(|len| len.checked_add(4));
-    let mut at = table.filter(|&end| end <= body.len()).ok_or(malformed("table cut short"))?;
+    let mut at = table.filter(|&end| end <= body.len()).ok_or(malformed("table is truncated"))?;
     let mut commands = Vec::with_capacity(count);
     for number in 0..count {
-        let len = read_u32(body, 4 + 4 * number).ok_or(malformed("table cut short"))?;
+        let len = read_u32(body, 4 + 4 * number).ok_or(malformed("table is truncated"))?;
         let end = at.checked_add(len).filter(|&end| end <= body.len());
-        let end = end.ok_or(malformed("command cut short"))?;
+        let end = end.ok_or(malformed("command is truncated"))?;
         let position = LogOffset(position.0 + at as u64);
         commands.push(Command { position, bytes: body.slice(at..end) });
         at = end;
@@ -115,6 +115,6 @@ mod tests {
     #[test]
     fn a_count_beyond_the_body_is_refused_before_memory_is_reserved() {
         let body = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff]);
-        assert_eq!(decode(&body, LogOffset(0)).unwrap_err().reason, "table cut short");
+        assert_eq!(decode(&body, LogOffset(0)).unwrap_err().reason, "table is truncated");
     }
 }

@@ -178,11 +178,11 @@ fn take_snapshot<S: StateMachine>(
         // Its files may be the very ones that were damaged in the state, under another name.
         if let Err(error) = stored.check() {
             parts.upkeep.damage_found();
-            tracing::error!(error = %Chain(&error), "this node's snapshot is damaged and removed");
+            tracing::error!(error = %Chain(&error), "this node's snapshot is corrupt and removed");
             store.discard(&stored);
             return Ok(());
         }
-        tracing::info!(last = %stored.manifest.last, "taking the state from the last snapshot");
+        tracing::info!(last = %stored.manifest.last, "restoring the state from the last snapshot");
         state_machine.install(&stored.state())?;
     }
     Ok(())
@@ -238,8 +238,8 @@ async fn open_log(parts: &Parts, group: GroupId) -> Result<LogFound, Error> {
         Opening::EndDamaged(error) => {
             tracing::error!(
                 error = %Chain(&error),
-                "the end of the log is damaged: it is cut there, and this node does not vote until \
-                 a leader has brought back what was lost"
+                "the end of the log is corrupt: it is truncated, and this node does not vote \
+                 until a leader has restored the lost entries"
             );
             before = Synced::Damaged;
             note_log(config, group, before)?;
@@ -377,7 +377,8 @@ fn say_membership(config: &Config, raft: &RaftNode) {
         tracing::warn!(
             configured = list(&config.peers),
             replicated = list(&members),
-            "the configured peer list differs from the replicated membership, which counts"
+            "the configured peer list differs from the replicated membership, which takes \
+             precedence"
         );
     }
 }

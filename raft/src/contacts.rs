@@ -46,7 +46,9 @@ pub(crate) async fn keep(roster: Arc<Roster>, data_dir: PathBuf) {
             match blocking(move || store(&dir, &text)).await {
                 Ok(()) => kept = members,
                 // The old one is better than none, and the next change tries again.
-                Err(error) => tracing::warn!(error = %Chain(&error), "members not written down"),
+                Err(error) => {
+                    tracing::warn!(error = %Chain(&error), "failed to save the member list")
+                }
             }
         }
         if changes.changed().await.is_err() {

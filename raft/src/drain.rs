@@ -40,7 +40,7 @@ impl Drain {
 pub enum DrainError {
     #[error("this node does not belong to a group yet")]
     NoGroup,
-    #[error("nobody takes over from this node")]
+    #[error("no other node can take over leadership")]
     NotHandedOver(#[from] TransferError),
 }
 
@@ -70,8 +70,8 @@ impl Keeper {
             let drained = self.drain.is_on();
             if drained && role.is_leader() && self.transfer.best_target().is_some() {
                 match self.transfer.hand_over(None).await {
-                    Ok(leader) => tracing::info!(%leader, "drained: leadership handed over"),
-                    Err(error) => tracing::warn!(%error, "drained, and still leading"),
+                    Ok(leader) => tracing::info!(%leader, "drained: leadership transferred"),
+                    Err(error) => tracing::warn!(%error, "drained, but still the leader"),
                 }
             }
             let may_stand = !drained || now >= led_at + LEADERLESS_MAX;
@@ -79,7 +79,7 @@ impl Keeper {
             if may_stand != stands && !self.suspicion.is_suspect() {
                 stands = may_stand;
                 self.transfer.raft.runtime_config().elect(may_stand);
-                tracing::info!(drained, may_stand, "standing for election");
+                tracing::info!(drained, may_stand, "starting an election");
             }
         }
     }

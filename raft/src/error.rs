@@ -91,10 +91,10 @@ pub enum Error {
     Log(#[from] commitlog::Error),
     /// What lies on the disk of the state is not what was written. The next start takes another
     /// replica's, once this one is out of the way.
-    #[error("the state is damaged")]
+    #[error("the state is corrupt")]
     StateDamaged { source: ApplyError },
     /// Damage in the log that no peer could help with.
-    #[error("the log is damaged and was not repaired: {last}")]
+    #[error("the log is corrupt and was not repaired: {last}")]
     Unrepaired { source: commitlog::Error, last: String },
     /// The state is newer than the log: a power cut took the end of a log that was flushed
     /// asynchronously, and with it bodies that the state refers to.
@@ -127,7 +127,7 @@ pub enum Error {
 /// Who may have a port that is taken: the port between replicas is one that Linux also gives away.
 fn holder(source: &io::Error) -> &'static str {
     if source.kind() == io::ErrorKind::AddrInUse {
-        ": a program listens there, or an outgoing connection has the port, which \
+        ": another process listens there, or an outgoing connection has the port, which \
          net.ipv4.ip_local_reserved_ports prevents"
     } else {
         ""
@@ -142,8 +142,8 @@ pub enum Refusal {
     #[error("{path} belongs to node {found}, not to node {expected}")]
     OtherNode { path: PathBuf, found: NodeId, expected: NodeId },
     #[error(
-        "{path} is damaged, and so is its copy: {reason}; remove this node from the group, and let \
-         it join under a new id with an empty data directory"
+        "{path} is corrupt, and so is its copy: {reason}; remove this node from the group, and \
+         let it join under a new id with an empty data directory"
     )]
     DamagedIdentity { path: PathBuf, reason: &'static str },
     #[error(
@@ -171,7 +171,7 @@ pub enum Refusal {
     SecondGroup { peer: NodeId, group: GroupId, broker_name: String },
     #[error("the data directory belongs to group {ours}, but the peers form group {theirs}")]
     OtherGroup { ours: GroupId, theirs: GroupId },
-    #[error("{addr} answers as node {found}, not as node {expected}: check the peer list")]
+    #[error("{addr} responds as node {found}, not as node {expected}: check the peer list")]
     WrongAddress { addr: String, expected: NodeId, found: NodeId },
     #[error("{addr} belongs to broker {found}, not to {expected}: check the peer list")]
     WrongBroker { addr: String, expected: String, found: String },
@@ -179,11 +179,11 @@ pub enum Refusal {
     WrongSecret { peer: NodeId, addr: String },
     #[error("{addr} has another secret, or none")]
     WrongSecretToJoin { addr: String },
-    #[error("{addr} does not take this node in: {reason}")]
+    #[error("{addr} rejected this node's request to join: {reason}")]
     MustNotJoin { addr: String, reason: String },
     #[error(
-        "node {node} was removed from the group for good; to bring this machine back, delete its \
-         data directory and start it with --join and a node id that was never used"
+        "node {node} was permanently removed from the group; to bring this machine back, delete \
+         its data directory and start it with --join and a node id that was never used"
     )]
     Removed { node: NodeId },
 }

@@ -506,10 +506,10 @@ impl<O: Send + 'static> Inner<O> {
         let patience = self.parts.config.timing.shutdown;
         self.proposals.close();
         if !self.proposals.drained(patience).await {
-            tracing::warn!(?patience, "stopping with proposals unanswered");
+            tracing::warn!(?patience, "stopping with proposals in flight");
         }
         match self.transfer(None).await {
-            Ok(leader) => tracing::info!(%leader, "leadership handed over"),
+            Ok(leader) => tracing::info!(%leader, "leadership transferred"),
             Err(TransferError::NotLeader | TransferError::Stopped) => {}
             Err(TransferError::NoTarget) if self.members().len() <= 1 => {}
             Err(error) => tracing::warn!(%error, "stopping as the leader"),

@@ -120,7 +120,7 @@ fn hard_states(disk: &dyn Disk) -> Vec<Part> {
     };
     let part = |(number, slot): (usize, &Option<inspect::Slot>)| {
         let part = Part::new(format!("log/hardstate, slot {number}"));
-        let Some(slot) = slot else { return part.wrong("damaged or never written") };
+        let Some(slot) = slot else { return part.wrong("corrupt or never written") };
         let voted = slot.vote.and_then(|bytes| vote::decode(&bytes));
         part.fact("seq", slot.seq)
             .fact("node", slot.node_id)

@@ -43,10 +43,10 @@ impl Preference {
             if let Some(node) = patience.choose(fit, Instant::now()) {
                 match self.transfer.hand_over(Some(node)).await {
                     Ok(leader) => {
-                        tracing::info!(%leader, "leadership handed to the preferred node");
+                        tracing::info!(%leader, "leadership transferred to the preferred node");
                     }
                     Err(error) => {
-                        tracing::info!(%node, %error, "the preferred node does not lead");
+                        tracing::info!(%node, %error, "failed to transfer leadership to the preferred node");
                     }
                 }
             }

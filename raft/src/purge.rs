@@ -62,7 +62,7 @@ impl Purger {
             if !covers {
                 renewed_at = log.state().end;
                 if let Err(error) = self.remover.build().await {
-                    tracing::warn!(error = %Chain(&error), "no snapshot was made, the log is kept");
+                    tracing::warn!(error = %Chain(&error), "failed to create a snapshot; the log is not purged");
                     sleep(RETRY).await;
                     continue;
                 }
@@ -90,7 +90,7 @@ impl Purger {
                 }
             },
             Err(error) => {
-                tracing::warn!(error = %Chain(&error), "a damaged snapshot was not made anew");
+                tracing::warn!(error = %Chain(&error), "failed to replace a corrupt snapshot");
                 sleep(RETRY).await;
             }
         }
@@ -199,7 +199,7 @@ impl Remover {
         };
         match result {
             Ok(()) => {
-                tracing::info!(start = %self.log.state().start, "log removed up to its start");
+                tracing::info!(start = %self.log.state().start, "log purged");
             }
             Err(error) => tracing::warn!(%error, "failed to remove the log's oldest segments"),
         }

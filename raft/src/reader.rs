@@ -24,7 +24,7 @@ pub enum ReadError {
     NotFormed,
     #[error(transparent)]
     Log(#[from] commitlog::Error),
-    #[error("entry {0} cannot be understood")]
+    #[error("entry {0} cannot be decoded")]
     Malformed(LogIndex),
 }
 

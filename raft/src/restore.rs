@@ -45,11 +45,11 @@ const CHUNK: usize = 1 << 20;
 /// Why a backup was not restored. The data directory is as it was, unless the error names it.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    #[error("{path} is not empty (it holds {found}): restore into a directory of its own")]
+    #[error("{path} is not empty (it contains {found}): restore into an empty directory")]
     NotEmpty { path: PathBuf, found: String },
-    #[error("{path} is no usable backup: {source}")]
+    #[error("{path} is not a usable backup: {source}")]
     Manifest { path: PathBuf, source: Unreadable },
-    #[error("{path} is damaged: {problem}")]
+    #[error("{path} is corrupt: {problem}")]
     Damaged { path: PathBuf, problem: String },
     #[error(
         "{path} is a backup of broker {found}, which its topics name; restore it under that name, \

@@ -64,12 +64,12 @@ impl Space {
         if log_is_full || !(self.room)() {
             if !std::mem::replace(&mut claimed.told, true) {
                 let of = if log_is_full { "log" } else { "state" };
-                tracing::warn!(of, "no space for further entries: they are refused");
+                tracing::warn!(of, "no disk space: new entries are rejected");
             }
             return Err(Full);
         }
         if std::mem::take(&mut claimed.told) {
-            tracing::info!("there is space for entries again");
+            tracing::info!("disk space for new entries is available again");
         }
         claimed.bytes += bytes;
         claimed.frames += frames;

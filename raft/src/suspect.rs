@@ -70,15 +70,15 @@ pub(crate) async fn rehabilitate(
         Suspect::Unsynced => {
             tracing::warn!(
                 ?patience,
-                "restored from a backup, or an unclean stop and a new run of the operating system \
-                 with asynchronous flush: this node may lack entries that it had acknowledged, and \
-                 does not vote until a leader has brought it up to date"
+                "restored from a backup, or rebooted after an unclean stop with asynchronous \
+                 flush: this node may lack entries that it had acknowledged, and does not vote \
+                 until a leader has brought it up to date"
             );
             timeout(patience, raft.wait_for_recovery(None)).await
         }
         Suspect::Damaged => {
             tracing::warn!(
-                "the end of the log was damaged: not voting until a leader has brought this node \
+                "the end of the log was corrupt: not voting until a leader has brought this node \
                  up to date"
             );
             Ok(raft.wait_for_recovery(None).await)

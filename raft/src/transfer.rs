@@ -18,7 +18,7 @@ use crate::{NodeId, Role};
 /// Why leadership was not handed over. The group has a leader all the same, or elects one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
     #[error("no other voter is connected and caught up")]
     NoTarget,
@@ -28,7 +28,7 @@ pub enum TransferError {
     NotConnected(NodeId),
     #[error("node {0} lags by {1} entries")]
     Lags(NodeId, u64),
-    #[error("node {0} is drained; end that first")]
+    #[error("node {0} is drained; run mqadmin drain --off first")]
     Drained(NodeId),
     #[error("node {0} did not take over in time")]
     NotTaken(NodeId),
@@ -61,7 +61,7 @@ impl Transfer {
             Some(target) => self.check(target).map(|_lag| target)?,
             None => self.best_target().ok_or(TransferError::NoTarget)?,
         };
-        tracing::info!(to = %target, term = before.term.0, "handing leadership over");
+        tracing::info!(to = %target, term = before.term.0, "transferring leadership");
         let told = self.raft.trigger().transfer_leader(target.0).await;
         told.map_err(|_fatal| TransferError::Stopped)?;
         let taken = role.wait_for(|now| now.term > before.term && now.leader.is_some());

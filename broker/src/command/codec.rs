@@ -104,15 +104,15 @@ mod backoff {
 /// Bytes that are no command.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    #[error("command ends early")]
+    #[error("command is truncated")]
     Short,
     #[error("{bytes} bytes after the end of the command")]
     Trailing { bytes: usize },
-    #[error("unknown command tag {tag}: a newer release wrote it, start that one")]
+    #[error("unknown command tag {tag}: written by a newer release; start that release")]
     UnknownTag { tag: u8 },
     #[error(
-        "the group was raised to feature level {found}, this release understands up to \
-         {supported}: start the release that this node ran before, or a newer one"
+        "the group is at feature level {found}, but this release supports up to {supported}: \
+         start the release that this node ran before, or a newer one"
     )]
     NewerLevel { found: u32, supported: u32 },
     #[error("{field} is not valid UTF-8")]

@@ -212,13 +212,14 @@ pub enum Rejection {
     TopicNotWritable,
     #[error("the topic does not permit receiving")]
     TopicNotReadable,
-    #[error("the topic takes messages here: close its queues first")]
+    #[error("the topic is still writable on this broker: close its queues first")]
     TopicOpen,
     #[error(
-        "{messages} messages of the topic are here that not all of its consumers have consumed, {delayed} delayed ones and {half} half messages"
+        "the topic is not drained on this broker: {messages} messages are unconsumed, and there \
+         are {delayed} delayed messages and {half} half messages"
     )]
     TopicNotDrained { messages: u64, delayed: u64, half: u64 },
-    #[error("it has version {current} already")]
+    #[error("version conflict: the current version is {current}")]
     StaleVersion { current: u64 },
     #[error("more than {max} queues in this broker group")]
     TooManyQueues { max: u32 },
@@ -228,7 +229,7 @@ pub enum Rejection {
     TooManyGroups { max: u32 },
     #[error("more than {max} quotas in this broker group")]
     TooManyQuotas { max: u32 },
-    #[error("more than {max} settings were changed in this broker group while it ran")]
+    #[error("more than {max} settings were changed at run time in this broker group")]
     TooManyLiveSettings { max: u32 },
     #[error("no such consumer group")]
     GroupNotFound,
@@ -242,7 +243,7 @@ pub enum Rejection {
     OffsetOutOfRange { min: QueueOffset, max: QueueOffset },
     #[error("the consumer group was reset to offset {to}: pull from there first")]
     OffsetReset { to: QueueOffset },
-    #[error("dead letters up to {next} were put back already")]
+    #[error("dead letters up to {next} were already redriven")]
     StaleRedrive { next: QueueOffset },
     #[error("no such transaction, or it ended long ago")]
     TransactionNotFound,
@@ -250,11 +251,11 @@ pub enum Rejection {
     TransactionCommitted,
     #[error("the transaction was rolled back before")]
     TransactionRolledBack,
-    #[error("the transaction was given up after its last check; an administrator must resolve it")]
+    #[error("the transaction was parked after its last check; an administrator must resolve it")]
     TransactionParked,
     #[error("more than {max} unresolved transactions in this broker group")]
     TooManyTransactions { max: u32 },
-    #[error("the offsets to hand out are not ascending within their range")]
+    #[error("the offsets to deliver are not ascending within their range")]
     BadPick,
     #[error("the users of this cluster exceed {max_bytes} bytes")]
     TooManyUsers { max_bytes: usize },

@@ -22,8 +22,8 @@ pub enum ConfigError {
     },
     /// A setting that is read once, at the start.
     #[error(
-        "{key} is read when the broker starts: change it where the broker is started, and restart \
-         one replica after the other; what can be changed while it runs: {live}"
+        "{key} is read when the broker starts: change it in the startup configuration and do a \
+         rolling restart; settings that can be changed at run time: {live}"
     )]
     NotLive {
         /// The setting.

@@ -346,7 +346,7 @@ impl Config {
     pub fn hold(&self) -> Result<Option<Hold>, String> {
         match self.fault.hold.as_str() {
             "" => Ok(None),
-            _ if !commitlog::FAULT_INJECTION => Err("this build has no faults to offer".into()),
+            _ if !commitlog::FAULT_INJECTION => Err("this build has no fault injection".into()),
             text => text.parse().map(Some),
         }
     }
@@ -355,7 +355,7 @@ impl Config {
     pub fn disk_fault(&self) -> Result<Option<DiskFault>, String> {
         match self.fault.disk.as_str() {
             "" => Ok(None),
-            _ if !commitlog::FAULT_INJECTION => Err("this build has no faults to offer".into()),
+            _ if !commitlog::FAULT_INJECTION => Err("this build has no fault injection".into()),
             text => text.parse().map(Some),
         }
     }
@@ -364,7 +364,7 @@ impl Config {
     pub fn bug(&self) -> Result<Option<Bug>, String> {
         match self.fault.bug.as_str() {
             "" => Ok(None),
-            _ if !commitlog::FAULT_INJECTION => Err("this build has no faults to offer".into()),
+            _ if !commitlog::FAULT_INJECTION => Err("this build has no fault injection".into()),
             text => text.parse().map(Some),
         }
     }

@@ -12,7 +12,7 @@ enum Here {
     Not(&'static str),
 }
 
-const ALWAYS_MAJORITY: &str = "a message counts once a majority has it";
+const ALWAYS_MAJORITY: &str = "a write is acknowledged once a majority has it";
 const NO_CONTROLLER: &str = "replicas elect their leader; there is no controller";
 const NO_USERS: &str = "there are no users; see admin.secret_file";
 const ONE_STORE: &str = "there is one kind of store, and it needs no tuning";
@@ -35,7 +35,7 @@ const KEYS: &[(&str, Here)] = &[
     ("mappedFileSizeCommitLog", Is("log.segment_size")),
     ("mappedFileSizeConsumeQueue", Not(ONE_STORE)),
     ("fileReservedTime", Is("log.retention_time")),
-    ("deleteWhen", Not("space is freed at all hours")),
+    ("deleteWhen", Not("expired data is deleted continuously")),
     ("diskMaxUsedSpaceRatio", Is("log.disk_high")),
     ("flushDiskType", Is("flush")),
     ("brokerRole", Not(ALWAYS_MAJORITY)),
@@ -45,25 +45,28 @@ const KEYS: &[(&str, Here)] = &[
     ("controllerAddr", Not(NO_CONTROLLER)),
     ("autoCreateTopicEnable", Is("auto_create_topics")),
     ("defaultTopicQueueNums", Is("auto_create_queues")),
-    ("autoCreateSubscriptionGroup", Not("consumer groups appear with their first use")),
+    ("autoCreateSubscriptionGroup", Not("consumer groups are created on first use")),
     ("brokerPermission", Not("mqadmin wipeWritePerm closes a broker")),
-    ("maxMessageSize", Not("a message has 4 MiB at most")),
+    ("maxMessageSize", Not("the maximum message size is 4 MiB")),
     (
         "messageDelayLevel",
         Not("gRPC clients send the time itself; classic ones have the default levels"),
     ),
     ("timerMaxDelaySec", Is("max_delay")),
-    ("timerWheelEnable", Not("delayed messages are always there")),
-    ("timerPrecisionMs", Not("delayed messages have a time to the millisecond")),
+    ("timerWheelEnable", Not("delayed messages are always enabled")),
+    ("timerPrecisionMs", Not("delayed messages have millisecond precision")),
     ("recallMessageEnable", Not("delayed messages can always be recalled")),
     ("transactionTimeOut", Is("transaction.timeout")),
     ("transactionCheckInterval", Is("transaction.check_interval")),
     ("transactionCheckMax", Is("transaction.check_max")),
-    ("enablePropertyFilter", Not("SQL92 filters are always there")),
+    ("enablePropertyFilter", Not("SQL92 filters are always enabled")),
     ("slaveReadEnable", Is("read.mode")),
-    ("longPollingEnable", Not("consumers always wait for messages; see limits.long_polls")),
+    ("longPollingEnable", Not("long polling is always enabled; see limits.long_polls")),
     ("flushConsumerOffsetInterval", Not("progress is replicated with each acknowledgement")),
-    ("registerNameServerPeriod", Not("NameServers are told at once, and every 5 s")),
+    (
+        "registerNameServerPeriod",
+        Not("brokers register with NameServers on every change, and every 5 s"),
+    ),
     ("sendMessageThreadPoolNums", Is("workers")),
     ("pullMessageThreadPoolNums", Is("workers")),
     ("waitTimeMillsInSendQueue", Is("limits.send_bytes")),

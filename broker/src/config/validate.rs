@@ -35,7 +35,7 @@ impl Config {
         for (key, pretended) in [("fault.level", self.fault.level), ("fault.wire", self.fault.wire)]
         {
             if pretended > 0 && !commitlog::FAULT_INJECTION {
-                let why = "it is for tests of the broker itself; this is a release build";
+                let why = "fault injection is for tests; this is a release build";
                 return Err(invalid(key, &pretended.to_string(), why.to_owned()));
             }
         }
@@ -44,8 +44,8 @@ impl Config {
 
     fn check_identity(&self) -> Result<(), ConfigError> {
         if self.raft_peers.0.is_empty() && self.join.0.is_empty() {
-            let hint = "give --raft-peers 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT, --join HOST:PORT \
-                        for a new replica of a group that exists, or --dev for a broker of one";
+            let hint = "give --raft-peers 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT, --join \
+                 HOST:PORT to join an existing group, or --dev for a single node";
             return Err(ConfigError::Missing { key: "raft_peers", hint });
         }
         if self.broker_name.is_empty() {
@@ -78,7 +78,7 @@ impl Config {
                 left_value: "true".into(),
                 right: "raft_peers",
                 right_value: self.raft_peers.clone().into(),
-                why: "a development broker is a group of one",
+                why: "a development broker is a single node",
             });
         }
         Ok(())
@@ -95,7 +95,7 @@ impl Config {
                 left_value: tls.certificate_file.display().to_string(),
                 right: "tls.key_file",
                 right_value: tls.key_file.display().to_string(),
-                why: "a certificate is of no use without its key",
+                why: "a certificate and its key must be set together",
             });
         }
         if !self.metrics.is_empty() {
@@ -128,11 +128,11 @@ impl Config {
             address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
         };
         if advertise.is_empty() && listen.iter().any(everywhere) {
-            let why = "a node that listens on every interface must say which address others use";
+            let why = "a node that listens on every interface needs an advertised address";
             return Err(conflict(why));
         }
         if !advertise.is_empty() && advertise.len() != listen.len() {
-            let why = "each listener has one address that others use, in the same order";
+            let why = "each listener needs one advertised address, in the same order";
             return Err(conflict(why));
         }
         Ok(())
@@ -151,13 +151,14 @@ impl Config {
         let join = String::from(self.join.clone());
         if self.join.0.is_empty() {
             if !self.raft_advertise.is_empty() {
-                let why = "the address of a founding replica is the one in raft_peers";
+                let why = "an initial voter advertises its address in raft_peers";
                 return conflict("raft_advertise", self.raft_advertise.clone(), "join", join, why);
             }
             return Ok(());
         }
         if !self.raft_peers.0.is_empty() {
-            let why = "a replica founds a group with its peers or joins one that exists, not both";
+            let why = "a replica either bootstraps a group with its peers or joins an existing \
+                 one, not both";
             let peers = self.raft_peers.clone().into();
             return conflict("join", join, "raft_peers", peers, why);
         }
@@ -167,7 +168,7 @@ impl Config {
         }
         let everywhere = self.raft_listen.parse::<SocketAddr>();
         if everywhere.is_ok_and(|at| at.ip().is_unspecified()) && self.raft_advertise.is_empty() {
-            let why = "a replica that listens on every interface must say where its peers reach it";
+            let why = "a replica that listens on every interface needs an advertised Raft address";
             let listen = self.raft_listen.clone();
             return conflict("raft_listen", listen, "raft_advertise", String::new(), why);
         }
@@ -190,7 +191,7 @@ impl Config {
                 left_value: format!("{:?}", raft.heartbeat_interval),
                 right: "raft.election_timeout_min",
                 right_value: format!("{:?}", raft.election_timeout_min),
-                why: "an election timeout holds at least two heartbeats",
+                why: "an election timeout must span at least two heartbeats",
             });
         }
         if raft.election_timeout_min >= raft.election_timeout_max {
@@ -199,7 +200,7 @@ impl Config {
                 left_value: format!("{:?}", raft.election_timeout_min),
                 right: "raft.election_timeout_max",
                 right_value: format!("{:?}", raft.election_timeout_max),
-                why: "the timeouts of two nodes must be able to differ",
+                why: "election timeouts are randomized, so minimum and maximum must differ",
             });
         }
         Ok(())
@@ -238,7 +239,7 @@ impl Config {
         ];
         for (key, value) in limits {
             if value == 0 {
-                return Err(invalid(key, "0", "nothing could be served".into()));
+                return Err(invalid(key, "0", "must be greater than 0".into()));
             }
         }
         Ok(())

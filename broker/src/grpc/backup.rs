@@ -68,7 +68,7 @@ impl BackupService {
         let last = match result {
             Ok(()) => answer(Step::Done(Done {})),
             Err(status) => {
-                info!(%status, "a backup was not taken");
+                info!(%status, "backup failed");
                 Err(status)
             }
         };
@@ -90,10 +90,10 @@ impl BackupService {
         let backup = self.broker.group.backup(wish(&begin, rate)).await;
         let backup = backup.map_err(|error| refusal(&error))?;
         let offer = self.manifest(&backup);
-        info!(last = offer.index, segments = offer.segments.len(), "a backup is offered");
+        info!(last = offer.index, segments = offer.segments.len(), "backup offered");
         send(answers, Step::Offer(offer)).await?;
         let take_request::Step::Wants(wants) = next(requests).await? else {
-            return Err(Status::invalid_argument("an offer is answered with Wants"));
+            return Err(Status::invalid_argument("an offer must be followed by Wants"));
         };
         let chunk = rate
             .map_or(*CHUNK.end(), |rate| (rate / PER_SECOND).clamp(*CHUNK.start(), *CHUNK.end()));
@@ -101,7 +101,7 @@ impl BackupService {
         for part in wants.parts {
             sent += feed(&backup, part, chunk, answers).await?;
         }
-        info!(bytes = sent, took = ?started.elapsed(), "a backup was taken");
+        info!(bytes = sent, took = ?started.elapsed(), "backup completed");
         Ok(())
     }
 
@@ -187,14 +187,15 @@ fn answer(step: Step) -> Result<TakeResponse, Status> {
 
 async fn send(answers: &Answers, step: Step) -> Result<(), Status> {
     let sent = timeout(PATIENCE, answers.send(answer(step))).await;
-    let silent = || Status::cancelled("the keeper of the backup takes nothing any more");
+    let silent = || Status::cancelled("the backup client stopped reading");
     sent.map_err(|_elapsed| silent())?.map_err(|_gone| silent())
 }
 
 async fn next(requests: &mut Streaming<TakeRequest>) -> Result<take_request::Step, Status> {
     let message = timeout(PATIENCE, requests.message()).await;
-    let message = message.map_err(|_elapsed| Status::cancelled("the keeper is silent"))??;
-    let ended = || Status::cancelled("the keeper has gone");
+    let message =
+        message.map_err(|_elapsed| Status::cancelled("the backup client timed out"))??;
+    let ended = || Status::cancelled("the backup client disconnected");
     message.and_then(|message| message.step).ok_or_else(ended)
 }
 

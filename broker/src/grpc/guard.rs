@@ -38,7 +38,7 @@ impl Guard {
         }
         let proof = request.headers().get(PROOF).map(|proof| proof.to_str().unwrap_or_default());
         secret.check_now(proof).map_err(|error| {
-            warn!(path, %error, "a call was refused");
+            warn!(path, %error, "request rejected");
             Status::unauthenticated(error.to_string())
         })
     }

@@ -57,7 +57,7 @@ pub(super) fn miss(error: &Error) -> Miss {
         Ok(_) => match error.fate() {
             Fate::NotDone => Miss::NotDone,
             Fate::Rejected | Fate::Unknown => {
-                error!(%error, "look-up failed");
+                error!(%error, "query failed");
                 Miss::NotDone
             }
         },

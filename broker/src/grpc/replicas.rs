@@ -50,7 +50,7 @@ impl ReplicaService {
             }
             let applied = self.broker.group.status().applied;
             if applied >= Some(index) {
-                let text = "this replica has come past the mark without noting it";
+                let text = "this replica passed the mark without recording a digest";
                 return Err(Status::not_found(text));
             }
             if Instant::now() >= give_up {

@@ -193,7 +193,7 @@ async fn follow(
                     Err(Error::NotLeader { leader }) => leader,
                     _ => None,
                 };
-                let end = hop::not_done("not the leader any more", leader.as_deref());
+                let end = hop::not_done("no longer the leader", leader.as_deref());
                 // It may have gone itself.
                 let _ = down.try_send(Err(end));
                 return;

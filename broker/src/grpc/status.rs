@@ -49,7 +49,7 @@ pub fn common(entries: &[v2::Status]) -> v2::Status {
     let told =
         |code: Code, message: &str| v2::Status { code: code.into(), message: message.into() };
     match entries {
-        [] => told(Code::InternalServerError, "the request holds no entries"),
+        [] => told(Code::InternalServerError, "the request has no entries"),
         [first, rest @ ..] if rest.iter().all(|other| other.code == first.code) => first.clone(),
         _ => told(Code::MultipleResults, "multiple results"),
     }

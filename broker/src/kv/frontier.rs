@@ -76,7 +76,8 @@ fn decode(value: &[u8]) -> Result<Frontier, Error> {
         None => return Err(corrupt("frontier", "value is empty", &KEY)),
     }
     let mut rest = &value[1..];
-    let frontier = fields(&mut rest).map_err(|_| corrupt("frontier", "value ends early", &KEY))?;
+    let frontier =
+        fields(&mut rest).map_err(|_| corrupt("frontier", "value is truncated", &KEY))?;
     if !rest.is_empty() {
         return Err(corrupt("frontier", "value is too long", &KEY));
     }

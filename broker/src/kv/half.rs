@@ -96,7 +96,7 @@ fn value(half: &Half) -> Vec<u8> {
 }
 
 fn parse_value(mut value: &[u8]) -> Result<Half, &'static str> {
-    let early = |_: TryGetError| "value ends early";
+    let early = |_: TryGetError| "value is truncated";
     let input = &mut value;
     Ok(Half {
         topic: TopicId(input.try_get_u32().map_err(early)?),

@@ -125,7 +125,7 @@ impl Kv for Memory {
             path: path.clone(),
             source,
         })?;
-        let problem = "a record is cut off";
+        let problem = "a record is truncated";
         let live = decode(&bytes).map_err(|_| Error::Copy { path, problem })?;
         *self.lock() = Inner { durable: live.clone(), live, unflushed: vec![] };
         Ok(())

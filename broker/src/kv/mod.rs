@@ -272,11 +272,11 @@ pub enum Error {
     Store { action: &'static str, source: rocksdb::Error },
     #[error("{action} {path}")]
     Io { action: &'static str, path: PathBuf, source: std::io::Error },
-    #[error("{record} record is damaged: {problem} (key {key})")]
+    #[error("{record} record is corrupt: {problem} (key {key})")]
     Corrupt { record: &'static str, problem: &'static str, key: Hex },
-    #[error("{path} is damaged: {problem}")]
+    #[error("{path} is corrupt: {problem}")]
     Damaged { path: PathBuf, problem: &'static str },
-    #[error("{path} is no copy of a store: {problem}")]
+    #[error("{path} is not a store checkpoint: {problem}")]
     Copy { path: PathBuf, problem: &'static str },
     #[error(
         "the state has schema version {found}, this release reads {supported}: start the release \
@@ -284,9 +284,8 @@ pub enum Error {
     )]
     Schema { found: u8, supported: u8 },
     #[error(
-        "the group was raised to feature level {found}, this release understands up to \
-         {supported}: start the release that this node ran before, or a newer one; nothing was \
-         changed"
+        "the group is at feature level {found}, but this release supports up to {supported}: \
+         start the release that this node ran before, or a newer one; nothing was changed"
     )]
     Level { found: u32, supported: u32 },
 }

@@ -110,7 +110,7 @@ impl Rocks {
             && error.is_damage()
             && !self.damaged.send_replace(true)
         {
-            tracing::error!(%error, "the state is damaged");
+            tracing::error!(%error, "the state is corrupt");
         }
         done
     }

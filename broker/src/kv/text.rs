@@ -13,8 +13,8 @@ pub(super) fn put(out: &mut Vec<u8>, text: &str) {
 
 /// Takes a length and a text off the front.
 pub(super) fn take(input: &mut &[u8]) -> Result<String, &'static str> {
-    let len = usize::from(input.try_get_u16().map_err(|_| "text ends early")?);
-    let (text, rest) = input.split_at_checked(len).ok_or("text ends early")?;
+    let len = usize::from(input.try_get_u16().map_err(|_| "text is truncated")?);
+    let (text, rest) = input.split_at_checked(len).ok_or("text is truncated")?;
     *input = rest;
     Ok(str::from_utf8(text).map_err(|_| "text is not UTF-8")?.to_owned())
 }

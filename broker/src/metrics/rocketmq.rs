@@ -134,10 +134,14 @@ impl Events {
         let mut registry = base.registry();
         let (messages_in, bytes_in) = (Family::default(), Family::default());
         registry.register("messages_in", "Messages stored", messages_in.clone());
-        registry.register("throughput_in", "Their bytes, as received", bytes_in.clone());
+        registry.register(
+            "throughput_in",
+            "Bytes of messages stored, as received",
+            bytes_in.clone(),
+        );
         let (messages_out, bytes_out) = (Family::default(), Family::default());
-        registry.register("messages_out", "Messages handed out", messages_out.clone());
-        registry.register("throughput_out", "Bytes of their bodies", bytes_out.clone());
+        registry.register("messages_out", "Messages delivered", messages_out.clone());
+        registry.register("throughput_out", "Body bytes of messages delivered", bytes_out.clone());
         let (commits, rollbacks) = (Family::default(), Family::default());
         registry.register("commit_messages", "Transactions committed", commits.clone());
         registry.register("rollback_messages", "Transactions rolled back", rollbacks.clone());
@@ -149,10 +153,10 @@ impl Events {
         let help = "Seconds from a half message until its transaction was committed";
         registry.register("finish_message_latency", help, finish_latency.clone());
         let delays = Histograms::new_with_constructor(delays as fn() -> Histogram);
-        let help = "Seconds that messages were asked to wait";
+        let help = "Requested delay in seconds";
         registry.register("delay_message_latency", help, delays.clone());
         let latency = Histograms::new_with_constructor(latency as fn() -> Histogram);
-        registry.register("rpc_latency", "Milliseconds until the answer", latency.clone());
+        registry.register("rpc_latency", "RPC latency in milliseconds", latency.clone());
         Events {
             base,
             registry: Mutex::new(registry),

@@ -136,9 +136,9 @@ impl Standing {
         self.connected(&mut registry);
         plain(&mut registry, "topic_number", "Topics", self.topics);
         plain(&mut registry, "consumer_group_number", "Consumer groups", self.consumer_groups);
-        let help = "Transactions that have not ended";
+        let help = "Unresolved transactions";
         gauge(&mut registry, "half_messages", help, by_topic(&self.half_messages));
-        let help = "Delayed messages that wait";
+        let help = "Pending delayed messages";
         gauge(&mut registry, "timing_messages", help, by_topic(&self.timing_messages));
         let help = "Ms by which the next delayed message is late";
         plain(&mut registry, "timer_dequeue_latency", help, self.timer_late_ms);
@@ -157,17 +157,17 @@ impl Standing {
                 (labels, value(lag))
             })
         };
-        let help = "Messages that are not consumed";
+        let help = "Unconsumed messages";
         gauge(registry, "consumer_lag_messages", help, rows(|lag| lag.ready + lag.in_flight));
-        let help = "Age in ms of the oldest message that is not consumed";
+        let help = "Age in ms of the oldest unconsumed message";
         gauge(registry, "consumer_lag_latency", help, rows(|lag| lag.latency_ms));
         let help = "Queues in which an in-flight limit stops new deliveries";
         gauge(registry, "consumer_queues_at_limit", help, rows(|lag| lag.queues_at_limit));
-        let help = "Messages handed out and not acknowledged";
+        let help = "Messages delivered and not acknowledged";
         gauge(registry, "consumer_inflight_messages", help, rows(|lag| lag.in_flight));
-        let help = "Messages in nobody's hands";
+        let help = "Messages ready for delivery";
         gauge(registry, "consumer_ready_messages", help, rows(|lag| lag.ready));
-        let help = "Age in ms of the oldest message that was never handed out";
+        let help = "Age in ms of the oldest undelivered message";
         gauge(registry, "consumer_queueing_latency", help, rows(|lag| lag.queueing_ms));
         let given_up = Family::<GivenUp, Counter>::default();
         for ((group, topic), messages) in &self.dead_letters {
@@ -178,7 +178,11 @@ impl Standing {
             };
             given_up.get_or_create(&labels).inc_by(*messages);
         }
-        registry.register("send_to_dlq_messages", "Messages given up", given_up);
+        registry.register(
+            "send_to_dlq_messages",
+            "Messages sent to the dead-letter queue",
+            given_up,
+        );
     }
 
     fn connected(&self, registry: &mut Registry) {
@@ -209,7 +213,7 @@ impl Storage {
         let medium = Medium { storage_type: "local", storage_medium: "disk" };
         let one = |value| once((medium.clone(), value));
         gauge(&mut registry, "storage_size", "Bytes of the log on this node", one(self.bytes));
-        let help = "Ms since the oldest file that is kept was begun";
+        let help = "Age in ms of the oldest retained segment";
         gauge(&mut registry, "storage_message_reserve_time", help, one(self.reserve_ms));
         registry
     }

@@ -92,7 +92,7 @@ impl Broker {
         }
         let accepts: BTreeSet<MessageType> = spec.accepts.iter().copied().collect();
         if accepts.is_empty() || accepts.contains(&MessageType::Unspecified) {
-            return bad("accepts", "must name the message types that the topic takes");
+            return bad("accepts", "must list the message types that the topic accepts");
         }
         let mut placement = spec.placement.clone();
         if placement.is_empty() {
@@ -197,7 +197,7 @@ fn check_backoff(backoff: &Backoff) -> Result<(), Error> {
         Backoff::Customized { .. } => Ok(()),
         Backoff::Exponential { initial_ms, max_ms, multiplier } => {
             if *initial_ms == 0 || max_ms < initial_ms || *multiplier == 0 {
-                return bad("needs an initial pause, a longest one not below it, and a multiplier");
+                return bad("needs an initial delay, a maximum not below it, and a multiplier");
             }
             Ok(())
         }

@@ -107,10 +107,11 @@ impl Disk {
                 (before, now) if before == now => {}
                 (_, Use::Full) => tracing::warn!(%node, used, "the disk of a replica is full"),
                 (Use::Fine, Use::High) => {
-                    tracing::warn!(%node, used, "the disk of a replica fills up: deleting the oldest messages before they expire");
+                    tracing::warn!(%node, used, "the disk of a replica is above log.disk_high: deleting the oldest \
+                         messages before they expire");
                 }
                 (_, Use::High | Use::Fine) => {
-                    tracing::info!(%node, used, "there is more space on the disk of a replica");
+                    tracing::info!(%node, used, "disk usage of a replica has dropped");
                 }
             }
         }
@@ -182,7 +183,7 @@ impl Disk {
                 let used = space.used_percent();
                 tracing::warn!(used, free = space.free, "the disk is full: sends are refused");
             }
-            (true, false) => tracing::info!(free = space.free, "there is space on the disk again"),
+            (true, false) => tracing::info!(free = space.free, "disk space is available again"),
             (true, true) | (false, false) => {}
         }
     }

@@ -35,7 +35,7 @@ impl Broker {
             let now = self.view.live_settings();
             if now != seen {
                 self.take_over_live_settings();
-                info!(settings = ?now, "settings changed while running");
+                info!(settings = ?now, "settings changed at run time");
                 seen = now;
             }
         }

@@ -423,5 +423,5 @@ fn proposal_deadline(deadline: Instant) -> Instant {
 
 /// An outcome that its command cannot have: the state machine and this crate disagree.
 pub(crate) fn unexpected(outcome: &Outcome) -> ! {
-    panic!("a command was answered with the outcome of another: {outcome:?}")
+    panic!("a command returned the outcome of another: {outcome:?}")
 }

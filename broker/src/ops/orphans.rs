@@ -150,7 +150,11 @@ impl Broker {
         let park = Command::ParkTransactions(ParkTransactions { orphans });
         match self.propose(&park, Instant::now() + LONGEST_LOOK_UP).await? {
             Outcome::TransactionsParked { count } => {
-                info!(count, "transactions given up; an administrator must resolve them");
+                info!(
+                    count,
+                    "transactions parked after their last check; an administrator must resolve \
+                     them"
+                );
                 Ok(())
             }
             other => unexpected(&other),

@@ -54,7 +54,7 @@ pub enum ServerError {
         source: kv::Error,
     },
     /// The state is damaged and cannot be removed.
-    #[error("remove the damaged state in {path}")]
+    #[error("remove the corrupt state in {path}")]
     RemoveState {
         /// Its directory.
         path: PathBuf,
@@ -62,7 +62,7 @@ pub enum ServerError {
         source: io::Error,
     },
     /// The state was found damaged. The next start does without it.
-    #[error("the state in {path} is damaged")]
+    #[error("the state in {path} is corrupt")]
     StateDamaged {
         /// Its directory.
         path: PathBuf,

@@ -307,7 +307,7 @@ impl Server {
             serving.abort();
         }
         if timeout(CLOSE_WAIT, broker.group.shutdown()).await.is_err() {
-            warn!(waited = ?CLOSE_WAIT, "the log did not close in time; it will be checked again");
+            warn!(waited = ?CLOSE_WAIT, "the log did not close in time; the next start checks it");
         }
         leadership.abort();
         if let Err(error) = broker.view().flush() {
@@ -338,7 +338,7 @@ async fn hand_over(broker: &Broker) -> bool {
     }
     match timeout(HAND_OVER_WAIT, broker.group.transfer_leader(None)).await {
         Ok(Ok(leader)) => {
-            info!(%leader, "leadership handed over");
+            info!(%leader, "leadership transferred");
             true
         }
         Ok(Err(error)) => {
@@ -369,13 +369,13 @@ fn open_state(
     let path = data_dir.state();
     let removed = |source| ServerError::RemoveState { path: data_dir.state(), source };
     if data_dir.state_is_condemned() {
-        warn!(path = %path.display(), "the state was found damaged and is removed");
+        warn!(path = %path.display(), "the state was found corrupt and is removed");
         data_dir.remove_state().map_err(removed)?;
     }
     let failed = |source| ServerError::State { path: path.clone(), source };
     match try_open_state(&path, segment, signals) {
         Err(error) if error.is_damage() => {
-            tracing::error!(%error, path = %path.display(), "the state is damaged and is removed");
+            tracing::error!(%error, path = %path.display(), "the state is corrupt and is removed");
             data_dir.remove_state().map_err(removed)?;
             try_open_state(&path, segment, signals).map_err(failed)
         }

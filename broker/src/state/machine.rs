@@ -104,7 +104,7 @@ impl StateMachine for Machine {
         let took = begun.elapsed();
         if took >= SLOW {
             let (took_ms, for_readers_ms) = (took.as_millis(), waited.as_millis());
-            tracing::warn!(took_ms, for_readers_ms, entries = count, "applying was slow");
+            tracing::warn!(took_ms, for_readers_ms, entries = count, "slow apply");
         }
         if !applied.effects.is_empty() {
             (self.on_effects)(&applied.effects);

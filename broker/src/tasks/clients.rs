@@ -18,7 +18,7 @@ pub(super) async fn expire(broker: Arc<Broker>) {
         broker.classic.expire(Instant::now());
         let departed = broker.clients().expire(Instant::now());
         for gone in departed {
-            info!(client = %gone.client, "client not heard of any more");
+            info!(client = %gone.client, "client timed out");
             if let Some(group) = gone.group {
                 broker.release(gone.client, group);
             }

@@ -17,7 +17,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
         for successor in broker.disk().successors_of(own) {
             match broker.group.transfer_leader(Some(successor)).await {
                 Ok(leader) => {
-                    info!(%leader, "the disk is full: leadership handed over");
+                    info!(%leader, "the disk is full: leadership transferred");
                     break;
                 }
                 // One that was replaced has most space, and lags; another one is drained.

@@ -22,7 +22,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
         if let Some(level) = broker.group.feature_level().filter(|l| *l > broker.view().level()) {
             let raise = Command::RaiseLevel(RaiseLevel { level });
             match broker.propose(&raise, Instant::now() + PROPOSAL_WAIT).await {
-                Ok(_) => info!(level, "all replicas understand more: feature level raised"),
+                Ok(_) => info!(level, "all replicas are upgraded: feature level raised"),
                 // Somebody else leads, or the log is full: the next look tries again.
                 Err(error) => debug!(%error, level, "feature level not raised"),
             }

@@ -26,7 +26,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
             match broker.propose(&close, Instant::now() + PROPOSAL_WAIT).await {
                 Ok(_) => info!(%topic, "drained queues removed"),
                 // The next round tries again.
-                Err(error) => debug!(%topic, %error, "drained queues not removed"),
+                Err(error) => debug!(%topic, %error, "failed to remove drained queues"),
             }
         }
         if broker.view().is_shrinking() {

@@ -56,7 +56,8 @@ pub(super) fn reserved(hours: &str) -> Result<u64> {
     match hours.parse::<u64>().ok().and_then(|hours| hours.checked_mul(HOUR_MS)) {
         Some(ms) if ms > 0 => Ok(ms),
         Some(_) | None => bail!(
-            "{RESERVE_TIME}={hours} is no number of hours; {AS_THE_BROKER} leaves it to the broker"
+            "{RESERVE_TIME}={hours} is not a number of hours; {AS_THE_BROKER} uses the broker's \
+             default"
         ),
     }
 }
@@ -68,8 +69,8 @@ pub(super) fn types(name: &str) -> Result<Vec<MessageType>> {
     }
     match MessageType::from_str_name(&name) {
         Some(MessageType::Unspecified) | None => bail!(
-            "{name:?} is no message type; choose NORMAL, FIFO, DELAY, TRANSACTION, LITE, PRIORITY \
-             or MIXED"
+            "{name:?} is not a message type; choose NORMAL, FIFO, DELAY, TRANSACTION, LITE, \
+             PRIORITY or MIXED"
         ),
         Some(one) => Ok(vec![one]),
     }

@@ -46,10 +46,9 @@ pub(super) type Backoff = (Vec<u64>, Option<ExponentialBackoff>);
 pub(super) fn parse(json: &str) -> Result<Backoff> {
     let policy: Policy = serde_json::from_str(json).with_context(|| {
         format!(
-            "{json} is no retry policy; write for instance \
+            "{json} is not a retry policy; write for instance \
              {{\"type\":\"CUSTOMIZED\",\"customizedRetryPolicy\":{{\"next\":[1000,5000]}}}} or \
-             {{\"type\":\"EXPONENTIAL\",\"exponentialRetryPolicy\":{{\"initial\":5000,\"max\":7200000,\
-             \"multiplier\":2}}}}"
+             {{\"type\":\"EXPONENTIAL\",\"exponentialRetryPolicy\":{{\"initial\":5000,\"max\":7200000,\"multiplier\":2}}}}"
         )
     })?;
     match policy {

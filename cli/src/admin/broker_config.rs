@@ -128,7 +128,7 @@ impl Update {
         }
         let said = match &self.value {
             Some(value) => format!("{} = {value}", self.key),
-            None => format!("{} is each node's own again", self.key),
+            None => format!("{} is reset to each node's startup value", self.key),
         };
         let json = json!({
             "done": "updated", "key": self.key, "value": self.value, "brokers": brokers,

@@ -40,7 +40,7 @@ impl<'a> CatchUp<'a> {
                     let peer =
                         peers.find(|p| p.node.as_ref().is_some_and(|n| n.node_id == self.node));
                     let Some(peer) = peer else {
-                        let text = format!("node {} is no member of {}", self.node, self.broker);
+                        let text = format!("node {} is not a member of {}", self.node, self.broker);
                         bail!(Failure::Rejected(text));
                     };
                     Some(peer)

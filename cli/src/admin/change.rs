@@ -128,7 +128,7 @@ impl UpdateQuota {
             Limited { topic: Some(topic), .. } => (LimitedKind::Topic, topic.to_string()),
             Limited { consumers: Some(group), .. } => (LimitedKind::Group, group.to_string()),
             Limited { client: Some(client), .. } => (LimitedKind::Client, client.to_string()),
-            Limited { .. } => bail!("one of -t, -g and -i says whose quota it is"),
+            Limited { .. } => bail!("give one of -t, -g and -i"),
         };
         Ok(Quota {
             kind: kind.into(),

@@ -37,7 +37,7 @@ impl Clone {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let Self { from, to, topic, consent, .. } = self;
         if from == to {
-            bail!(Failure::Rejected(format!("{from} is where it is already")));
+            bail!(Failure::Rejected(format!("{from} is both source and destination")));
         }
         let queues = consumer_group::queues(session, from.as_str(), Some(&topic)).await?;
         if queues.is_empty() {
@@ -45,7 +45,7 @@ impl Clone {
                 "consumer group {from} has consumed nothing of {topic}"
             )));
         }
-        consent.get(&format!("put consumer group {to} where {from} is in {topic}"))?;
+        consent.get(&format!("copy offsets to consumer group {to} from {from} in {topic}"))?;
         let mut rows = Rows::new(["broker", "queue", "from", "to"]);
         let mut json = Vec::new();
         for queue in queues {

@@ -193,7 +193,7 @@ impl Progress {
         }
         let total: u64 = queues.iter().map(lag).sum();
         let json = json!({ "group": group.as_str(), "lag": total, "queues": json });
-        let report = Report::new(json).rows(rows).line(format!("lag in all: {total}"));
+        let report = Report::new(json).rows(rows).line(format!("total lag: {total}"));
         Ok(match queues.iter().filter(|queue| queue.at_limit).count() {
 0 => report,
 count => report.line(format!("warning: in-flight limit reached in {count} queue(s); no new messages are delivered there until some are acknowledged (see popInflight)")),

@@ -106,11 +106,15 @@ impl Status {
         });
         let mut report = Report::new(json)
             .rows(rows)
-            .line(format!("lag in all: {lag}, of which {ready} could be delivered now"));
+            .line(format!("total lag: {lag}, of which {ready} could be delivered now"));
         for conflict in conflicts {
             report = report.line(format!("conflict: {conflict}"));
         }
-        Ok(if truncated { report.line("more is in flight than was counted") } else { report })
+        Ok(if truncated {
+            report.line("more messages are in flight than were counted")
+        } else {
+            report
+        })
     }
 }
 

@@ -31,7 +31,7 @@ impl Redrive {
             .call(request, |mut c, r| async move { c.redrive_dead_letters(r).await })
             .await?;
         Failure::of(answer.error)?;
-        let text = format!("{} dead letters of {group} put back into their queues", answer.count);
+        let text = format!("{} dead letters of {group} redriven to their queues", answer.count);
         let mut others = answer.other_groups;
         others.sort();
         others.dedup();

@@ -68,7 +68,7 @@ fn due(held: &InFlight) -> String {
 fn state(held: &InFlight) -> &'static str {
     match (held.waits, held.auto_renew) {
         (true, _) => "waits for its message group",
-        (false, true) => "renewed while the client lives",
+        (false, true) => "renewed while the client is connected",
         (false, false) => "",
     }
 }

@@ -123,7 +123,7 @@ pub(super) fn command() -> clap::Command {
         .value_name("ZONE")
         .allow_hyphen_values(true)
         .value_parser(when::parse_zone)
-        .help("Zone of times: local, UTC, +08:00 or Asia/Shanghai [default: UTC]");
+        .help("Time zone: local, UTC, +08:00 or Asia/Shanghai [default: UTC]");
     SecurityArgs::added_to(Args::command().arg(zone)).mut_subcommands(|command| {
         let mut command = rocketmq::with_flags(command);
         if SCOPED.contains(&command.get_name()) {
@@ -146,7 +146,7 @@ pub(super) fn command() -> clap::Command {
             .num_args(0..=1)
             .default_missing_value(WATCH_SECONDS)
             .value_parser(value_parser!(u64).range(1..))
-            .help("Looks again every so many seconds [without a number: 2], until it is stopped");
+            .help("Repeats at this interval in seconds [without a number: 2] until interrupted");
         // RocketMQ's name for it.
         let has_interval = command.get_name() == "clusterList";
         command.arg(if has_interval { watch.short('i').alias("interval") } else { watch })

@@ -53,7 +53,7 @@ impl Consent {
             return Ok(());
         }
         if !io::stdin().is_terminal() {
-            bail!("{question}: say --yes");
+            bail!("{question}: confirm with --yes");
         }
         let mut out = io::stderr().lock();
         write!(out, "{question}? [y/N] ")?;
@@ -164,8 +164,8 @@ pub struct Demote {
 
 impl Demote {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        let (question, done) = ("take its vote", "demoted");
-        let words = Words { question, done, then: "only follows" };
+        let (question, done) = ("demote it to a learner", "demoted");
+        let words = Words { question, done, then: "is a learner now" };
         let change = Change::Demote(self.loss.node_id);
         self.loss.run(session, change, words).await
     }
@@ -179,7 +179,7 @@ pub struct Remove {
 
 impl Remove {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        let (question, done) = ("remove it for good", "removed");
+        let (question, done) = ("remove it permanently", "removed");
         let words = Words { question, done, then: "is removed; its id is not used again" };
         let change = Change::Remove(self.loss.node_id);
         self.loss.run(session, change, words).await
@@ -208,7 +208,7 @@ impl Replace {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let (broker, old, with) = (&self.group.broker, self.node_id, self.with);
         self.consent.get(&format!(
-            "remove node {old} from broker {broker} for good, once node {with} has caught up"
+            "remove node {old} from broker {broker} permanently, once node {with} has caught up"
         ))?;
         let status = raft_status::ask(session, broker).await?;
         let is_with = |peer: &PeerStatus| peer.node.as_ref().is_some_and(|n| n.node_id == with);
@@ -220,7 +220,7 @@ impl Replace {
         let swap = Change::Replace(ReplacePeer { old, with });
         let deadline = self.patience.deadline();
         let changed = make_when_caught_up(session, broker, with, swap, deadline).await?;
-        let text = format!("broker {broker}: node {with} has taken the place of node {old}");
+        let text = format!("broker {broker}: node {with} has replaced node {old}");
         Ok(report(broker, "replaced", old, &changed, text))
     }
 }

@@ -64,7 +64,7 @@ impl Reset {
         };
         if self.force != Some(true) {
             self.consent.get(&format!(
-                "put consumer group {} elsewhere in {}",
+                "reset the offsets of consumer group {} in {}",
                 request.group, request.topic
             ))?;
         }
@@ -106,7 +106,7 @@ impl Skip {
         };
         if self.force != Some(true) {
             let (group, topic) = (&request.group, &request.topic);
-            self.consent.get(&format!("have {group} skip what it has not consumed of {topic}"))?;
+            self.consent.get(&format!("skip the backlog of {group} in {topic}"))?;
         }
         reset(session, request).await
     }

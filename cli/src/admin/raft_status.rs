@@ -189,7 +189,7 @@ fn state(peer: &PeerStatus) -> String {
 /// How far the snapshot is that is on its way to a replica.
 pub(super) fn snapshot(progress: &SnapshotProgress) -> String {
     format!(
-        "gets a snapshot: {} of {} at {}/s, left: {}",
+        "receiving a snapshot: {} of {} at {}/s, left: {}",
         bytes(progress.sent_bytes),
         bytes(progress.total_bytes),
         bytes(progress.bytes_per_second),

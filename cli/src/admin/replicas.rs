@@ -107,7 +107,7 @@ impl Verify {
         let mut client =
             ReplicasClient::new(operator.connector.dial_one(&leader.client_address).await?);
         let request = operator.request(MarkRequest {});
-        let index = client.mark(request).await.context("mark a place in the log")?;
+        let index = client.mark(request).await.context("write a mark to the log")?;
         let index = index.into_inner().index;
         let all = group.members.iter().map(|node| self.read_one(operator, node, index, bar));
         Ok((index, futures::future::join_all(all).await))

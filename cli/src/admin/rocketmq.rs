@@ -13,36 +13,39 @@ use clap::{
 const ELSEWHERE: &[(&str, &str)] = &[
     ("addBroker", "a broker is a process: start one with --join, then addLearner"),
     ("checkRocksdbCqWriteProgress", "there is one store and nothing to migrate"),
-    ("cleanBrokerMetadata", "removePeer takes a node out of its broker for good"),
-    ("cleanExpiredCQ", "not needed: what a topic no longer keeps leaves the queues with it"),
-    ("cleanUnusedTopic", "not needed: deleteTopic removes all that a topic had"),
-    ("clusterRT", "checkMsgSendRT shows how long sends take"),
+    ("cleanBrokerMetadata", "removePeer permanently removes a node from its broker group"),
+    ("cleanExpiredCQ", "not needed: consume queue entries are deleted with their messages"),
+    ("cleanUnusedTopic", "not needed: deleteTopic removes all data of a topic"),
+    ("clusterRT", "checkMsgSendRT measures send latency"),
     ("copyAcl", NO_COPY),
     ("copyUser", NO_COPY),
-    ("deleteExpiredCommitLog", "not needed: old messages go by themselves, see updateTopic"),
+    ("deleteExpiredCommitLog", "not needed: messages expire automatically, see updateTopic"),
     ("deleteKvConfig", NO_KV),
     ("dumpCompactionLog", "there are no compacted topics"),
-    ("electMaster", "transferLeader -b BROKER -i NODE has another replica lead"),
+    ("electMaster", "transferLeader -b BROKER -i NODE transfers leadership"),
     ("exportMetadataInRocksDB", "exportMetadata, or backup for everything"),
     ("exportMetrics", "brokerStatus --json and statsAll --json; Prometheus reads /metrics"),
     ("exportPopRecord", "popInflight -g GROUP lists deliveries that are not acknowledged"),
-    ("getBrokerEpoch", "raftStatus -b BROKER shows the term, and how far each replica has come"),
+    ("getBrokerEpoch", "raftStatus -b BROKER shows the term and each replica's progress"),
     ("getColdDataFlowCtrInfo", NO_COLD),
     ("getControllerConfig", NO_CONTROLLER),
     ("getControllerMetaData", NO_CONTROLLER),
     ("getNamesrvConfig", "namesrv --print-config, with the flags and the file that it runs with"),
     ("getSyncStateSet", "raftStatus -b BROKER shows which replicas have caught up"),
-    ("haStatus", "raftStatus -b BROKER shows how far each replica has come"),
+    ("haStatus", "raftStatus -b BROKER shows each replica's progress"),
     ("producer", "producerConnection lists the producers of all brokers"),
     ("queryCq", "queryMsgByOffset -t TOPIC -b BROKER -i QUEUE -o OFFSET shows what is there"),
     ("remappingStaticTopic", NO_STATIC),
     ("removeBroker", "removePeer takes a node out; a broker without topics is simply stopped"),
     ("removeColdDataFlowCtrGroupConfig", NO_COLD),
-    ("resetMasterFlushOffset", "not needed: replicas agree by themselves, see raftStatus"),
+    ("resetMasterFlushOffset", "not needed: Raft keeps replicas in sync, see raftStatus"),
     ("rocksDBConfigToJson", "exportMetadata prints topics, consumer groups and quotas"),
-    ("sendMsgStatus", "checkMsgSendRT -t TOPIC sends and shows how long it takes"),
+    ("sendMsgStatus", "checkMsgSendRT -t TOPIC measures send latency"),
     ("setCommitLogReadAheadMode", "there is nothing to set: the log is read as it is needed"),
-    ("setConsumeMode", "not needed: each consumer asks for what it wants, and progress is one"),
+    (
+        "setConsumeMode",
+        "not needed: each consumer chooses its own mode, and both modes share progress",
+    ),
     ("startMonitoring", "docs/operations/alerts.yml has rules for Prometheus"),
     ("updateColdDataFlowCtrGroupConfig", NO_COLD),
     ("updateControllerConfig", NO_CONTROLLER),
@@ -55,7 +58,7 @@ const ELSEWHERE: &[(&str, &str)] = &[
 ];
 
 const NO_COPY: &str = "not needed: users and policies reach every broker of the cluster";
-const NO_KV: &str = "NameServers keep nothing: settings are those of topics, groups and brokers";
+const NO_KV: &str = "NameServers are stateless: settings belong to topics, groups and brokers";
 const NO_COLD: &str = "reading old messages has no limit of its own; updateQuota -g GROUP has one";
 const NO_CONTROLLER: &str = "there is no controller: replicas elect their leader, see raftStatus";
 const NO_STATIC: &str = "queues stay where they are; updateTopic -b BROKER adds a broker's";
@@ -99,7 +102,7 @@ const UTF8: &str = "bodies are shown as UTF-8";
 const NO_UNITS: &str = "there are no units";
 
 const FLAGS: &[Flag] = &[
-    flag("brokerConsumeStats", ('t', "timeoutMillis"), Anything, "each call has its own bound"),
+    flag("brokerConsumeStats", ('t', "timeoutMillis"), Anything, "each call has its own timeout"),
     flag("brokerConsumeStats", ('o', "order"), Anything, "all groups are shown"),
     flag("consumerConnection", BROKER, Anything, "every broker knows all consumers"),
     flag("consumerProgress", CLUSTER, Anything, ONLY_CLUSTER),
@@ -107,13 +110,13 @@ const FLAGS: &[Flag] = &[
         "consumerProgress",
         ('s', "showClientIP"),
         Anything,
-        "consumerStatus -g GROUP shows who holds what",
+        "consumerStatus -g GROUP shows the queue assignment",
     ),
     flag("consumerStatus", BROKER, Anything, "every broker knows all consumers"),
-    flag("consumerStatus", ('s', "jstack"), Anything, "clients do not tell their stacks"),
+    flag("consumerStatus", ('s', "jstack"), Anything, "clients do not report stack traces"),
     flag("deleteSubGroup", BROKER, Nothing, "a consumer group goes from all brokers, or from none"),
     flag("exportMetadata", ('c', "clusterName"), Anything, ONLY_CLUSTER),
-    flag("exportMetadata", BROKER, Anything, "topics and groups are told once"),
+    flag("exportMetadata", BROKER, Anything, "topics and groups are exported once for all brokers"),
     flag("exportMetadata", ('t', "topic"), Anything, "topicList --json prints topics alone"),
     flag(
         "exportMetadata",
@@ -121,26 +124,26 @@ const FLAGS: &[Flag] = &[
         Anything,
         "consumerProgress --json prints consumer groups alone",
     ),
-    flag("exportMetadata", ('s', "specialTopic"), Anything, "there are no topics of the server's"),
+    flag("exportMetadata", ('s', "specialTopic"), Anything, "there are no system topics"),
     flag("printMsg", ('c', "charsetName"), Only("UTF-8"), UTF8),
     flag("printMsg", ('l', "lmqParentTopic"), Nothing, "there are no light queues"),
     flag("printMsg", ('p', "printMsg"), Anything, "messages are shown, not counted"),
     flag("printMsg", ('f', "calculate"), Anything, "messages are shown, not counted"),
     flag("producerConnection", ('g', "producerGroup"), Anything, "producers have no group"),
     flag("queryMsgById", CLUSTER, Anything, ONLY_CLUSTER),
-    flag("queryMsgById", ('c', "maxNum"), Anything, "all that have the id are shown"),
-    flag("queryMsgById", ('a', "showAll"), Anything, "all that have the id are shown"),
-    flag("queryMsgById", ('b', "beginTimestamp"), Anything, "it is found whenever it was stored"),
-    flag("queryMsgById", ('e', "endTimestamp"), Anything, "it is found whenever it was stored"),
+    flag("queryMsgById", ('c', "maxNum"), Anything, "all messages with the id are shown"),
+    flag("queryMsgById", ('a', "showAll"), Anything, "all messages with the id are shown"),
+    flag("queryMsgById", ('b', "beginTimestamp"), Anything, "the lookup needs no time range"),
+    flag("queryMsgById", ('e', "endTimestamp"), Anything, "the lookup needs no time range"),
     flag("queryMsgById", ('f', "bodyFormat"), Only("UTF-8"), UTF8),
     flag("queryMsgById", ('u', "unitName"), Nothing, NO_UNITS),
     flag(
         "queryMsgById",
         ('g', "consumerGroup"),
         Nothing,
-        "no consumer is made to consume a message; resetOffsetByTime -q -o goes back to it",
+        "direct consumption is not supported; resetOffsetByTime -q -o rewinds to the message",
     ),
-    flag("queryMsgById", ('d', "clientId"), Nothing, "no consumer is made to consume a message"),
+    flag("queryMsgById", ('d', "clientId"), Nothing, "direct consumption is not supported"),
     flag("queryMsgById", ('s', "sendMessage"), Only("false"), "sendMessage sends it again"),
     flag("queryMsgByKey", CLUSTER, Anything, ONLY_CLUSTER),
     flag("queryMsgByOffset", ('f', "bodyFormat"), Only("UTF-8"), UTF8),
@@ -165,7 +168,7 @@ const FLAGS: &[Flag] = &[
         "updateSubGroup",
         ('a', "notifyConsumerIdsChanged"),
         Anything,
-        "consumers are told of each other anyway",
+        "consumers are always notified of membership changes",
     ),
     flag("updateTopic", ('u', "unit"), Only("false"), NO_UNITS),
     flag("updateTopic", ('s', "hasUnitSub"), Only("false"), NO_UNITS),
@@ -211,7 +214,7 @@ pub(super) fn elsewhere(error: &Error) -> Option<String> {
         return None;
     };
     let (_, about) = ELSEWHERE.iter().find(|(known, _)| known.eq_ignore_ascii_case(name))?;
-    Some(format!("RocketMQ's {name} is no command here: {about}"))
+    Some(format!("RocketMQ's {name} is not a command here: {about}"))
 }
 
 #[cfg(test)]

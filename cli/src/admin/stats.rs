@@ -310,7 +310,7 @@ impl BrokerConsumeStats {
         }
         bar.finish_and_clear();
         let report = Report::new(json!({ "lag": total, "queues": json })).rows(rows);
-        Ok(report.line(format!("lag in all: {total}")))
+        Ok(report.line(format!("total lag: {total}")))
     }
 }
 

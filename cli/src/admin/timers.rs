@@ -97,7 +97,7 @@ fn report(waiting: u64, found: &[(BrokerName, Timer)], more: bool) -> Report {
     }
     let list: Vec<_> = found.iter().map(as_json).collect();
     let json = json!({ "waiting": waiting, "messages": list, "truncated": more });
-    let report = Report::new(json).line(format!("{waiting} delayed messages wait")).rows(rows);
+    let report = Report::new(json).line(format!("{waiting} delayed messages pending")).rows(rows);
     if more { report.line("there are more; see -m") } else { report }
 }
 

@@ -149,7 +149,10 @@ impl Update {
         let queues = match (self.read_queues, self.write_queues) {
             (_, Some(0)) => 0,
             (Some(read), Some(write)) if read != write => {
-                bail!("-r {read} and -w {write} differ, but a queue here is read and written alike")
+                bail!(
+                    "-r {read} and -w {write} differ, but read and write queue counts must be \
+                     equal"
+                )
             }
             (Some(queues), _) | (None, Some(queues)) => queues,
             (None, None) => old.map_or(DEFAULT_QUEUES, |old| old.queues),
@@ -237,7 +240,7 @@ fn permission(number: u8) -> Result<Permission> {
         2 => Ok(Permission::Write),
         4 => Ok(Permission::Read),
         6 => Ok(Permission::ReadWrite),
-        other => bail!("-p {other} is no permission; 2 is write, 4 is read, 6 is both"),
+        other => bail!("-p {other} is not a permission; 2 is write, 4 is read, 6 is both"),
     }
 }
 

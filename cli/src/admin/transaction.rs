@@ -97,10 +97,11 @@ pub struct Resolve {
 impl Resolve {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         if self.commit == self.rollback {
-            bail!("say --commit or --rollback");
+            bail!("give --commit or --rollback");
         }
         if self.rollback {
-            self.consent.get(&format!("drop the message of transaction {} for good", self.id))?;
+            self.consent
+                .get(&format!("permanently discard the message of transaction {}", self.id))?;
         }
         let (transaction_id, commit) = (self.id.clone(), self.commit);
         let request = ResolveTransactionRequest { transaction_id, commit };

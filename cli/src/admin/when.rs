@@ -85,7 +85,12 @@ impl FromStr for When {
         if let Ok(time) = text.parse().map(Timestamp).or_else(|_| text.parse().map(millis)) {
             return Ok(Self::At(time));
         }
-        date(text).map(Self::WithoutZone).with_context(|| format!("{text:?} is no time: use now, milliseconds, yyyy-MM-dd#HH:mm:ss:SSS or 2026-01-02T10:00:00+08:00"))
+        date(text).map(Self::WithoutZone).with_context(|| {
+            format!(
+                "{text:?} is not a time: use now, milliseconds, yyyy-MM-dd#HH:mm:ss:SSS or \
+             2026-01-02T10:00:00+08:00"
+            )
+        })
     }
 }
 

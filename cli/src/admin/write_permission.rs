@@ -34,7 +34,7 @@ impl Wipe {
         });
         if !elsewhere.is_empty() {
             let many = elsewhere.len();
-            self.consent.get(&format!("have {broker} take no more messages of {many} topics"))?;
+            self.consent.get(&format!("remove write permission on {broker} from {many} topics"))?;
         }
         let mut closed = Vec::new();
         for topic in elsewhere {
@@ -44,13 +44,14 @@ impl Wipe {
         let json = json!({ "broker": broker, "closed": closed, "alone": alone });
         let line = match closed.is_empty() {
             true => format!("nothing was closed on {broker}"),
-            false => format!("{broker} takes no more messages of {}", listed(&closed)),
+            false => format!("{broker} is no longer writable for {}", listed(&closed)),
         };
         let report = Report::new(json).line(line);
         Ok(match alone.is_empty() {
             true => report,
             false => report.failing(format!(
-                "{broker} alone takes messages of {}: give them to another broker first, by updateTopic -t TOPIC -b BROKER",
+                "{broker} is the only writable broker of {}: add another one first with \
+                 updateTopic -t TOPIC -b BROKER",
                 listed(&alone)
             )),
         })
@@ -79,7 +80,7 @@ impl Add {
         }
         let line = match opened.is_empty() {
             true => format!("nothing was closed on {broker}"),
-            false => format!("{broker} takes messages of {} again", listed(&opened)),
+            false => format!("{broker} is writable again for {}", listed(&opened)),
         };
         Ok(Report::new(json!({ "broker": broker, "opened": opened })).line(line))
     }

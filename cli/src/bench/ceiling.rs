@@ -52,7 +52,7 @@ async fn start() -> Result<Ceiling> {
     let line = time::timeout(START_TIMEOUT, lines.next_line()).await;
     let line = line.context("it did not start in time")??.unwrap_or_default();
     let Some(address) = line.strip_prefix("listening on ") else {
-        bail!("it said {line:?} instead of its address");
+        bail!("it printed {line:?} instead of its address");
     };
     Ok(Ceiling { address: address.to_owned(), _child: Some(child) })
 }

@@ -62,13 +62,13 @@ pub enum Ack {
 impl ConsumeArgs {
     pub fn check(&self) -> Result<()> {
         if self.receivers == 0 {
-            bail!("--receivers is at least 1");
+            bail!("--receivers must be at least 1");
         }
         if self.receive_batch == 0 || self.receive_batch > limits::RECEIVE_BATCH {
-            bail!("--receive-batch is within 1 and {}", limits::RECEIVE_BATCH);
+            bail!("--receive-batch must be between 1 and {}", limits::RECEIVE_BATCH);
         }
         if self.invisible < limits::INVISIBLE_MIN || self.invisible > limits::INVISIBLE_MAX {
-            bail!("--invisible is within 10s and 12h");
+            bail!("--invisible must be between 10s and 12h");
         }
         Ok(())
     }

@@ -168,7 +168,7 @@ fn bad_request(message: String) -> v2::Status {
 
 /// What an echo does not do.
 fn only_sends<T>() -> Result<Response<T>, Status> {
-    Err(Status::unimplemented("an echo only takes sends"))
+    Err(Status::unimplemented("an echo server only accepts sends"))
 }
 
 type Answer<T> = Result<Response<T>, Status>;

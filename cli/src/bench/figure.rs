@@ -165,8 +165,8 @@ impl Figures {
     pub(super) fn push(&mut self, figure: Figure) {
         if figure.not_sent > 0 {
             self.notes.push(format!(
-                "{}: {} sends were due that nobody was free to make: the target, or --in-flight {}, \
-                 does not carry this rate",
+                "{}: {} scheduled sends were skipped: the target, or --in-flight {}, cannot \
+                 sustain this rate",
                 figure.what, figure.not_sent, figure.in_flight
             ));
         }

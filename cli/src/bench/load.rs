@@ -84,7 +84,7 @@ impl LoadArgs {
     /// Refuses what cannot be sent, or could not be counted.
     pub fn check(&self) -> Result<()> {
         if self.batch == 0 || self.in_flight == 0 || self.connections == 0 {
-            bail!("--batch, --in-flight and --connections are at least 1");
+            bail!("--batch, --in-flight and --connections must be at least 1");
         }
         if self.batch > limits::MESSAGES_PER_SEND {
             bail!("--batch {} is over the limit of {}", self.batch, limits::MESSAGES_PER_SEND);
@@ -114,7 +114,7 @@ impl LoadArgs {
             );
         }
         if self.duration.is_zero() {
-            bail!("--duration is more than nothing");
+            bail!("--duration must be greater than 0");
         }
         Ok(())
     }

@@ -38,7 +38,7 @@ impl Progress {
             tokio::select! {
                 next = tasks.join_next() => match next {
                     None => break,
-                    Some(end) => ended = ended.and(end.context("a task of the load died")),
+                    Some(end) => ended = ended.and(end.context("a load task failed")),
                 },
                 _ = tick.tick() => {
                     bar.set_position(elapsed_ms(window));

@@ -103,7 +103,7 @@ async fn measure(
         let sent = produce::send(&mut client, SendMessageRequest { messages }).await;
         let acknowledged = due.elapsed();
         if let Err(code) = sent {
-            bail!("message {number} was not taken: {code}");
+            bail!("message {number} was rejected: {code}");
         }
         // Before the first the consumers may have to work off what others left in the topic.
         let limit = if number == 0 { args.consume.drain } else { ARRIVAL_TIMEOUT };
@@ -123,7 +123,7 @@ async fn measure(
     }
     match (sends.summary(), ways.summary()) {
         (Some(send), Some(send_to_receive)) => Ok(RoundTrips { send, send_to_receive }),
-        _ => bail!("--samples is at least 1"),
+        _ => bail!("--samples must be at least 1"),
     }
 }
 

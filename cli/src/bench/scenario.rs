@@ -67,7 +67,7 @@ impl Target {
             produce::run(load, &self.clients, &self.queues, self.run, window, None, progress)
                 .await?;
         if produced.sends.messages == 0 {
-            bail!("{} took no message: {:?}", self.address, produced.sends.failures);
+            bail!("{} accepted no message: {:?}", self.address, produced.sends.failures);
         }
         Ok(produced)
     }

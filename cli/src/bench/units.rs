@@ -9,16 +9,17 @@ pub(crate) fn size(text: &str) -> Result<usize, String> {
         "" | "B" => 1,
         "KiB" | "K" | "k" => 1 << 10,
         "MiB" | "M" => 1 << 20,
-        other => return Err(format!("{other:?} is no unit of size; use KiB or MiB")),
+        other => return Err(format!("{other:?} is not a size unit; use KiB or MiB")),
     };
-    let number: usize = number.parse().map_err(|_| format!("{text:?} is no size such as 1KiB"))?;
+    let number: usize =
+        number.parse().map_err(|_| format!("{text:?} is not a size such as 1KiB"))?;
     number.checked_mul(factor).ok_or_else(|| format!("{text:?} is too large"))
 }
 
 /// `250ms`, `10s`, `2m`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let (number, unit) = split(text);
-    let wrong = || format!("{text:?} is no duration such as 250ms, 10s or 2m");
+    let wrong = || format!("{text:?} is not a duration such as 250ms, 10s or 2m");
     let number: u64 = number.parse().map_err(|_| wrong())?;
     match unit {
         "ms" => Ok(Duration::from_millis(number)),

@@ -253,7 +253,8 @@ fn delayed_messages_are_listed_in_the_order_of_their_delivery() {
     let between = "-b 1700000000005 -e 2023-11-14#22:13:20:015";
     assert_eq!(ids(between), ("b-0 a-1".to_owned(), false));
     let text = stdout(&cluster.mqadmin("timerList -t later -m 1"));
-    for part in ["6 delayed messages wait", "2023-11-14 22:13:20.000", "handle-broker-a-0", "more"]
+    for part in
+        ["6 delayed messages pending", "2023-11-14 22:13:20.000", "handle-broker-a-0", "more"]
     {
         assert!(text.contains(part), "{text}");
     }
@@ -277,7 +278,7 @@ fn what_cannot_be_undone_is_not_done_unasked() {
     ] {
         let refused = cluster.mqadmin(command);
         assert_eq!(refused.status.code(), Some(1), "{command}");
-        assert!(stderr(&refused).contains("say --yes"), "{command}: {}", stderr(&refused));
+        assert!(stderr(&refused).contains("confirm with --yes"), "{command}: {}", stderr(&refused));
     }
     let state = cluster.fake.0.lock().unwrap();
     assert!(state.changed.is_empty() && state.members_changed.is_empty(), "{state:?}");
@@ -310,7 +311,7 @@ fn a_broker_is_closed_for_what_other_brokers_take_too() {
         asked.into_iter().map(one).collect::<Vec<_>>()
     };
     let unasked = cluster.mqadmin("wipeWritePerm -b broker-a");
-    assert!(stderr(&unasked).contains("say --yes") && asked().is_empty(), "{unasked:?}");
+    assert!(stderr(&unasked).contains("confirm with --yes") && asked().is_empty(), "{unasked:?}");
 
     let wiped = cluster.mqadmin("wipeWritePerm -b broker-a --yes");
     assert_eq!(wiped.status.code(), Some(1), "{wiped:?}");

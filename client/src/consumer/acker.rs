@@ -106,7 +106,7 @@ async fn ack_all(client: Arc<Client>, group: Arc<str>, mut waiting: Vec<Waiting>
                 // Whoever waited has been told to stop waiting.
                 Ok(()) => drop(tell.send(true)),
                 Err(error) if error.fate() == Fate::Rejected => {
-                    warn!(%error, message_id = message.message_id(), "not acknowledged");
+                    warn!(%error, message_id = message.message_id(), "failed to acknowledge a message");
                     let _ = tell.send(false);
                 }
                 Err(error) => {

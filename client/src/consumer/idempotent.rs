@@ -99,7 +99,7 @@ impl<S: DoneStore> Idempotent<S> {
                 return ConsumeResult::Failure;
             }
             Err(error) => {
-                error!(%key, %error, "the store of what is done does not answer");
+                error!(%key, %error, "failed to read the dedup store; the message will be redelivered");
                 return ConsumeResult::Failure;
             }
         }
@@ -112,7 +112,7 @@ impl<S: DoneStore> Idempotent<S> {
             Ok(()) => result,
             // Not a success: the message must come again until the store knows.
             Err(error) => {
-                error!(%key, %error, "the store of what is done does not take it");
+                error!(%key, %error, "failed to update the dedup store; the message will be redelivered");
                 ConsumeResult::Failure
             }
         }

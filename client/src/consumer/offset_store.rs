@@ -63,7 +63,7 @@ impl FileOffsets {
             Err(error) => return Err(error),
         };
         let offsets = text.lines().map(line).collect::<Option<_>>();
-        let wrong = || io::Error::new(io::ErrorKind::InvalidData, "not a file of offsets");
+        let wrong = || io::Error::new(io::ErrorKind::InvalidData, "not an offset file");
         Ok(Self { path, offsets: Mutex::new(offsets.ok_or_else(wrong)?) })
     }
 }

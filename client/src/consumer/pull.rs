@@ -403,7 +403,7 @@ impl Inner {
         for (placed, offset) in all {
             let done = match broadcast {
                 Some(store) => store.save(&placed.queue, offset).map_err(|error| {
-                    tracing::error!(%error, queue = %placed.queue, "offset not saved");
+                    tracing::error!(%error, queue = %placed.queue, "failed to save an offset");
                     Error::Application { what: "the offset store" }
                 }),
                 None => offsets::update(client, group, &placed, offset).await,

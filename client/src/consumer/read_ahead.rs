@@ -90,7 +90,7 @@ impl ReadAhead {
         let queue = &reading.placed.queue;
         match pulled {
             Ok(pulled) if pulled.moved => {
-                info!(%queue, offset = pulled.next, "the offset is gone: on from there");
+                info!(%queue, offset = pulled.next, "the offset is out of range; continuing at this one");
                 reader.positions().reset(queue, reading.seeks, pulled.next);
             }
             Ok(pulled) => {

@@ -117,7 +117,7 @@ impl Reader {
     pub(super) async fn committed(&self, placed: &Placed) -> Result<Option<i64>, Error> {
         if let Some(store) = &self.broadcast {
             return store.load(&placed.queue).map_err(|error| {
-                tracing::error!(%error, queue = %placed.queue, "offset not loaded");
+                tracing::error!(%error, queue = %placed.queue, "failed to load an offset");
                 Error::Application { what: "the offset store" }
             });
         }

@@ -94,7 +94,7 @@ async fn receive_at(
                     match MessageView::decode(wire, broker, &address) {
                         Ok(message) => messages.push(message),
                         // It comes again until it is a dead letter, where it can be looked at.
-                        Err(error) => warn!(%error, "a message cannot be read"),
+                        Err(error) => warn!(%error, "failed to decode a message"),
                     }
                 }
                 Some(Content::DeliveryTimestamp(_)) | None => {}

@@ -145,7 +145,7 @@ pub(super) async fn answer(
             continue;
         };
         if let Err(error) = resolve(&client, checker, orphan).await {
-            warn!(%error, "a transaction that was left open is still open");
+            warn!(%error, "failed to resolve a transaction that a broker checked");
         }
     }
 }

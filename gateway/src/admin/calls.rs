@@ -19,7 +19,7 @@ fn may_be_made(error: Error) -> Error {
     if error.fate() != Fate::Rejected {
         return error;
     }
-    let message = format!("it may have been made; when it was asked for again: {}", error.message);
+    let message = format!("the change may have been applied; the retry failed: {}", error.message);
     Error { fate: Fate::Unknown.into(), message }
 }
 

@@ -179,7 +179,7 @@ pub(super) fn chosen(known: &[BrokerName], named: &[String]) -> Result<Vec<Broke
             let group = known.iter().find(|group| group.as_str() == name);
             group.cloned().ok_or_else(|| {
                 let known: Vec<_> = known.iter().map(BrokerName::as_str).collect();
-                rejected(format!("broker {name:?} is none of {}", known.join(", ")))
+                rejected(format!("broker {name:?} is not one of {}", known.join(", ")))
             })
         })
         .collect()
@@ -369,7 +369,7 @@ impl<D: Directory> Admin for AdminFanout<D> {
     }
 
     async fn digest(&self, _: Request<DigestRequest>) -> Result<Response<DigestResponse>, Status> {
-        Err(Status::failed_precondition("this node holds no state; ask a broker"))
+        Err(Status::failed_precondition("this node has no state; send the request to a broker"))
     }
 
     async fn change(
@@ -476,21 +476,25 @@ impl<D: Directory> Admin for AdminFanout<D> {
         &self,
         _: Request<BrokerStatsRequest>,
     ) -> Result<Response<BrokerStatsResponse>, Status> {
-        Err(Status::failed_precondition("this node is no broker; ask the broker itself"))
+        Err(Status::failed_precondition(
+            "this node is not a broker; send the request to the broker",
+        ))
     }
 
     async fn get_config(
         &self,
         _: Request<GetConfigRequest>,
     ) -> Result<Response<GetConfigResponse>, Status> {
-        Err(Status::failed_precondition("this node is no broker; ask the broker itself"))
+        Err(Status::failed_precondition(
+            "this node is not a broker; send the request to the broker",
+        ))
     }
 
     async fn make_snapshot(
         &self,
         _: Request<MakeSnapshotRequest>,
     ) -> Result<Response<MakeSnapshotResponse>, Status> {
-        Err(Status::failed_precondition("this node holds no state; ask the broker itself"))
+        Err(Status::failed_precondition("this node has no state; send the request to the broker"))
     }
 
     async fn list_in_flight(
@@ -502,7 +506,9 @@ impl<D: Directory> Admin for AdminFanout<D> {
     }
 
     async fn drain(&self, _: Request<DrainRequest>) -> Result<Response<DrainResponse>, Status> {
-        Err(Status::failed_precondition("this node leads nothing; ask the broker itself"))
+        Err(Status::failed_precondition(
+            "this node is not a leader; send the request to the broker",
+        ))
     }
 
     async fn transfer_leader(

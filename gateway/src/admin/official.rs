@@ -148,7 +148,7 @@ impl<A: Ours> OfficialAdmin<A> {
         fine(found.error)?;
         let mut status = status::ok();
         if found.truncated {
-            status.message = "there may be more: ask for a shorter time".to_owned();
+            status.message = "there may be more: narrow the time range".to_owned();
         }
         let messages = found.messages.into_iter().filter_map(|found| found.message).collect();
         Ok(ListMessageResponse { status: Some(status), messages, scroll_id: String::new() })
@@ -253,7 +253,7 @@ fn query(asked: &ListMessageRequest) -> Result<QueryMessagesRequest, Refused> {
     one_deployment(asked.deployment_name.as_deref())?;
     let pages = asked.page_num.or(asked.page_size).is_some();
     if pages || asked.scroll_id.as_ref().is_some_and(|id| !id.is_empty()) {
-        return Err(rejected("there are no pages: ask for a shorter time".to_owned()).into());
+        return Err(rejected("paging is not supported: narrow the time range".to_owned()).into());
     }
     let number = |number: i32, what: &str| {
         u32::try_from(number).map_err(|_| Refused::from(rejected(format!("{what} is negative"))))

@@ -32,7 +32,7 @@ impl<D: Directory> AdminFanout<D> {
     ) -> Result<ResetOffsetsResponse, Error> {
         let owners = self.owners(caller, &request.topic, &request.broker_name).await?;
         if request.queue_id.is_some() && owners.len() > 1 {
-            return Err(rejected("one queue needs the name of its broker".to_owned()));
+            return Err(rejected("a queue id needs a broker name".to_owned()));
         }
         // Once only: done again it would undo what was consumed in between.
         let calls = owners.into_iter().map(|group| {
@@ -65,7 +65,7 @@ impl<D: Directory> AdminFanout<D> {
         let mut owners = self.owners(caller, &request.topic, &request.broker_name).await?;
         let by_place = matches!(request.by, Some(By::Place(_)));
         if by_place && owners.len() > 1 {
-            return Err(rejected("a place needs the name of its broker".to_owned()));
+            return Err(rejected("an offset needs a broker name".to_owned()));
         }
         let own = own.filter(|(name, _)| owners.contains(name));
         owners.retain(|owner| own.as_ref().is_none_or(|(name, _)| owner != name));
@@ -116,7 +116,7 @@ impl<D: Directory> AdminFanout<D> {
     ) -> Result<TrackMessageResponse, Error> {
         let owners = self.owners(caller, &request.topic, &request.broker_name).await?;
         let [group] = &owners[..] else {
-            return Err(rejected("a place needs the name of its broker".to_owned()));
+            return Err(rejected("an offset needs a broker name".to_owned()));
         };
         self.call::<calls::TrackMessage>(caller, group, Repeat::Safe, request.clone()).await
     }

@@ -129,7 +129,7 @@ impl<D: Directory> AdminFanout<D> {
         }
         let placement = merge::placement(before, &chosen, config.queues);
         if placement.iter().all(|place| place.queues == 0) {
-            return Err(rejected(format!("no broker would take messages of {topic} any more")));
+            return Err(rejected(format!("{topic} would have no writable broker")));
         }
         seen.all_answer(&placement)?;
         let new = seen.new_among(&placement);
@@ -222,7 +222,9 @@ impl<D: Directory> AdminFanout<D> {
             seen.newest()?.ok_or_else(|| Refusal::TopicNotFound(topic.clone()).to_admin())?;
         let others: Vec<_> = before.placement.iter().filter(|(name, _)| *name != group).collect();
         if others.iter().all(|(_, queues)| *queues == 0) {
-            return Err(rejected(format!("no other broker takes messages of {topic}; delete it")));
+            return Err(rejected(format!(
+                "{topic} has no other writable broker; delete it instead"
+            )));
         }
         let placement: Vec<_> = others
             .iter()

@@ -68,7 +68,7 @@ impl Registry {
     pub(crate) fn expire(&self) {
         let gone = self.lock().expire(Instant::now());
         if gone > 0 {
-            debug!(gone, "clients were silent for too long");
+            debug!(gone, "clients timed out");
             self.bump();
         }
     }

@@ -142,10 +142,10 @@ async fn follow(inner: Arc<Inner>, address: String, cluster: String) {
             }
             // Said once per outage: a dead NameServer is nothing that others cannot make up for.
             Err(reason) if !told => {
-                info!(name_server = %address, %reason, "name server not reached");
+                info!(name_server = %address, %reason, "failed to reach a NameServer");
                 told = true;
             }
-            Err(reason) => debug!(name_server = %address, %reason, "name server not reached"),
+            Err(reason) => debug!(name_server = %address, %reason, "failed to reach a NameServer"),
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
@@ -167,7 +167,7 @@ async fn watch_once(inner: &Inner, address: &str, cluster: &str) -> Result<(), S
         .map_err(|_| "watch timed out".to_owned())?
         .map_err(|status| status.to_string())?
         .into_inner();
-    info!(name_server = %address, "name server reached");
+    info!(name_server = %address, "connected to a NameServer");
     inner.reached.send_modify(|count| *count += 1);
     let mut last_version = None;
     let mut refresh: Option<Instant> = None;

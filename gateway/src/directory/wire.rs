@@ -11,9 +11,9 @@ pub enum WireError {
     Topic(String),
     #[error("broker name {0:?} is not valid")]
     Broker(String),
-    #[error("topic {topic} has permission {permission}, which is none of the known ones")]
+    #[error("topic {topic} has the unknown permission {permission}")]
     Permission { topic: Topic, permission: i32 },
-    #[error("topic {0} accepts no message type that is known")]
+    #[error("topic {0} accepts no known message type")]
     Accepts(Topic),
     #[error("topic {0} has no queues")]
     NoQueues(Topic),

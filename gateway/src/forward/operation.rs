@@ -300,7 +300,7 @@ async fn begun<T: Send + 'static>(
     match stream.next().await {
         Some(Ok(first)) => Ok(Box::pin(futures::stream::iter([Ok(first)]).chain(stream))),
         Some(Err(status)) => Err(status),
-        None => Err(Status::aborted("the answer ended before it began")),
+        None => Err(Status::aborted("the response is empty")),
     }
 }
 

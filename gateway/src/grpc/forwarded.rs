@@ -66,7 +66,10 @@ async fn serve<L: Local, D: Directory>(
     send: forward::Send,
 ) -> Result<SendMessageResponse, Status> {
     if gateway.local().broker_name().is_none_or(|own| own.as_str() != send.broker_name) {
-        return Err(hop::not_done(&format!("broker group {} is not here", send.broker_name), None));
+        return Err(hop::not_done(
+            &format!("broker group {} is not hosted on this node", send.broker_name),
+            None,
+        ));
     }
     caller.client_id = send.client_id.parse().ok();
     caller.language = send.language();

@@ -88,9 +88,10 @@ impl<L: Local, D: Directory> Gateway<L, D> {
             hop::asked(metadata).map_err(|error| hop::not_done(&error.to_string(), None))?;
         match (asked, self.local().broker_name()) {
             (Some(asked), Some(own)) if asked == *own => Ok(()),
-            (Some(asked), _) => {
-                Err(hop::not_done(&format!("broker group {asked} is not here"), None))
-            }
+            (Some(asked), _) => Err(hop::not_done(
+                &format!("broker group {asked} is not hosted on this node"),
+                None,
+            )),
             (None, _) => Ok(()),
         }
     }

@@ -42,7 +42,7 @@ impl LogLevel {
             .map_err(|_| Status::invalid_argument(format!("there is no log level {number}")))?;
         self.change(level)?;
         info!(to = name(level), "log level changed");
-        let remark = format!("the log level is {} until it is changed again", name(level));
+        let remark = format!("log level set to {}", name(level));
         Ok(ChangeLogLevelResponse { remark })
     }
 

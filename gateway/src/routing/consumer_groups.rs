@@ -63,7 +63,7 @@ impl<L: Local, D: Directory> Forwarder<L, D> {
                 Some(settings)
             }
             Err(refusal) => {
-                warn!(%group, %refusal, "consumer group's settings not available");
+                warn!(%group, %refusal, "failed to load a consumer group's settings");
                 stale
             }
         }

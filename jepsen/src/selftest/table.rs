@@ -282,7 +282,7 @@ pub const SIMULATED: &[Simulated] = &[
     Simulated {
         name: "B25",
         what: "what was to be written before a segment begins is dropped",
-        shows: &["log is damaged"],
+        shows: &["log is corrupt"],
     },
     Simulated {
         name: "B35",

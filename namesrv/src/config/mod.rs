@@ -136,10 +136,10 @@ impl Config {
             return invalid("addresses", &self.addresses, "expected HOST:PORT;HOST:PORT");
         }
         if self.workers == 0 {
-            return invalid("workers", "0", "at least one thread must serve");
+            return invalid("workers", "0", "at least one thread is required");
         }
         if self.limits.clients == 0 {
-            return invalid("limits.clients", "0", "nobody could connect");
+            return invalid("limits.clients", "0", "must be greater than 0");
         }
         if let Err(error) = self.route_mode() {
             return invalid("route.mode", &self.route.mode, &error.to_string());

@@ -50,9 +50,9 @@ impl registry_server::Registry for RegistryService {
             debug!(%broker_name, node_id, term = report.term, "report taken");
         } else if report.group_id.is_empty() {
             // Every node says so until its group has formed.
-            debug!(%broker_name, node_id, %reason, "report refused");
+            debug!(%broker_name, node_id, %reason, "broker registration refused");
         } else {
-            warn!(%broker_name, node_id, %reason, "report refused");
+            warn!(%broker_name, node_id, %reason, "broker registration refused");
         }
         Ok(Response::new(response))
     }

@@ -1,6 +1,6 @@
 //! Which messages a consumer wants: by their tags, or by an SQL92 expression over their properties.
 //!
-//! What an expression means is told in `docs/semantics/filters.md`.
+//! `docs/semantics/filters.md` defines the semantics of expressions.
 
 pub mod sql;
 mod tags;
@@ -25,7 +25,7 @@ pub enum InvalidFilter {
     TooManyTags { found: usize, max: usize },
     #[error("the filter expression names no tag")]
     NoTag,
-    #[error("the SQL filter expression is wrong: {0}")]
+    #[error("the SQL filter expression is invalid: {0}")]
     Sql(#[from] InvalidSql),
     #[error("the filter type {0} is unknown")]
     UnknownType(i32),

@@ -139,16 +139,16 @@ impl Identity {
         let joined = match field("origin").as_deref() {
             Some("joined") => true,
             Some("founded") => false,
-            Some(_) | None => return Err("does not say how the node came to its group"),
+            Some(_) | None => return Err("no origin"),
         };
         let has_log = match field("log").as_deref() {
             Some("yes") => true,
             Some("no") => false,
-            Some(_) | None => return Err("does not say whether there is a log"),
+            Some(_) | None => return Err("no log status"),
         };
-        let synced = field("synced").ok_or("does not say how the log was synced")?;
+        let synced = field("synced").ok_or("no sync mode")?;
         let synced = Synced::ALL.into_iter().find(|known| known.word() == synced);
-        let synced = synced.ok_or("unreadable word for how the log was synced")?;
+        let synced = synced.ok_or("unreadable sync mode")?;
         let group = u128::from_str_radix(&group, 16).map_err(|_invalid| "unreadable group id")?;
         let node = node.parse().map_err(|_invalid| "unreadable node id")?;
         let group = GroupId(group);
@@ -216,7 +216,7 @@ pub(crate) fn read_either(data_dir: &Path) -> Result<Option<Identity>, Error> {
     }
     match (sound, damage) {
         (Some(sound), Some((name, path, reason))) => {
-            tracing::warn!(path = %path.display(), reason, "identity is written anew from its copy");
+            tracing::warn!(path = %path.display(), reason, "identity file restored from its copy");
             sound.write(data_dir, name)?;
             Ok(Some(sound))
         }

@@ -115,7 +115,7 @@ impl Joining {
                 Ok(Ok(Answer::Welcome(group))) => return Asked::Welcome(group),
                 Ok(Ok(Answer::Refused(refusal))) => return Asked::Refused(refusal),
                 Ok(Ok(Answer::Others(others))) => {
-                    reason = format!("{addr} does not lead");
+                    reason = format!("{addr} is not the leader");
                     // The leader is the first of them.
                     others.into_iter().rev().for_each(|addr| to_ask.push_front(addr));
                 }
@@ -124,7 +124,7 @@ impl Joining {
                     let why = mismatch.unwrap_or_else(|| status.message().to_owned());
                     reason = format!("{addr}: {why}");
                 }
-                Err(_) => reason = format!("{addr} does not answer"),
+                Err(_) => reason = format!("{addr} does not respond"),
             }
         }
         Asked::Nobody(reason)

@@ -75,7 +75,9 @@ impl Bootstrap {
                 Step::Found => {
                     let group = GroupId(rand::random());
                     match self.adoption.adopt(group) {
-                        Ok(()) => tracing::info!(%group, "all peers are ready, founding the group"),
+                        Ok(()) => {
+                            tracing::info!(%group, "all peers are ready, bootstrapping the group")
+                        }
                         Err(error) => {
                             self.failure.report(error);
                             return None;
@@ -184,8 +186,8 @@ impl Bootstrap {
                         tracing::warn!(peer = %node, "a peer refused to bootstrap the group");
                     }
                 }
-                Ok(Err(status)) => tracing::info!(peer = %node, %status, "invite peer"),
-                Err(_) => tracing::info!(peer = %node, "peer does not answer an invitation"),
+                Ok(Err(status)) => tracing::info!(peer = %node, %status, "failed to invite a peer"),
+                Err(_) => tracing::info!(peer = %node, "peer does not respond to an invitation"),
             }
         }
     }
@@ -210,7 +212,7 @@ impl Bootstrap {
             Err(error) => {
                 // Either it was initialised before, which the next look at it will show, or
                 // consensus has stopped, which is reported elsewhere.
-                tracing::info!(%error, "initialise the group");
+                tracing::info!(%error, "failed to initialise the group");
             }
         }
     }

@@ -80,7 +80,7 @@ impl Changer {
         let membership = membership.membership();
         let members = membership::members(membership);
         let survives = survives(membership.voter_ids().count());
-        tracing::info!(%change, %survives, "the membership is as it was asked for");
+        tracing::info!(%change, %survives, "membership change completed");
         Ok(Changed { members, survives })
     }
 
@@ -142,7 +142,7 @@ impl Changer {
         if membership.get_joint_config().len() > 1
             || metrics.committed_membership_config.log_id() != stored.log_id()
         {
-            return Err(ChangeError::Busy("one that was begun before is being finished".into()));
+            return Err(ChangeError::Busy("an earlier change is being completed".into()));
         }
         let highest = self.local.roster.highest().max(membership::highest_of(&membership));
         self.tracker.look(false);
@@ -192,7 +192,7 @@ impl Changer {
                     ChangeError::Unfinished(change.to_string())
                 }
                 ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
-                    ChangeError::Busy("one that was begun before is being finished".into())
+                    ChangeError::Busy("an earlier change is being completed".into())
                 }
                 error => ChangeRefusal::Consensus { reason: error.to_string() }.into(),
             }),

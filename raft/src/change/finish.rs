@@ -24,15 +24,17 @@ pub(crate) async fn finish_changes(raft: RaftNode, turn: Turn) {
         if !is_left_over(&raft) {
             continue;
         }
-        let Ok(_turn) = turn.take("finishing a change that a leader before has begun") else {
+        let Ok(_turn) = turn.take("completing a change that a previous leader began") else {
             continue;
         };
         // It may have been finished before the turn came.
         if is_left_over(&raft) {
             let nobody = ChangeMembers::AddVoterIds([].into());
             match raft.change_membership(nobody, true).await {
-                Ok(_) => tracing::info!("finished a change of the membership"),
-                Err(error) => tracing::info!(%error, "finish a change of the membership"),
+                Ok(_) => tracing::info!("completed a pending membership change"),
+                Err(error) => {
+                    tracing::info!(%error, "failed to complete a pending membership change")
+                }
             }
         }
     }

@@ -67,19 +67,19 @@ pub struct Changed {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// Not done: another node leads, or is about to because this one has handed over for the change.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
     /// Not done: another change is being made.
-    #[error("another change of the membership is being made: {0}")]
+    #[error("another membership change is in progress: {0}")]
     Busy(String),
     /// Not done, and not to be done as things are.
     #[error(transparent)]
     Refused(#[from] ChangeRefusal),
     /// Not done: the leader is to go, and nobody took over.
-    #[error("hand leadership over first")]
+    #[error("transfer leadership first")]
     NotHandedOver(#[source] TransferError),
     /// It was begun and may still be made. The next try goes on where it stopped.
-    #[error("{0}: begun, and not known to be done")]
+    #[error("{0}: started, outcome unknown")]
     Unfinished(String),
     #[error("the node is stopping")]
     Stopped,
@@ -101,11 +101,11 @@ pub enum ChangeRefusal {
     AddressTaken { addr: String, by: NodeId },
     #[error("node {node} lags by {} entries and {} bytes; wait until it has caught up", lag.entries, lag.bytes)]
     Lags { node: NodeId, lag: Lag },
-    #[error("node {node} is not connected, or has not answered yet")]
+    #[error("node {node} is not connected, or has not responded yet")]
     NotConnected { node: NodeId },
     #[error(
-        "{needed} of the {voters} voters that there would be are needed, and only {fit} are \
-         connected and caught up; not node {}",
+        "the new membership needs {needed} of its {voters} voters, but only {fit} are connected \
+         and caught up; not node {}",
         list(unfit)
     )]
     NoQuorum { voters: usize, needed: usize, fit: usize, unfit: Vec<NodeId> },
@@ -115,9 +115,9 @@ pub enum ChangeRefusal {
         "node {node} cannot be replaced by itself; a machine that lost its data needs a new id"
     )]
     ReplacedByItself { node: NodeId },
-    #[error("{addr} does not answer as node {node}: {reason}")]
+    #[error("{addr} does not respond as node {node}: {reason}")]
     NotThere { node: NodeId, addr: String, reason: String },
-    #[error("consensus does not take it: {reason}")]
+    #[error("Raft rejected the change: {reason}")]
     Consensus { reason: String },
 }
 

@@ -86,10 +86,9 @@ impl Reception {
         // Another leader may have been elected, and have changed the membership.
         let barrier = self.barrier.get().ok_or_else(|| Status::unavailable("not open yet"))?;
         let deadline = Instant::now() + CONFIRM_TIMEOUT;
-        barrier
-            .pass(deadline)
-            .await
-            .map_err(|_failed| Status::unavailable("a quorum does not confirm that it leads"))?;
+        barrier.pass(deadline).await.map_err(|_failed| {
+            Status::unavailable("its leadership is not confirmed by a quorum")
+        })?;
         let asking = Asking { answer: &answer, addr: &from.raft_addr, group };
         let listed = self.local.roster.get();
         let members = with_listed(self.local.members().borrow().clone(), &listed);

@@ -227,13 +227,14 @@ impl Scene {
 pub(crate) fn survives(voters: usize) -> String {
     let may_fail = voters.saturating_sub(1) / 2;
     match (voters, may_fail) {
-        (1, _) => "1 voter: the group stops when it fails, and its disk is the only copy that \
-                   counts"
-            .to_owned(),
+        (1, _) => {
+            "1 voter: the group stops when it fails, and its disk is the only guaranteed copy"
+                .to_owned()
+        }
         (2, _) => "2 voters: the group stops when either of them fails; add a third".to_owned(),
-        (voters, 1) => format!("{voters} voters: the group goes on when one of them fails"),
+        (voters, 1) => format!("{voters} voters: the group tolerates one failure"),
         (voters, may_fail) => {
-            format!("{voters} voters: the group goes on when {may_fail} of them fail")
+            format!("{voters} voters: the group tolerates {may_fail} failures")
         }
     }
 }

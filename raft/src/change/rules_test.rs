@@ -149,7 +149,7 @@ fn an_address_changes_only_to_a_free_one() {
 fn two_voters_are_told_what_they_do_not_survive() {
     assert!(survives(1).contains("stops when it fails"));
     assert!(survives(2).contains("stops when either"));
-    assert!(survives(3).contains("goes on when one"));
-    assert!(survives(4).contains("goes on when one"));
-    assert!(survives(5).contains("goes on when 2"));
+    assert!(survives(3).contains("tolerates one"));
+    assert!(survives(4).contains("tolerates one"));
+    assert!(survives(5).contains("tolerates 2"));
 }

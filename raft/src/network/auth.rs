@@ -227,7 +227,7 @@ fn versions_in(metadata: &MetadataMap) -> Result<Versions, Status> {
 
 /// What a caller is told with whom this node cannot talk.
 fn refused(mismatch: Mismatch) -> Status {
-    let text = format!("the caller cannot be talked to: {mismatch}");
+    let text = format!("the caller has an incompatible protocol version: {mismatch}");
     let mut refusal = Status::failed_precondition(text);
     let versions = versions_text(mismatch.ours).parse().expect("digits");
     refusal.metadata_mut().insert(WIRE, versions);

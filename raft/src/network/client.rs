@@ -401,7 +401,7 @@ impl NetSnapshot<TypeConfig> for Client {
         match sent {
             Ok(vote) => Ok(SnapshotResponse::new(vote)),
             Err(error) => {
-                tracing::warn!(peer = %self.target, error = %Chain(&error), "snapshot not sent");
+                tracing::warn!(peer = %self.target, error = %Chain(&error), "failed to send a snapshot");
                 Err(match &error {
                     // In its own time: what has arrived is kept.
                     ShipError::Refused(_) | ShipError::Silent | ShipError::Here(_) => {

@@ -32,7 +32,7 @@ pub(crate) async fn hello(
     let response = link.control().hello(request).await?.into_inner();
     let from = response.from.ok_or_else(|| Status::internal("no introduction"))?;
     if !credentials.is_proof(NodeId(from.node_id), &nonce, &response.proof) {
-        return Err(Status::unauthenticated("no proof of the secret"));
+        return Err(Status::unauthenticated("no valid HMAC token"));
     }
     Ok(Greeting { from, removed: response.removed })
 }

@@ -324,7 +324,7 @@ impl Raft for Server {
         let consensus = self.consensus()?;
         let message = convert::to_transfer_request(request.into_inner())
             .map_err(|error| malformed(&error))?;
-        tracing::info!(from = %message.from_leader().leader_id(), to = message.to_node_id(), "leadership is handed over");
+        tracing::info!(from = %message.from_leader().leader_id(), to = message.to_node_id(), "leadership transfer requested");
         let answer = consensus.raft.handle_transfer_leader(message).await.map_err(fatal)?;
         let refused = answer.err().map(|refusal| refusal.to_string()).unwrap_or_default();
         Ok(Response::new(rpc::TransferLeaderResponse { refused }))

@@ -66,7 +66,7 @@ impl Watchers {
         watched.retain(|node, (at, _)| {
             let stays = wanted.get(node) == Some(at);
             if !stays && !wanted.contains_key(node) {
-                tracing::info!(peer = %node, addr = %at, "no member any more");
+                tracing::info!(peer = %node, addr = %at, "no longer a member");
                 self.links.forget(*node);
             }
             if !stays {

@@ -70,7 +70,7 @@ pub(crate) async fn open(
         let enough = peers.max(COPIES);
         if known != Some(base) {
             parts.upkeep.damage_found();
-            tracing::error!(%base, error = damage.what, "the log is damaged, fetching from peers");
+            tracing::error!(%base, error = damage.what, "the log is corrupt, fetching from peers");
         }
         let _waiting = wait_for_segment(parts, base);
         if damage.copies >= enough {
@@ -79,7 +79,7 @@ pub(crate) async fn open(
                 return Ok(Opening::EndDamaged(error));
             }
             // More was written after it, so they will know better once somebody leads.
-            let last = "no peer knows yet that what is damaged is committed";
+            let last = "no peer knows yet that the corrupt entries are committed";
             if Instant::now() >= deadline {
                 return unrepaired(error, last.into());
             }
@@ -106,7 +106,7 @@ pub(crate) async fn open(
             }
         };
         if damage.copies <= enough {
-            tracing::warn!(%base, peer, bytes = len, took = ?started.elapsed(), "a damaged segment was replaced by the peer's");
+            tracing::warn!(%base, peer, bytes = len, took = ?started.elapsed(), "a corrupt segment was replaced by the peer's");
         }
         if known != Some(base) {
             parts.upkeep.damage_repaired();

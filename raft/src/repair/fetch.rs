@@ -34,7 +34,7 @@ pub(crate) enum FetchError {
     Refused(#[from] Status),
     #[error("silent")]
     Silent,
-    #[error("a message that does not belong here: {0}")]
+    #[error("unexpected message: {0}")]
     Malformed(&'static str),
     #[error(transparent)]
     Log(#[from] commitlog::Error),

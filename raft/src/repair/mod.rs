@@ -103,11 +103,11 @@ impl Mender {
     pub(crate) async fn mend(&self, base: LogOffset) -> Result<(), MendError> {
         let _one = self.one.lock().await;
         let Err(damage) = self.look(base).await else {
-            tracing::warn!(%base, "a segment was reported as damaged, and is whole now");
+            tracing::warn!(%base, "a segment was reported as corrupt, but is intact now");
             return Ok(());
         };
         self.parts.upkeep.damage_found();
-        tracing::error!(%base, error = %Chain(&damage), "a segment is damaged, fetching it from a peer");
+        tracing::error!(%base, error = %Chain(&damage), "a segment is corrupt, fetching it from a peer");
         let started = Instant::now();
         let peers = self.parts.others();
         if peers.is_empty() {
@@ -128,21 +128,21 @@ impl Mender {
                         self.parts.upkeep.damage_repaired();
                         tracing::warn!(
                             %base, %peer, bytes = extent.len, took = ?started.elapsed(),
-                            "a damaged segment was replaced by the peer's"
+                            "a corrupt segment was replaced by the peer's"
                         );
                         return Ok(());
                     }
                     Err(error) => {
                         last = format!("node {peer}: {}", Chain(&error));
                         if round < ROUNDS {
-                            tracing::info!(%base, %peer, error = %Chain(&error), "no copy from this peer");
+                            tracing::info!(%base, %peer, error = %Chain(&error), "failed to fetch the segment from this peer");
                         }
                     }
                 }
             }
         }
         self.log.drop_copy(base);
-        tracing::error!(%base, last, "a damaged segment could not be repaired yet");
+        tracing::error!(%base, last, "a corrupt segment could not be repaired yet");
         Err(MendError::Nobody { last })
     }
 
@@ -205,7 +205,7 @@ fn wait_for_segment(parts: &Parts, base: LogOffset) -> Waiting<'_> {
     parts
         .config
         .startup
-        .wait_for(format!("repairing the log at offset {base} with the help of the other replicas"))
+        .wait_for(format!("repairing the log at offset {base} from the other replicas"))
 }
 
 impl Parts {

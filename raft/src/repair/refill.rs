@@ -78,7 +78,7 @@ enum RefillError {
     Refused(#[from] Status),
     #[error("silent")]
     Silent,
-    #[error("a message that does not belong here: {0}")]
+    #[error("unexpected message: {0}")]
     Malformed(&'static str),
     #[error(transparent)]
     Here(#[from] snapshot::Error),
@@ -97,11 +97,11 @@ pub(crate) async fn refill(parts: &Parts, lack: Lack, target: Target<'_>) -> Res
     let at_least = lack.at_least();
     tracing::error!(
         reason = %lack.error(), %at_least,
-        "the state cannot go on from here, fetching a peer's"
+        "the state cannot be recovered from the local log, fetching a peer's"
     );
     let _waiting = parts.config.startup.wait_for(format!(
-        "getting the state as of entry {at_least} or later from another replica: \
-         the log does not lead on from this one's"
+        "getting the state as of entry {at_least} or later from another replica: the log does \
+         not continue from the local state"
     ));
     let Target { store, log, state } = target;
     let (started, deadline) = (Instant::now(), Instant::now() + PATIENCE);
@@ -117,7 +117,7 @@ pub(crate) async fn refill(parts: &Parts, lack: Lack, target: Target<'_>) -> Res
                     return Ok(());
                 }
                 Err(error) => {
-                    tracing::warn!(%peer, error = %Chain(&error), "no state from this peer yet");
+                    tracing::warn!(%peer, error = %Chain(&error), "failed to fetch the state from this peer; retrying");
                 }
             }
         }
@@ -147,14 +147,14 @@ async fn refill_from(
     };
     let offer = read_offer(offer)?;
     if offer.manifest.last.index < at_least {
-        return Err(RefillError::Malformed("a snapshot that does not reach far enough"));
+        return Err(RefillError::Malformed("the snapshot is too old"));
     }
     // Nothing else runs yet: what blocks here holds up nobody.
     let segment_size = parts.config.segment_size;
     let (mut stage, wants) = Stage::begin(target.store, target.log, segment_size, offer)?;
     let wants = rpc::SnapshotWants { parts: wants.iter().map(wanted).collect() };
     if asks.send(ask(Ask::Wants(wants))).await.is_err() {
-        return Err(RefillError::Malformed("the peer has hung up"));
+        return Err(RefillError::Malformed("the peer closed the connection"));
     }
     loop {
         match next(&mut messages).await? {
@@ -197,7 +197,7 @@ type Answers = mpsc::Sender<Result<rpc::SnapshotRequest, Status>>;
 impl Giver {
     pub(crate) async fn run(self, asks: Streaming<rpc::RefillRequest>, answers: Answers) {
         if let Err(status) = self.give(asks, &answers).await {
-            tracing::info!(peer = %self.peer, %status, "no snapshot was given");
+            tracing::info!(peer = %self.peer, %status, "failed to send a snapshot to a recovering peer");
             // One that has gone needs no answer.
             let _ = answers.send(Err(status)).await;
         }
@@ -222,7 +222,7 @@ impl Giver {
                 .map_err(|error| failed(&error))?,
         };
         if stored.manifest.last.index < LogIndex(at_least) {
-            return Err(Status::unavailable("this replica has not come that far"));
+            return Err(Status::unavailable("this replica has not applied that entry yet"));
         }
         let source = Source {
             peer: self.peer,

@@ -85,7 +85,7 @@ impl Scrubber {
 
     async fn found(&self, error: &commitlog::Error) {
         let Some(base) = damaged(error) else {
-            return tracing::warn!(error = %Chain(error), "a segment could not be read again");
+            return tracing::warn!(error = %Chain(error), "failed to scrub a segment");
         };
         // It tells what became of it; the next round tries again.
         let _ = self.mender.mend(base).await;
@@ -127,7 +127,7 @@ impl Scrubber {
                 // A newer one may have taken its place.
                 let current = self.store.current();
                 if current.is_some_and(|current| Arc::ptr_eq(&current, &stored)) {
-                    tracing::error!(error = %Chain(&error), "this node's snapshot is damaged");
+                    tracing::error!(error = %Chain(&error), "this node's snapshot is corrupt");
                     stored.suspect();
                 }
                 return;

@@ -129,7 +129,7 @@ pub(crate) fn holds(log: &CommitLog, id: LogId) -> Result<bool, Error> {
         Err(commitlog::Error::Purged { .. }) => Ok(false),
         // What a snapshot brings is what makes it good.
         Err(error @ commitlog::Error::Corrupt { .. }) => {
-            tracing::warn!(%error, "a damaged entry does not count");
+            tracing::warn!(%error, "ignoring a corrupt entry");
             Ok(false)
         }
         Err(error) => Err(error.into()),

@@ -72,7 +72,7 @@ impl Receiver {
                 answer(Answer::Installed(installed))
             }
             Err(status) => {
-                tracing::info!(%status, "a snapshot has not arrived");
+                tracing::info!(%status, "failed to receive a snapshot");
                 Err(status)
             }
         };
@@ -140,7 +140,7 @@ impl Receiver {
             return;
         }
         // What has arrived earlier may have taken the last space that it needs.
-        tracing::info!(error = %Chain(&error), "what has arrived of a snapshot makes room");
+        tracing::info!(error = %Chain(&error), "discarding a partly received snapshot to free disk space");
         let incoming = self.store.incoming();
         let removed = blocking(move || files::remove_dir(&incoming)).await;
         let again = match removed {
@@ -149,7 +149,7 @@ impl Receiver {
         };
         if let Err(error) = again {
             // There may be space enough for both.
-            tracing::warn!(error = %Chain(&error), "old segments stay while a snapshot arrives");
+            tracing::warn!(error = %Chain(&error), "failed to remove old segments while receiving a snapshot");
         }
     }
 
@@ -196,7 +196,7 @@ pub(crate) fn wanted(part: &Part) -> rpc::SnapshotPart {
 async fn next(messages: &mut Streaming<rpc::SnapshotRequest>) -> Result<Step, Status> {
     let message = timeout(PATIENCE, messages.message()).await;
     let message =
-        message.map_err(|_elapsed| Status::deadline_exceeded("the sender is silent"))??;
+        message.map_err(|_elapsed| Status::deadline_exceeded("the sender timed out"))??;
     let message = message.ok_or_else(|| Status::cancelled("the sender has ended the transfer"))?;
     message.step.ok_or_else(|| Status::invalid_argument("no step"))
 }

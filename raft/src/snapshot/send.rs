@@ -67,11 +67,11 @@ pub(crate) struct Source {
 pub(crate) enum ShipError {
     #[error("the receiver: {0}")]
     Refused(#[from] Status),
-    #[error("the receiver is silent")]
+    #[error("the receiver timed out")]
     Silent,
     #[error("this node")]
     Here(#[from] Error),
-    #[error("a message that does not belong here: {0}")]
+    #[error("unexpected message: {0}")]
     Malformed(&'static str),
 }
 
@@ -222,7 +222,7 @@ impl Source {
             checked
         });
         if let Err(error) = looked.await {
-            tracing::error!(error = %Chain(&error), "this node's snapshot is damaged");
+            tracing::error!(error = %Chain(&error), "this node's snapshot is corrupt");
         }
     }
 }
@@ -240,7 +240,7 @@ async fn next(answers: &mut Streaming<rpc::SnapshotResponse>) -> Result<Answer, 
     loop {
         let message = timeout(PATIENCE, answers.message()).await;
         let message = message.map_err(|_elapsed| ShipError::Silent)??;
-        let ended = || ShipError::Malformed("the stream ended without an answer");
+        let ended = || ShipError::Malformed("the stream ended without a response");
         match message.ok_or_else(ended)?.step.ok_or(ShipError::Malformed("no answer"))? {
             Answer::Busy(_) => {}
             answer @ (Answer::Wants(_) | Answer::Installed(_)) => return Ok(answer),
@@ -367,6 +367,6 @@ impl Progress {
         }
         self.told = Instant::now();
         let (peer, total, after) = (self.peer, self.total, self.under_way.elapsed());
-        tracing::info!(peer, sent, total, ?after, "snapshot on its way");
+        tracing::info!(peer, sent, total, ?after, "snapshot transfer in progress");
     }
 }

@@ -64,7 +64,7 @@ impl Offer {
         let follow = bases.clone().zip(bases.skip(1)).all(|(a, b)| a + segment_size == b);
         let whole = older.iter().all(|extent| extent.len == segment_size);
         if !follow || !whole || newest.base.0 % segment_size != 0 {
-            return Err(Error::Malformed("its segments do not follow each other"));
+            return Err(Error::Malformed("its segments are not contiguous"));
         }
         Ok(())
     }
@@ -333,7 +333,7 @@ impl Stage {
         }
         let from = part_of_segment(&self.dir(LOG).join(&name));
         if self.is_whole(segment) || !from.exists() || files::len(&from)? != extent.len {
-            return Err(Error::Malformed("not everything has arrived"));
+            return Err(Error::Malformed("the transfer is incomplete"));
         }
         fs::rename(&from, &at).map_err(failed("rename", &from))?;
         // It goes on being written, and must not run out of space in the middle.

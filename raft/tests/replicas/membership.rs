@@ -494,7 +494,7 @@ fn the_last_one_that_could_lead_does_so_although_it_is_drained() {
         assert_eq!(refused, Err(drained));
     }
     let refused = node.runtime().block_on(node.group().drain(true)).unwrap_err();
-    assert!(refused.to_string().contains("nobody"), "{refused}");
+    assert!(refused.to_string().contains("no other node"), "{refused}");
     cluster.node(leader).kill();
     assert!(followers.contains(&cluster.leader()));
     cluster.propose("y");

@@ -158,7 +158,7 @@ async fn what_cannot_be_restored_is_refused_with_the_file_that_is_wrong() {
     node.stop().await;
     let (code, output) = restore(&cluster, node, &kept).await;
     assert_ne!(code, 0, "a directory in use was written over");
-    assert!(output.contains("directory of its own"), "{output}");
+    assert!(output.contains("restore into an empty directory"), "{output}");
     let aside = node.directory().with_extension("aside");
     fs::rename(node.directory(), &aside).expect("the directory moves");
 
@@ -171,7 +171,7 @@ async fn what_cannot_be_restored_is_refused_with_the_file_that_is_wrong() {
     let (code, output) = restore(&cluster, node, &kept).await;
     let name = segment.file_name().expect("a name").to_string_lossy().into_owned();
     assert_ne!(code, 0, "{output}");
-    assert!(output.contains(&name) && output.contains("damaged"), "{output}");
+    assert!(output.contains(&name) && output.contains("corrupt"), "{output}");
     assert!(!node.directory().join("raft").join("identity").exists(), "half a replica");
 
     // One that is gone.

@@ -63,7 +63,7 @@ async fn a_disk_that_answers_eio_costs_nothing_that_was_acknowledged() {
         ("sync 10", "log stops"),
         ("write 10", "log stops"),
         // The first segment's header, at the start: where later reads fall depends on the load.
-        ("read 1", "a damaged segment was replaced by the peer's"),
+        ("read 1", "a corrupt segment was replaced by the peer's"),
     ] {
         let node = cluster.followers().await.remove(0);
         node.stop().await;

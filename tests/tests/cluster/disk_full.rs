@@ -271,7 +271,7 @@ async fn a_follower_that_is_short_of_space_is_seen_and_given_some() {
     })
     .await;
     let log = leader.process().log();
-    assert!(log.contains("the disk of a replica fills up"), "nothing was said");
+    assert!(log.contains("the disk of a replica is above log.disk_high"), "nothing was said");
     let (_, after) = cluster.leader().await;
     assert_eq!(before.term, after.term, "nobody was elected");
     // The follower is one of those that agree.

@@ -110,13 +110,13 @@ impl Place {
     fn said(self) -> &'static str {
         match self {
             Place::SealedFrame | Place::SealedHeader | Place::ActiveFrame | Place::ActiveHeader => {
-                "a damaged segment was replaced by the peer's"
+                "a corrupt segment was replaced by the peer's"
             }
-            Place::HardState(_) => "a slot of the hard state is torn or damaged",
-            Place::Identity(_) => "identity is written anew from its copy",
-            Place::Table | Place::StateManifest | Place::StateCurrent => "state is damaged",
+            Place::HardState(_) => "a slot of the hard state is torn or corrupt",
+            Place::Identity(_) => "identity file restored from its copy",
+            Place::Table | Place::StateManifest | Place::StateCurrent => "state is corrupt",
             Place::SnapshotManifest => "a snapshot cannot be used and is removed",
-            Place::SnapshotFile => "this node's snapshot is damaged",
+            Place::SnapshotFile => "this node's snapshot is corrupt",
         }
     }
 }
@@ -299,7 +299,7 @@ async fn a_node_that_is_told_to_end_does_not_start_over() {
     let sender = producer.clone();
     let load = tokio::spawn(async move { sender.send(100, 4).await });
     flip(&path, at);
-    leader.says(0, "the state is damaged").await;
+    leader.says(0, "the state is corrupt").await;
     assert!(leader.stop().await.success());
     assert_eq!(load.await.expect("it ends"), 100);
     leader.start();
@@ -505,7 +505,7 @@ async fn a_damaged_node_waits_until_others_know_what_is_committed() {
     flip(&first, at);
     let before = nodes[0].process().log().len();
     nodes.iter().for_each(|node| node.start());
-    nodes[0].says(before, "no peer knows yet that what is damaged is committed").await;
+    nodes[0].says(before, "no peer knows yet that the corrupt entries are committed").await;
     cluster.heal();
     nodes[0].says(before, "serving").await;
     cluster.replicas_agree().await;

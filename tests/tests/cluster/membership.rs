@@ -70,7 +70,7 @@ async fn says_farewell(cluster: &mut Cluster, id: u64) {
     let status = node.exit(FAREWELL).await.expect("a removed node ends");
     assert!(!status.success());
     let log = node.process().log();
-    assert!(log.contains("was removed from the group for good"), "{log}");
+    assert!(log.contains("was permanently removed from the group"), "{log}");
     cluster.forget(id);
 }
 
@@ -159,7 +159,7 @@ async fn a_leader_whose_disk_is_lost_is_replaced_under_load() {
     let replace = format!("{replace} 60");
     eventually("it is replaced", PATIENCE, async || {
         let (code, output) = mqadmin::run(&cluster, &through, &replace, mqadmin::PATIENCE).await;
-        if code == 0 && output.contains("when one of them fails") { Ok(()) } else { Err(output) }
+        if code == 0 && output.contains("tolerates one failure") { Ok(()) } else { Err(output) }
     })
     .await;
     assert!(!voters(&cluster).await.contains(&id));

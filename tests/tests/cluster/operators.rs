@@ -6,7 +6,7 @@ use tests::mqadmin::{self, PATIENCE, SOON};
 use tests::{Cluster, eventually};
 
 /// The text of a refusal for want of a proof.
-const NO_PROOF: &str = "takes the operators' secret";
+const NO_PROOF: &str = "needs the operators' secret";
 
 async fn put_topic(cluster: &Cluster, through: &str, topic: &str, secret: &str) -> (i32, String) {
     let secret = if secret.is_empty() { String::new() } else { format!("--secret-file {secret}") };
@@ -33,7 +33,7 @@ async fn what_changes_or_copies_takes_the_secret_and_what_looks_does_not() {
 
     // By way of any node, and with another secret as well as without one.
     for through in [&nameserver, &leader, &follower] {
-        for (secret, why) in [("", NO_PROOF), (theirs.as_str(), "is another one")] {
+        for (secret, why) in [("", NO_PROOF), (theirs.as_str(), "secret does not match")] {
             let (code, text) = put_topic(&cluster, through, "orders", secret).await;
             assert!(code == 1 && text.contains(why), "{code}: {text}");
         }

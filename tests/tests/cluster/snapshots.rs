@@ -192,7 +192,7 @@ async fn an_operator_sees_a_snapshot_come() {
     let through = cluster.nameservers[0].address.to_string();
     let (code, table) =
         mqadmin::run(&cluster, &through, "raftStatus -b broker-a", mqadmin::SOON).await;
-    assert!(code == 0 && table.contains("gets a snapshot"), "{table}");
+    assert!(code == 0 && table.contains("receiving a snapshot"), "{table}");
     for (earlier, later) in seen.iter().zip(&seen[1..]) {
         assert_eq!(of(earlier, "total_bytes"), of(later, "total_bytes"));
     }
@@ -327,7 +327,7 @@ async fn snapshots_work_where_log_and_state_have_disks_of_their_own() {
     away.start();
     send_and_receive(&cluster, &producer, 20).await;
     cluster.replicas_agree().await;
-    assert!(away.process().log().contains("taking the state from the last snapshot"));
+    assert!(away.process().log().contains("restoring the state from the last snapshot"));
     let is_link = |place| away.directory().join(place).is_symlink();
     assert!(is_link("state") && is_link("raft/log"), "it has left its disks");
     cluster.ledger.must_hold(&["audit"]);

@@ -42,7 +42,7 @@ async fn a_nodes_life_is_told_in_one_json_object_a_line() {
         }
     }
     for event in
-        ["serving", "leading", "topic set", "stopping", "leadership handed over", "stopped"]
+        ["serving", "leading", "topic set", "stopping", "leadership transferred", "stopped"]
     {
         assert_eq!(told.get(event), Some(&1), "{event}: {told:#?}");
     }
@@ -198,7 +198,8 @@ async fn a_collector_that_is_away_is_told_of_once() {
     let cluster = Cluster::of(1).set("otlp.endpoint", "http://127.0.0.1:1");
     let cluster = cluster.set("otlp.interval", "1s").start().await;
     let (leader, _) = cluster.leader().await;
-    let lines = || leader.process().log().matches("metrics do not reach the collector").count();
+    let lines =
+        || leader.process().log().matches("failed to export metrics to the OTLP collector").count();
     eventually("it is told of", ELECTION, async || match lines() {
         0 => Err("no line".to_owned()),
         _ => Ok(()),

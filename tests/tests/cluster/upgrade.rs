@@ -170,7 +170,10 @@ async fn a_node_that_speaks_only_a_newer_wire_version_is_refused_by_name() {
     throughout("it is not ready and says why", Duration::from_secs(3), async || {
         let ready = http::get_async(node.addresses.metrics, "/ready").await;
         let why = ready.as_ref().err().map(|error| format!("{error:#}")).unwrap_or_default();
-        let named = format!("node {} cannot be talked to: it speaks wire versions 1", leader.id);
+        let named = format!(
+            "node {} has an incompatible protocol version: it speaks wire versions 1",
+            leader.id
+        );
         if why.contains("503") && why.contains(&named) { Ok(()) } else { Err(format!("{ready:?}")) }
     })
     .await;

@@ -93,7 +93,7 @@ impl Broker {
                 }
             }
         }
-        tracing::info!(%group, count, "dead letters put back");
+        tracing::info!(%group, count, "dead letters redriven");
         others.remove(group);
         Ok((count, others))
     }

@@ -405,7 +405,7 @@ impl Broker {
                 Ok(Delivery { messages, _lease: Some(lease) })
             }
             Err(error) => {
-                tracing::error!(%error, topic = %poll.topic, "message not readable");
+                tracing::error!(%error, topic = %poll.topic, "failed to read a message");
                 self.give_back(poll, handles);
                 Err(error)
             }

@@ -40,7 +40,7 @@ pub(super) async fn forward(broker: &Arc<Broker>, pressed: bool) -> Result<bool,
             return Ok(false);
         };
         let moved = segment(broker, base, live.references).await?;
-        info!(segment = base.0, messages = moved, bytes = live.bytes, "carried forward");
+        info!(segment = base.0, messages = moved, bytes = live.bytes, "messages relocated");
         if moved == 0 {
             return Ok(false);
         }

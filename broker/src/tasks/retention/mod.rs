@@ -150,7 +150,7 @@ impl Task {
         if transactions.is_empty() {
             return Ok(false);
         }
-        info!(count = transactions.len(), "transactions that were given up end by retention");
+        info!(count = transactions.len(), "parked transactions expired");
         let command = Command::ExpireTransactions(ExpireTransactions { transactions });
         self.broker.propose(&command, Instant::now() + PROPOSAL_WAIT).await?;
         Ok(true)

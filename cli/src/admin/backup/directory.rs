@@ -78,7 +78,7 @@ impl Directory {
             && before.group_id != offer.group_id
         {
             bail!(Failure::Rejected(format!(
-                "{} keeps a backup of another group of {}: name another directory",
+                "{} contains a backup of another group of {}: use another directory",
                 self.path.display(),
                 before.broker_name
             )));
@@ -206,8 +206,8 @@ impl Fetched {
             // What an earlier attempt left is not what it should be. The next one starts over.
             fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))?;
             bail!(Failure::NotDone(format!(
-                "{} was damaged: checksum {found:08x}, not {crc:08x}; it was removed and will be \
-                 fetched anew",
+                "{} was corrupt: checksum {found:08x}, not {crc:08x}; it was removed and will be \
+                 fetched again",
                 path.display()
             )));
         }
@@ -380,7 +380,7 @@ mod tests {
         let data: Vec<u8> = (128..150).map(byte).collect();
         fetched.write(10, &data[10..]).unwrap();
         let error = fetched.end(crc32fast::hash(&data)).unwrap_err().to_string();
-        assert!(error.contains("00000000000000000128.seg") && error.contains("damaged"), "{error}");
+        assert!(error.contains("00000000000000000128.seg") && error.contains("corrupt"), "{error}");
         assert!(!path.exists());
     }
 

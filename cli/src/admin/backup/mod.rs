@@ -101,7 +101,7 @@ impl Backup {
         };
         let Some(leader) = member(group, group.leader_id) else {
             bail!(Failure::NotDone(format!(
-                "{} has no leader; --without-leader copies a replica all the same",
+                "{} has no leader; --without-leader backs up a replica anyway",
                 self.broker
             )));
         };
@@ -115,7 +115,7 @@ impl Backup {
             wanted => match member(group, wanted) {
                 Some(node) => vec![node],
                 None => bail!(Failure::Rejected(format!(
-                    "{} has no node {wanted} that a client address is known of",
+                    "{} has no node {wanted} with a known client address",
                     self.broker
                 ))),
             },
@@ -145,7 +145,7 @@ async fn mark(operator: &Operator, leader: &str, broker: &BrokerName) -> Result<
     let request = operator.request(MarkRequest { broker_name: broker.to_string() });
     let answer = BackupClient::new(channel).mark(request).await;
     let answer = answer.map_err(|status| Failure::of_status(&status, leader));
-    Ok(answer.context("ask the leader how far a backup has to reach")?.into_inner().index)
+    Ok(answer.context("get the backup's target index from the leader")?.into_inner().index)
 }
 
 fn bar(for_a_program: bool) -> ProgressBar {

@@ -54,14 +54,14 @@ pub(super) async fn take(
     bar.set_message("making a snapshot");
     let request = wish.operator.lasting_request(ReceiverStream::new(outbound));
     let call = timeout(PATIENCE, client.take(request)).await;
-    let answers = call.with_context(|| format!("{address} does not answer"))?;
+    let answers = call.with_context(|| format!("{address} does not respond"))?;
     let answers = answers.map_err(|status| failure(&status, address))?.into_inner();
     let mut answers = Answers { answers, address };
     let Step::Offer(mut manifest) = answers.next().await? else {
         bail!("{address} does not begin with an offer");
     };
     let checked = backup::check(&manifest);
-    checked.with_context(|| format!("{address} offers what cannot be a backup"))?;
+    checked.with_context(|| format!("{address} offered an invalid backup"))?;
     let plan = directory.plan(&manifest)?;
     plan.complete(&mut manifest);
     let wants = plan.wants.clone();
@@ -81,7 +81,7 @@ pub(super) async fn take(
                     fetched = write(fetched, chunk.at, chunk.data, chunk.crc).await?;
                 }
                 Step::End(end) if end.file == part.file => break end.crc,
-                _ => bail!("{address} sends something that was not asked for"),
+                _ => bail!("{address} sent data that was not requested"),
             }
         };
         let ended = tokio::task::spawn_blocking(move || fetched.end(crc)).await;
@@ -108,7 +108,7 @@ fn missing(manifest: &Manifest, wants: &[proto::backup_rpc::Part]) -> u64 {
 
 async fn write(mut fetched: Fetched, at: u64, data: bytes::Bytes, crc: u32) -> Result<Fetched> {
     let written = tokio::task::spawn_blocking(move || {
-        ensure!(crc32fast::hash(&data) == crc, "bytes were changed on their way");
+        ensure!(crc32fast::hash(&data) == crc, "data was corrupted in transit");
         fetched.write(at, &data)?;
         Ok(fetched)
     });
@@ -125,9 +125,9 @@ impl Answers<'_> {
     async fn next(&mut self) -> Result<Step> {
         loop {
             let message = timeout(PATIENCE, self.answers.message()).await;
-            let message = message.with_context(|| format!("{} is silent", self.address))?;
+            let message = message.with_context(|| format!("{} timed out", self.address))?;
             let message = message.map_err(|status| failure(&status, self.address))?;
-            let ended = || format!("{} ended the backup without a word", self.address);
+            let ended = || format!("{} closed the backup stream unexpectedly", self.address);
             match message.and_then(|message| message.step).with_context(ended)? {
                 Step::Busy(_) => {}
                 step => return Ok(step),

@@ -276,7 +276,7 @@ impl PushConsumer {
         let all = u32::try_from(self.0.cached).unwrap_or(u32::MAX);
         let ended = timeout(self.0.grace, shared.room.acquire_many(all)).await.is_ok();
         if !ended {
-            warn!(cached = self.cached(), "closed before every listener came to its end");
+            warn!(cached = self.cached(), "closed before every listener had finished");
         }
         shared.client.close().await;
         ended

@@ -67,7 +67,7 @@ async fn scan(shared: &Arc<Shared>, polls: &mut HashMap<Polled, watch::Sender<bo
         polls.retain(|(placed, _), stop| {
             let kept = placed.queue.topic() != topic || assigned.contains(placed);
             if !kept {
-                info!(queue = %placed.queue, "queue taken away");
+                info!(queue = %placed.queue, "queue unassigned");
                 stop.send_replace(true);
             }
             kept

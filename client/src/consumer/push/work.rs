@@ -105,7 +105,7 @@ async fn consume(shared: &Shared, message: MessageView) {
 /// Lets it come again after a pause that grows with its attempts.
 async fn give_back(shared: &Shared, message: &MessageView) {
     let wait = shared.client.settings().backoff.after(message.delivery_attempt());
-    repeat(GIVE_BACKS, "given back", || async {
+    repeat(GIVE_BACKS, "released", || async {
         rpc::change_invisible(&shared.client, &shared.group, message, wait).await.map(|_| ())
     })
     .await;
@@ -123,7 +123,7 @@ async fn consume_in_order(shared: &Shared, message: MessageView) -> bool {
             None => return false,
             Some(ConsumeResult::Success) => return shared.acker.ack(message).await,
             Some(ConsumeResult::Failure) if attempt >= settings.attempts => {
-                return repeat(GIVE_UPS, "given up", || async {
+                return repeat(GIVE_UPS, "moved to the dead-letter queue", || async {
                     let (client, group) = (&shared.client, &shared.group);
                     rpc::give_up(client, group, &message, attempt, settings.attempts).await
                 })

@@ -51,8 +51,10 @@ pub async fn run(endpoint: Endpoint, interval: Duration, node: Node, page: Page)
         let body = made.await;
         // One line when it stops to arrive, and one when it arrives again.
         match (push::push(&endpoint, body).await, failing) {
-            (Ok(()), true) => info!(%endpoint, "metrics reach the collector again"),
-            (Err(error), false) => warn!(%endpoint, %error, "metrics do not reach the collector"),
+            (Ok(()), true) => info!(%endpoint, "OTLP export works again"),
+            (Err(error), false) => {
+                warn!(%endpoint, %error, "failed to export metrics to the OTLP collector")
+            }
             (Ok(()), false) | (Err(_), true) => continue,
         }
         failing = !failing;

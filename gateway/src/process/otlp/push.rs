@@ -55,10 +55,10 @@ pub enum PushError {
     #[error("send: {0}")]
     Send(#[from] hyper::Error),
     /// It did not want it.
-    #[error("the collector answered {0}")]
+    #[error("the collector responded with {0}")]
     Refused(StatusCode),
     /// No answer within 3 s.
-    #[error("no answer within {PATIENCE:?}")]
+    #[error("no response within {PATIENCE:?}")]
     TimedOut,
 }
 

@@ -11,9 +11,9 @@ use crate::nemesis::damage::LogEnd;
 
 /// What nodes say, see docs/operations/repair.md.
 const INSTALLED: &str = ": snapshot installed ";
-const SEGMENT_REPLACED: &str = "a damaged segment was replaced by the peer's";
+const SEGMENT_REPLACED: &str = "a corrupt segment was replaced by the peer's";
 const LOG_STOPS: &str = "log stops";
-const LOG_CUT: &str = "the end of the log is damaged: it is cut there";
+const LOG_CUT: &str = "the end of the log is corrupt: it is truncated";
 
 /// How long a replica that must not lead has time to do so.
 const TEMPTED_MS: u64 = 4_000;

@@ -39,27 +39,27 @@ pub enum Flaw {
     Expected(&'static str),
     #[error("unexpected character {0:?}")]
     Character(char),
-    #[error("a text without a closing quote")]
+    #[error("unterminated string")]
     OpenText,
-    #[error("a comment without an end")]
+    #[error("unterminated comment")]
     OpenComment,
     #[error("a number out of range")]
     Number,
     #[error("nested deeper than {max} levels")]
     TooDeep { max: usize },
-    #[error("a value that is neither true nor false")]
+    #[error("a value that is not a boolean")]
     NotBoolean,
-    #[error("a value without an order")]
+    #[error("a value that cannot be ordered")]
     NotOrdered,
-    #[error("NULL does not compare; IS NULL asks for it")]
+    #[error("NULL cannot be compared; use IS NULL")]
     NullCompared,
-    #[error("a truth value compared with something else")]
+    #[error("a boolean compared with another type")]
     Incompatible,
     #[error("the lower bound of BETWEEN is above the upper one")]
     Bounds,
-    #[error("something else than a property before IN, CONTAINS, STARTSWITH or ENDSWITH")]
+    #[error("expected a property before IN, CONTAINS, STARTSWITH or ENDSWITH")]
     NotProperty,
-    #[error("an empty text to look for")]
+    #[error("an empty search string")]
     EmptyText,
 }
 

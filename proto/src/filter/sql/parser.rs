@@ -245,7 +245,7 @@ impl Parser<'_> {
                 self.tokens = rest;
                 Ok(text.clone())
             }
-            _ => Err(self.expected("a text in single quotes")),
+            _ => Err(self.expected("a string in single quotes")),
         }
     }
 

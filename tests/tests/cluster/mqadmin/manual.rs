@@ -10,20 +10,20 @@ use tests::binaries::{self, repository};
 const HEAD: &str = "\
 # mqadmin
 
-Names and flags are those of RocketMQ's tool; one that has another name here, or nothing to do, says so. `mqadmin help COMMAND` shows the flags and an example.
+Names and flags are those of RocketMQ's tool; a command that is renamed or not needed here says so. `mqadmin help COMMAND` shows the flags and an example.
 
-- `-n` takes NameServers or brokers, any of which will do (`NAMESRV_ADDR`, 127.0.0.1:9876).
-- `-c` limits a command to one cluster, and `--timeZone` sets the zone of times (UTC by default).
+- `-n` takes any NameServers or brokers (`NAMESRV_ADDR`, 127.0.0.1:9876).
+- `-c` limits a command to one cluster, and `--timeZone` sets the time zone (UTC by default).
 - `--credentials-file` signs requests and `--tls-ca-file` turns TLS on: see [deploy.md](deploy.md#credentials-and-tls-for-the-tools) and [security.md](security.md).
 - Tables show control characters as escapes; `--json` is exact.
-- `--json` prints one JSON document for programs. Its keys stay; new ones may come.
-- `--watch [SECONDS]`, on commands that only look, looks again and again.
-- What cannot be undone asks first; `--yes` answers. Where nobody is to be asked, nothing is done without it.
-- Exit codes: 0 done, 1 refused, 2 not understood, 3 not done (try again), 4 unknown (look before trying again).
-- Long work shows how far it has come, on a terminal alone.
+- `--json` prints one JSON document. Its keys are stable; new ones may be added.
+- `--watch [SECONDS]` repeats a read-only command.
+- Irreversible commands ask for confirmation; `--yes` skips it, and is required without a terminal.
+- Exit codes: 0 success, 1 rejected, 2 usage error, 3 not applied (retryable), 4 outcome unknown (check before retrying).
+- Long operations show their progress on a terminal.
 - `mqadmin completion bash > /etc/bash_completion.d/mqadmin` (or zsh, fish, elvish, powershell).
 
-A backup is put back by `broker restore`, see [backup.md](backup.md). What follows is what the commands print, on a cluster of three.
+`broker restore` restores a backup, see [backup.md](backup.md). The output below is from a cluster of three nodes.
 ";
 /// Lines of one command's output that are shown.
 const LINES: usize = 60;

@@ -1,4 +1,4 @@
-//! What operators see of classic clients, and change through Apache's tools.
+//! Monitoring of classic clients, and administration with Apache's tools.
 
 use proto::remoting::Frame;
 use tests::classic::Connection;
