@@ -8,7 +8,7 @@ groups:
         for: 5s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} broker groups have no leader: their queues take nothing"
+          summary: "{{ $value }} broker groups have no leader: their queues accept no messages"
       - alert: LeaderChangesOften
         expr: max by (cluster, node_id) (changes(raftmq_raft_term[10m])) > 3
         labels: {severity: warning}
@@ -27,18 +27,18 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "A broker node is gone: the group may not survive the next one"
+          summary: "A broker node is down: the group may not survive another failure"
       - alert: DiskFillsUp
         expr: raftmq_disk_used_percent > 75
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} % of the disk is in use; messages expire early from 85 % on"
+          summary: "{{ $labels.instance }}: {{ $value }} % of the disk is in use; messages are evicted from 85 % on"
       - alert: DiskFull
         expr: raftmq_disk_used_percent > 85
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: messages expire early, and from 90 % on sends are refused"
+          summary: "{{ $labels.instance }}: messages are being evicted, and from 90 % on sends are refused"
       - alert: ConsumerLate
         expr: max by (consumer_group, topic) (rocketmq_consumer_lag_latency) > 300000
         for: 5m
@@ -57,7 +57,7 @@ groups:
         expr: sum by (consumer_group) (increase(rocketmq_send_to_dlq_messages_total[10m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.consumer_group }} gave messages up: mqadmin dlqRedrive puts them back"
+          summary: "{{ $labels.consumer_group }} has new dead letters: mqadmin dlqRedrive redrives them"
       - alert: SlowSends
         expr: >
           histogram_quantile(0.99, sum by (le) (rate(raftmq_call_seconds_bucket{rpc="send"}[5m]))) > 0.2
@@ -71,13 +71,13 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the disk takes {{ $value }} ms to keep a write; sends wait for the disks of a majority"
+          summary: "{{ $labels.instance }}: log fsyncs take {{ $value }} ms; sends wait for the disks of a majority"
       - alert: SendsRefused
         expr: sum by (code) (rate(raftmq_calls_total{rpc="send",code=~"429..|50..."}[5m])) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Sends are answered with {{ $labels.code }}"
+          summary: "Sends fail with {{ $labels.code }}"
       - alert: DelayedMessagesLate
         expr: max(rocketmq_timer_dequeue_latency) > 10000
         labels: {severity: warning}
@@ -88,14 +88,14 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Half messages pile up: are the producers that know their verdict online?"
+          summary: "Half messages pile up: are their producers online to answer transaction checks?"
       - alert: TransactionsParked
         expr: max(raftmq_transactions_parked) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Transactions were given up: mqadmin txList, txResolve"
+          summary: "Transactions were parked: mqadmin txList, txResolve"
       - alert: Damage
         expr: increase(raftmq_damage_found_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} found damaged files and repairs them from its peers: replace the disk"
+          summary: "{{ $labels.instance }} found corrupt files and repairs them from its peers: replace the disk"

@@ -1,4 +1,4 @@
-# Two NameServers and a broker group of three, for one machine or a try-out:
+# Two NameServers and a broker group of three, for one machine or a trial:
 #   mqadmin initSecurity --dir security --hosts brokers,broker-1,broker-2,broker-3,namesrv,namesrv-1,namesrv-2
 #   (cd security && chmod 644 cluster.secret admin.yml ca.pem node.pem node.key)
 #   docker compose up
