@@ -114,6 +114,7 @@ programs: release
 
 clients: packages-faults
 	$(BUILD_RELEASE) --bin install_clients
+	@.ci/packages browser
 	@"$(RELEASE)/install_clients"
 	@.ci/promtool "$(TARGET)/clients"
 

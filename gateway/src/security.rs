@@ -136,6 +136,21 @@ impl Security {
         listener::accept(listeners, greeter, listener::connection_limit(connections))
     }
 
+    /// Accepts HTTP/1 connections, under the same TLS mode and trusted proxies as clients.
+    pub fn incoming_http(
+        &self,
+        listener: TcpListener,
+        connections: usize,
+    ) -> impl Stream<Item = io::Result<Io>> + Send + use<> {
+        let greeter = Greeter { proxies: self.proxies.clone(), http1: true, ..self.greeter() };
+        listener::accept(vec![listener], greeter, connections)
+    }
+
+    /// Whether plaintext connections are refused.
+    pub fn requires_tls(&self) -> bool {
+        self.transport.settings().tls_mode != TlsMode::Optional
+    }
+
     /// Accepts connections on a port that is only for nodes.
     pub fn incoming_peers(
         &self,

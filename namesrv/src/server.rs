@@ -13,6 +13,7 @@ use proto::{
     admin::admin_server::AdminServer, limits::GRPC_BYTES,
     registry::registry_server::RegistryServer, users::users_server::UsersServer,
 };
+use raftmq_console::Console;
 use serde_json::json;
 use tokio::{net::TcpListener, sync::oneshot, task::JoinSet, time::timeout};
 use tracing::{info, warn};
@@ -67,6 +68,7 @@ pub struct NameServer {
     /// Each in its place.
     listeners: Vec<TcpListener>,
     pages: Option<TcpListener>,
+    console: Option<Console>,
     security: Security,
     log: LogLevel,
 }
@@ -82,9 +84,13 @@ impl NameServer {
             "" => None,
             address => Some(listen(address).await?),
         };
+        let console = match config.console.as_str() {
+            "" => None,
+            address => Some(Console::new(listen(address).await?, address, &config.console_hosts)),
+        };
         let addresses = config.listeners().into_iter().map(str::to_owned).collect();
         let security = Security::load(config.security(), addresses)?;
-        Ok(Self { config, listeners, pages, security, log: LogLevel::default() })
+        Ok(Self { config, listeners, pages, console, security, log: LogLevel::default() })
     }
 
     /// In a process whose log level can be changed.
@@ -146,6 +152,9 @@ impl NameServer {
         let fanout = || AdminFanout::over(transport.clone(), Arc::clone(state.directory()));
         let admin = Arc::new(Protected(fanout()));
         let users = Arc::new(fanout());
+        if let Some(console) = self.console {
+            tasks.spawn(console.serve(security, &gateway, Arc::clone(&admin), users.clone()));
+        }
         let remoting = Remoting::new(
             self.config.remoting.clone(),
             &gateway,

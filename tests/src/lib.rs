@@ -12,6 +12,7 @@
 
 pub mod address;
 pub mod binaries;
+pub mod browser;
 pub mod classic;
 pub mod cluster;
 pub mod consumer;

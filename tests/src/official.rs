@@ -135,7 +135,7 @@ fn install_python(sources: &Path, directory: PathBuf) -> PathBuf {
     directory
 }
 
-fn install_node(sources: &Path, directory: PathBuf) -> PathBuf {
+pub(crate) fn install_node(sources: &Path, directory: PathBuf) -> PathBuf {
     let wanted = fs::read_to_string(sources.join("package-lock.json")).expect("package-lock.json");
     if !is_current(&directory, &wanted) {
         fs::create_dir_all(&directory).expect("a directory for the Node client");

@@ -50,6 +50,9 @@ pub struct Args {
     /// HTTP address for /metrics, /health, /ready and /status.
     #[arg(long, value_name = "HOST:PORT")]
     pub metrics: Option<String>,
+    /// HTTP address of the web console.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub console: Option<String>,
     /// Directory for the log and the state.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
@@ -97,6 +100,7 @@ impl Args {
             ("advertise", &advertise),
             ("namesrv", &self.namesrv),
             ("metrics", &self.metrics),
+            ("console", &self.console),
             ("data_dir", &self.data_dir),
             ("cluster", &self.cluster),
             ("flush", &self.flush),

@@ -42,6 +42,8 @@ pub(super) const KEYS: Keys = Keys(&[
     ),
     key("namesrv", "NameServers to register with: HOST:PORT,HOST:PORT. Empty: none."),
     key("metrics", "HTTP address for /metrics, /health, /ready and /status. Empty: off."),
+    raftmq_console::CONSOLE_KEY,
+    raftmq_console::HOSTS_KEY,
     key("data_dir", "Directory of the log and the state. One process at a time can use it."),
     key(
         "flush",

@@ -54,6 +54,8 @@ pub struct Config {
     pub advertise: PerListener,
     pub namesrv: Addresses,
     pub metrics: String,
+    pub console: String,
+    pub console_hosts: String,
     pub data_dir: PathBuf,
     pub flush: Flush,
     pub workers: usize,
@@ -263,6 +265,8 @@ impl Default for Config {
             advertise: PerListener::default(),
             namesrv: Addresses::default(),
             metrics: String::new(),
+            console: String::new(),
+            console_hosts: String::new(),
             data_dir: "./data".into(),
             flush: Flush::Sync,
             workers: 2,
@@ -333,6 +337,7 @@ impl Config {
         remoting.vip = true;
         Config {
             dev: true,
+            console: raftmq_console::DEV_ADDRESS.into(),
             remoting,
             broker_name: "broker-a".into(),
             node_id: 1,

@@ -101,6 +101,11 @@ impl Config {
         if !self.metrics.is_empty() {
             check_address(&self.metrics).map_err(|why| invalid("metrics", &self.metrics, why))?;
         }
+        if !self.console.is_empty() {
+            check_address(&self.console).map_err(|why| invalid("console", &self.console, why))?;
+        }
+        raftmq_console::check_hosts(&self.console_hosts)
+            .map_err(|why| invalid("console_hosts", &self.console_hosts, why.into()))?;
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! Opens the broker's ports.
 
+use raftmq_console::{Console, DEV_ADDRESS};
 use tokio::net::TcpListener;
 
 use super::ServerError;
@@ -8,6 +9,19 @@ use crate::config::Config;
 pub(super) async fn bind(key: &'static str, address: &str) -> Result<TcpListener, ServerError> {
     let failed = |source| ServerError::Listen { key, address: address.to_owned(), source };
     TcpListener::bind(address).await.map_err(failed)
+}
+
+/// If the port that `--dev` chose is taken, any free one will do.
+pub(super) async fn bind_console(config: &Config) -> Result<Option<Console>, ServerError> {
+    let address = config.console.as_str();
+    if address.is_empty() {
+        return Ok(None);
+    }
+    let listener = match bind("console", address).await {
+        Err(_) if config.dev && address == DEV_ADDRESS => bind("console", "127.0.0.1:0").await?,
+        bound => bound?,
+    };
+    Ok(Some(Console::new(listener, address, &config.console_hosts)))
 }
 
 pub(super) fn local_addr(

@@ -31,6 +31,7 @@ use proto::{
     session::sessions_server::SessionsServer, users::users_server::UsersServer, wire,
 };
 use raft::{Group, NodeId, Secret, Startup};
+use raftmq_console::Console;
 use tokio::{
     net::TcpListener,
     sync::{oneshot, watch},
@@ -40,7 +41,7 @@ use tokio::{
 use tracing::{info, warn};
 
 pub use self::error::ServerError;
-use self::listeners::{Listeners, bind, local_addr};
+use self::listeners::{Listeners, bind, bind_console, local_addr};
 use crate::{
     command::level,
     config::{Config, Flush, Loaded, RouteMode},
@@ -133,6 +134,7 @@ impl Server {
             Some(listener) => Some(local_addr("metrics", &config.metrics, listener)?),
             None => None,
         };
+        let console = bind_console(&config).await?;
         let startup = Startup::default();
         let lobby = Lobby::new(&config.broker_name, config.node_id, startup.clone());
         let mut tasks = JoinSet::new();
@@ -220,8 +222,15 @@ impl Server {
             tasks.spawn(otlp::run(endpoint, config.otlp.interval, node, page));
         }
         let (stop_serving, stopped) = oneshot::channel();
-        let serving =
-            serve(&config, &gateway, &broker, (log, guard), (listeners.ports, &security), stopped);
+        let serving = serve(
+            &config,
+            &gateway,
+            &broker,
+            (log, guard),
+            (listeners.ports, &security),
+            (console, &mut tasks),
+            stopped,
+        );
         report_start(&broker, client_addr, replayed_from, started);
         Ok(Server {
             broker,
@@ -513,6 +522,7 @@ fn serve(
     broker: &Arc<Broker>,
     (log, guard): (LogLevel, Guard),
     (ports, security): (Vec<TcpListener>, &Security),
+    (console, tasks): (Option<Console>, &mut JoinSet<()>),
     stopped: oneshot::Receiver<()>,
 ) -> JoinHandle<Result<(), tonic::transport::Error>> {
     let flush = match config.flush {
@@ -524,6 +534,9 @@ fn serve(
     let admin =
         Arc::new(Protected(AdminSwitch::over(transport.clone(), admin, Arc::clone(directory))));
     let users = Arc::new(AdminFanout::over(transport.clone(), Arc::clone(directory)));
+    if let Some(console) = console {
+        tasks.spawn(console.serve(security, gateway, Arc::clone(&admin), users.clone()));
+    }
     let remoting =
         Remoting::new(config.remoting.clone(), gateway, Arc::clone(&admin), Arc::clone(&users));
     let classic =

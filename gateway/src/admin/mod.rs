@@ -5,6 +5,7 @@ mod calls;
 mod fanout;
 mod members;
 mod merge;
+mod nodes;
 mod official;
 mod protected;
 mod queries;
@@ -14,5 +15,6 @@ mod topics;
 mod users;
 
 pub use self::{
-    fanout::AdminFanout, official::OfficialAdmin, protected::Protected, switch::AdminSwitch,
+    fanout::AdminFanout, nodes::NodeAdmin, official::OfficialAdmin, protected::Protected,
+    switch::AdminSwitch,
 };

@@ -125,7 +125,7 @@ impl Access {
     }
 
     /// Makes denials take effect in audit mode too.
-    pub(crate) fn enforce(&mut self) {
+    pub fn enforce(&mut self) {
         self.enforced = true;
     }
 
@@ -177,7 +177,7 @@ impl Access {
     }
 
     /// Whether a listing may show what takes this permission.
-    pub(crate) fn may(&self, permission: &Permission) -> bool {
+    pub fn may(&self, permission: &Permission) -> bool {
         !self.enforced || self.decide(std::slice::from_ref(permission), None).is_ok()
     }
 

@@ -62,6 +62,11 @@ impl Io {
             .set_linger(reset.then_some(Duration::ZERO));
     }
 
+    /// Whether the connection is encrypted.
+    pub fn is_tls(&self) -> bool {
+        matches!(self.stream, Stream::Tls(_))
+    }
+
     /// The client's address.
     pub fn peer(&self) -> Option<SocketAddr> {
         self.arrival.peer

@@ -21,6 +21,8 @@ pub(crate) struct Greeter {
     pub(crate) proxies: Vec<AddressRange>,
     /// The port is not for clients.
     pub(crate) nodes_only: bool,
+    /// The port speaks HTTP/1, so TLS does not offer HTTP/2.
+    pub(crate) http1: bool,
 }
 
 impl Greeter {
@@ -47,7 +49,8 @@ impl Greeter {
         let is_tls = unread.is_empty() && Stream::is_tls(&socket).await?;
         let mut stream = match keys.server.as_ref().filter(|_| is_tls) {
             Some(tls) => {
-                let accepted = tls.acceptor().accept(socket).await;
+                let acceptor = if self.http1 { tls.http1_acceptor() } else { tls.acceptor() };
+                let accepted = acceptor.accept(socket).await;
                 Stream::tls(accepted.map_err(|error| self.refuse(peer, Reason::Tls, error))?)
             }
             None if self.transport.settings().tls_mode == TlsMode::Optional => {

@@ -23,7 +23,7 @@ pub fn decompress(sys_flag: i32, body: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// The same for the GZIP of gRPC producers.
-pub(super) fn gunzip(body: &[u8]) -> Option<Vec<u8>> {
+pub fn gunzip(body: &[u8]) -> Option<Vec<u8>> {
     read(flate2::bufread::GzDecoder::new(body))
 }
 

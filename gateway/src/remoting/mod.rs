@@ -31,7 +31,7 @@ use tokio::task::JoinSet;
 
 use self::{clients::Clients, server::Server};
 pub use self::{
-    compression::decompress,
+    compression::{decompress, gunzip},
     config::{ADVERTISE_KEY, ROUTE_KEY, RemotingConfig, RemotingRoute, VIP_KEY},
 };
 use crate::{Directory, Gateway, Io, Local, Protected};

@@ -16,6 +16,9 @@ pub struct Args {
     /// HTTP address for /metrics, /health, /ready, /status and /rocketmq/nsaddr.
     #[arg(long, value_name = "HOST:PORT")]
     pub metrics: Option<String>,
+    /// HTTP address of the web console.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub console: Option<String>,
     /// All NameServers of the cluster, for /rocketmq/nsaddr.
     #[arg(long, value_name = "LIST")]
     pub addresses: Option<String>,
@@ -37,6 +40,7 @@ impl Args {
         let given = [
             ("listen", listen),
             ("metrics", self.metrics.clone()),
+            ("console", self.console.clone()),
             ("addresses", self.addresses.clone()),
         ];
         given.into_iter().filter_map(|(key, value)| Some((key, value?)))

@@ -16,6 +16,8 @@ pub(super) const KEYS: Keys = Keys(&[
         "metrics",
         "HTTP address for /metrics, /health, /ready, /status and /rocketmq/nsaddr. Empty: off.",
     ),
+    raftmq_console::CONSOLE_KEY,
+    raftmq_console::HOSTS_KEY,
     key(
         "addresses",
         "All NameServers of the cluster, for /rocketmq/nsaddr: HOST:PORT;HOST:PORT.\nEmpty: this one.",

@@ -27,6 +27,8 @@ pub use self::{
 pub struct Config {
     pub listen: String,
     pub metrics: String,
+    pub console: String,
+    pub console_hosts: String,
     pub addresses: String,
     pub workers: usize,
     pub route: RouteConfig,
@@ -80,6 +82,8 @@ impl Default for Config {
         Self {
             listen: "127.0.0.1:9876".to_owned(),
             metrics: String::new(),
+            console: String::new(),
+            console_hosts: String::new(),
             addresses: String::new(),
             workers: 2,
             route: RouteConfig { mode: RouteMode::default().to_string() },
@@ -131,6 +135,12 @@ impl Config {
         }
         if !self.metrics.is_empty() && !is_address(&self.metrics) {
             return invalid("metrics", &self.metrics, "expected HOST:PORT");
+        }
+        if !self.console.is_empty() && !is_address(&self.console) {
+            return invalid("console", &self.console, "expected HOST:PORT");
+        }
+        if let Err(why) = raftmq_console::check_hosts(&self.console_hosts) {
+            return invalid("console_hosts", &self.console_hosts, why);
         }
         if self.address_list().iter().any(|address| !is_address(address)) {
             return invalid("addresses", &self.addresses, "expected HOST:PORT;HOST:PORT");

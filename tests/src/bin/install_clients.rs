@@ -4,5 +4,6 @@ fn main() {
     for language in tests::official::LANGUAGES {
         language.installed();
     }
+    tests::browser::installed();
     let _ = tests::classic::install(tests::classic::CURRENT);
 }

@@ -8,13 +8,14 @@ use tests::binaries::repository;
 
 /// Which of our crates each crate may use. `jepsen` judges from outside: it drives the programs and
 /// uses nothing of them but the wire, save for the simulation, which is the product in one process.
-const ARROWS: [(&str, &[&str]); 10] = [
+const ARROWS: [(&str, &[&str]); 11] = [
     ("proto", &[]),
     ("commitlog", &[]),
     ("raft", &["commitlog", "proto"]),
     ("gateway", &["proto"]),
-    ("broker", &["raft", "commitlog", "gateway", "proto"]),
-    ("namesrv", &["gateway", "proto"]),
+    ("console", &["gateway", "proto"]),
+    ("broker", &["raft", "commitlog", "console", "gateway", "proto"]),
+    ("namesrv", &["console", "gateway", "proto"]),
     ("client", &["proto"]),
     ("cli", &["client", "proto"]),
     ("jepsen", &["broker", "namesrv", "gateway", "raft", "commitlog", "proto"]),
@@ -25,7 +26,7 @@ const ARROWS: [(&str, &[&str]); 10] = [
 ];
 
 /// Everything that may lie at the top of the repository.
-const TOP: [&str; 25] = [
+const TOP: [&str; 26] = [
     ".cargo",
     ".ci",
     ".git",
@@ -42,6 +43,7 @@ const TOP: [&str; 25] = [
     "client",
     "clippy.toml",
     "commitlog",
+    "console",
     "deny.toml",
     "docs",
     "gateway",
@@ -71,9 +73,13 @@ const AT_WORK: [(&str, &[&str]); 9] = [
 const LONGEST: usize = 700;
 
 /// What a crate calls itself to others. The client's name says what it is a client of, because it is
-/// meant for other people's manifests.
+/// meant for other people's manifests; `console` is the name of a dependency.
 fn package(krate: &str) -> &str {
-    if krate == "client" { "raftmq-client" } else { krate }
+    match krate {
+        "client" => "raftmq-client",
+        "console" => "raftmq-console",
+        other => other,
+    }
 }
 
 /// `[dependencies]` of one crate, without those for tests and builds.

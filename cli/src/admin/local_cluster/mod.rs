@@ -27,6 +27,8 @@ use crate::{
 };
 
 const NAMESRV_PORTS: [u16; 2] = [9876, 9877];
+/// On the first NameServer, so that it outlives any broker.
+const CONSOLE_PORT: u16 = 9880;
 const CLIENT_PORTS: [u16; 3] = [8081, 8082, 8083];
 const METRICS_PORTS: [u16; 3] = [5557, 5558, 5559];
 /// Below Linux's ephemeral range, so that no outgoing connection holds one of them.
@@ -58,9 +60,10 @@ impl LocalCluster {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
         let mut hangup = signal(SignalKind::hangup())?;
-        let mut servers = self.spawn()?;
+        let console = self.console_address()?;
+        let mut servers = self.spawn(console)?;
         let result = tokio::select! {
-            result = self.supervise(&mut servers, as_json) => result,
+            result = self.supervise(&mut servers, console, as_json) => result,
             _ = interrupt.recv() => Ok(()),
             _ = terminate.recv() => Ok(()),
             _ = hangup.recv() => Ok(()),
@@ -94,13 +97,24 @@ impl LocalCluster {
         fs::write(&path, flags).with_context(|| format!("write {}", path.display()))
     }
 
-    fn spawn(&self) -> Result<Vec<Server>> {
+    /// The console's usual port, or any free one.
+    fn console_address(&self) -> Result<SocketAddr> {
+        let usual = TcpListener::bind(self.address(CONSOLE_PORT));
+        let listener = usual.or_else(|_| TcpListener::bind((self.host, 0)));
+        listener.and_then(|listener| listener.local_addr()).context("find a port for the console")
+    }
+
+    fn spawn(&self, console: SocketAddr) -> Result<Vec<Server>> {
         let nameservers = NAMESRV_PORTS.map(|port| self.address(port));
         let peers = (1..).zip(RAFT_PORTS).map(|(id, port)| format!("{id}={}", self.address(port)));
         let peers = peers.collect::<Vec<_>>().join(",");
         let mut servers = Vec::new();
         for (id, address) in (1..).zip(&nameservers) {
-            servers.push(Server::spawn("namesrv", id, address, &self.data_dir, |_| {})?);
+            servers.push(Server::spawn("namesrv", id, address, &self.data_dir, |command| {
+                if id == 1 {
+                    command.args(["--console", &console.to_string()]);
+                }
+            })?);
         }
         for ((id, port), metrics) in (1..).zip(CLIENT_PORTS).zip(METRICS_PORTS) {
             let broker =
@@ -119,12 +133,17 @@ impl LocalCluster {
 
     /// Reports the cluster once it has a leader, then each server that exits. Servers are not
     /// restarted, so that a failover can be observed.
-    async fn supervise(&self, servers: &mut Vec<Server>, as_json: bool) -> Result<()> {
+    async fn supervise(
+        &self,
+        servers: &mut Vec<Server>,
+        console: SocketAddr,
+        as_json: bool,
+    ) -> Result<()> {
         let logs = self.data_dir.display();
         timeout(START_TIMEOUT, self.wait_for_leader(servers)).await.with_context(|| {
             format!("no leader after {START_TIMEOUT:?}; see the logs in {logs}")
         })??;
-        self.report(servers).write(as_json, &mut io::stdout())?;
+        self.report(servers, console).write(as_json, &mut io::stdout())?;
         while !servers.is_empty() {
             sleep(POLL_INTERVAL).await;
             servers.retain_mut(|server| {
@@ -151,7 +170,8 @@ impl LocalCluster {
         Ok(())
     }
 
-    fn report(&self, servers: &[Server]) -> Report {
+    fn report(&self, servers: &[Server], console: SocketAddr) -> Report {
+        let console = format!("http://{console}/");
         let address = self.address(NAMESRV_PORTS[0]);
         let mut rows = Rows::new(["server", "pid", "address", "log"]);
         let mut list = Vec::new();
@@ -161,8 +181,9 @@ impl LocalCluster {
             rows.push([name.clone(), pid.to_string(), address.clone(), log]);
         }
         let mqadmin = std::env::args_os().next().unwrap_or_else(|| "mqadmin".into());
-        Report::new(json!({ "address": address, "servers": list }))
+        Report::new(json!({ "address": address, "console": console, "servers": list }))
             .line(format!("RaftMQ is running at {address}; Ctrl-C stops it"))
+            .line(format!("Console: {console}"))
             .rows(rows)
             .line(format!("Try: {} sendMessage -n {address} -t orders -p hello", mqadmin.display()))
     }

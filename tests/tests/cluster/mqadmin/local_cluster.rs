@@ -108,6 +108,12 @@ async fn an_installed_cluster_survives_a_kill_and_keeps_its_data_across_restarts
     let servers = report["servers"].as_array().expect("servers");
     kill_process(pid(&servers[2]["pid"]), Signal::KILL).expect("broker-1 runs");
     admin("sendMessage -t orders -p after-kill").await;
+    let console = report["console"].as_str().and_then(|url| url.strip_prefix("http://"));
+    let console = console.and_then(|rest| rest.trim_end_matches('/').parse().ok()).expect("a URL");
+    let page = eventually("the console responds", CATCH_UP, async || {
+        tests::http::get_async(console, "/").await.map_err(|error| error.to_string())
+    });
+    assert!(page.await.contains("broker-a"));
     cluster.interrupt().await;
     assert!(servers.iter().all(|server| test_kill_process(pid(&server["pid"])).is_err()));
 

@@ -1,0 +1,92 @@
+//! Creates, changes and deletes consumer groups.
+
+use humantime_serde::re::humantime;
+use proto::{
+    ConsumerGroup,
+    admin::{GroupConfig, ListGroupsRequest, PutGroupRequest, SwitchGroup, change_request::Change},
+    clock::millis,
+};
+
+use super::plan::{Plan, Step};
+use crate::{
+    api::Problem,
+    http::{Params, Visit, link},
+    view::format,
+};
+
+/// What the form suggests: RocketMQ's 16 retries.
+const DEFAULT_ATTEMPTS: u32 = 17;
+
+async fn find(visit: &mut Visit) -> Result<Option<GroupConfig>, Problem> {
+    let name: ConsumerGroup = visit.params.required("name")?;
+    visit.api.scope.group = Some(name.clone());
+    let groups = visit.api.call(ListGroupsRequest {}).await?.groups;
+    Ok(groups.into_iter().find(|config| config.group == name.as_str()))
+}
+
+fn steps(config: &GroupConfig) -> String {
+    config.backoff_ms.iter().map(|ms| format::duration(*ms)).collect::<Vec<_>>().join(" ")
+}
+
+pub(super) async fn fill(visit: &mut Visit) -> Result<(), Problem> {
+    let config = match visit.params.has("edit") {
+        true => find(visit).await?.ok_or_else(|| Problem::invalid("there is no such group"))?,
+        false => GroupConfig { max_attempts: DEFAULT_ATTEMPTS, ..GroupConfig::default() },
+    };
+    let form = &mut visit.params;
+    form.set("max_attempts", config.max_attempts);
+    form.set("backoff", steps(&config));
+    form.check("fifo", config.fifo);
+    form.check("disabled", config.disabled);
+    Ok(())
+}
+
+pub(super) async fn put(visit: &mut Visit) -> Result<Plan, Problem> {
+    let (existing, form) = (find(visit).await?, &visit.params);
+    let name = form.text("name").to_owned();
+    let page = link("/group", &[("name", &name)]);
+    let (verb, back) = match existing {
+        Some(_) if form.has("edit") => ("Change", page.clone()),
+        Some(_) => return Err(Problem::invalid(format!("consumer group {name} exists"))),
+        None => ("Create", "/groups".to_owned()),
+    };
+    let before = existing.unwrap_or_default();
+    let enabled = !form.has("disabled");
+    let switch = (enabled == before.disabled)
+        .then(|| Change::SwitchGroup(SwitchGroup { group: name.clone(), enabled, version: 0 }));
+    let mut config = GroupConfig {
+        group: name.clone(),
+        fifo: form.has("fifo"),
+        max_attempts: form.required::<std::num::NonZeroU32>("max_attempts")?.get(),
+        version: 0,
+        switch_version: 0,
+        ..before
+    };
+    if form.has("backoff") {
+        let step = |text: &String| humantime::parse_duration(text).map(millis);
+        let parsed: Result<_, _> = form.list("backoff").iter().map(step).collect();
+        config.backoff_ms =
+            parsed.map_err(|error| Problem::invalid(format!("backoff: {error}")))?;
+        config.exponential_backoff = None;
+    }
+    let step = Step::PutGroup(PutGroupRequest { config: Some(config.clone()) });
+    Ok(Plan::new(format!("{verb} consumer group {name}"), back, step)
+        .then(switch.map(Step::Change))
+        .leading_to(page)
+        .detail("Delivery order", if config.fifo { "FIFO" } else { "concurrent" })
+        .detail("Maximum attempts", config.max_attempts)
+        .detail("Retry backoff", steps(&config))
+        .detail("Delivery", if enabled { "enabled" } else { "disabled" }))
+}
+
+pub(super) fn delete(form: &Params) -> Result<Plan, Problem> {
+    let name = form.required::<ConsumerGroup>("name")?.to_string();
+    let title = format!("Delete consumer group {name}");
+    Ok(Plan::new(
+        title,
+        link("/group", &[("name", &name)]),
+        Step::Change(Change::DeleteGroup(name)),
+    )
+    .leading_to("/groups".to_owned())
+    .warning("Its offsets are deleted. Consumers that go on start at the oldest retained message."))
+}

@@ -1,0 +1,99 @@
+//! Resets a consumer group's offsets, with a preview of where each queue would go.
+
+use futures::try_join;
+use minijinja::{Value, context};
+use proto::{
+    ConsumerGroup, Topic,
+    admin::{
+        DescribeTopicRequest, GroupProgressRequest, QueryMessagesRequest, QueueChoice, QueueInfo,
+        ResetOffsetsRequest, query_messages_request::By, reset_offsets_request::To,
+    },
+};
+
+use super::plan::{Plan, Step};
+use crate::{
+    api::{Api, Problem, for_rows},
+    http::{Visit, link},
+    view::format,
+};
+
+/// Queues in a preview.
+const PREVIEWED: usize = 128;
+
+pub(super) async fn reset(visit: &Visit) -> Result<Plan, Problem> {
+    let (api, form) = (&visit.api, &visit.params);
+    let group = form.required::<ConsumerGroup>("group")?.to_string();
+    let topic = form.required::<Topic>("topic")?.to_string();
+    let (broker, queue_id) = (form.text("broker"), form.optional::<u32>("queue")?);
+    let (to, target) = match (form.text("to"), form.time("time")?, form.optional("offset")?) {
+        ("begin", ..) => (To::Begin(true), "the oldest retained message".to_owned()),
+        ("end", ..) => (To::End(true), "the end".to_owned()),
+        ("time", Some(ms), _) => (To::TimeMs(ms), format!("{} UTC", format::time(ms))),
+        ("offset", _, Some(offset)) => (To::Offset(offset), format!("offset {offset}")),
+        ("time", ..) => return Err(Problem::invalid("time: a value is required")),
+        ("offset", ..) => return Err(Problem::invalid("offset: a value is required")),
+        _ => return Err(Problem::invalid("choose where to reset to")),
+    };
+    let (mut described, progress) = try_join!(
+        api.call(DescribeTopicRequest { topic: topic.clone() }),
+        api.call(GroupProgressRequest { group: group.clone(), topic: topic.clone() }),
+    )?;
+    described.queues.retain(|queue| {
+        (broker.is_empty() || broker == queue.broker_name)
+            && queue_id.is_none_or(|id| id == queue.queue_id)
+    });
+    if described.queues.is_empty() {
+        return Err(Problem::invalid(format!("topic {topic} has no such queue")));
+    }
+    let (topic_name, progress) = (&topic, &progress.queues);
+    let rows = for_rows(described.queues.iter().take(PREVIEWED).map(|queue| async move {
+        let place = (&queue.broker_name, queue.queue_id);
+        let current = progress.iter().find(|it| (&it.broker_name, it.queue_id) == place);
+        Ok(context! {
+            broker => &queue.broker_name,
+            queue => queue.queue_id,
+            before => current.map_or(queue.min_offset, |it| it.committed_offset),
+            after => new_offset(api, topic_name, queue, to).await?,
+        })
+    }));
+    let rows = rows.await.into_iter().collect::<Result<Value, Problem>>()?;
+
+    let title = format!("Reset {group} in {topic} to {target}");
+    let back = link("/group", &[("name", &group)]);
+    let request = ResetOffsetsRequest {
+        group,
+        topic,
+        broker_name: broker.to_owned(),
+        queue_id,
+        to: Some(to),
+    };
+    let mut plan = Plan::new(title, back, Step::Reset(request))
+        .warning("Deliveries in flight end. Running consumers continue at the new offsets.")
+        .detail("Queues", described.queues.len());
+    plan.queues = context! { rows, total => described.queues.len() };
+    Ok(plan)
+}
+
+async fn new_offset(api: &Api, topic: &str, queue: &QueueInfo, to: To) -> Result<u64, Problem> {
+    let QueueInfo { queue_id, min_offset: min, max_offset: max, .. } = *queue;
+    match to {
+        To::Begin(_) => Ok(min),
+        To::End(_) => Ok(max),
+        To::Offset(offset) if (min..=max).contains(&offset) => Ok(offset),
+        To::Offset(_) => Err(Problem::invalid(format!(
+            "offset: queue {queue_id} of {} has the offsets {min} to {max}",
+            queue.broker_name
+        ))),
+        To::TimeMs(from_ms) => {
+            let request = QueryMessagesRequest {
+                topic: topic.to_owned(),
+                broker_name: queue.broker_name.clone(),
+                by: Some(By::Any(QueueChoice { queue_id: Some(queue_id) })),
+                from_ms,
+                max: 1,
+                ..Default::default()
+            };
+            Ok(api.call(request).await?.messages.first().map_or(max, |first| first.offset))
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Creates, changes and deletes topics.
+
+use proto::{
+    Topic,
+    admin::{DescribeTopicRequest, PutTopicRequest, Retention, TopicInfo, change_request::Change},
+    clock::millis,
+    v2::{MessageType, Permission},
+};
+
+use super::plan::{Plan, Step};
+use crate::{
+    api::Problem,
+    http::{Visit, link},
+    pages::topics::retained,
+    view::format,
+};
+
+/// Queues in each broker group that the form suggests.
+const DEFAULT_QUEUES: u32 = 8;
+
+pub(super) fn message_types() -> impl Iterator<Item = MessageType> {
+    (1..).map_while(|number| MessageType::try_from(number).ok())
+}
+
+/// The topic as it is, if the form is for changing one.
+async fn existing(visit: &Visit) -> Result<Option<TopicInfo>, Problem> {
+    if !visit.params.has("edit") {
+        return Ok(None);
+    }
+    let topic = visit.params.text("name").to_owned();
+    Ok(visit.api.call(DescribeTopicRequest { topic }).await?.topic)
+}
+
+pub(super) async fn fill(visit: &mut Visit) -> Result<(), Problem> {
+    let (existing, form) = (existing(visit).await?, &mut visit.params);
+    let Some(topic) = existing else {
+        form.set("queues", DEFAULT_QUEUES);
+        form.check(MessageType::Normal.as_str_name(), true);
+        return Ok(());
+    };
+    let config = topic.config.unwrap_or_default();
+    // Broker groups with another number of queues are left out, so that they keep it.
+    let hosts = topic.placement.iter().filter(|place| place.queues == config.queues);
+    form.set("brokers", hosts.map(|place| &*place.broker_name).collect::<Vec<_>>().join(", "));
+    form.set("queues", config.queues);
+    form.set(
+        "permission",
+        Permission::try_from(config.permission).unwrap_or_default().as_str_name(),
+    );
+    form.set("retention", format::retention(topic.retention_ms));
+    if topic.retention_bytes > 0 {
+        form.set("retention_bytes", topic.retention_bytes);
+    }
+    format::message_types(&config.accepts).iter().for_each(|kind| form.check(kind, true));
+    Ok(())
+}
+
+pub(super) async fn put(visit: &Visit) -> Result<Plan, Problem> {
+    let form = &visit.params;
+    let name = form.required::<Topic>("name")?.to_string();
+    let permission = Permission::from_str_name(form.text("permission"));
+    let permission = permission.ok_or_else(|| Problem::invalid("permission: choose one"))?;
+    let types = message_types().filter(|kind| form.has(kind.as_str_name()));
+    let types: Vec<i32> = types.map(Into::into).collect();
+    if types.is_empty() {
+        return Err(Problem::invalid("message types: choose at least one"));
+    }
+    let ms = match form.text("retention") {
+        "forever" => u64::MAX,
+        _ => form.duration("retention")?.map_or(0, millis),
+    };
+    let bytes = form.optional("retention_bytes")?.unwrap_or(0);
+    let (queues, broker_names) = (form.required("queues")?, form.list("brokers"));
+
+    let existing = existing(visit).await?;
+    let create_only = existing.is_none();
+    let before = existing.unwrap_or_default();
+    let retention = ((ms, bytes) != (before.retention_ms, before.retention_bytes))
+        .then(|| Retention { topic: name.clone(), ms, bytes, version: 0 });
+    let mut config = before.config.unwrap_or_default();
+    (config.topic, config.queues, config.permission) = (name.clone(), queues, permission.into());
+    config.accepts.clone_from(&types);
+
+    let page = link("/topic", &[("name", &name)]);
+    let (verb, back) =
+        if create_only { ("Create", "/topics".to_owned()) } else { ("Change", page.clone()) };
+    let brokers = if broker_names.is_empty() { "all".to_owned() } else { broker_names.join(", ") };
+    let request =
+        PutTopicRequest { config: Some(config), broker_names, create_only, ..Default::default() };
+    Ok(Plan::new(format!("{verb} topic {name}"), back, Step::PutTopic(request))
+        .then(retention.map(|retention| Step::Change(Change::PutRetention(retention))))
+        .leading_to(page)
+        .detail("Broker groups", brokers)
+        .detail("Queues in each", queues)
+        .detail("Message types", format::message_types(&types).join(", "))
+        .detail("Permission", format::permission(permission.into()))
+        .detail("Retention", if ms == 0 { "broker default".into() } else { format::retention(ms) })
+        .detail("Size limit", if bytes == 0 { "none".into() } else { format::bytes(bytes) }))
+}
+
+pub(super) async fn delete(visit: &Visit) -> Result<Plan, Problem> {
+    let name = visit.params.required::<Topic>("name")?.to_string();
+    let queues = visit.api.call(DescribeTopicRequest { topic: name.clone() }).await?.queues;
+    let (title, back) = (format!("Delete topic {name}"), link("/topic", &[("name", &name)]));
+    Ok(Plan::new(title, back, Step::Change(Change::DeleteTopic(name)))
+        .leading_to("/topics".to_owned())
+        .warning("Its messages and every group's offsets in it are deleted. This cannot be undone.")
+        .detail("Messages", format::number(retained(&queues))))
+}

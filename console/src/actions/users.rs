@@ -1,0 +1,84 @@
+//! Changes users and their policies.
+
+use proto::{
+    acl,
+    users::{
+        Account, ChangeUserRequest, ListUsersRequest, Policies, Policy, Resources, Secret,
+        UserUpdate, change_user_request::Change,
+    },
+};
+
+use super::plan::{Plan, Step};
+use crate::{
+    api::Problem,
+    http::{Params, Visit, link},
+};
+
+/// A change of the user that the form names. `title` is followed by that name.
+fn plan(form: &Params, title: &str, change: Change) -> Result<Plan, Problem> {
+    let name: String = form.required("name")?;
+    acl::check_user_name(&name).map_err(Problem::invalid)?;
+    let (title, back) =
+        (format!("{title} {name}"), link("/users", &[("cluster", form.text("cluster"))]));
+    let step = Step::ChangeUser(ChangeUserRequest { name, change: Some(change) });
+    let mut plan = Plan::new(title, back, step).detail("Cluster", form.text("cluster"));
+    plan.cluster = form.optional("cluster")?;
+    Ok(plan)
+}
+
+pub(super) async fn fill(visit: &mut Visit) -> Result<(), Problem> {
+    if visit.params.has("edit") {
+        let request = ListUsersRequest { name: visit.params.required("name")? };
+        let account = visit.api.call(request).await?.users.pop().and_then(|user| user.account);
+        let account = account.ok_or_else(|| Problem::invalid("there is no such user"))?;
+        visit.params.check("super_user", account.super_user);
+        visit.params.check("disabled", account.disabled);
+    }
+    Ok(())
+}
+
+pub(super) fn put(form: &Params) -> Result<Plan, Problem> {
+    let (super_user, disabled) = (form.has("super_user"), form.has("disabled"));
+    let key = form.raw("password");
+    let secret = (!key.is_empty()).then(|| Secret { key: key.to_owned() });
+    let plan = if form.has("edit") {
+        let update = UserUpdate { secret, super_user: Some(super_user), disabled: Some(disabled) };
+        plan(form, "Change user", Change::Update(update))?
+    } else if secret.is_some() {
+        let account = Account { secret, super_user, disabled, policies: Vec::new() };
+        plan(form, "Create user", Change::Create(account))?
+    } else {
+        return Err(Problem::invalid("password: a value is required"));
+    };
+    Ok(plan
+        .detail("Password", if key.is_empty() { "unchanged" } else { "new" })
+        .detail("Type", if super_user { "super user" } else { "normal" })
+        .detail("Status", if disabled { "disabled" } else { "enabled" }))
+}
+
+pub(super) fn delete(form: &Params) -> Result<Plan, Problem> {
+    let plan = plan(form, "Delete user", Change::Delete(true))?;
+    Ok(plan.warning("Its policies are deleted, and its clients are refused at once."))
+}
+
+pub(super) fn put_policy(form: &Params) -> Result<Plan, Problem> {
+    let policy = Policy {
+        resource: form.required("resource")?,
+        actions: form.list("actions"),
+        source_ips: form.list("sources"),
+        deny: form.has("deny"),
+    };
+    let policy = acl::normalized(&policy).map_err(Problem::invalid)?;
+    let title = format!("Set the policy on {} of user", policy.resource);
+    let change = Change::PutPolicies(Policies { policies: vec![policy.clone()] });
+    Ok(plan(form, &title, change)?
+        .detail(if policy.deny { "Deny" } else { "Allow" }, policy.actions.join(", "))
+        .detail("Source addresses", policy.source_ips.join(", ")))
+}
+
+pub(super) fn delete_policy(form: &Params) -> Result<Plan, Problem> {
+    let resource: String = form.required("resource")?;
+    let title = format!("Delete the policy on {resource} of user");
+    let change = Change::DeletePolicies(Resources { resources: vec![resource] });
+    Ok(plan(form, &title, change)?.warning("The change applies to connected clients at once."))
+}

@@ -1,0 +1,237 @@
+//! Calls the admin API as one user, and collects the failures for the page.
+
+use std::{
+    fmt::Display,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use axum::http::StatusCode;
+use futures::{StreamExt, future::BoxFuture, stream};
+use gateway::{admin::NodeAdmin, auth::Access};
+use proto::{
+    SendMessageRequest,
+    acl::Actions,
+    admin::{self, BrokerStatsRequest, BrokerStatsResponse, admin_server::Admin, error::Fate},
+    header,
+    scope::Scope,
+    users::{self, Permission, users_server::Users},
+    v2::{self, SendMessageResponse},
+};
+use tonic::{Code, Request, Response, Status, metadata::MetadataValue};
+
+/// For reads that only a leader serves. Longer than the gateway waits for an election.
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// For reads of a node's status, which must not stall the cluster page.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// For changes, and for searches in the log.
+const LONG_TIMEOUT: Duration = Duration::from_secs(10);
+/// Calls at once for the rows of one table.
+const CONCURRENT_CALLS: usize = 8;
+
+type Reply<'a, T> = BoxFuture<'a, Result<Response<T>, Status>>;
+type SendMessage =
+    dyn Fn(Request<SendMessageRequest>) -> Reply<'static, SendMessageResponse> + Send + Sync;
+
+/// The gateway's services. Each authorizes its calls.
+pub(crate) struct Services {
+    pub(crate) admin: Arc<dyn Admin>,
+    pub(crate) users: Arc<dyn Users>,
+    pub(crate) nodes: NodeAdmin,
+    pub(crate) send: Box<SendMessage>,
+}
+
+/// A failure to show to the user.
+#[derive(Debug, Clone)]
+pub(crate) struct Problem {
+    pub(crate) status: StatusCode,
+    pub(crate) message: String,
+}
+
+impl Problem {
+    pub(crate) fn new(status: StatusCode, message: impl Display) -> Self {
+        Self { status, message: message.to_string() }
+    }
+
+    pub(crate) fn invalid(message: impl Display) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
+    }
+}
+
+impl From<Status> for Problem {
+    fn from(status: Status) -> Self {
+        let code = match status.code() {
+            Code::Unauthenticated | Code::PermissionDenied => StatusCode::FORBIDDEN,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self::new(code, status.message())
+    }
+}
+
+impl From<admin::Error> for Problem {
+    fn from(error: admin::Error) -> Self {
+        let status = match error.fate() {
+            Fate::Rejected => StatusCode::BAD_REQUEST,
+            Fate::NotDone => StatusCode::SERVICE_UNAVAILABLE,
+            Fate::Unknown | Fate::Unspecified => StatusCode::GATEWAY_TIMEOUT,
+        };
+        Self::new(status, error.message)
+    }
+}
+
+/// The request of an RPC.
+pub(crate) trait Rpc: Sized {
+    type Response: Default;
+    const TIMEOUT: Duration;
+
+    fn call(services: &Services, request: Request<Self>) -> Reply<'_, Self::Response>;
+    fn take_error(response: &mut Self::Response) -> Option<admin::Error>;
+}
+
+macro_rules! rpcs {
+    ($($service:ident.$rpc:ident($request:ident) -> $response:ident, $timeout:ident;)*) => {$(
+        impl Rpc for $service::$request {
+            type Response = $service::$response;
+            const TIMEOUT: Duration = $timeout;
+
+            fn call(services: &Services, request: Request<Self>) -> Reply<'_, Self::Response> {
+                services.$service.$rpc(request)
+            }
+
+            fn take_error(response: &mut Self::Response) -> Option<admin::Error> {
+                response.error.take()
+            }
+        }
+    )*};
+}
+
+rpcs! {
+    admin.cluster_status(ClusterStatusRequest) -> ClusterStatusResponse, STATUS_TIMEOUT;
+    admin.raft_status(RaftStatusRequest) -> RaftStatusResponse, STATUS_TIMEOUT;
+    admin.list_topics(ListTopicsRequest) -> ListTopicsResponse, READ_TIMEOUT;
+    admin.describe_topic(DescribeTopicRequest) -> DescribeTopicResponse, READ_TIMEOUT;
+    admin.list_groups(ListGroupsRequest) -> ListGroupsResponse, READ_TIMEOUT;
+    admin.group_progress(GroupProgressRequest) -> GroupProgressResponse, READ_TIMEOUT;
+    admin.list_in_flight(ListInFlightRequest) -> ListInFlightResponse, READ_TIMEOUT;
+    admin.list_connections(ListConnectionsRequest) -> ListConnectionsResponse, READ_TIMEOUT;
+    admin.list_timers(ListTimersRequest) -> ListTimersResponse, READ_TIMEOUT;
+    admin.list_transactions(ListTransactionsRequest) -> ListTransactionsResponse, READ_TIMEOUT;
+    users.list_users(ListUsersRequest) -> ListUsersResponse, READ_TIMEOUT;
+    admin.query_messages(QueryMessagesRequest) -> QueryMessagesResponse, LONG_TIMEOUT;
+    admin.track_message(TrackMessageRequest) -> TrackMessageResponse, LONG_TIMEOUT;
+    admin.put_topic(PutTopicRequest) -> PutTopicResponse, LONG_TIMEOUT;
+    admin.put_group(PutGroupRequest) -> PutGroupResponse, LONG_TIMEOUT;
+    admin.change(ChangeRequest) -> ChangeResponse, LONG_TIMEOUT;
+    admin.reset_offsets(ResetOffsetsRequest) -> ResetOffsetsResponse, LONG_TIMEOUT;
+    admin.redrive_dead_letters(RedriveDeadLettersRequest) -> RedriveDeadLettersResponse, LONG_TIMEOUT;
+    admin.resolve_transaction(ResolveTransactionRequest) -> ResolveTransactionResponse, LONG_TIMEOUT;
+    admin.transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse, LONG_TIMEOUT;
+    users.change_user(ChangeUserRequest) -> ChangeUserResponse, LONG_TIMEOUT;
+}
+
+/// The API for one HTTP request.
+pub(crate) struct Api {
+    services: Arc<Services>,
+    /// `None` while `auth.mode` is off.
+    access: Option<Access>,
+    pub(crate) scope: Scope,
+    problems: Mutex<Vec<Problem>>,
+}
+
+impl Api {
+    pub(crate) fn new(services: Arc<Services>, access: Option<Access>) -> Self {
+        Self { services, access, scope: Scope::default(), problems: Mutex::default() }
+    }
+
+    /// Empty while `auth.mode` is off.
+    pub(crate) fn user(&self) -> &str {
+        self.access.as_ref().map_or("", Access::user)
+    }
+
+    /// Whether a call that needs `permission` would be allowed. Pages leave out the calls that would
+    /// not, so that a refresh does not fill the audit log.
+    pub(crate) fn may(&self, permission: &Permission) -> bool {
+        self.access.as_ref().is_none_or(|access| access.may(permission))
+    }
+
+    pub(crate) fn may_read_cluster(&self) -> bool {
+        self.may(&Permission::cluster(Actions::GET))
+    }
+
+    /// The response, unless any part of the call failed.
+    pub(crate) async fn call<R: Rpc>(&self, message: R) -> Result<R::Response, Problem> {
+        let (response, problem) = self.partial(message).await;
+        problem.map_or(Ok(response), Err)
+    }
+
+    /// As much of the response as there is. A failure is reported on the page.
+    pub(crate) async fn read<R: Rpc>(&self, message: R) -> R::Response {
+        let (response, problem) = self.partial(message).await;
+        problem.into_iter().for_each(|problem| self.report(problem));
+        response
+    }
+
+    async fn partial<R: Rpc>(&self, message: R) -> (R::Response, Option<Problem>) {
+        match R::call(&self.services, self.request(message, R::TIMEOUT)).await {
+            Ok(response) => {
+                let mut response = response.into_inner();
+                let error = R::take_error(&mut response);
+                (response, error.map(Problem::from))
+            }
+            Err(status) => (R::Response::default(), Some(status.into())),
+        }
+    }
+
+    pub(crate) async fn broker_stats(&self, address: &str) -> Result<BrokerStatsResponse, Problem> {
+        let request = self.request(BrokerStatsRequest {}, STATUS_TIMEOUT);
+        Ok(self.services.nodes.broker_stats(address, request).await?.into_inner())
+    }
+
+    pub(crate) async fn send(&self, message: &v2::Message) -> Result<(), Problem> {
+        let mut request = self.request(SendMessageRequest::of([message]), LONG_TIMEOUT);
+        request.metadata_mut().insert(header::CLIENT_ID, MetadataValue::from_static("console"));
+        let status = (self.services.send)(request).await?.into_inner().status.unwrap_or_default();
+        // RocketMQ's codes are HTTP's with two more digits.
+        let code = match status.code / 100 {
+            200 => return Ok(()),
+            401 | 403 => StatusCode::FORBIDDEN,
+            400..500 => StatusCode::BAD_REQUEST,
+            _ => StatusCode::GATEWAY_TIMEOUT,
+        };
+        Err(Problem::new(code, status.message))
+    }
+
+    /// Adds a failure to the page, unless it has one of that kind: its calls mostly fail together.
+    pub(crate) fn report(&self, problem: Problem) {
+        let mut problems = self.problems.lock().expect("no holder panics");
+        if problems.iter().all(|known| known.status != problem.status) {
+            problems.push(problem);
+        }
+    }
+
+    pub(crate) fn problems(&self) -> Vec<Problem> {
+        self.problems.lock().expect("no holder panics").clone()
+    }
+
+    /// Whether every [`Self::read`] so far was complete.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.problems.lock().expect("no holder panics").is_empty()
+    }
+
+    fn request<T>(&self, message: T, timeout: Duration) -> Request<T> {
+        let mut request = Request::new(message);
+        request.set_timeout(timeout);
+        self.scope.write(request.metadata_mut());
+        if let Some(access) = &self.access {
+            request.extensions_mut().insert(access.clone());
+        }
+        request
+    }
+}
+
+/// Runs the calls for the rows of a table, a few at a time, and keeps their order.
+pub(crate) fn for_rows<F: Future>(
+    calls: impl Iterator<Item = F>,
+) -> impl Future<Output = Vec<F::Output>> {
+    stream::iter(calls.collect::<Vec<_>>()).buffered(CONCURRENT_CALLS).collect()
+}

@@ -1,0 +1,114 @@
+//! Login and sessions.
+
+use std::sync::Arc;
+
+use axum::{
+    Extension,
+    extract::{Request, State},
+    http::{HeaderMap, StatusCode, header},
+    response::{IntoResponse, Redirect, Response},
+};
+use gateway::{
+    HOLD,
+    auth::{Access, Authorizer, Denial, Signature},
+};
+use hmac::{Hmac, KeyInit, Mac};
+use minijinja::context;
+use sha1::Sha1;
+
+use super::{App, Params, Peer};
+use crate::view;
+
+const SIGNED_TEXT: &[u8] = b"raftmq console session";
+
+/// A signature made with the user's secret key. The gateway verifies it on every request, so a
+/// session ends when its user is disabled, deleted or given another key.
+#[derive(Clone)]
+pub(super) struct Session {
+    user: String,
+    code: Vec<u8>,
+}
+
+impl Session {
+    fn new(user: &str, secret_key: &str) -> Self {
+        let key = Hmac::<Sha1>::new_from_slice(secret_key.as_bytes());
+        let mac = key.expect("HMAC takes keys of any length").chain_update(SIGNED_TEXT);
+        Self { user: user.to_owned(), code: mac.finalize().into_bytes().to_vec() }
+    }
+
+    /// The console enforces permissions in audit mode too.
+    fn verify(&self, authorizer: &Arc<Authorizer>, peer: Peer) -> Result<Access, Denial> {
+        let signature =
+            Signature { user: &self.user, content: &[SIGNED_TEXT], code: &self.code, time: None };
+        let mut access = authorizer.authenticate(Ok(signature), peer.ip);
+        access.enforce();
+        access.authorize("ConsoleLogin", Vec::new())?;
+        Ok(access)
+    }
+}
+
+/// The user of the request's session, if it has a valid one.
+pub(super) fn access(app: &App, headers: &HeaderMap, peer: Peer) -> Option<Access> {
+    let token = token(app, headers)?;
+    let access = app.sessions.get(token)?.verify(app.authorizer.as_ref()?, peer).ok();
+    if access.is_none() {
+        app.sessions.remove(token);
+    }
+    access
+}
+
+fn token<'a>(app: &App, headers: &'a HeaderMap) -> Option<&'a str> {
+    let lines = headers.get_all(header::COOKIE).iter().filter_map(|line| line.to_str().ok());
+    let mut cookies = lines.flat_map(|line| line.split(';'));
+    cookies.find_map(|cookie| cookie.trim().strip_prefix(&app.cookie_name)?.strip_prefix('='))
+}
+
+pub(super) async fn form(State(app): State<Arc<App>>, request: Request) -> Response {
+    if app.authorizer.is_none() {
+        return Redirect::to("/").into_response();
+    }
+    let form = Params::read(request).await.unwrap_or_default();
+    view::render(StatusCode::OK, "login.html", context! { next => form.text("next") })
+}
+
+pub(super) async fn log_in(
+    State(app): State<Arc<App>>,
+    Extension(peer): Extension<Peer>,
+    request: Request,
+) -> Response {
+    let Some(authorizer) = &app.authorizer else { return Redirect::to("/").into_response() };
+    let form = match Params::read(request).await {
+        Ok(form) => form,
+        Err(problem) => return (problem.status, problem.message).into_response(),
+    };
+    let (user, next) = (form.text("user"), form.text("next"));
+    if !authorizer.is_ready() {
+        authorizer.until_ready(HOLD).await;
+    }
+    let session = Session::new(user, form.raw("password"));
+    if let Err(denial) = session.verify(authorizer, peer) {
+        let page = context! { name => user, next, error => denial.to_string() };
+        return view::render(StatusCode::FORBIDDEN, "login.html", page);
+    }
+    tracing::info!(target: "audit", user, source = %peer.ip, "console login");
+    let token = app.sessions.insert(session);
+    let secure = if peer.tls { "; Secure" } else { "" };
+    let cookie = format!("{}={token}; Path=/; HttpOnly; SameSite=Strict{secure}", app.cookie_name);
+    let next = if is_local_path(next) { next } else { "/" };
+    ([(header::SET_COOKIE, cookie)], Redirect::to(next)).into_response()
+}
+
+/// Browsers read `//host` and `/\host` as another site.
+fn is_local_path(path: &str) -> bool {
+    path.starts_with('/')
+        && !path.starts_with("//")
+        && path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\')
+}
+
+pub(super) async fn log_out(State(app): State<Arc<App>>, headers: HeaderMap) -> Response {
+    if let Some(token) = token(&app, &headers) {
+        app.sessions.remove(token);
+    }
+    let cookie = format!("{}=; Path=/; Max-Age=0", app.cookie_name);
+    ([(header::SET_COOKIE, cookie)], Redirect::to("/login")).into_response()
+}

@@ -1,0 +1,111 @@
+//! The fields of a query string or a form.
+
+use std::{collections::BTreeMap, fmt::Display, str::FromStr, time::Duration};
+
+use axum::{body, extract::Request, http::StatusCode};
+use humantime_serde::re::humantime;
+use jiff::{civil::DateTime, tz::TimeZone};
+use minijinja::Value;
+
+use crate::api::Problem;
+
+/// Bytes of a submitted form.
+const FORM_BYTES: usize = 256 << 10;
+
+/// A path with a query string. Empty values are left out.
+pub(crate) fn link(path: &str, fields: &[(&str, &str)]) -> String {
+    let mut query = form_urlencoded::Serializer::new(String::new());
+    query.extend_pairs(fields.iter().filter(|(_, value)| !value.is_empty()));
+    match query.finish() {
+        query if query.is_empty() => path.to_owned(),
+        query => format!("{path}?{query}"),
+    }
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Params(BTreeMap<String, String>);
+
+impl Params {
+    pub(super) async fn read(request: Request) -> Result<Self, Problem> {
+        let (head, body) = request.into_parts();
+        let body = body::to_bytes(body, FORM_BYTES).await.map_err(|_| {
+            let why = format!("the form is incomplete or larger than {FORM_BYTES} bytes");
+            Problem::new(StatusCode::PAYLOAD_TOO_LARGE, why)
+        })?;
+        let query = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
+        Ok(Self(
+            query.chain(form_urlencoded::parse(&body)).map(|(k, v)| (k.into(), v.into())).collect(),
+        ))
+    }
+
+    pub(crate) fn set(&mut self, name: &str, value: impl Display) {
+        self.0.insert(name.to_owned(), value.to_string());
+    }
+
+    /// Sets a checkbox.
+    pub(crate) fn check(&mut self, name: &str, checked: bool) {
+        self.set(name, if checked { "on" } else { "" });
+    }
+
+    /// As sent; empty if absent.
+    pub(crate) fn raw(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    /// Without surrounding white space.
+    pub(crate) fn text(&self, name: &str) -> &str {
+        self.raw(name).trim()
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        !self.text(name).is_empty()
+    }
+
+    /// The items of a field, separated by commas or white space.
+    pub(crate) fn list(&self, name: &str) -> Vec<String> {
+        let items = self.text(name).split(|c: char| c == ',' || c.is_whitespace());
+        items.filter(|item| !item.is_empty()).map(str::to_owned).collect()
+    }
+
+    pub(crate) fn optional<T: FromStr<Err: Display>>(
+        &self,
+        name: &str,
+    ) -> Result<Option<T>, Problem> {
+        let parsed = self.has(name).then(|| self.text(name).parse()).transpose();
+        parsed.map_err(|error| invalid(name, error))
+    }
+
+    pub(crate) fn required<T: FromStr<Err: Display>>(&self, name: &str) -> Result<T, Problem> {
+        self.optional(name)?.ok_or_else(|| invalid(name, "a value is required"))
+    }
+
+    /// Such as `90s` or `3days`.
+    pub(crate) fn duration(&self, name: &str) -> Result<Option<Duration>, Problem> {
+        Ok(self.optional::<humantime::Duration>(name)?.map(Into::into))
+    }
+
+    /// A date and time in UTC, as milliseconds since 1970.
+    pub(crate) fn time(&self, name: &str) -> Result<Option<u64>, Problem> {
+        let millis = |time: DateTime| {
+            let time = TimeZone::UTC.to_timestamp(time).ok();
+            let millis = time.and_then(|time| u64::try_from(time.as_millisecond()).ok());
+            millis.ok_or_else(|| invalid(name, "the year must be from 1970 to 9998"))
+        };
+        self.optional(name)?.map(millis).transpose()
+    }
+
+    /// A link to `path` with these fields, one of them replaced.
+    pub(super) fn link_with(&self, path: &str, name: &str, value: &str) -> String {
+        let others = self.0.iter().map(|(k, v)| (&**k, &**v)).filter(|(key, _)| *key != name);
+        link(path, &others.chain([(name, value)]).collect::<Vec<_>>())
+    }
+
+    /// For templates, which never get a password back.
+    pub(super) fn to_value(&self) -> Value {
+        Value::from_pairs(self.0.iter().filter(|(name, _)| *name != "password"))
+    }
+}
+
+fn invalid(name: &str, why: impl Display) -> Problem {
+    Problem::invalid(format!("{}: {why}", name.replace('_', " ")))
+}

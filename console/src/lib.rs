@@ -1,0 +1,27 @@
+//! The web console: an adapter from HTTP to the admin API, served by brokers and NameServers.
+//!
+//! Pages are rendered on the server. Every call is made as the logged-in user, so the gateway
+//! authorizes and audits it like any other. See `docs/operations/console.md`.
+//!
+//! | module | does |
+//! |---|---|
+//! | `config`, `server` | the settings; the port and its connections |
+//! | `http` | routes, the checks on every request, login |
+//! | `api` | calls the admin API for one user |
+//! | `pages` | the handlers that only read |
+//! | `actions` | changes: form, confirmation, execution |
+//! | `view` | templates, formatting and charts |
+#![cfg_attr(not(test), warn(clippy::unwrap_used))]
+
+mod actions;
+mod api;
+mod config;
+mod http;
+mod pages;
+mod server;
+mod view;
+
+pub use self::{
+    config::{CONSOLE_KEY, DEV_ADDRESS, HOSTS_KEY, check_hosts},
+    server::Console,
+};

@@ -1,0 +1,96 @@
+//! A message body as text, JSON or hex.
+
+use std::{borrow::Cow, fmt::Write};
+
+use proto::v2::{self, Encoding};
+use serde::de::IgnoredAny;
+
+/// Bytes of a body that are shown.
+pub(crate) const SHOWN_BYTES: usize = 64 << 10;
+/// Deeper JSON is not indented further.
+const INDENT_LEVELS: usize = 16;
+const HEX_COLUMNS: usize = 16;
+
+/// The body, decompressed if it is intact GZIP.
+pub(crate) fn plain(message: &v2::Message) -> Cow<'_, [u8]> {
+    let system = message.system_properties.as_ref();
+    let is_gzip = system.is_some_and(|system| system.body_encoding() == Encoding::Gzip);
+    let plain = is_gzip.then(|| gateway::remoting::gunzip(&message.body)).flatten();
+    plain.map_or(Cow::Borrowed(&message.body[..]), Cow::Owned)
+}
+
+/// The first `bytes` of the body, with U+FFFD for what is not UTF-8.
+pub(crate) fn text(body: &[u8], bytes: usize) -> String {
+    String::from_utf8_lossy(&body[..body.len().min(bytes)]).into_owned()
+}
+
+/// The body indented, if it is JSON. Only white space changes: parsing it into values would reorder
+/// keys and round large numbers.
+pub(crate) fn json(body: &[u8]) -> Option<String> {
+    serde_json::from_str::<IgnoredAny>(str::from_utf8(body).ok()?).ok()?;
+    let (mut out, mut depth, mut in_string, mut escaped) = (String::new(), 0_usize, false, false);
+    let line = |depth: usize| format!("\n{}", "  ".repeat(depth.min(INDENT_LEVELS)));
+    for c in text(body, SHOWN_BYTES).chars() {
+        if in_string {
+            (in_string, escaped) = (escaped || c != '"', !escaped && c == '\\');
+            out.push(c);
+            continue;
+        }
+        match c {
+            '{' | '[' => {
+                depth += 1;
+                out.push(c);
+                out += &line(depth);
+            }
+            '}' | ']' => {
+                depth -= 1;
+                out.truncate(out.trim_end().len());
+                if !out.ends_with(['{', '[']) {
+                    out += &line(depth);
+                }
+                out.push(c);
+            }
+            ',' => out += &format!(",{}", line(depth)),
+            ':' => out += ": ",
+            _ if c.is_whitespace() => {}
+            _ => {
+                in_string = c == '"';
+                out.push(c);
+            }
+        }
+    }
+    Some(out)
+}
+
+/// Offsets, bytes and their ASCII characters.
+pub(crate) fn hex(body: &[u8]) -> String {
+    let mut out = String::new();
+    for (row, bytes) in body[..body.len().min(SHOWN_BYTES)].chunks(HEX_COLUMNS).enumerate() {
+        let digits: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        let ascii = |byte: &u8| if (b' '..=b'~').contains(byte) { char::from(*byte) } else { '.' };
+        let (digits, ascii) = (digits.join(" "), bytes.iter().map(ascii).collect::<String>());
+        let (offset, width) = (row * HEX_COLUMNS, 3 * HEX_COLUMNS);
+        writeln!(out, "{offset:08x}  {digits:width$} {ascii}").expect("a String takes any text");
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_keeps_its_order_numbers_and_strings() {
+        let body = br#"{"z":123456789012345678901234567890, "a":["x\\","\"{,: "],"e":{ }}"#;
+        let indented = r#"{
+  "z": 123456789012345678901234567890,
+  "a": [
+    "x\\",
+    "\"{,: "
+  ],
+  "e": {}
+}"#;
+        assert_eq!(json(body).as_deref(), Some(indented));
+        assert_eq!((json(b"}{"), json(b"\"\xff\"")), (None, None));
+    }
+}

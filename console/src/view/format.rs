@@ -1,0 +1,106 @@
+//! Numbers, sizes and times as text.
+
+use std::time::Duration;
+
+use humantime_serde::re::humantime;
+use proto::{
+    clock::wall_now,
+    v2::{MessageType, Permission},
+};
+
+/// `1,234,567`
+pub(crate) fn number(number: u64) -> String {
+    match number {
+        0..1000 => number.to_string(),
+        _ => format!("{},{:03}", self::number(number / 1000), number % 1000),
+    }
+}
+
+/// `0.4`, `120`, `23.9k`, `1.2M`
+pub(crate) fn rate(rate: f64) -> String {
+    let (scaled, unit) = match rate {
+        1e6.. => (rate / 1e6, "M"),
+        1e3.. => (rate / 1e3, "k"),
+        _ => (rate, ""),
+    };
+    let digits = usize::from(scaled < 100.0);
+    format!("{}{unit}", format!("{scaled:.digits$}").trim_end_matches(".0"))
+}
+
+/// `512 B`, `1.5 MiB`
+pub(crate) fn bytes(bytes: u64) -> String {
+    const UNITS: [&str; 7] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+    match bytes.max(1).ilog(1024) {
+        0 => format!("{bytes} B"),
+        power => {
+            format!("{:.1} {}", bytes as f64 / 1024_u64.pow(power) as f64, UNITS[power as usize])
+        }
+    }
+}
+
+/// Milliseconds since 1970, in UTC.
+pub(crate) fn time(millis: u64) -> String {
+    let time = i64::try_from(millis).ok().and_then(|it| jiff::Timestamp::from_millisecond(it).ok());
+    time.map_or_else(|| format!("{millis} ms"), |it| it.strftime("%Y-%m-%d %H:%M:%S").to_string())
+}
+
+/// `5s ago`, `in 2h 10m`
+pub(crate) fn relative(millis: u64) -> String {
+    let now = wall_now().0;
+    let span = span(now.abs_diff(millis));
+    if millis > now { format!("in {span}") } else { format!("{span} ago") }
+}
+
+/// Milliseconds, in their two largest units.
+fn span(millis: u64) -> String {
+    match millis / 1000 {
+        seconds @ 0..60 => format!("{seconds}s"),
+        seconds @ 60..3600 => format!("{}m {}s", seconds / 60, seconds % 60),
+        seconds @ 3600..86_400 => format!("{}h {}m", seconds / 3600, seconds / 60 % 60),
+        seconds => format!("{}d {}h", seconds / 86_400, seconds / 3600 % 24),
+    }
+}
+
+/// Milliseconds, exactly, as a form reads them back.
+pub(crate) fn duration(millis: u64) -> String {
+    humantime::format_duration(Duration::from_millis(millis)).to_string().replace(' ', "")
+}
+
+/// A topic's retention time; empty for the broker's default.
+pub(crate) fn retention(millis: u64) -> String {
+    match millis {
+        0 => String::new(),
+        u64::MAX => "forever".to_owned(),
+        _ => duration(millis),
+    }
+}
+
+pub(crate) fn permission(permission: i32) -> &'static str {
+    match Permission::try_from(permission).unwrap_or_default() {
+        Permission::ReadWrite => "read and write",
+        Permission::Read => "read only",
+        Permission::Write => "write only",
+        Permission::None | Permission::Unspecified => "none",
+    }
+}
+
+pub(crate) fn message_types(types: &[i32]) -> Vec<&'static str> {
+    types
+        .iter()
+        .map(|kind| MessageType::try_from(*kind).unwrap_or_default().as_str_name())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_and_extreme_values_are_readable() {
+        assert_eq!([0, 999, 1_002_003].map(number), ["0", "999", "1,002,003"]);
+        assert_eq!([0.0, 0.44, 120.4, 23_940.0].map(rate), ["0", "0.4", "120", "23.9k"]);
+        assert_eq!([0, 1536, u64::MAX].map(bytes), ["0 B", "1.5 KiB", "16.0 EiB"]);
+        assert_eq!([0, u64::MAX].map(time), ["1970-01-01 00:00:00", "18446744073709551615 ms"]);
+        assert_eq!([999, 61_000, 90_000_000].map(span), ["0s", "1m 1s", "1d 1h"]);
+    }
+}

@@ -1,0 +1,103 @@
+//! Turns data into HTML. Templates escape every value; the only markup from Rust is a chart's SVG.
+
+pub(crate) mod body;
+mod chart;
+pub(crate) mod format;
+mod history;
+
+use std::sync::LazyLock;
+
+use axum::{
+    http::StatusCode,
+    response::{Html, IntoResponse, Response},
+};
+use minijinja::{AutoEscape, Environment, Error, Value, value::Kwargs};
+
+pub(crate) use self::{
+    chart::chart,
+    history::{History, Sample},
+};
+use crate::http::link;
+
+macro_rules! templates {
+    ($($name:literal),* $(,)?) => {
+        [$((concat!($name, ".html"), include_str!(concat!("../../templates/", $name, ".html")))),*]
+    };
+}
+
+const TEMPLATES: &[(&str, &str)] = &templates![
+    "layout",
+    "macros",
+    "login",
+    "error",
+    "confirm",
+    "done",
+    "cluster",
+    "topics",
+    "topic",
+    "groups",
+    "group",
+    "clients",
+    "search",
+    "message",
+    "dead_letters",
+    "timers",
+    "transactions",
+    "users",
+    "forms/layout",
+    "forms/topic",
+    "forms/group",
+    "forms/send",
+    "forms/reset",
+    "forms/redrive",
+    "forms/user",
+    "forms/policy",
+];
+
+static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
+    let mut environment = Environment::new();
+    environment.set_auto_escape_callback(|_| AutoEscape::Html);
+    for (name, source) in TEMPLATES {
+        environment.add_template(name, source).expect("a test parses the templates");
+    }
+    environment.add_function("url", url);
+    environment.add_filter("number", format::number);
+    environment.add_filter("rate", format::rate);
+    environment.add_filter("bytes", format::bytes);
+    environment.add_filter("time", format::time);
+    environment.add_filter("relative", format::relative);
+    environment.add_global("version", env!("CARGO_PKG_VERSION"));
+    environment
+});
+
+pub(crate) fn render(status: StatusCode, template: &str, page: Value) -> Response {
+    match ENVIRONMENT.get_template(template).and_then(|template| template.render(page)) {
+        Ok(html) => (status, Html(html)).into_response(),
+        Err(error) => {
+            tracing::error!(%error, "failed to render a console page");
+            (StatusCode::INTERNAL_SERVER_ERROR, "failed to render the page\n").into_response()
+        }
+    }
+}
+
+/// `url("/topic", name=topic)` in a template.
+#[expect(clippy::needless_pass_by_value, reason = "minijinja passes it so")]
+fn url(path: &str, fields: Kwargs) -> Result<String, Error> {
+    let text =
+        |name| Ok((name, fields.get::<Option<Value>>(name)?.unwrap_or_default().to_string()));
+    let fields = fields.args().map(text).collect::<Result<Vec<_>, Error>>()?;
+    Ok(link(path, &fields.iter().map(|(name, value)| (*name, &**value)).collect::<Vec<_>>()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_template_parses_and_none_turns_escaping_off() {
+        assert_eq!(ENVIRONMENT.templates().count(), TEMPLATES.len());
+        for (name, source) in TEMPLATES {
+            assert!(!source.contains("safe") && !source.contains("autoescape"), "{name}");
+        }
+    }
+}

@@ -1,0 +1,126 @@
+// An HTTP client for the console at $CONSOLE, with a cookie and with any headers.
+'use strict';
+
+const assert = require('node:assert/strict');
+const http = require('node:http');
+const https = require('node:https');
+const { setTimeout: sleep } = require('node:timers/promises');
+
+const WAIT_MS = 60000;
+const POLL_MS = 50;
+
+/** @typedef {Record<string, string | number | undefined>} Fields */
+/** @typedef {{ status: number, headers: http.IncomingHttpHeaders, text: string }} Reply */
+
+class Client {
+  /**
+   * @param {string} url
+   * @param {https.RequestOptions} tls
+   */
+  constructor(url = process.env.CONSOLE, tls = {}) {
+    this.url = new URL(url);
+    this.tls = tls;
+    this.cookie = '';
+  }
+
+  /**
+   * @param {string} path
+   * @param {Fields} headers those that are undefined are not sent
+   * @param {string} [body]
+   * @returns {Promise<Reply>}
+   */
+  request(path, headers, body) {
+    const sent = Object.entries({ cookie: this.cookie, ...headers }).filter(([, value]) => value);
+    const options = { ...this.tls, path, method: body === undefined ? 'GET' : 'POST', headers: Object.fromEntries(sent), agent: false };
+    return new Promise((resolve, reject) => {
+      const request = (this.url.protocol === 'https:' ? https : http).request(this.url, options, response => {
+        this.cookie = response.headers['set-cookie']?.[0].split(';')[0] ?? this.cookie;
+        let text = '';
+        response.setEncoding('utf8').on('data', chunk => (text += chunk));
+        response.on('end', () => resolve({ status: response.statusCode, headers: response.headers, text }));
+      });
+      request.on('error', reject).end(body);
+    });
+  }
+
+  /**
+   * @param {string} path
+   * @param {Fields} headers
+   */
+  get(path, headers = {}) {
+    return this.request(path, headers);
+  }
+
+  /**
+   * @param {string} path
+   * @param {Fields} fields
+   * @param {Fields} headers
+   */
+  post(path, fields, headers = {}) {
+    return this.request(path, { origin: this.url.origin, ...headers }, new URLSearchParams(fields).toString());
+  }
+
+  /**
+   * The text of a page that must load without a failure.
+   * @param {string} path
+   */
+  async page(path) {
+    return expect(await this.get(path), 200).text;
+  }
+
+  /**
+   * Submits an action's form, and returns the token that confirms it.
+   * @param {string} action
+   * @param {Fields} fields
+   */
+  async preview(action, fields) {
+    return expect(await this.post(`/actions/${action}`, fields), 200).text.match(/name="token" value="(\w+)"/)[1];
+  }
+
+  /**
+   * Submits and confirms an action.
+   * @param {string} action
+   * @param {Fields} fields
+   */
+  async act(action, fields, status = 200) {
+    return expect(await this.post('/confirm', { token: await this.preview(action, fields) }), status);
+  }
+}
+
+/**
+ * @param {Reply} reply
+ * @param {number} status
+ * @param {RegExp} pattern
+ */
+function expect(reply, status, pattern = /^/) {
+  assert.equal(reply.status, status, reply.text);
+  assert.match(reply.text, pattern);
+  return reply;
+}
+
+/**
+ * Repeats `probe` until it does not throw.
+ * @template T
+ * @param {() => Promise<T>} probe
+ * @returns {Promise<T>}
+ */
+async function eventually(probe) {
+  const deadline = performance.now() + WAIT_MS;
+  for (;;) {
+    try {
+      return await probe();
+    } catch (error) {
+      if (performance.now() > deadline) throw error;
+    }
+    await sleep(POLL_MS);
+  }
+}
+
+/**
+ * The fields of the topic form.
+ * @param {string} name
+ * @returns {Fields}
+ */
+const topicForm = name => ({ name, queues: 1, permission: 'READ_WRITE', NORMAL: 'on' });
+
+module.exports = { Client, WAIT_MS, eventually, expect, topicForm };

@@ -1,0 +1,92 @@
+// A console with auth.mode on. $SECURITY_DIR has the files of `mqadmin initSecurity`.
+'use strict';
+
+const assert = require('node:assert/strict');
+const { readFileSync } = require('node:fs');
+const { test } = require('node:test');
+
+const { Client, eventually, expect, topicForm } = require('./client');
+
+const file = name => readFileSync(`${process.env.SECURITY_DIR}/${name}`, 'utf8');
+const root = { user: 'admin', password: file('admin.yml').match(/^secretKey: (.*)$/m)[1] };
+const [admin, tenant] = [new Client(), new Client()];
+// The script runs against several consoles of one cluster.
+const name = `tenant${admin.url.port}`;
+const [own, other] = [`${name}-orders`, `private${admin.url.port}`];
+const logIn = password => eventually(async () => expect(await tenant.post('/login', { user: name, password }), 303));
+
+test('nothing is shown or changed without a login', async () => {
+  const paths = ['/', '/topics', '/topic?name=t', '/groups', '/group?name=g', '/clients', '/messages', '/message',
+    '/dead-letters', '/timers', '/transactions', '/users', '/actions/topic'];
+  for (const path of paths) assert.match(expect(await admin.get(path), 303).headers.location, /^\/login/);
+  expect(await admin.post('/actions/topic', topicForm('t')), 303);
+  expect(await admin.post('/confirm', { token: '0' }), 303);
+  expect(await admin.get('/', { cookie: `raftmq_session_${admin.url.port}=${'0'.repeat(64)}` }), 303);
+  for (const user of ['admin', 'nobody', '']) {
+    expect(await admin.post('/login', { user, password: 'wrong' }), 403, /unknown access key or wrong secret key/);
+  }
+  expect(await admin.post('/login', root, { origin: 'http://other.raftmq.test' }), 403);
+  assert.equal(admin.cookie, '');
+});
+
+test('a login leads back to the page, never to another site', async () => {
+  for (const next of ['//other.raftmq.test', '/\\other.raftmq.test', 'http://other.raftmq.test', '/\t/other.raftmq.test']) {
+    assert.equal((await admin.post('/login', { ...root, next })).headers.location, '/');
+  }
+  const { headers } = await admin.post('/login', { ...root, next: '/topics?q=a' });
+  assert.equal(headers.location, '/topics?q=a');
+  assert.match(headers['set-cookie'][0], /; HttpOnly; SameSite=Strict$/);
+  await eventually(async () => assert.match(await admin.page('/'), /healthy[^]*<meter/));
+});
+
+test('over TLS the cookie is Secure', async () => {
+  // The certificate is for the node's address, not for the console's.
+  const tls = { ca: file('ca.pem'), checkServerIdentity: () => undefined };
+  const { headers } = await new Client(`https://${admin.url.host}`, tls).post('/login', root);
+  assert.match(headers['set-cookie'][0], /; Secure$/);
+});
+
+test('a user sees and changes only what its policies allow', async () => {
+  const form = { name, password: 'tenant-password' };
+  assert.doesNotMatch((await admin.post('/actions/user', form)).text, /tenant-password/);
+  await admin.act('user', form);
+  await admin.act('policy', { name, resource: `Topic:${name}-*`, actions: 'All' });
+  await admin.act('topic', topicForm(other));
+  await admin.act('send', { topic: other, body: 'confidential' });
+  await logIn('tenant-password');
+  await eventually(() => tenant.act('topic', topicForm(own)));
+  await tenant.act('send', { topic: own, body: 'hello' });
+  assert.match(await tenant.page(`/messages?topic=${own}`), /hello/);
+  assert.match(await tenant.page(`/topic?name=${own}`), /Messages retained/);
+  assert.match(await tenant.page('/topics'), new RegExp(own));
+  assert.doesNotMatch(await tenant.page('/topics'), new RegExp(other));
+  assert.doesNotMatch(await tenant.page('/'), /<meter|Make leader/);
+
+  for (const path of [`/topic?name=${other}`, `/messages?topic=${other}`, `/message?topic=${other}&queue=0&offset=0`, '/users']) {
+    assert.doesNotMatch(expect(await tenant.get(path), 403, /no permission/).text, /confidential/);
+  }
+  await tenant.act('send', { topic: other, body: 'hello' }, 403);
+  await tenant.act('topic', topicForm('foreign'), 403);
+  await tenant.act('transfer', { broker: 'broker-a', node: 1 }, 403);
+  await tenant.act('user', { name, edit: 1, super_user: 'on' }, 403);
+  const token = await admin.preview('delete-topic', { name: own });
+  expect(await tenant.post('/confirm', { token }), 410);
+
+  await admin.act('delete-policy', { name, resource: `Topic:${name}-*` });
+  await eventually(async () => expect(await tenant.get(`/topic?name=${own}`), 403));
+});
+
+test('a session ends with a new password, with its user, and with a logout', async () => {
+  const ended = () => eventually(async () => expect(await tenant.get('/'), 303));
+  await admin.act('user', { name, edit: 1, password: 'tenant-password-2' });
+  await ended();
+  await logIn('tenant-password-2');
+  await admin.act('user', { name, edit: 1, disabled: 'on' });
+  await ended();
+  await admin.act('delete-user', { name });
+  assert.doesNotMatch(await admin.page('/users'), new RegExp(name));
+
+  const { cookie } = admin;
+  expect(await admin.post('/logout', {}), 303);
+  expect(await admin.get('/', { cookie }), 303);
+});
