@@ -21,6 +21,7 @@ use crate::scratch::Scratch;
 /// The client version of `make test`.
 pub const CURRENT: &str = "5.5.0";
 const SPRING_STARTER: &str = "2.3.5";
+const GRPC_SPRING_STARTER: &str = "2.3.1";
 /// The scenarios that every client version runs, on a cluster that creates topics on use.
 pub const SCENARIOS: [&str; 15] = [
     "transactions",
@@ -59,6 +60,12 @@ pub fn install(version: &str) -> String {
 #[must_use]
 pub fn install_spring() -> String {
     build("classic-spring", SPRING_STARTER)
+}
+
+/// The same for the starter of the gRPC client.
+#[must_use]
+pub fn install_grpc_spring() -> String {
+    build("grpc-spring", GRPC_SPRING_STARTER)
 }
 
 fn build(project: &str, version: &str) -> String {

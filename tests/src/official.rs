@@ -45,12 +45,12 @@ impl Language {
         }
     }
 
-    /// The Rust crate and the Go module have no push consumer in these versions.
+    /// The Rust crate has no push consumer.
     #[must_use]
     pub fn has_push_consumer(self) -> bool {
         match self {
-            Self::Python | Self::Node | Self::Java => true,
-            Self::Rust | Self::Go => false,
+            Self::Python | Self::Node | Self::Java | Self::Go => true,
+            Self::Rust => false,
         }
     }
 
@@ -77,9 +77,7 @@ impl Language {
             }
             Self::Java => {
                 let mut command = tokio::process::Command::new("java");
-                let (classes, jars) = (installed.join("classes"), installed.join("dependency/*"));
-                command.arg("-cp").arg(format!("{}:{}", classes.display(), jars.display()));
-                command.arg("Client");
+                command.arg("-cp").arg(java_class_path()).arg("Client");
                 command
             }
             Self::Go => tokio::process::Command::new(installed.join("client")),
@@ -106,6 +104,17 @@ impl Language {
             Self::Go => GO.get_or_init(|| build_go(&self.sources(), directory)),
         }
     }
+}
+
+/// The class path of the Java client's programs, which are installed if necessary.
+#[must_use]
+pub fn java_class_path() -> String {
+    format!("{0}/classes:{0}/dependency/*", Language::Java.installed().display())
+}
+
+/// A test in a network namespace installs its clients before it enters the namespace.
+fn in_network_namespace() -> bool {
+    std::env::var_os(crate::network::INSIDE).is_some()
 }
 
 /// Runs a step of an installation.
@@ -175,19 +184,31 @@ fn build_rust(sources: &Path, directory: PathBuf, profile: &[&str]) -> PathBuf {
 }
 
 fn build_java(sources: &Path, directory: PathBuf) -> PathBuf {
+    if in_network_namespace() {
+        return directory;
+    }
+    let wanted = fs::read_to_string(sources.join("pom.xml")).expect("pom.xml");
+    if directory.exists() && !is_current(&directory, &wanted) {
+        // Maven would leave the jars of other versions on the class path.
+        fs::remove_dir_all(&directory).expect("an outdated installation can be removed");
+    }
     let mut maven = Command::new("mvn");
     maven.args(["-q", "-B"]).arg(format!("-Dout={}", directory.display()));
     maven.args(["compile", "dependency:copy-dependencies"]).current_dir(sources);
     run(&mut maven, "a JDK of 17 or later and maven are needed; Maven Central must be reachable");
+    fs::write(directory.join("installed"), wanted).expect("a note of what is installed");
     directory
 }
 
 pub(crate) fn build_go(sources: &Path, directory: PathBuf) -> PathBuf {
+    if in_network_namespace() {
+        return directory;
+    }
     fs::create_dir_all(&directory).expect("a directory for the Go client");
     let mut build = Command::new("go");
     build.args(["build", "-o"]).arg(directory.join("client")).arg(".").current_dir(sources);
     build.env("CGO_ENABLED", "0");
-    run(&mut build, "Go of 1.19 or later is needed; the Go module proxy must be reachable");
+    run(&mut build, "Go 1.24 or later is needed; the Go module proxy must be reachable");
     directory
 }
 

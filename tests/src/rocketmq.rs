@@ -29,9 +29,24 @@ transactionCheckInterval=3000
 waitTimeMillsInSendQueue=5000
 mappedFileSizeCommitLog=67108864
 ";
+const LITE_TOPICS_CONF: &str = "enableLmq=true
+enableMultiDispatch=true
+";
 const PROXY_CONF: &str = r#"{"rocketMQClusterName": "DefaultCluster", "namesrvAddr": "127.0.0.1:9876",
 "localServeAddr": "127.0.0.1", "remotingAccessAddr": "127.0.0.1",
     "grpcClientConsumerMinLongPollingTimeoutMillis": 100}"#;
+
+/// A server's name, its main class with arguments, and the text that it prints once it is ready.
+type Launch = (&'static str, &'static str, &'static str);
+const NAMESRV: Launch = ("namesrv", "namesrv.NamesrvStartup", "boot success");
+const BROKER: Launch = ("broker", "broker.BrokerStartup -c broker.conf", "boot success");
+const BROKER_AND_PROXY: Launch = (
+    "proxy",
+    "proxy.ProxyStartup -pm local -pc proxy.json -bc broker.conf",
+    "startup successfully",
+);
+const CLUSTER_PROXY: Launch =
+    ("proxy", "proxy.ProxyStartup -pm cluster -pc proxy.json", "startup successfully");
 
 /// Downloads the jars if necessary, and returns their class path.
 ///
@@ -65,23 +80,29 @@ impl RocketMq {
     /// # Panics
     /// When a server does not start.
     pub async fn start(class_path: String) -> Self {
+        Self::launch(class_path, BROKER_CONF, &[NAMESRV, BROKER_AND_PROXY]).await
+    }
+
+    /// With the proxy in a process of its own: in local mode it does not implement lite topics.
+    ///
+    /// # Panics
+    /// When a server does not start.
+    pub async fn start_with_lite_topics(class_path: String) -> Self {
+        let broker_conf = [BROKER_CONF, LITE_TOPICS_CONF].concat();
+        Self::launch(class_path, &broker_conf, &[NAMESRV, BROKER, CLUSTER_PROXY]).await
+    }
+
+    async fn launch(class_path: String, broker_conf: &str, servers: &[Launch]) -> Self {
         let mut this =
             Self { servers: Vec::new(), class_path, admin: Mutex::new(()), home: Scratch::new() };
         let hostname = fs::read_to_string("/proc/sys/kernel/hostname").expect("a host name");
         let hosts = format!("127.0.0.1 localhost {hostname}");
         for (name, text) in
-            [("broker.conf", BROKER_CONF), ("proxy.json", PROXY_CONF), ("hosts", &hosts)]
+            [("broker.conf", broker_conf), ("proxy.json", PROXY_CONF), ("hosts", &hosts)]
         {
             fs::write(this.home.path().join(name), text).expect("a configuration file");
         }
-        for (name, line, ready) in [
-            ("namesrv", "namesrv.NamesrvStartup", "boot success"),
-            (
-                "proxy",
-                "proxy.ProxyStartup -pm local -pc proxy.json -bc broker.conf",
-                "startup successfully",
-            ),
-        ] {
+        for &(name, line, ready) in servers {
             let server = this.java(name, line);
             eventually(name, TIMEOUT, async || {
                 if server.log().contains(ready) { Ok(()) } else { Err(server.tail()) }
@@ -122,7 +143,8 @@ impl RocketMq {
         process
     }
 
-    async fn mqadmin(&self, command: &str) {
+    /// Runs a command of Apache's mqadmin against the broker, and waits for its success.
+    pub async fn mqadmin(&self, command: &str) {
         let _turn = self.admin.lock().await;
         let line =
             format!("tools.command.MQAdminStartup {command} -n {NAME_SERVER} -b 127.0.0.1:10911");

@@ -16,14 +16,21 @@ mod signing;
 #[path = "large_clients/differential.rs"]
 mod differential;
 
+#[path = "large_clients/grpc_differential.rs"]
+mod grpc_differential;
+
+#[path = "large_clients/outcomes.rs"]
+mod outcomes;
+
 #[path = "large_clients/remoting.rs"]
 mod remoting;
 
 use std::time::Duration;
 
 use jepsen::History;
-use tests::Cluster;
+use proto::v2::MessageType;
 use tests::official::{LARGE, Language, Official};
+use tests::{Cluster, classic, mqadmin};
 
 const PATIENCE: Duration = Duration::from_secs(90);
 const COUNT: usize = 60;
@@ -86,6 +93,26 @@ async fn the_go_client_works() {
     works(Language::Go).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_grpc_spring_starter_works() {
+    let class_path = classic::install_grpc_spring();
+    let cluster = Cluster::of(3).start().await;
+    let access_point = cluster.nameservers[0].address.to_string();
+    cluster.topic("normal", 2).await;
+    cluster.topic_of("fifo", 2, MessageType::Fifo).await;
+    cluster.topic_of("delay", 2, MessageType::Delay).await;
+    mqadmin::json(&cluster, &access_point, "updateSubGroup -g fifo -o true").await;
+    let properties: [&str; 3] = [
+        &format!("rocketmq.producer.endpoints={access_point}"),
+        &format!("rocketmq.push-consumer.endpoints={access_point}"),
+        // A JVM that is starting on a busy machine can need more than the default 3 s.
+        "rocketmq.producer.request-timeout=20",
+    ];
+    let output = classic::java(&class_path, &[], &properties, &["raftmq.Application"]).await;
+    classic::assert_passed(&output, &["spring"]);
+    cluster.finish().await;
+}
+
 /// The scenarios of `conformance`, through these libraries.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_large_library_finds_what_it_expects() {
@@ -111,7 +138,7 @@ fn the_sdk_and_mqbench_work_with_apache_rocketmq() {
         futures::future::join_all(features::features(&stage)).await;
 
         server.group("mqbench").await;
-        server.topic("bench", 2, proto::v2::MessageType::Normal).await;
+        server.topic("bench", 2, MessageType::Normal).await;
         let (mqbench, scratch) =
             (tests::binaries::program("mqbench"), tests::scratch::Scratch::new());
         for load in ["produce --batch 8 --in-flight 4", "consume"] {

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"sync/atomic"
 	"time"
 
 	mq "github.com/apache/rocketmq-clients/golang/v5"
@@ -52,6 +53,7 @@ var (
 	awaitS     = flags.Int("await-s", 10, "")
 	invisibleS = flags.Int("invisible-s", 30, "")
 	leaveFirst = flags.Int("leave-first", 0, "")
+	failFirst  = flags.Int("fail-first", 0, "")
 	// This client encrypts unless an environment variable says otherwise, and never verifies.
 	_ = flags.Bool("tls", true, "")
 )
@@ -92,10 +94,17 @@ func produce() {
 	report("done", nil)
 }
 
+func received(message *mq.MessageView) {
+	report("received", map[string]interface{}{
+		"body": string(message.GetBody()), "id": message.GetMessageId(),
+		"tag": message.GetTag(), "attempt": message.GetDeliveryAttempt(),
+	})
+}
+
 func simple() {
 	consumer, err := mq.NewSimpleConsumer(configuration(),
-		mq.WithAwaitDuration(time.Duration(*awaitS)*time.Second),
-		mq.WithSubscriptionExpressions(map[string]*mq.FilterExpression{
+		mq.WithSimpleAwaitDuration(time.Duration(*awaitS)*time.Second),
+		mq.WithSimpleSubscriptionExpressions(map[string]*mq.FilterExpression{
 			*topic: mq.NewFilterExpression(*filter),
 		}),
 	)
@@ -116,10 +125,7 @@ func simple() {
 		}
 		for _, message := range messages {
 			deliveries++
-			report("received", map[string]interface{}{
-				"body": string(message.GetBody()), "id": message.GetMessageId(),
-				"tag": message.GetTag(), "attempt": message.GetDeliveryAttempt(),
-			})
+			received(message)
 			if deliveries <= *leaveFirst {
 				continue
 			}
@@ -134,10 +140,40 @@ func simple() {
 	report("done", nil)
 }
 
+func push() {
+	var deliveries, consumed atomic.Int64
+	listener := func(message *mq.MessageView) mq.ConsumerResult {
+		received(message)
+		if deliveries.Add(1) <= int64(*failFirst) {
+			return mq.FAILURE
+		}
+		consumed.Add(1)
+		return mq.SUCCESS
+	}
+	consumer, err := mq.NewPushConsumer(configuration(),
+		mq.WithPushMessageListener(&mq.FuncMessageListener{Consume: listener}),
+		mq.WithPushSubscriptionExpressions(map[string]*mq.FilterExpression{
+			*topic: mq.NewFilterExpression(*filter),
+		}),
+	)
+	must(err)
+	must(consumer.Start())
+	started = time.Now()
+	report("ready", nil)
+	for consumed.Load() < int64(*count) && !expired() {
+		time.Sleep(50 * time.Millisecond)
+	}
+	// The last acks are still in flight.
+	time.Sleep(time.Second)
+	report("done", nil)
+}
+
 func main() {
-	modes := map[string]func(){"produce": produce, "simple": simple, "serve": serve}
+	modes := map[string]func(){
+		"produce": produce, "simple": simple, "push": push, "serve": serve, "scenarios": scenarios,
+	}
 	if len(os.Args) < 2 || modes[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "modes: produce, simple, serve")
+		fmt.Fprintln(os.Stderr, "modes: produce, simple, push, serve, scenarios")
 		os.Exit(2)
 	}
 	must(flags.Parse(os.Args[2:]))

@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"sort"
@@ -25,8 +24,6 @@ const (
 	// Larger than any command.
 	longestLine = 1 << 20
 )
-
-var errImpossible = errors.New("this library cannot do that")
 
 type command struct {
 	N            int               `json:"n"`
@@ -47,7 +44,7 @@ type command struct {
 	Properties   map[string]string `json:"properties"`
 	MessageGroup *string           `json:"message_group"`
 	DeliverAtMs  *int64            `json:"deliver_at_ms"`
-	Priority     *int              `json:"priority"`
+	Priority     *int32            `json:"priority"`
 	Transaction  string            `json:"transaction"`
 	Max          int32             `json:"max"`
 	InvisibleMs  int64             `json:"invisible_ms"`
@@ -56,6 +53,9 @@ type command struct {
 	SecretKey    string            `json:"secret_key"`
 	Asynchronous bool              `json:"asynchronous"`
 	Without      string            `json:"without"`
+	RecallHandle string            `json:"recall_handle"`
+	FailAttempts int               `json:"fail_attempts"`
+	FailBody     *string           `json:"fail_body"`
 }
 
 type fields map[string]interface{}
@@ -85,6 +85,7 @@ type server struct {
 	lock      sync.Mutex
 	producers map[string]mq.Producer
 	consumers map[string]mq.SimpleConsumer
+	listening map[string]mq.PushConsumer
 	held      []*mq.MessageView
 }
 
@@ -133,7 +134,7 @@ func (s *server) producer(c *command) (fields, error) {
 	return fields{}, nil
 }
 
-func (s *server) simple(c *command) (fields, error) {
+func subscription(c *command) map[string]*mq.FilterExpression {
 	expression, kind := "*", mq.TAG
 	if c.Filter != nil {
 		expression = *c.Filter
@@ -141,13 +142,15 @@ func (s *server) simple(c *command) (fields, error) {
 	if c.SQL {
 		kind = mq.SQL92
 	}
+	return map[string]*mq.FilterExpression{c.Topic: mq.NewFilterExpressionWithType(expression, kind)}
+}
+
+func (s *server) simple(c *command) (fields, error) {
 	options := []mq.SimpleConsumerOption{
-		mq.WithAwaitDuration(time.Duration(c.AwaitMs) * time.Millisecond),
+		mq.WithSimpleAwaitDuration(time.Duration(c.AwaitMs) * time.Millisecond),
 	}
 	if c.Without != "subscription" {
-		options = append(options, mq.WithSubscriptionExpressions(map[string]*mq.FilterExpression{
-			c.Topic: mq.NewFilterExpressionWithType(expression, kind),
-		}))
+		options = append(options, mq.WithSimpleSubscriptionExpressions(subscription(c)))
 	}
 	consumer, err := mq.NewSimpleConsumer(s.config(c), options...)
 	if err != nil {
@@ -160,6 +163,49 @@ func (s *server) simple(c *command) (fields, error) {
 	defer s.lock.Unlock()
 	s.consumers[c.Client] = consumer
 	return fields{}, nil
+}
+
+func listener(c *command) mq.MessageListener {
+	var lock sync.Mutex
+	deliveries := map[string]int{}
+	return &mq.FuncMessageListener{Consume: func(message *mq.MessageView) mq.ConsumerResult {
+		lock.Lock()
+		defer lock.Unlock()
+		report("received", fields{"client": c.Client, "message": view(message)})
+		deliveries[message.GetMessageId()]++
+		failing := c.FailBody == nil || *c.FailBody == string(message.GetBody())
+		if failing && deliveries[message.GetMessageId()] <= c.FailAttempts {
+			return mq.FAILURE
+		}
+		return mq.SUCCESS
+	}}
+}
+
+func (s *server) push(c *command) (fields, error) {
+	var options []mq.PushConsumerOption
+	if c.Without != "subscription" {
+		options = append(options, mq.WithPushSubscriptionExpressions(subscription(c)))
+	}
+	if c.Without != "listener" {
+		options = append(options, mq.WithPushMessageListener(listener(c)))
+	}
+	consumer, err := mq.NewPushConsumer(s.config(c), options...)
+	if err != nil {
+		return nil, err
+	}
+	if err := consumer.Start(); err != nil {
+		return nil, err
+	}
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	s.listening[c.Client] = consumer
+	return fields{}, nil
+}
+
+func (s *server) pushConsumerOf(c *command) mq.PushConsumer {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	return s.listening[c.Client]
 }
 
 func (s *server) producerOf(c *command) mq.Producer {
@@ -175,9 +221,6 @@ func (s *server) consumerOf(c *command) mq.SimpleConsumer {
 }
 
 func (s *server) send(c *command) (fields, error) {
-	if c.Priority != nil {
-		return nil, errImpossible
-	}
 	message := &mq.Message{Topic: c.Topic, Body: []byte(c.Body)}
 	if c.BodySize != nil {
 		message.Body = bytes.Repeat([]byte("x"), *c.BodySize)
@@ -197,13 +240,22 @@ func (s *server) send(c *command) (fields, error) {
 	if c.DeliverAtMs != nil {
 		message.SetDelayTimestamp(time.UnixMilli(*c.DeliverAtMs))
 	}
+	if c.Priority != nil {
+		if err := message.SetPriority(*c.Priority); err != nil {
+			return nil, err
+		}
+	}
 	producer := s.producerOf(c)
 	if c.Transaction == "" {
 		receipts, err := sent(producer, message, c.Asynchronous)
 		if err != nil {
 			return nil, err
 		}
-		return fields{"id": receipts[0].MessageID}, nil
+		answer := fields{"id": receipts[0].MessageID}
+		if handle := receipts[0].RecallHandle; handle != "" {
+			answer["recall_handle"] = handle
+		}
+		return answer, nil
 	}
 	transaction := producer.BeginTransaction()
 	receipts, err := producer.SendWithTransaction(context.Background(), message, transaction)
@@ -270,6 +322,11 @@ func (s *server) answer(c *command) (fields, error) {
 		return s.producer(c)
 	case "simple":
 		return s.simple(c)
+	case "push":
+		return s.push(c)
+	case "recall":
+		id, err := s.producerOf(c).Recall(context.Background(), c.Topic, c.RecallHandle)
+		return fields{"id": id}, err
 	case "send":
 		return s.send(c)
 	case "receive":
@@ -283,9 +340,10 @@ func (s *server) answer(c *command) (fields, error) {
 		if consumer := s.consumerOf(c); consumer != nil {
 			return fields{}, consumer.GracefulStop()
 		}
+		if consumer := s.pushConsumerOf(c); consumer != nil {
+			return fields{}, consumer.GracefulStop()
+		}
 		return fields{}, s.producerOf(c).GracefulStop()
-	case "push", "recall":
-		return nil, errImpossible
 	default:
 		return nil, fmt.Errorf("unknown command %s", c.Do)
 	}
@@ -302,7 +360,11 @@ func (s *server) survived(c *command) (answer fields, err error) {
 }
 
 func serve() {
-	s := &server{producers: map[string]mq.Producer{}, consumers: map[string]mq.SimpleConsumer{}}
+	s := &server{
+		producers: map[string]mq.Producer{},
+		consumers: map[string]mq.SimpleConsumer{},
+		listening: map[string]mq.PushConsumer{},
+	}
 	report("ready", nil)
 	lines := bufio.NewScanner(os.Stdin)
 	lines.Buffer(make([]byte, 0, longestLine), longestLine)
@@ -313,9 +375,6 @@ func serve() {
 			answer, err := s.survived(c)
 			if err != nil {
 				answer = fields{"error": err.Error()}
-				if errors.Is(err, errImpossible) {
-					answer["impossible"] = true
-				}
 				if status, ok := mq.AsErrRpcStatus(err); ok {
 					answer["code"] = status.GetCode()
 				}

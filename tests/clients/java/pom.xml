@@ -16,7 +16,7 @@
     <dependency>
       <groupId>org.apache.rocketmq</groupId>
       <artifactId>rocketmq-client-java</artifactId>
-      <version>5.0.8</version>
+      <version>5.2.2</version>
     </dependency>
     <!-- For the commands and reports of this program. -->
     <dependency>

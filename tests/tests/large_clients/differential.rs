@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use tests::rocketmq::{self, RocketMq};
 use tests::{Cluster, classic};
 
+use crate::outcomes::{assert_listed, parse};
+
 /// Beyond those of `make test`.
 const FURTHER: [&str; 6] = ["deliveries", "dashboard", "namespaces", "limits", "edges", "lookups"];
 /// Every outcome that differs, with its reason.
@@ -17,13 +19,7 @@ async fn outcomes(class_path: &str, name_server: &str, hosts: &str) -> BTreeMap<
     let scenarios = [&FURTHER[..], &classic::SCENARIOS, &classic::SCENARIOS_OF_5].concat();
     let main = [&["Scenarios", name_server], &scenarios[..]].concat();
     let output = classic::java(class_path, &[], &[hosts], &main).await;
-    let mut outcomes = BTreeMap::new();
-    for line in output.lines() {
-        match line.strip_prefix("saw ").and_then(|line| line.split_once(" -> ")) {
-            Some((what, outcome)) => drop(outcomes.insert(what.to_owned(), outcome.to_owned())),
-            None => eprintln!("{line}"),
-        }
-    }
+    let mut outcomes = parse(&output);
     for name in scenarios {
         let passed = output.lines().any(|line| line.starts_with(&format!("ok {name} ")));
         outcomes.insert(name.to_owned(), if passed { "passes" } else { FAILS }.to_owned());
@@ -52,17 +48,7 @@ fn classic_clients_see_only_the_known_differences_from_rocketmq() {
             (ours != theirs).then(|| format!("{what} | {ours} | {theirs}"))
         };
         let found: BTreeSet<String> = all.iter().filter_map(line).collect();
-        let known =
-            std::fs::read_to_string(tests::binaries::repository().join(KNOWN)).expect(KNOWN);
-        let known = known.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-        let known: BTreeSet<String> = known.map(str::to_owned).collect();
-        let (new, gone) = (found.difference(&known), known.difference(&found));
-        assert!(
-            found == known,
-            "not in {KNOWN}: {:#?}\nno longer different: {:#?}",
-            new.collect::<Vec<_>>(),
-            gone.collect::<Vec<_>>()
-        );
+        assert_listed(KNOWN, &found);
         eprintln!("{} outcomes, {} known differences", all.len(), found.len());
     });
 }

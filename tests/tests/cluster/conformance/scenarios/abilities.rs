@@ -26,8 +26,12 @@ pub(super) enum Ability {
     FailsWithoutTopic,
     /// Starting a client with a missing topic among others comes back.
     FailsWithSomeTopics,
+    /// A producer that is given no topics comes back from its start.
+    StartsWithoutTopics,
     /// Retries of its own, in order, raise the attempt that the application sees.
     CountsOwnRetries,
+    /// In an ordered group, the messages behind a failed one wait for its retry.
+    WaitsForOwnRetries,
     /// A poll that is told not to wait leaves the server any time at all.
     PollsWithoutWaiting,
     /// Starting a consumer with a filter that the server refuses comes back.
@@ -38,11 +42,10 @@ pub(super) enum Ability {
 
 pub(super) fn has(language: Language, ability: Ability) -> bool {
     let lacking: &[Language] = match ability {
-        Ability::Push => &[Rust, Go],
-        Ability::Recall => &[Rust, Go],
-        Ability::Priority => &[Rust, Java, Go],
-        Ability::ChangeInvisible => &[Rust],
-        Ability::TellsRefusedAcks => &[Go],
+        Ability::Push | Ability::Recall | Ability::Priority | Ability::ChangeInvisible => &[Rust],
+        Ability::TellsRefusedAcks | Ability::WaitsForOwnRetries | Ability::StartsWithoutTopics => {
+            &[Go]
+        }
         // Python takes whole seconds everywhere, Rust for delivery times.
         Ability::Milliseconds => &[Python],
         Ability::TellsMissingTopics => &[Python],
@@ -110,7 +113,9 @@ pub(super) fn started_without(language: Language, client: &str, part: Part) -> S
         // The types of this library ask for it.
         (Rust, _, Part::Configuration) => Start::Impossible,
         // They take subscriptions later, and with each receive.
-        (Python | Rust | Go, "simple consumer", Part::Subscription) => Start::Succeeds,
+        (Python | Rust, "simple consumer", Part::Subscription) => Start::Succeeds,
+        // It waits for settings, but requests them only with a topic's route.
+        (Go, "simple consumer", Part::Subscription) => Start::Hangs,
         // Its deliveries fail.
         (Node, "push consumer", Part::Listener) => Start::Succeeds,
         // As with a group that the server refuses: it waits for settings that do not come.

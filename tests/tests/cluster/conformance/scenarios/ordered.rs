@@ -118,7 +118,9 @@ pub(super) async fn a_batch_begins_again_at_its_first_unacknowledged_message(sta
 
 pub(super) async fn a_retry_keeps_the_order(stage: &Stage<'_>) {
     const COUNT: usize = 10;
-    if !has(stage.language(), Ability::Push) {
+    // `large_clients/grpc_outcomes.txt` asserts the order that Go delivers instead.
+    if !has(stage.language(), Ability::Push) || !has(stage.language(), Ability::WaitsForOwnRetries)
+    {
         return;
     }
     let topic = stage.topic("retried", MessageType::Fifo).await;

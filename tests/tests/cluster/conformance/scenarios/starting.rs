@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use proto::v2::{Code, MessageType};
-use tests::library::{Keys, Options, Outgoing, Refusal, Subscription};
+use tests::library::{Keys, Options, Outgoing, Producer, Refusal, Subscription};
 use tests::official::Language;
 
 use super::abilities::{Ability, Check, checks, has};
@@ -50,11 +50,23 @@ pub(super) async fn producers_start(stage: &Stage<'_>) {
             refused_by_library(&what, started.map(drop));
         }
     }
-    let unnamed = stage.library.producer(&[], None).await.expect("it starts");
+    if !has(stage.language(), Ability::StartsWithoutTopics) {
+        assert_eq!(stage.library.producer(&[], None).await.map(drop), Err(Refusal::Hangs));
+    }
+    let unnamed = producer_of_any_topic(stage, &topic).await;
     sends(&unnamed, &Outgoing::to(&topic, "not named")).await;
     unnamed.close().await.expect("it closes");
     let group = stage.own("starts");
     assert_eq!(stage.drain(&Subscription::of(&group, &topic)).await.len(), 5);
+}
+
+/// A producer that is given no topic, or this one if its library needs one to start.
+async fn producer_of_any_topic<'a>(stage: &'a Stage<'_>, topic: &str) -> Producer<'a> {
+    if has(stage.language(), Ability::StartsWithoutTopics) {
+        stage.library.producer(&[], None).await.expect("it starts")
+    } else {
+        stage.producer(topic).await
+    }
 }
 
 /// Calls that do not wait end as those that do, however many are under way.
@@ -94,7 +106,7 @@ pub(super) async fn calls_that_do_not_wait_end_alike(stage: &Stage<'_>) {
 /// Names of topics and groups that cannot be, with the reference's codes.
 pub(super) async fn names_that_cannot_be_are_refused(stage: &Stage<'_>) {
     let topic = stage.topic("names", MessageType::Normal).await;
-    let producer = stage.library.producer(&[], None).await.expect("it starts");
+    let producer = producer_of_any_topic(stage, &topic).await;
     let told = |what: &str, check: Check, result: Result<(), Refusal>, code: Code| {
         if checks(stage.language(), check) {
             refused_by_library(what, result);
@@ -119,7 +131,13 @@ pub(super) async fn names_that_cannot_be_are_refused(stage: &Stage<'_>) {
     }
     for name in ["no group", "group?", "组"] {
         let received = receives(stage, name, &topic).await;
-        told(name, Check::GroupName, received, Code::IllegalConsumerGroup);
+        if stage.language() == Language::Go {
+            // Its start fails with the server's text, but without a code.
+            let Err(Refusal::Library { text }) = &received else { panic!("{name}: {received:?}") };
+            assert!(text.contains("the consumer group has the character"), "{text}");
+        } else {
+            told(name, Check::GroupName, received, Code::IllegalConsumerGroup);
+        }
     }
     let received = receives(stage, &"g".repeat(121), &topic).await;
     refused_by_either("a group of 121 letters", received, Code::IllegalConsumerGroup);

@@ -191,9 +191,6 @@ final class Serve {
     }
 
     private void send(JsonObject command, JsonObject answer) throws Exception {
-        if (command.has("priority")) {
-            throw new UnsupportedOperationException("this library has no priorities");
-        }
         var message = PROVIDER.newMessageBuilder().setTopic(text(command, "topic")).setBody(body(command));
         if (command.has("tag")) {
             message.setTag(text(command, "tag"));
@@ -207,6 +204,9 @@ final class Serve {
         }
         if (command.has("message_group")) {
             message.setMessageGroup(text(command, "message_group"));
+        }
+        if (command.has("priority")) {
+            message.setPriority(number(command, "priority", 0));
         }
         if (command.has("deliver_at_ms")) {
             message.setDeliveryTimestamp(command.get("deliver_at_ms").getAsLong());
@@ -287,9 +287,6 @@ final class Serve {
         answer.add("n", command.get("n"));
         try {
             perform(command, answer);
-        } catch (UnsupportedOperationException error) {
-            answer.addProperty("error", error.getMessage());
-            answer.addProperty("impossible", true);
         } catch (Throwable error) {
             // Starting a client wraps what went wrong.
             Throwable cause = error;

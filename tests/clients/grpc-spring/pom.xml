@@ -1,0 +1,26 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<!-- An application of Apache's Spring Boot starter for the gRPC client, which is unmodified. -->
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>raftmq</groupId>
+  <artifactId>grpc-spring-client</artifactId>
+  <version>0.1.0</version>
+  <properties>
+    <maven.compiler.source>17</maven.compiler.source>
+    <maven.compiler.target>17</maven.compiler.target>
+    <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <!-- The tests set both. -->
+    <rocketmq.version>2.3.1</rocketmq.version>
+    <out>${project.basedir}/target</out>
+  </properties>
+  <dependencies>
+    <dependency>
+      <groupId>org.apache.rocketmq</groupId>
+      <artifactId>rocketmq-v5-client-spring-boot-starter</artifactId>
+      <version>${rocketmq.version}</version>
+    </dependency>
+  </dependencies>
+  <build>
+    <directory>${out}</directory>
+  </build>
+</project>
