@@ -64,7 +64,7 @@ pub enum Error {
     #[error("client id cannot be empty")]
     NoClientId,
     /// The topic does not exist.
-    #[error("topic {0} does not exist")]
+    #[error("topic {0} does not exist{hint}", hint = .0.namespace_hint())]
     TopicNotFound(Topic),
     /// The topic takes no messages.
     #[error("no writable queue: topic {0} does not permit sending")]
@@ -136,6 +136,9 @@ pub enum Error {
         /// The limit.
         max: usize,
     },
+    /// A request that does not fit lite topics, or an invalid attribute.
+    #[error(transparent)]
+    Lite(#[from] LiteError),
     /// The replicated state says no.
     #[error(transparent)]
     Rejected(#[from] Rejection),
@@ -195,6 +198,27 @@ pub enum Error {
     },
 }
 
+/// See [`Error::Lite`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum LiteError {
+    /// Another kind of consumer, or another topic, for a consumer group with `lite.bind.topic`.
+    #[error(
+        "the consumer group has lite.bind.topic={0}: it takes only lite consumers of that topic"
+    )]
+    LiteGroup(Topic),
+    /// A client that does not know lite topics.
+    #[error(
+        "topic {0} has message.type=LITE: it takes only lite producers and consumers, over gRPC"
+    )]
+    LiteTopic(Topic),
+    /// Messages of several lite topics in one request.
+    #[error("the messages of one request must be of one lite topic")]
+    MixedLiteTopics,
+    /// An attribute of a topic or consumer group.
+    #[error(transparent)]
+    Attribute(#[from] proto::lite::InvalidAttribute),
+}
+
 /// What is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Bound {
@@ -250,6 +274,7 @@ impl Error {
             | Error::TooManyEntries { .. }
             | Error::TooLarge { .. }
             | Error::Rejected(_)
+            | Error::Lite(_)
             | Error::IllegalOffset(_)
             | Error::NoOffset
             | Error::BadSetting { .. }

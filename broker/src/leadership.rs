@@ -44,6 +44,7 @@ async fn stop(broker: &Broker, duties: &mut JoinSet<()>) {
     broker.waiting.call_all();
     broker.readers.call_all();
     broker.lanes.clear();
+    broker.view().subscribers().clear();
     broker.classic.clear();
     broker.forget_answers();
 }

@@ -22,6 +22,7 @@ use prometheus_client::{
 use proto::{ConsumerGroup, Timestamp, Topic, clock::millis, v2::MessageType};
 use raft::Upkeep;
 
+pub(crate) use self::standing::TypeStats;
 use self::{rocketmq::Events, standing::Storage};
 use crate::{
     command::{RecallOutcome, Verdict},
@@ -435,6 +436,15 @@ impl Metrics {
 
     /// Prometheus text with `sample` as of now, and how things stand where this node leads.
     pub fn text(&self, sample: &Sample, standing: Option<&Standing>) -> String {
+        self.text_with(sample, standing, &TypeStats::default())
+    }
+
+    pub(crate) fn text_with(
+        &self,
+        sample: &Sample,
+        standing: Option<&Standing>,
+        by_type: &TypeStats,
+    ) -> String {
         for role in ROLES {
             let gauge = self.role.get_or_create(&RoleLabel { role });
             gauge.set(i64::from(role == sample.role));
@@ -452,7 +462,7 @@ impl Metrics {
         let storage =
             Storage { bytes: sample.log.end - sample.log.start, reserve_ms: sample.oldest_ms };
         text::encode_registry(&mut page, &registry)
-            .and_then(|()| self.rocketmq.write(&mut page, storage, standing))
+            .and_then(|()| self.rocketmq.write(&mut page, storage, standing, by_type))
             .and_then(|()| text::encode_eof(&mut page))
             .expect("a String takes any text");
         page

@@ -106,7 +106,8 @@ impl Pages for NodePages {
             short_replicas: self.broker.disk.short_replicas(),
             feature_level: self.broker.view.level().into(),
         };
-        self.broker.metrics.text(&sample, standing.as_ref())
+        let by_type = standing.as_ref().map(|it| self.broker.type_stats(it)).unwrap_or_default();
+        self.broker.metrics.text_with(&sample, standing.as_ref(), &by_type)
     }
 
     fn not_ready(&self) -> Option<String> {

@@ -38,6 +38,7 @@ mod import_metadata;
 mod in_flight;
 mod init_security;
 mod invocation;
+mod lite;
 mod local_cluster;
 mod log_level;
 mod manual;

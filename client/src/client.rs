@@ -2,7 +2,7 @@
 //! fresh.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     future::Future,
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
     time::{Duration, Instant},
@@ -52,6 +52,8 @@ pub(crate) struct Client {
     /// Asks for routes to be refreshed now.
     pub(crate) refresh: Notify,
     pub(crate) topology: RwLock<Topology>,
+    /// Those that a lite consumer subscribes to.
+    lite_topics: Mutex<BTreeSet<String>>,
     mind_latency: bool,
     access: Mutex<Vec<Address>>,
     health: Mutex<Health>,
@@ -93,6 +95,7 @@ impl Client {
             orphans,
             refresh: Notify::new(),
             topology: RwLock::default(),
+            lite_topics: Mutex::default(),
             mind_latency,
             access: Mutex::new(access),
             health: Mutex::default(),
@@ -192,6 +195,10 @@ impl Client {
             }
         }
         self.stop();
+    }
+
+    pub(crate) fn lite_topics(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        lock(&self.lite_topics)
     }
 
     // Calls.

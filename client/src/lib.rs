@@ -6,6 +6,7 @@
 //! - [`SimpleConsumer`]: messages when they are asked for.
 //! - [`PullConsumer`]: queues from offsets of one's own choice; also broadcast, where every client
 //!   reads everything.
+//! - [`LiteSubscriptions`]: the lite topics that a push or simple consumer receives.
 //! - [`Idempotent`]: each message once in effect.
 //!
 //! Every call that fails says what became of it: [`Error::fate`].
@@ -40,9 +41,9 @@ mod topology;
 
 pub use config::ClientConfig;
 pub use consumer::{
-    Begin, ConsumeResult, DoneStore, FileOffsets, Idempotent, MemoryDone, MemoryOffsets,
-    OffsetStore, PullConsumer, PullConsumerBuilder, PushConsumer, PushConsumerBuilder,
-    SimpleConsumer, SimpleConsumerBuilder, Standing, StartFrom,
+    Begin, ConsumeResult, DoneStore, FileOffsets, Idempotent, LiteOffset, LiteSubscriptions,
+    MemoryDone, MemoryOffsets, OffsetStore, PullConsumer, PullConsumerBuilder, PushConsumer,
+    PushConsumerBuilder, SimpleConsumer, SimpleConsumerBuilder, Standing, StartFrom,
 };
 pub use discovery::Discovery;
 pub use error::{Code, ConfigError, Error, Fate};

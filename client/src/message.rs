@@ -22,6 +22,8 @@ pub struct Message {
     pub(crate) keys: Vec<String>,
     pub(crate) properties: Vec<(String, String)>,
     pub(crate) message_group: Option<String>,
+    pub(crate) lite_topic: Option<String>,
+    pub(crate) priority: Option<u32>,
     pub(crate) deliver: Option<Deliver>,
     pub(crate) recovery: Option<Duration>,
     pub(crate) trace_context: Option<String>,
@@ -48,6 +50,8 @@ impl Message {
             keys: Vec::new(),
             properties: Vec::new(),
             message_group: None,
+            lite_topic: None,
+            priority: None,
             deliver: None,
             recovery: None,
             trace_context: None,
@@ -77,6 +81,19 @@ impl Message {
     /// sent, one after the other.
     pub fn message_group(mut self, group: impl Into<String>) -> Self {
         self.message_group = Some(group.into());
+        self
+    }
+
+    /// Sends it to this lite topic of a LITE topic, which is created on its first message.
+    pub fn lite_topic(mut self, name: impl Into<String>) -> Self {
+        self.lite_topic = Some(name.into());
+        self
+    }
+
+    /// Its priority in a PRIORITY topic: higher ones are delivered first. A topic has as many
+    /// priorities as queues, from 0 on; a larger number means the highest.
+    pub fn priority(mut self, priority: u32) -> Self {
+        self.priority = Some(priority);
         self
     }
 
@@ -135,6 +152,10 @@ impl Message {
             v2::MessageType::Delay
         } else if self.message_group.is_some() {
             v2::MessageType::Fifo
+        } else if self.lite_topic.is_some() {
+            v2::MessageType::Lite
+        } else if self.priority.is_some() {
+            v2::MessageType::Priority
         } else {
             v2::MessageType::Normal
         }

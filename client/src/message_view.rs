@@ -115,6 +115,18 @@ impl MessageView {
         self.system.message_group.as_deref().filter(|group| !group.is_empty())
     }
 
+    /// The lite topic that it was sent to.
+    #[must_use]
+    pub fn lite_topic(&self) -> Option<&str> {
+        self.system.lite_topic.as_deref().filter(|name| !name.is_empty())
+    }
+
+    /// The priority that it was sent with.
+    #[must_use]
+    pub fn priority(&self) -> Option<u32> {
+        self.system.priority.and_then(|priority| u32::try_from(priority).ok())
+    }
+
     /// How often it was delivered to this consumer group, this time included: 1 for the first.
     #[must_use]
     pub fn delivery_attempt(&self) -> u32 {

@@ -142,6 +142,10 @@ fn heard(
             client.refresh.notify_one();
             None
         }
+        Some(Command::NotifyUnsubscribeLiteCommand(command)) => {
+            client.lite_topics().remove(&command.lite_topic);
+            None
+        }
         Some(_) | None => None,
     }
 }

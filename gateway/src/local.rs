@@ -141,6 +141,15 @@ pub trait Local: Send + Sync + 'static {
     /// What the members of a consumer group must be told.
     async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, Miss>;
 
+    /// Changes the lite topics that a client subscribes to.
+    async fn sync_lite_subscription(
+        &self,
+        _caller: &Caller,
+        _request: v2::SyncLiteSubscriptionRequest,
+    ) -> Result<v2::SyncLiteSubscriptionResponse, Miss> {
+        Err(NOBODY)
+    }
+
     /// Runs an operation of a classic client.
     async fn classic(
         &self,

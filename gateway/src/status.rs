@@ -39,8 +39,10 @@ pub enum Refusal {
     RecallHandle(#[from] InvalidRecallHandle),
     #[error("no receipt handle in the request")]
     NoReceiptHandle,
-    #[error("topic {0} does not exist")]
+    #[error("topic {0} does not exist{hint}", hint = .0.namespace_hint())]
     TopicNotFound(Topic),
+    #[error("a lite consumer needs a topic with message.type=LITE, which topic {0} does not have")]
+    NotLite(Topic),
     #[error("no readable queue")]
     NoReadableQueue,
     #[error("the topic has no such queue")]
@@ -89,6 +91,7 @@ impl Refusal {
             Self::TransactionId(_) => Code::InvalidTransactionId,
             Self::RecallHandle(_) => Code::BadRequest,
             Self::TopicNotFound(_) => Code::TopicNotFound,
+            Self::NotLite(_) => Code::IllegalTopic,
             Self::NoReadableQueue => Code::Forbidden,
             Self::Denied(Denial::NoUsers) => Code::HaNotAvailable,
             Self::Unauthenticated { .. } | Self::Denied(_) => Code::Unauthorized,
@@ -122,6 +125,7 @@ impl Refusal {
             | Self::TransactionId(_)
             | Self::RecallHandle(_)
             | Self::TopicNotFound(_)
+            | Self::NotLite(_)
             | Self::NoReadableQueue
             | Self::NoSuchQueue
             | Self::Unauthenticated { .. }

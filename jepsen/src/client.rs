@@ -3,6 +3,7 @@
 mod administration;
 pub mod body;
 mod listener;
+pub(crate) mod lite;
 mod membership;
 pub mod message;
 pub mod outcome;

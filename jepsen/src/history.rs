@@ -38,3 +38,8 @@ pub use plan::{Group, Limits, Plan, Queue, Wants, Workload};
 pub use writer::Writer;
 
 pub use crate::accounting::Message;
+
+/// The name of one of a sender's message groups.
+pub(crate) fn message_group(sender: u32, nth: u32) -> String {
+    format!("p{sender}-{nth}")
+}

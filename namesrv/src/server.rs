@@ -191,7 +191,7 @@ impl NameServer {
         match timeout(FINISH_WITHIN, serve).await {
             Ok(ended) => ended?,
             Err(_) => {
-                warn!(after = ?FINISH_WITHIN, "requests in progress were aborted by the shutdown")
+                warn!(after = ?FINISH_WITHIN, "requests in progress were aborted by the shutdown");
             }
         }
         Ok(())

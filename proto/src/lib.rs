@@ -16,6 +16,7 @@ pub mod framed;
 pub mod header;
 pub mod hop;
 pub mod limits;
+pub mod lite;
 pub mod message;
 pub mod name;
 pub mod operator;

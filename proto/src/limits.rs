@@ -23,6 +23,8 @@ pub const CLIENT_ID_BYTES: usize = 512;
 pub const MESSAGE_ID_BYTES: usize = 255;
 /// Bytes of a message group.
 pub const MESSAGE_GROUP_BYTES: usize = 63;
+/// Lite topics on one page of a listing.
+pub const LITE_TOPICS_LISTED: usize = 1000;
 /// Bytes of a lite topic's name.
 pub const LITE_TOPIC_BYTES: usize = 64;
 

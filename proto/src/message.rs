@@ -326,7 +326,7 @@ fn check_tag_and_keys(system: &v2::SystemProperties) -> Result<(), InvalidMessag
     Ok(())
 }
 
-fn check_lite_topic(lite_topic: &str) -> Result<(), Flaw> {
+pub(crate) fn check_lite_topic(lite_topic: &str) -> Result<(), Flaw> {
     text::not_blank(lite_topic)?;
     text::no_control(lite_topic)?;
     text::at_most_bytes(lite_topic, limits::LITE_TOPIC_BYTES)

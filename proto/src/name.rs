@@ -131,6 +131,20 @@ name! {
     MessageId, check_message_id
 }
 
+impl Topic {
+    /// For an error about a missing topic: how a client's namespace became part of this name. Empty
+    /// for a name without one.
+    pub fn namespace_hint(&self) -> String {
+        match self.0.split_once('%') {
+            Some((namespace, name)) if !namespace.is_empty() => format!(
+                "; a client with namespace {namespace} uses {self} for topic {name}: create it \
+                 under that name, or remove the namespace from the client"
+            ),
+            Some(_) | None => String::new(),
+        }
+    }
+}
+
 /// Topics of RocketMQ itself.
 const SYSTEM_TOPICS: [&str; 10] = [
     "TBW102",

@@ -47,7 +47,7 @@ pub(crate) async fn keep(roster: Arc<Roster>, data_dir: PathBuf) {
                 Ok(()) => kept = members,
                 // The old one is better than none, and the next change tries again.
                 Err(error) => {
-                    tracing::warn!(error = %Chain(&error), "failed to save the member list")
+                    tracing::warn!(error = %Chain(&error), "failed to save the member list");
                 }
             }
         }

@@ -7,6 +7,7 @@
 mod administration;
 mod classic;
 mod give_back;
+mod lite;
 mod offsets;
 mod retention;
 mod timers;
@@ -16,6 +17,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use proto::{InvalidName, QueueId, QueueOffset, Timestamp, v2};
 
 pub(crate) use administration::{decode_limited, encode_limited};
+pub(crate) use lite::{decode_attributes, encode_attributes};
 pub(crate) use transactions::{verdict_byte, verdict_of};
 
 use super::{
@@ -70,6 +72,11 @@ pub(super) mod tag {
     pub(super) const REWIND_OFFSET: u8 = 122;
     pub(super) const APPEND_DEAD_LETTER: u8 = 123;
     pub(in super::super) const SEND_BACK: u8 = 124;
+    pub(in super::super) const APPEND_LITE: u8 = 130;
+    pub(super) const SYNC_LITE: u8 = 131;
+    pub(super) const EXPIRE_LITE: u8 = 132;
+    pub(super) const SUSPEND: u8 = 133;
+    pub(in super::super) const PUT_ATTRIBUTES: u8 = 134;
     /// In no release: stands for a command of the next one where that matters.
     pub(in super::super) const NEXT: u8 = 99;
 }
@@ -79,6 +86,7 @@ pub(crate) fn tag_named(name: &str) -> Option<u8> {
     Some(match name {
         "PutTopic" => tag::PUT_TOPIC,
         "Append" => tag::APPEND,
+        "AppendLite" => tag::APPEND_LITE,
         "AppendDelayed" => tag::APPEND_DELAYED,
         "ChangeInvisible" => tag::CHANGE_INVISIBLE,
         "Pop" => tag::POP,
@@ -172,6 +180,7 @@ impl Command {
             Self::UnlockQueues(c) => classic::queue_locks(&mut out, tag::UNLOCK_QUEUES, c),
             Self::AppendDeadLetter(c) => return classic::append_dead_letter(out, c),
             Self::SendBack(c) => classic::send_back(&mut out, c),
+            Self::Lite(c) => return lite::encode(out, c),
             Self::ResetOffsets(c) => offsets::reset_offsets(&mut out, c),
             Self::FollowReset(c) => offsets::follow_reset(&mut out, c),
             Self::PopFifo(c) => ordered_codec::pop_fifo(&mut out, c),
@@ -230,6 +239,7 @@ impl Command {
             tag::UNLOCK_QUEUES => Self::UnlockQueues(input.queue_locks()?),
             tag::APPEND_DEAD_LETTER => Self::AppendDeadLetter(input.append_dead_letter()?),
             tag::SEND_BACK => Self::SendBack(input.send_back()?),
+            tag @ tag::APPEND_LITE..=tag::PUT_ATTRIBUTES => Self::Lite(input.lite(tag)?),
             tag::RESET_OFFSETS => Self::ResetOffsets(input.reset_offsets()?),
             tag::FOLLOW_RESET => Self::FollowReset(input.follow_reset()?),
             tag::POP_FIFO => Self::PopFifo(input.pop_fifo()?),

@@ -14,13 +14,16 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use super::codec::tag;
 
 /// What this release understands. `docs/protocol/commands.md` lists the commands of each level.
-pub const LEVEL: u32 = 4;
+pub const LEVEL: u32 = 5;
 
 /// From this level on, messages share in-flight records, and each consumer group has its own budget.
 pub(crate) const SHARED_RECORDS: u32 = 2;
 
 /// From this level on, classic clients are served.
 pub(crate) const CLASSIC: u32 = 4;
+
+/// From this level on, there are lite topics and attributes.
+const LITE: u32 = 5;
 
 /// Raises the group's level, unless it is there already. Answered by `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +51,7 @@ pub(crate) fn since(tag: u8) -> u32 {
         tag::DEAD_LETTER_EXPIRED | tag::REDRIVE_TO_GROUP => 2,
         tag::PUT_USER => 3,
         tag::LOCK_QUEUES..=tag::SEND_BACK => CLASSIC,
+        tag::APPEND_LITE..=tag::PUT_ATTRIBUTES => LITE,
         _ => 1,
     }
 }

@@ -11,6 +11,7 @@ mod codec;
 mod codec_test;
 mod give_back;
 pub mod level;
+mod lite;
 mod mark;
 mod offsets;
 mod ordered;
@@ -32,11 +33,12 @@ pub use administration::{
 pub use classic::{AppendDeadLetter, QueueLocks, Retry, SendBack};
 pub use codec::DecodeError;
 pub(crate) use codec::{
-    decode_group_config, decode_limited, decode_topic_config, encode_group_config, encode_limited,
-    encode_topic_config, tag_named, verdict_byte, verdict_of,
+    decode_attributes, decode_group_config, decode_limited, decode_topic_config, encode_attributes,
+    encode_group_config, encode_limited, encode_topic_config, tag_named, verdict_byte, verdict_of,
 };
 pub use give_back::{GiveBack, Returned};
 pub use level::RaiseLevel;
+pub use lite::{Attributes, LiteAction, LiteCommand, LiteRejection, LiteStart, SyncLite};
 pub use mark::Mark;
 pub use offsets::{CommitOffset, FollowReset, ResetOffsets, ResetTo};
 pub(crate) use ordered::dead_letter_placement;
@@ -104,6 +106,7 @@ pub enum Command {
     RewindOffset(CommitOffset),
     AppendDeadLetter(AppendDeadLetter),
     SendBack(SendBack),
+    Lite(LiteCommand),
 }
 
 /// Creates a topic, or replaces its settings. Answered by [`Outcome::TopicPut`].

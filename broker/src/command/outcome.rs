@@ -1,9 +1,9 @@
 //! What became of a command, and what the leader should do about it.
 
 use commitlog::position::{LogIndex, LogOffset};
-use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
+use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, lite::LiteTopic};
 
-use super::TimerId;
+use super::{LiteRejection, TimerId};
 
 /// The answer to a command, equal on all replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,6 +116,11 @@ pub enum Outcome {
     TransactionsExpired {
         /// Transactions that were forgotten.
         count: u32,
+    },
+    /// To `SyncLite`.
+    LiteSynced {
+        /// Exclusive subscriptions that these clients no longer have.
+        revoked: Vec<(ClientId, LiteTopic)>,
     },
     /// To `PutGroup` and `FollowReset`.
     Done,
@@ -259,6 +264,8 @@ pub enum Rejection {
     BadPick,
     #[error("the users of this cluster exceed {max_bytes} bytes")]
     TooManyUsers { max_bytes: usize },
+    #[error("{0}")]
+    Lite(LiteRejection),
 }
 
 /// Something that happened to the state, for the leader's rim to react to. Followers ignore it.
@@ -282,4 +289,6 @@ pub enum Effect {
     LiveSettingChanged,
     /// A user was changed, or a snapshot replaced them all. Followers do not ignore it.
     UsersChanged,
+    /// A lite topic that this client subscribes to may have messages for it.
+    LiteChanged { group: ConsumerGroup, client: ClientId, queue: QueueId },
 }

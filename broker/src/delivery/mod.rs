@@ -6,6 +6,7 @@ mod lanes;
 mod long_poll;
 pub(crate) mod plan;
 mod readers;
+pub(crate) mod subscribers;
 mod waiting;
 
 pub use budget::{Budget, Lease};

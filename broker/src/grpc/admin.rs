@@ -15,16 +15,17 @@ use proto::{
         DescribeTopicRequest, DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest,
         DrainResponse, Error as WireError, ExponentialBackoff, GetConfigRequest, GetConfigResponse,
         GroupConfig, GroupProgressRequest, GroupProgressResponse, GroupStatus,
-        ListConnectionsRequest, ListConnectionsResponse, ListGroupsRequest, ListGroupsResponse,
-        ListInFlightRequest, ListInFlightResponse, ListQuotasRequest, ListQuotasResponse,
-        ListTimersRequest, ListTimersResponse, ListTopicsRequest, ListTopicsResponse,
-        ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
-        MakeSnapshotResponse, NodeStatus, Placement, PutGroupRequest, PutGroupResponse,
-        PutTopicRequest, PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, QueueInfo,
-        RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest,
-        RedriveDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
-        ResolveTransactionRequest, ResolveTransactionResponse, TopicConfig, TopicInfo,
-        TrackMessageRequest, TrackMessageResponse, Transaction, TransferLeaderRequest,
+        ListAttributesRequest, ListAttributesResponse, ListConnectionsRequest,
+        ListConnectionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
+        ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse, ListQuotasRequest,
+        ListQuotasResponse, ListTimersRequest, ListTimersResponse, ListTopicsRequest,
+        ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
+        MakeSnapshotResponse, NodeStatus, Placement, PutAttributesRequest, PutAttributesResponse,
+        PutGroupRequest, PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
+        QueryMessagesResponse, QueueInfo, RaftStatusRequest, RaftStatusResponse,
+        RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResetOffsetsRequest,
+        ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse, TopicConfig,
+        TopicInfo, TrackMessageRequest, TrackMessageResponse, Transaction, TransferLeaderRequest,
         TransferLeaderResponse, admin_server::Admin, error::Fate as WireFate,
     },
     v2::{Code, MessageType, Permission},
@@ -32,7 +33,7 @@ use proto::{
 use raft::NodeId;
 use tonic::{Request, Response, Status};
 
-use super::{admin_node, administration, local::miss, membership, status};
+use super::{admin_lite, admin_node, administration, local::miss, membership, status};
 use crate::{
     Error, Fate,
     command::{self, SettingKind, SettingOf},
@@ -585,6 +586,47 @@ impl Admin for LocalAdmin {
             Ok(response) => response,
             Err(error) => ListInFlightResponse { error: Some(told(&error)?), ..Default::default() },
         }))
+    }
+
+    async fn put_attributes(
+        &self,
+        request: Request<PutAttributesRequest>,
+    ) -> Result<Response<PutAttributesResponse>, Status> {
+        self.leading()?;
+        let attributes = request.into_inner().attributes.unwrap_or_default();
+        let outcome = admin_lite::put_attributes(&self.broker, attributes).await;
+        let error = outcome.err().as_ref().map(told).transpose()?;
+        Ok(Response::new(PutAttributesResponse { error }))
+    }
+
+    async fn list_attributes(
+        &self,
+        request: Request<ListAttributesRequest>,
+    ) -> Result<Response<ListAttributesResponse>, Status> {
+        self.leading()?;
+        Ok(Response::new(
+            match admin_lite::list_attributes(&self.broker, request.into_inner()).await {
+                Ok(attributes) => ListAttributesResponse { error: None, attributes },
+                Err(error) => {
+                    ListAttributesResponse { error: Some(told(&error)?), attributes: vec![] }
+                }
+            },
+        ))
+    }
+
+    async fn list_lite_topics(
+        &self,
+        request: Request<ListLiteTopicsRequest>,
+    ) -> Result<Response<ListLiteTopicsResponse>, Status> {
+        self.leading()?;
+        Ok(Response::new(
+            match admin_lite::list_lite_topics(&self.broker, request.into_inner()).await {
+                Ok(response) => response,
+                Err(error) => {
+                    ListLiteTopicsResponse { error: Some(told(&error)?), ..Default::default() }
+                }
+            },
+        ))
     }
 
     async fn transfer_leader(

@@ -25,7 +25,10 @@ impl Edge {
             // Absent means at once; what cannot be a duration is negative.
             let negative = Error::InvisibleTooSmall { asked: Duration::ZERO, min: Duration::ZERO };
             let wait = wait.unwrap_or(Some(Duration::ZERO)).ok_or(negative)?;
-            self.broker.change_invisible(group, topic, receipt_handle, wait, caller.deadline).await
+            let delivery = (group, topic, receipt_handle.as_str());
+            self.broker
+                .change_invisible_or_suspend(delivery, wait, request.suspend(), caller.deadline)
+                .await
         };
         let status = match outcome.await {
             Ok(()) => status::ok(),

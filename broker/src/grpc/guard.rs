@@ -84,7 +84,8 @@ mod tests {
     use super::*;
 
     /// The calls that the release guards.
-    const GUARDED: [&str; 14] = [
+    const GUARDED: [&str; 15] = [
+        "/raftmq.admin.v1.Admin/PutAttributes",
         "/raftmq.admin.v1.Admin/PutTopic",
         "/raftmq.admin.v1.Admin/PutGroup",
         "/raftmq.admin.v1.Admin/RedriveDeadLetters",
@@ -102,7 +103,7 @@ mod tests {
     ];
 
     /// Calls of these services that anybody may make: they only look.
-    const OPEN: [&str; 20] = [
+    const OPEN: [&str; 22] = [
         "ListTopics",
         "DescribeTopic",
         "ListGroups",
@@ -119,6 +120,8 @@ mod tests {
         "BrokerStats",
         "GetConfig",
         "ListInFlight",
+        "ListAttributes",
+        "ListLiteTopics",
         "DescribeTopicStatus",
         "DescribeGroupAccumulation",
         "ListConsumerConnection",

@@ -12,7 +12,8 @@ use proto::{
         ForwardMessageToDeadLetterQueueRequest, ForwardMessageToDeadLetterQueueResponse,
         GetOffsetRequest, GetOffsetResponse, PullMessageRequest, QueryOffsetRequest,
         QueryOffsetResponse, RecallMessageRequest, RecallMessageResponse, ReceiveMessageRequest,
-        SendMessageResponse, UpdateOffsetRequest, UpdateOffsetResponse,
+        SendMessageResponse, SyncLiteSubscriptionRequest, SyncLiteSubscriptionResponse,
+        UpdateOffsetRequest, UpdateOffsetResponse,
     },
 };
 use tracing::error;
@@ -199,6 +200,14 @@ impl Local for Edge {
             Ok(config) => Ok(config.map(|config| route(topic.clone(), config))),
             Err(error) => Err(miss(&error)),
         }
+    }
+
+    async fn sync_lite_subscription(
+        &self,
+        caller: &Caller,
+        request: SyncLiteSubscriptionRequest,
+    ) -> Result<SyncLiteSubscriptionResponse, Miss> {
+        self.sync_lite(caller, request).await
     }
 
     async fn classic(

@@ -2,6 +2,7 @@
 
 mod ack_message;
 mod admin;
+mod admin_lite;
 mod admin_node;
 mod admin_queries;
 mod administration;
@@ -21,6 +22,7 @@ mod replicas;
 mod send_message;
 mod sessions;
 pub mod status;
+mod sync_lite_subscription;
 mod user_records;
 
 pub use admin::LocalAdmin;

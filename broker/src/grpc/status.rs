@@ -7,7 +7,11 @@ use proto::{
     v2::{self, Code},
 };
 
-use crate::{Error, command::Rejection};
+use crate::{
+    Error,
+    command::{LiteRejection, Rejection},
+    error::LiteError,
+};
 
 /// What the client is told. `Err` for what is not the client's business: the gateway asks another
 /// node, or says that nobody knows.
@@ -80,7 +84,12 @@ fn code(error: &Error) -> Code {
         Error::IllegalOffset(_) => Code::IllegalOffset,
         Error::NoOffset => Code::OffsetNotFound,
         Error::Rejected(rejection) => rejection_code(*rejection),
-        Error::BadSetting { .. } | Error::LiveSetting { .. } => Code::BadRequest,
+        Error::Lite(LiteError::LiteGroup(_)) => Code::IllegalConsumerGroup,
+        Error::Lite(LiteError::LiteTopic(_)) => Code::IllegalTopic,
+        Error::Lite(LiteError::MixedLiteTopics) => Code::IllegalLiteTopic,
+        Error::Lite(LiteError::Attribute(_))
+        | Error::BadSetting { .. }
+        | Error::LiveSetting { .. } => Code::BadRequest,
         Error::Overloaded(_) | Error::QuotaExceeded(_) => Code::TooManyRequests,
         Error::NotLeader { .. }
         | Error::Stopped
@@ -161,6 +170,16 @@ fn rejection_code(rejection: Rejection) -> Code {
         Rejection::TooManyTransactions { .. } => Code::TooManyRequests,
         // Some will fire; until then there is no room.
         Rejection::TooManyTimers { .. } => Code::TooManyRequests,
+        Rejection::Lite(LiteRejection::NotLite) => Code::IllegalTopic,
+        Rejection::Lite(LiteRejection::NotBound) => Code::IllegalConsumerGroup,
+        Rejection::Lite(LiteRejection::TopicQuota { .. } | LiteRejection::TooManyTopics { .. }) => {
+            Code::LiteTopicQuotaExceeded
+        }
+        Rejection::Lite(
+            LiteRejection::ClientQuota { .. }
+            | LiteRejection::GroupLimit { .. }
+            | LiteRejection::TooManySubscriptions { .. },
+        ) => Code::LiteSubscriptionQuotaExceeded,
         // The leader made the command: its fault, not the client's.
         Rejection::BadPick => Code::InternalServerError,
     }

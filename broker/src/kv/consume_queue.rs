@@ -96,6 +96,20 @@ pub fn scan(
     })
 }
 
+/// Deletes each run of a queue that the store holds.
+pub(crate) fn delete_all(
+    kv: &dyn Kv,
+    batch: &mut Batch,
+    topic: TopicId,
+    queue: QueueId,
+) -> Result<(), Error> {
+    let [from, below] = [0, u64::MAX].map(|offset| key(topic, queue, QueueOffset(offset)));
+    kv.scan(Family::Queue, &from, &below, &mut |key, _| {
+        batch.delete(Family::Queue, key);
+        Ok(ControlFlow::Continue(()))
+    })
+}
+
 /// Writes the run that holds the first of `offsets` anew, with the positions that entries in it
 /// have now, and says how many of `offsets` lie in it. They ascend.
 ///

@@ -9,7 +9,10 @@ use proto::{QueueId, QueueOffset};
 use super::{Batch, ConsumerGroupId, Family, TopicId, consume_queue, dead_letter, prefix, retry};
 
 /// Keys `prefix | topic id 4 ..`.
-const BY_TOPIC: [u8; 8] = [
+const BY_TOPIC: [u8; 11] = [
+    prefix::LITE_TOPIC,
+    prefix::LITE_NEXT_QUEUE,
+    prefix::TOPIC_ATTRIBUTES,
     prefix::RETRY,
     prefix::EXCLUSIVE,
     prefix::TOPIC,
@@ -20,7 +23,9 @@ const BY_TOPIC: [u8; 8] = [
     prefix::RETAINED,
 ];
 /// Keys `prefix | consumer group id 4 ..`, those by subscription among them.
-const BY_GROUP: [u8; 5] = [
+const BY_GROUP: [u8; 7] = [
+    prefix::LITE_SUBSCRIPTION,
+    prefix::GROUP_ATTRIBUTES,
     prefix::CONSUMER_GROUP,
     prefix::PROGRESS,
     prefix::IN_FLIGHT,
@@ -51,6 +56,11 @@ pub fn subscription(batch: &mut Batch, group: ConsumerGroupId, topic: TopicId) {
         let parts: [&[u8]; 3] = [&[prefix], &group.0.to_be_bytes(), &topic.0.to_be_bytes()];
         remove(batch, Family::State, &parts);
     }
+}
+
+/// The lite subscriptions of a consumer group.
+pub(crate) fn lite_subscriptions(batch: &mut Batch, group: ConsumerGroupId) {
+    remove(batch, Family::State, &[&[prefix::LITE_SUBSCRIPTION], &group.0.to_be_bytes()]);
 }
 
 /// Consume-queue entries below an offset, as far as whole runs of them are.

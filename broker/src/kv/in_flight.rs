@@ -61,7 +61,17 @@ mod flag {
     pub(super) const ALL: u8 = AUTO_RENEW | BLOCK | ATTEMPT_ID | MASK;
 }
 
+/// The attempt id of a suspended delivery. No receive call may be given it again as it is, so it
+/// needs none of its own.
+pub(crate) const SUSPENDED: u64 = u64::MAX;
+
 impl Delivery {
+    /// The attempts that count against the consumer group's limit.
+    pub(crate) fn counted_attempts(&self) -> u32 {
+        let suspended = self.order.is_some_and(|order| order.attempt_id == Some(SUSPENDED));
+        self.attempt.saturating_sub(suspended.into())
+    }
+
     /// Made before `trusted_since`, renewed automatically, and never renewed yet: whether it ever
     /// reached its client is not known.
     pub fn is_doubtful(&self, trusted_since: Timestamp) -> bool {

@@ -31,6 +31,7 @@ pub mod in_flight;
 pub mod key_log;
 pub(crate) mod key_summary;
 pub mod level;
+pub(crate) mod lite;
 pub mod live_setting;
 pub mod membership;
 mod memory;
@@ -222,6 +223,11 @@ mod prefix {
     pub(super) const SETTING: u8 = 0x44;
     pub(super) const LIVE_SETTING: u8 = 0x45;
     pub(super) const USER: u8 = 0x46;
+    pub(super) const LITE_TOPIC: u8 = 0x48;
+    pub(super) const LITE_NEXT_QUEUE: u8 = 0x49;
+    pub(super) const LITE_SUBSCRIPTION: u8 = 0x4a;
+    pub(super) const TOPIC_ATTRIBUTES: u8 = 0x4b;
+    pub(super) const GROUP_ATTRIBUTES: u8 = 0x4c;
     pub(super) const LEVEL: u8 = 0x5f;
 }
 
@@ -261,6 +267,11 @@ pub fn kind(family: Family, key: &[u8]) -> &'static str {
         prefix::SETTING => "setting",
         prefix::LIVE_SETTING => "live-setting",
         prefix::USER => "user",
+        prefix::LITE_TOPIC => "lite-topic",
+        prefix::LITE_NEXT_QUEUE => "lite-next-queue",
+        prefix::LITE_SUBSCRIPTION => "lite-subscription",
+        prefix::TOPIC_ATTRIBUTES => "topic-attributes",
+        prefix::GROUP_ATTRIBUTES => "group-attributes",
         _ => "unknown",
     }
 }

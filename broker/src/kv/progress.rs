@@ -21,6 +21,10 @@ pub fn put(batch: &mut Batch, place: Place, next: QueueOffset) {
     batch.put(Family::State, &key(place), &next.0.to_be_bytes());
 }
 
+pub(crate) fn delete(batch: &mut Batch, place: Place) {
+    batch.delete(Family::State, &key(place));
+}
+
 /// Shows the progress of every consumer group, by group, topic and queue.
 ///
 /// # Errors

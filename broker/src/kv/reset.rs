@@ -29,6 +29,10 @@ pub fn put(batch: &mut Batch, place: Place, reset: &Reset) {
     batch.put(Family::State, &key(place), &value(reset));
 }
 
+pub(crate) fn delete(batch: &mut Batch, place: Place) {
+    batch.delete(Family::State, &key(place));
+}
+
 /// Shows the resets of every consumer group, by group, topic and queue.
 ///
 /// # Errors

@@ -12,7 +12,7 @@ use proto::{ConsumerGroup, Timestamp, Topic, v2::MessageType};
 use super::{
     Rpc, Tally, count,
     label::Name,
-    standing::{Standing, Storage},
+    standing::{Standing, Storage, TypeStats},
 };
 use crate::command::Verdict;
 
@@ -122,10 +122,9 @@ fn message_type(kind: MessageType) -> &'static str {
         MessageType::Fifo => "fifo",
         MessageType::Delay => "delay",
         MessageType::Transaction => "transaction",
-        MessageType::Normal
-        | MessageType::Unspecified
-        | MessageType::Lite
-        | MessageType::Priority => "normal",
+        MessageType::Lite => "lite",
+        MessageType::Priority => "priority",
+        MessageType::Normal | MessageType::Unspecified => "normal",
     }
 }
 
@@ -255,12 +254,13 @@ impl Events {
         page: &mut String,
         storage: Storage,
         standing: Option<&Standing>,
+        by_type: &TypeStats,
     ) -> fmt::Result {
         let registry = self.registry.lock().expect("no holder panics");
         text::encode_registry(page, &registry)?;
         text::encode_registry(page, &storage.registry(&self.base))?;
         match standing {
-            Some(standing) => text::encode_registry(page, &standing.registry(&self.base)),
+            Some(standing) => text::encode_registry(page, &standing.registry(&self.base, by_type)),
             None => Ok(()),
         }
     }

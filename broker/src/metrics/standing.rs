@@ -61,6 +61,22 @@ pub struct Standing {
     pub consumers: BTreeMap<(ConsumerGroup, &'static str, Program), u64>,
 }
 
+/// The metrics of PRIORITY and LITE topics.
+#[derive(Debug, Default)]
+pub(crate) struct TypeStats {
+    /// Messages that are not consumed, by priority.
+    pub(crate) priority_lags: BTreeMap<(ConsumerGroup, Topic, u32), u64>,
+    /// By parent topic.
+    pub(crate) lite_topics: BTreeMap<Topic, u64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct OfPriority {
+    consumer_group: Name<ConsumerGroup>,
+    topic: Name<Topic>,
+    priority: u32,
+}
+
 /// What this node holds on its disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Storage {
@@ -130,9 +146,17 @@ fn by_topic(counts: &BTreeMap<Topic, u64>) -> impl Iterator<Item = (OfTopic, u64
 }
 
 impl Standing {
-    pub(super) fn registry(&self, base: &Base) -> Registry {
+    pub(super) fn registry(&self, base: &Base, by_type: &TypeStats) -> Registry {
         let mut registry = base.registry();
         self.consuming(&mut registry);
+        let lags = by_type.priority_lags.iter().map(|((group, topic, priority), lag)| {
+            let (consumer_group, topic) = (Name(group.clone()), Name(topic.clone()));
+            (OfPriority { consumer_group, topic, priority: *priority }, *lag)
+        });
+        let help = "Messages of a priority that are not consumed";
+        gauge(&mut registry, "consumer_priority_lag_messages", help, lags);
+        let help = "Lite topics of a parent topic";
+        gauge(&mut registry, "lite_topic_number", help, by_topic(&by_type.lite_topics));
         self.connected(&mut registry);
         plain(&mut registry, "topic_number", "Topics", self.topics);
         plain(&mut registry, "consumer_group_number", "Consumer groups", self.consumer_groups);
@@ -228,7 +252,7 @@ mod tests {
     fn page(standing: &Standing) -> String {
         let base = Base { cluster: "c".into(), node_id: "broker-a".into() };
         let mut page = String::new();
-        text::encode_registry(&mut page, &standing.registry(&base)).unwrap();
+        text::encode_registry(&mut page, &standing.registry(&base, &TypeStats::default())).unwrap();
         page
     }
 

@@ -46,6 +46,7 @@ impl Broker {
     pub fn release(self: &Arc<Self>, client: ClientId, group: ConsumerGroup) {
         let broker = Arc::clone(self);
         tokio::spawn(async move {
+            broker.clear_lite(group.clone(), client.clone()).await;
             let after_ms = millis(RELEASED_AFTER);
             let command = Command::Release(Release { client, group, after_ms });
             for _ in 0..RELEASE_ATTEMPTS {

@@ -13,6 +13,7 @@ mod delayed;
 mod disk;
 mod done;
 mod groups;
+mod lite;
 mod live;
 mod members;
 mod offsets;

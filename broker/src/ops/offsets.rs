@@ -89,6 +89,9 @@ impl Broker {
         }
         let queues: Vec<QueueId> = match queue {
             Some(queue) => vec![queue],
+            None if self.view.read(|state| state.bound_topic(&group) == Some(&topic)) => {
+                self.view.read(|state| state.lite_queues(&topic).collect())
+            }
             None => self.view.queue_ends(&topic).into_iter().map(|(id, ..)| id).collect(),
         };
         let (found, max) = (queues.len(), ResetOffsets::MAX_QUEUES);

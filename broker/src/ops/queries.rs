@@ -272,7 +272,7 @@ impl Broker {
     ) -> Result<Vec<(Topic, Backlog)>, Error> {
         self.leading()?;
         self.catch_up(deadline).await?;
-        self.view.backlog(group, topic)
+        self.view.backlog(group, topic).map(Self::sum_lite)
     }
 }
 

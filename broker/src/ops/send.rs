@@ -14,9 +14,9 @@ use proto::{
 use super::{Broker, quota::Load, sown, unexpected};
 use crate::{
     Error,
-    command::{Append, Command, Limited, NewMessage, Outcome, Rejection, TopicConfig},
+    command::{Append, Command, Limited, LiteCommand, NewMessage, Outcome, Rejection, TopicConfig},
     directory::route,
-    error::Bound,
+    error::{Bound, LiteError},
 };
 
 /// Where a message went.
@@ -79,10 +79,11 @@ impl Broker {
         let config = self.topic(&topic, deadline).await?;
         check_topic(&topic, &config, &messages)?;
 
-        let queue = match message_group(&messages)? {
-            Some(group) => self.ordered_queue(&topic, &config, group)?,
+        let queue = match order_key(&messages)? {
+            Some(key) => self.ordered_queue(&topic, &config, key)?,
             None if config.queues == 0 => return Err(Error::ClosedHere),
-            None => self.queue_for(language, &topic, &messages, config.queues),
+            None => priority_queue(&config, &messages)?
+                .unwrap_or_else(|| self.queue_for(language, &topic, &messages, config.queues)),
         };
         self.spend(client, &topic, &messages)?;
         let new: Vec<NewMessage> = messages
@@ -117,7 +118,14 @@ impl Broker {
             true => Box::pin(sown::append_first(self, (&topic, queue), &mut new, deadline)).await?,
             false => Vec::new(),
         };
-        let command = Command::Append(Append { topic: topic.clone(), queue, messages: new });
+        let append = Append { topic: topic.clone(), queue, messages: new };
+        let command = match lite_topic_of(&messages[0]) {
+            Some(name) => {
+                let lite_topic = name.parse().map_err(InvalidMessage::LiteTopic)?;
+                Command::Lite(LiteCommand::Append { lite_topic, append })
+            }
+            None => Command::Append(append),
+        };
         let parts = command.encode();
         drop(command);
         match self.submit(parts, deadline).await? {
@@ -194,13 +202,39 @@ impl Broker {
     }
 }
 
-/// The message group of all messages of a request, which go to one queue together.
-fn message_group(messages: &[v2::Message]) -> Result<Option<&str>, Error> {
-    let first = messages.first().and_then(group_of);
-    match messages.iter().all(|message| group_of(message) == first) {
-        true => Ok(first),
-        false => Err(Error::MixedMessageGroups),
+/// The message group or lite topic of all messages of a request, which go to one queue together.
+fn order_key(messages: &[v2::Message]) -> Result<Option<&str>, Error> {
+    let (group, lite_topic) = (group_of(&messages[0]), lite_topic_of(&messages[0]));
+    if messages[1..].iter().any(|message| group_of(message) != group) {
+        return Err(Error::MixedMessageGroups);
     }
+    if messages[1..].iter().any(|message| lite_topic_of(message) != lite_topic) {
+        return Err(LiteError::MixedLiteTopics.into());
+    }
+    Ok(group.or(lite_topic))
+}
+
+/// The queue of the messages' priority in a PRIORITY topic. Priorities beyond the last queue share it.
+pub(super) fn priority_queue(
+    config: &TopicConfig,
+    messages: &[v2::Message],
+) -> Result<Option<QueueId>, Error> {
+    if !config.accepts.contains(&MessageType::Priority) {
+        return Ok(None);
+    }
+    let of = |message: &v2::Message| message.system_properties.as_ref()?.priority;
+    let bad = |why| Error::BadSetting { field: "priority", why };
+    let first = of(&messages[0]);
+    if messages.iter().any(|message| of(message) != first) {
+        return Err(bad("must be the same for all messages of a request"));
+    }
+    let priority = first.map(u32::try_from).transpose().map_err(|_| bad("must not be negative"))?;
+    Ok(priority.map(|priority| QueueId(priority.min(config.queues.saturating_sub(1)))))
+}
+
+fn lite_topic_of(message: &v2::Message) -> Option<&str> {
+    let name = message.system_properties.as_ref()?.lite_topic.as_deref();
+    name.filter(|_| message::message_type(message) == MessageType::Lite)
 }
 
 fn group_of(message: &v2::Message) -> Option<&str> {
@@ -213,16 +247,6 @@ fn check_topic(topic: &Topic, config: &TopicConfig, messages: &[v2::Message]) ->
     }
     for message in messages {
         message::check_type(message, &config.accepts)?;
-        let kind = message::message_type(message);
-        match kind {
-            MessageType::Normal
-            | MessageType::Fifo
-            | MessageType::Delay
-            | MessageType::Transaction => {}
-            MessageType::Lite | MessageType::Priority | MessageType::Unspecified => {
-                return Err(Error::unsupported_type(kind));
-            }
-        }
         // One byte counts the keys of a message in the log, and its id is one of them.
         let keys = message.system_properties.as_ref().map_or(0, |system| system.keys.len());
         let max = NewMessage::MAX_KEYS - 1;

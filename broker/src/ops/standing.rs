@@ -2,13 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, clock::millis, v2::ClientType};
+use proto::{
+    ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic,
+    clock::millis,
+    v2::{ClientType, MessageType},
+};
 
 use super::Broker;
 use crate::{
     Error,
     command::dead_letter_topic,
-    metrics::{Lag, Program, Standing},
+    metrics::{Lag, Program, Standing, TypeStats},
 };
 
 /// Pairs of consumer group and topic on one page; Prometheus would choke on many more.
@@ -56,6 +60,27 @@ impl Broker {
         }
         self.add_clients(&mut standing);
         Ok(Some(standing))
+    }
+
+    /// The lag by priority of the consumer groups in `standing`, and the number of lite topics.
+    pub(crate) fn type_stats(&self, standing: &Standing) -> TypeStats {
+        let mut stats = TypeStats::default();
+        for (group, topic) in standing.lags.keys() {
+            let accepts = self.view.topic(topic).map(|config| config.accepts).unwrap_or_default();
+            if accepts.contains(&MessageType::Priority) && stats.priority_lags.len() < PLACES {
+                let queues = self.view.progress(group, Some(topic)).into_iter().take(PLACES);
+                let lags = queues.map(|(topic, at)| ((group.clone(), topic, at.queue.0), at.lag()));
+                stats.priority_lags.extend(lags);
+            }
+        }
+        self.view.read(|state| {
+            let parents =
+                state.topics().filter(|it| it.config().accepts.contains(&MessageType::Lite));
+            let counts =
+                parents.map(|it| (it.name().clone(), state.lite_topic_count(it.name()) as u64));
+            stats.lite_topics.extend(counts.take(PLACES));
+        });
+        stats
     }
 
     fn add_lags(

@@ -11,7 +11,7 @@ use std::{
 };
 
 use prost::Message as _;
-use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
+use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, lite::is_lite, v2};
 use raft::{LogClock, LogIndex, LogOffset, Reader};
 use tokio::sync::{broadcast, watch};
 
@@ -22,6 +22,7 @@ use crate::{
     delivery::{
         Place, Readers, Waiting,
         plan::{Looking, Skipped},
+        subscribers::Subscribers,
     },
     error::store,
     kv,
@@ -43,6 +44,7 @@ const GROUP_CHANGES_KEPT: usize = 256;
 pub struct Signals {
     waiting: Arc<Waiting>,
     readers: Arc<Readers>,
+    subscribers: Subscribers,
     topics: watch::Sender<u64>,
     groups: broadcast::Sender<ConsumerGroup>,
     live_settings: watch::Sender<u64>,
@@ -63,6 +65,7 @@ impl Signals {
         Arc::new(Signals {
             waiting,
             readers,
+            subscribers: Subscribers::default(),
             topics,
             groups,
             live_settings,
@@ -78,6 +81,12 @@ impl Signals {
         let mut users_changed = false;
         for effect in effects {
             match effect {
+                Effect::LiteChanged { group, client, queue } => {
+                    self.subscribers.changed(group, client, *queue);
+                }
+                // Only their subscribers are woken, by the effect above.
+                Effect::Appended { queue, .. } | Effect::Visible { queue, .. }
+                    if is_lite(*queue) => {}
                 Effect::Appended { topic, queue } => {
                     self.waiting.appended(topic);
                     self.readers.call(topic, *queue);
@@ -408,6 +417,11 @@ impl View {
         Some(self.state.read().digest_at(index)?.to_string())
     }
 
+    /// The lite consumers that poll this leader.
+    pub(crate) fn subscribers(&self) -> &Subscribers {
+        &self.signals.subscribers
+    }
+
     /// Who waits at the ends of queues.
     pub(super) fn readers(&self) -> Arc<Readers> {
         Arc::clone(&self.signals.readers)
@@ -519,7 +533,8 @@ impl View {
         all.map(|(group, consumption)| (group.clone(), consumption)).collect()
     }
 
-    /// What a group has before it, in one topic or in every one that it consumed.
+    /// What a group has before it, in one topic or in every one that it consumed. Of the parent
+    /// topic that it is bound to: queue 0, then the subscribed lite topics with lag.
     pub fn backlog(
         &self,
         group: &ConsumerGroup,
@@ -527,7 +542,7 @@ impl View {
     ) -> Result<Vec<(Topic, Backlog)>, Error> {
         let now = self.now();
         let state = self.state.read();
-        let places: Vec<(Topic, QueueId)> = match topic {
+        let mut places: Vec<(Topic, QueueId)> = match topic {
             None => {
                 state.all_progress(group).map(|(topic, at)| (topic.clone(), at.queue)).collect()
             }
@@ -536,11 +551,21 @@ impl View {
                 (0..queues).map(|id| (topic.clone(), QueueId(id))).collect()
             }
         };
+        let parent =
+            state.bound_topic(group).filter(|bound| topic.is_none_or(|it| it == *bound)).cloned();
+        if let Some(parent) = &parent {
+            places.retain(|(topic, _)| topic != parent);
+            places.push((parent.clone(), QueueId(0)));
+        }
         let mut found = Vec::with_capacity(places.len());
         for (topic, queue) in places {
             let backlog =
                 state.backlog(group, &topic, queue, now).map_err(|error| store(&error))?;
             found.extend(backlog.map(|backlog| (topic, backlog)));
+        }
+        drop(state);
+        if let Some(parent) = parent {
+            self.add_lite_backlogs((group, &parent), &mut found)?;
         }
         Ok(found)
     }

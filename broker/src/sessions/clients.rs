@@ -179,6 +179,11 @@ impl Clients {
         }
     }
 
+    /// The type that a client has announced.
+    pub(crate) fn kind(&self, id: &ClientId) -> Option<v2::ClientType> {
+        self.known.get(id).map(|client| client.kind)
+    }
+
     /// Whether anybody heard of the client within [`SILENCE`].
     pub fn heard_of(&self, id: &ClientId, now: Instant) -> bool {
         let seen = self.known.get(id).map(|client| client.last_seen);

@@ -17,10 +17,20 @@ use crate::kv::key_log::Keyed;
 impl State {
     /// `end` is where the command ends in the log: its messages are its last bytes.
     pub(super) fn append(&mut self, at: At, c: &Append, end: LogOffset) -> Outcome {
-        let (topic, head) = match self.writable(&c.topic, c.queue) {
-            Ok(found) => found,
-            Err(rejection) => return Outcome::Rejected(rejection),
-        };
+        match self.writable(&c.topic, c.queue) {
+            Ok(found) => self.append_to(at, found, c, end),
+            Err(rejection) => Outcome::Rejected(rejection),
+        }
+    }
+
+    /// Appends to a queue that takes messages, and ends at `head`.
+    pub(super) fn append_to(
+        &mut self,
+        at: At,
+        (topic, head): (TopicId, QueueOffset),
+        c: &Append,
+        end: LogOffset,
+    ) -> Outcome {
         let bytes: u64 = c.messages.iter().map(|m| m.bytes.len() as u64).sum();
         let mut position = LogOffset(end.0 - bytes);
         let mut messages = Vec::with_capacity(c.messages.len());
@@ -91,7 +101,12 @@ impl State {
 
     /// Adds an entry at the end of a queue.
     pub(super) fn enqueue(&mut self, topic: TopicId, queue: QueueId, entry: Entry) -> QueueOffset {
-        let head = self.topics.get_mut(topic).head_mut(queue).expect("the queue was checked");
+        let known = self.topics.get_mut(topic);
+        if let Some(lite) = known.lite_mut(queue) {
+            lite.first = if lite.messages() == 0 { entry.visible } else { lite.first };
+            lite.last = entry.visible;
+        }
+        let head = known.head_mut(queue).expect("the queue was checked");
         let offset = head.max;
         head.max = offset.next();
         let fold = Fold(head.digest).word(entry.position.0).word(entry.len.into());

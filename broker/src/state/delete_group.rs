@@ -17,6 +17,7 @@ impl State {
         for kind in [SettingKind::Group, SettingKind::Switch] {
             self.forget_setting(kind, c.group.to_string());
         }
+        self.lite.remove_group(id);
         self.groups.remove(id);
         kv::forget::group(&mut self.change.batch, id);
         self.change.effects.push(Effect::GroupChanged { group: c.group });

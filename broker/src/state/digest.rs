@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::State;
-use crate::command::{encode_group_config, encode_limited, encode_topic_config};
+use crate::command::{encode_attributes, encode_group_config, encode_limited, encode_topic_config};
 
 /// Folds words into one. Not for strangers' data: it finds accidents, not forgeries. Persisted as
 /// part of the queue heads and the frontier, so it must remain as it is.
@@ -55,6 +55,12 @@ impl State {
         }
         fold = self.transactions.fold(fold);
         fold = self.locks.fold(fold);
+        for (version, attributes) in self.attributes() {
+            let mut bytes = bytes::BytesMut::new();
+            encode_attributes(&mut bytes, version, &attributes);
+            fold = fold.bytes(&bytes);
+        }
+        fold = self.lite.fold_subscriptions(fold);
         fold = self.fold_quotas(fold);
         for (of, version) in self.settings.iter() {
             fold = fold.word(of.kind as u64).bytes(of.name.as_bytes()).word(version);
@@ -79,6 +85,11 @@ impl State {
             fold = fold.word(standing.retention.ms).word(standing.retention.bytes);
             for head in topic.heads() {
                 fold = fold.word(head.min.0).word(head.max.0).word(head.digest);
+            }
+            for (queue, lite) in topic.lite().iter() {
+                fold = fold.word(queue.0.into()).bytes(lite.name.as_str().as_bytes());
+                fold = fold.word(lite.head.min.0).word(lite.head.max.0).word(lite.head.digest);
+                fold = fold.word(lite.first.0).word(lite.last.0);
             }
         }
         fold

@@ -1,6 +1,6 @@
 //! Messages are kept no longer.
 
-use proto::{QueueId, QueueOffset};
+use proto::{QueueId, QueueOffset, lite::is_lite};
 
 use super::{At, State};
 use crate::command::{Effect, Expire, Outcome, Rejection, Retry, is_dead_letter_topic};
@@ -39,9 +39,12 @@ impl State {
                 kv::progress::put(&mut self.change.batch, place, to);
             }
         }
-        let head = self.topics.get_mut(topic).head_mut(c.queue).expect("it was found");
-        head.min = to;
-        kv::queue_head::put(&mut self.change.batch, topic, c.queue, head);
+        self.topics.get_mut(topic).head_mut(c.queue).expect("it was found").min = to;
+        if is_lite(c.queue) && to < head.max {
+            let first = self.entries_at(topic, c.queue, &[to])?[0].visible;
+            self.topics.get_mut(topic).lite_mut(c.queue).expect("it was found").first = first;
+        }
+        self.put_head(topic, c.queue);
         kv::forget::entries(&mut self.change.batch, topic, c.queue, to);
         self.forget_origins(topic, c.queue, to);
         self.expire_exclusive(topic, c.queue, to);

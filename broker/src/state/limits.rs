@@ -7,6 +7,12 @@ use std::time::Duration;
 pub const TOPICS: u32 = 100_000;
 /// Queues of all topics.
 pub const QUEUES: u32 = 1_000_000;
+/// Lite topics of all parent topics, at about 250 bytes of memory each.
+pub const LITE_TOPICS: usize = 2_000_000;
+/// Pairs of a client and a lite topic that it subscribes to, at about 200 bytes of memory each.
+pub const LITE_SUBSCRIPTIONS: usize = 2_000_000;
+/// The same of one consumer group.
+pub const LITE_SUBSCRIPTIONS_PER_GROUP: usize = 1_000_000;
 /// Consumer groups.
 pub const CONSUMER_GROUPS: u32 = 100_000;
 /// Quotas of topics, consumer groups and clients.

@@ -29,6 +29,8 @@ mod expire;
 mod expire_transactions;
 mod fire;
 pub mod limits;
+pub(crate) mod lite;
+mod lite_queues;
 mod live_settings;
 mod machine;
 mod mark;
@@ -65,7 +67,7 @@ use commitlog::position::{LogId, LogIndex, LogOffset};
 use proto::{QueueId, QueueOffset, Timestamp};
 use raft::{Entry, Payload};
 
-use crate::command::{Command, DecodeError, Effect, Outcome, Retry, level};
+use crate::command::{Command, DecodeError, Effect, LiteCommand, Outcome, Retry, level};
 use crate::kv::{self, Batch, Durable, Frontier, Kv, TopicId};
 
 pub use delivery::{Backlog, Consumption, InFlightAt};
@@ -127,6 +129,7 @@ pub struct State {
     /// Dead letters that were redriven to one consumer group.
     exclusive: kv::exclusive::Ranges,
     locks: queue_locks::Locks,
+    lite: lite::Registry,
     transactions: Transactions,
     quotas: Quotas,
     settings: SettingVersions,
@@ -233,6 +236,7 @@ impl State {
             subscriptions: Subscriptions::load(&*kv, level)?,
             exclusive: kv::exclusive::load(&*kv)?,
             locks: queue_locks::Locks::load(&*kv)?,
+            lite: lite::Registry::load(&*kv)?,
             dedupe: Dedupe::load(&*kv, &frontier)?,
             keys: MessageKeys::load(&*kv, &frontier)?,
             redriven: kv::redrive::load(&*kv)?,
@@ -298,7 +302,9 @@ impl State {
             }
         }
         self.write(None)?;
-        Ok(Applied { outcomes, effects: std::mem::take(&mut self.change.effects) })
+        let mut effects = std::mem::take(&mut self.change.effects);
+        self.notify_subscribers(&mut effects);
+        Ok(Applied { outcomes, effects })
     }
 
     /// Nothing more should be applied before the store has found space for a flush.
@@ -410,6 +416,7 @@ impl State {
             Command::UnlockQueues(c) => self.unlock_queues(c),
             Command::AppendDeadLetter(c) => self.append_dead_letter(at, &c, end),
             Command::SendBack(c) => self.send_back(at, c)?,
+            Command::Lite(c) => self.apply_lite(at, c, end)?,
             Command::ResetOffsets(c) => self.reset_offsets(at, &c),
             Command::FollowReset(c) => self.follow_reset(&c),
             Command::PopFifo(c) => self.pop_fifo(at, &c)?,
@@ -483,12 +490,21 @@ impl State {
     fn write_grown_queues(&mut self) {
         for ((topic, queue), before) in std::mem::take(&mut self.change.grown) {
             // It may have been closed since, which is no reason to lose its head.
-            let head = &self.topics.get(topic).heads()[queue.0 as usize];
+            let head = self.topics.get(topic).any_head(queue);
             let tail = self.tails.of(topic, queue).expect("it grew");
             let fresh = usize::try_from(head.max.0 - before.0).expect("they are in memory");
             let entries = tail.iter().skip(tail.len() - fresh);
             kv::consume_queue::put(&mut self.change.batch, topic, queue, before, entries);
-            kv::queue_head::put(&mut self.change.batch, topic, queue, head);
+            self.put_head(topic, queue);
+        }
+    }
+
+    /// Writes where a queue begins and ends.
+    fn put_head(&mut self, topic: TopicId, queue: QueueId) {
+        let (batch, known) = (&mut self.change.batch, self.topics.get(topic));
+        match known.lite().get(queue) {
+            Some(lite) => kv::lite::put_queue(batch, topic, queue, lite),
+            None => kv::queue_head::put(batch, topic, queue, known.any_head(queue)),
         }
     }
 
@@ -520,7 +536,10 @@ fn delivery_id(index: LogIndex, number: usize) -> u64 {
 /// How many messages a command touches, about.
 fn work(command: &Command) -> usize {
     match command {
-        Command::Append(c) => c.messages.len(),
+        Command::Append(c) | Command::Lite(LiteCommand::Append { append: c, .. }) => {
+            c.messages.len()
+        }
+        Command::Lite(LiteCommand::Expire { queues, .. }) => queues.len(),
         Command::Pop(c) => c.picks.iter().map(|p| 1 + p.fresh.len() + p.again.len()).sum(),
         Command::PopFifo(c) => c.picks.iter().map(|p| 1 + p.fresh.len() + p.again.len()).sum(),
         Command::AppendDelayed(c) => c.messages.len(),
@@ -556,6 +575,7 @@ fn work(command: &Command) -> usize {
         | Command::RewindOffset(_)
         | Command::AppendDeadLetter(_)
         | Command::SendBack(_)
+        | Command::Lite(_)
         | Command::FollowReset(_)
         | Command::DeadLetter(_)
         | Command::Redrive(_)

@@ -68,7 +68,8 @@ impl Retained {
     /// Counts everything: for a store that was never counted, or by other segments.
     fn count(&mut self, kv: &dyn Kv, topics: &Topics) -> Result<(), kv::Error> {
         for id in topics.ids() {
-            for (queue, head) in (0..).map(QueueId).zip(topics.get(id).heads()) {
+            let lite = topics.get(id).lite().iter().map(|(queue, lite)| (queue, &lite.head));
+            for (queue, head) in (0..).map(QueueId).zip(topics.get(id).heads()).chain(lite) {
                 consume_queue::scan(kv, id, queue, head.min, |run| {
                     for (offset, entry) in run.entries_from(head.min) {
                         if offset < head.max {

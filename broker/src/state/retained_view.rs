@@ -140,11 +140,16 @@ impl State {
     ) -> Result<Vec<(QueueId, QueueOffset)>, kv::Error> {
         /// Entries read from a queue at a time.
         const PAGE: usize = 64;
+        const LITE_TOPICS: usize = 1024;
         let Some((id, known)) = self.topics.find(topic) else { return Ok(vec![]) };
         let read = |queue, from| self.entries(id, queue, from, PAGE).map(VecDeque::from);
         let mut pages = BTreeMap::new();
         let mut oldest = BTreeSet::new();
-        for queue in (0..known.readable()).map(QueueId) {
+        // Of the lite topics only the oldest are read, up to the age of the first that is not.
+        let mut lite: Vec<_> = known.lite().iter().map(|(queue, it)| (it.first, queue)).collect();
+        let until = (lite.len() > LITE_TOPICS).then(|| lite.select_nth_unstable(LITE_TOPICS).1.0);
+        let lite = lite.into_iter().take(LITE_TOPICS).map(|(_, queue)| queue);
+        for queue in (0..known.readable()).map(QueueId).chain(lite) {
             let page = read(queue, QueueOffset(0))?;
             if let Some(first) = page.front() {
                 oldest.insert((first.visible, queue));
@@ -153,7 +158,8 @@ impl State {
         }
         let (mut gone, mut to) = (0, BTreeMap::new());
         for _ in 0..most {
-            let Some((_, queue)) = oldest.pop_first().filter(|_| gone < excess) else { break };
+            let is_due = |visible| gone < excess && until.is_none_or(|until| visible <= until);
+            let Some((_, queue)) = oldest.pop_first().filter(|it| is_due(it.0)) else { break };
             let page = pages.get_mut(&queue).expect("it has an oldest message");
             let entry = page.pop_front().expect("it has an oldest message");
             gone += u64::from(entry.len);
@@ -257,7 +263,10 @@ impl State {
     ) -> Result<Walk, kv::Error> {
         let after = |id: TopicId| self.next_topic(base, TopicId(id.0.saturating_add(1)));
         let Some(topic) = self.topics.find_id(id) else { return Ok(after(id)) };
-        let Some(head) = topic.head(queue) else { return Ok(after(id)) };
+        let Some(head) = topic.head(queue) else {
+            let next = topic.queues_from(queue).next();
+            return Ok(next.map_or_else(|| after(id), |next| Walk::Entry(id, next, QueueOffset(0))));
+        };
         let offset = offset.max(head.min);
         let entries = self.entries(id, queue, offset, most)?;
         let next = QueueOffset(offset.0 + entries.len() as u64);

@@ -25,7 +25,7 @@ impl State {
 
     /// Messages in the queues that somebody has yet to consume; all of a queue of which that is so.
     fn undrained(&self, id: TopicId, topic: &TopicState) -> u64 {
-        let queues = (0..topic.readable()).map(QueueId);
+        let queues = topic.queues_from(QueueId(0));
         let left = queues.filter(|queue| !self.is_drained(id, *queue));
         left.filter_map(|queue| topic.head(queue)).map(|head| head.max.0 - head.min.0).sum()
     }

@@ -3,9 +3,12 @@
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
-use proto::{QueueId, QueueOffset, Topic};
+use proto::lite::{LiteTopic, is_lite};
+use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
+use super::lite_queues::LiteQueues;
 use crate::command::{Retention, TopicConfig};
+use crate::kv::lite::LiteQueue;
 use crate::kv::queue_head::QueueHead;
 use crate::kv::topic_standing::TopicStanding;
 use crate::kv::{self, Kv, TopicId};
@@ -18,6 +21,7 @@ pub struct TopicState {
     standing: TopicStanding,
     /// One per queue that the topic ever had; those that are not readable are empty.
     heads: Vec<QueueHead>,
+    lite: LiteQueues,
 }
 
 impl TopicState {
@@ -66,13 +70,38 @@ impl TopicState {
         &self.standing
     }
 
-    /// Of a queue that can be read.
+    /// Of a queue that can be read, or a lite topic.
     pub(super) fn head(&self, queue: QueueId) -> Option<&QueueHead> {
-        self.heads[..self.standing.readable as usize].get(queue.0 as usize)
+        match is_lite(queue) {
+            true => self.lite.get(queue).map(|lite| &lite.head),
+            false => self.heads[..self.standing.readable as usize].get(queue.0 as usize),
+        }
     }
 
     pub(super) fn head_mut(&mut self, queue: QueueId) -> Option<&mut QueueHead> {
-        self.heads[..self.standing.readable as usize].get_mut(queue.0 as usize)
+        match is_lite(queue) {
+            true => self.lite.get_mut(queue).map(|lite| &mut lite.head),
+            false => self.heads[..self.standing.readable as usize].get_mut(queue.0 as usize),
+        }
+    }
+
+    /// Also of a queue that was closed.
+    pub(super) fn any_head(&self, queue: QueueId) -> &QueueHead {
+        self.head(queue).unwrap_or_else(|| &self.heads[queue.0 as usize])
+    }
+
+    /// The readable queues and then the lite topics, from a queue on.
+    pub(super) fn queues_from(&self, first: QueueId) -> impl Iterator<Item = QueueId> {
+        let lite = self.lite.from(first).map(|(queue, _)| queue);
+        (first.0..self.readable()).map(QueueId).chain(lite)
+    }
+
+    pub(super) fn lite(&self) -> &LiteQueues {
+        &self.lite
+    }
+
+    pub(super) fn lite_mut(&mut self, queue: QueueId) -> Option<&mut LiteQueue> {
+        self.lite.get_mut(queue)
     }
 
     /// Of all queues that the topic ever had.
@@ -90,12 +119,15 @@ pub(super) struct Topics {
     next: TopicId,
     /// Queues of all topics.
     queues: u32,
+    /// Lite topics of all topics.
+    lite_topics: usize,
 }
 
 impl Topics {
     /// `next` is the id that the next topic gets.
     pub(super) fn load(kv: &dyn Kv, next: TopicId) -> Result<Self, kv::Error> {
-        let mut topics = Self { ids: HashMap::new(), by_id: BTreeMap::new(), next, queues: 0 };
+        let mut topics =
+            Self { ids: HashMap::new(), by_id: BTreeMap::new(), next, queues: 0, lite_topics: 0 };
         for (id, name, config) in kv::topic::load(kv)? {
             assert!(id < next, "the next topic id is higher than any that was given out");
             topics.insert(id, name, config);
@@ -113,7 +145,16 @@ impl Topics {
             topic.heads[place] = head;
             Ok(())
         })?;
+        kv::lite::load_queues(kv, |id, queue, lite| {
+            topics.by_id.get_mut(&id).ok_or("there is no such topic")?.lite.insert(queue, lite);
+            Ok(())
+        })?;
+        kv::lite::load_next_queues(kv, |id, next| {
+            topics.by_id.get_mut(&id).ok_or("there is no such topic")?.lite.set_next(next);
+            Ok(())
+        })?;
         for topic in topics.by_id.values_mut() {
+            topics.lite_topics += topic.lite.len();
             let readable = topic.standing.readable as usize;
             topic.heads.resize(topic.heads.len().max(readable), QueueHead::default());
             topics.queues += count(topic);
@@ -191,7 +232,10 @@ impl Topics {
     fn insert(&mut self, id: TopicId, name: Topic, config: TopicConfig) {
         self.ids.insert(name.clone(), id);
         let standing = TopicStanding::default();
-        self.by_id.insert(id, TopicState { name, config, standing, heads: vec![] });
+        self.by_id.insert(
+            id,
+            TopicState { name, config, standing, heads: vec![], lite: LiteQueues::default() },
+        );
     }
 
     /// Replaces the settings of a topic. Queues that it has no more stay readable.
@@ -215,6 +259,23 @@ impl Topics {
         (last, *head)
     }
 
+    pub(super) fn lite_topics(&self) -> usize {
+        self.lite_topics
+    }
+
+    pub(super) fn add_lite(&mut self, id: TopicId, name: LiteTopic, now: Timestamp) -> QueueId {
+        self.lite_topics += 1;
+        let lite = &mut self.get_mut(id).lite;
+        let queue = lite.allocate();
+        lite.insert(queue, LiteQueue { name, head: QueueHead::default(), first: now, last: now });
+        queue
+    }
+
+    pub(super) fn remove_lite(&mut self, id: TopicId, queue: QueueId) {
+        self.lite_topics -= 1;
+        self.get_mut(id).lite.remove(queue);
+    }
+
     pub(super) fn set_retention(&mut self, id: TopicId, retention: Retention) {
         self.get_mut(id).standing.retention = retention;
     }
@@ -223,6 +284,7 @@ impl Topics {
         let topic = self.by_id.remove(&id).expect("it was found");
         self.ids.remove(&topic.name);
         self.queues -= count(&topic);
+        self.lite_topics -= topic.lite.len();
     }
 }
 

@@ -7,6 +7,7 @@ mod dead_letters;
 mod full_disk;
 mod in_flight_limits;
 mod level;
+mod lite_clients;
 mod orphans;
 mod retention;
 mod shrink;
@@ -28,6 +29,7 @@ pub fn start(broker: &Arc<Broker>, duties: &mut JoinSet<()>) {
     duties.spawn(dead_letters::run(Arc::clone(broker)));
     duties.spawn(in_flight_limits::run(Arc::clone(broker)));
     duties.spawn(level::run(Arc::clone(broker)));
+    duties.spawn(lite_clients::run(Arc::clone(broker)));
     duties.spawn(orphans::run(Arc::clone(broker)));
     duties.spawn(timers::run(Arc::clone(broker)));
     duties.spawn(retention::run(Arc::clone(broker)));

@@ -8,6 +8,7 @@
 
 mod administration;
 mod classic;
+mod lite;
 mod live;
 mod model;
 mod offsets;
@@ -68,6 +69,7 @@ fn reached(logs: &[Log]) -> [usize; 15] {
             | Outcome::Recalled(_)
             | Outcome::Carried { .. }
             | Outcome::TransactionsExpired { .. }
+            | Outcome::LiteSynced { .. }
             | Outcome::Done
             | Outcome::Rejected(_) => vec![],
         };

@@ -161,7 +161,7 @@ impl Model {
                 self.shares_records = true;
                 Ok(Outcome::Done)
             }
-            Command::DeadLetterExpired(_) | Command::RedriveToGroup(_) => {
+            Command::DeadLetterExpired(_) | Command::RedriveToGroup(_) | Command::Lite(_) => {
                 unreachable!("no step generates it")
             }
         };

@@ -1,7 +1,7 @@
 //! Topic attributes as RocketMQ writes them: `+key=value` sets one, `-key` takes one away.
 
 use anyhow::{Result, bail};
-use proto::v2::MessageType;
+use proto::{lite::TopicAttributes, v2::MessageType};
 
 const MESSAGE_TYPE: &str = "message.type";
 /// Hours.
@@ -19,6 +19,8 @@ pub(super) struct Asked {
     pub(super) types: Option<Vec<MessageType>>,
     /// How long messages are kept; 0 leaves it to the broker.
     pub(super) retention_ms: Option<u64>,
+    /// Changes of the lite attributes, as written.
+    pub(super) lite: Vec<String>,
 }
 
 /// What the attributes ask for.
@@ -39,9 +41,11 @@ pub(super) fn parse(attributes: &str) -> Result<Asked> {
             // Without the attribute a topic is an ordinary one.
             MESSAGE_TYPE => asked.types = Some(types(value.unwrap_or("NORMAL"))?),
             RESERVE_TIME => asked.retention_ms = Some(reserved(value.unwrap_or(AS_THE_BROKER))?),
+            name if TopicAttributes::NAMES.contains(&name) => asked.lite.push(attribute.to_owned()),
             other => bail!(
                 "attribute {other:?} is not supported; those that are: {MESSAGE_TYPE}, \
-                 {RESERVE_TIME}"
+                 {RESERVE_TIME}, {}",
+                TopicAttributes::NAMES.join(", ")
             ),
         }
     }

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use super::{
     Session, acl, allocate, backup, balance, broker_config, change, clone_offsets, cluster,
     completion, connections, consume_message, consumer_group, consumer_status, dead_letters,
-    export, import_acl, import_metadata, in_flight, init_security, local_cluster, log_level,
+    export, import_acl, import_metadata, in_flight, init_security, lite, local_cluster, log_level,
     members, messages, offsets, raft_status, replicas, route, send_message, send_time, snapshot,
     stats, timers, topic, transaction, users, write_permission,
 };
@@ -160,6 +160,9 @@ pub enum Command {
     /// Lists in-flight messages: delivered and not acknowledged.
     #[command(name = "popInflight")]
     PopInflight(in_flight::List),
+    /// Lists the lite topics of a parent topic, with a consumer group's lag and subscribers.
+    #[command(name = "listLiteTopics", visible_aliases = ["getParentTopicInfo", "getLiteTopicInfo"])]
+    ListLiteTopics(lite::List),
     /// Copies the offsets of one consumer group to another.
     #[command(name = "cloneGroupOffset")]
     CloneGroupOffset(clone_offsets::Clone),
@@ -287,6 +290,7 @@ impl Command {
             Self::GetBrokerConfig(command) => command.run(session).await,
             Self::UpdateBrokerConfig(command) => command.run(session).await,
             Self::ConsumerStatus(command) => command.run(session).await,
+            Self::ListLiteTopics(command) => command.run(session).await,
             Self::PopInflight(command) => command.run(session).await,
             Self::CloneGroupOffset(command) => command.run(session).await,
             Self::SnapshotNow(command) => command.run(session).await,

@@ -1,20 +1,22 @@
 //! updateSubGroup, getConsumerConfig, consumerProgress.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use clap::{ArgAction, Args};
 use proto::{
     ConsumerGroup, Topic,
     admin::{
-        GroupConfig, GroupProgressRequest, ListGroupsRequest, PutGroupRequest, QueueProgress,
-        SwitchGroup, change_request::Change,
+        GroupConfig, GroupProgressRequest, LimitedKind, ListGroupsRequest, PutGroupRequest,
+        QueueProgress, SwitchGroup, change_request::Change,
     },
+    lite::GroupAttributes,
+    v2::MessageType,
 };
 use serde_json::{Value, json};
 
 use super::{
-    Session, backoff, change, cluster,
+    Session, backoff, change, cluster, lite, topic,
     when::{heading, show},
 };
 use crate::{
@@ -48,6 +50,11 @@ pub struct Update {
     /// Whether the group may consume [default for a new group: true].
     #[arg(short = 's', long = "consumeEnable", action = ArgAction::Set)]
     enabled: Option<bool>,
+    /// +lite.bind.topic=TOPIC, +lite.sub.model=Shared|Exclusive, +lite.sub.client.quota=N,
+    /// +lite.sub.reset.offset.exclusive=true, +lite.sub.reset.offset.unsubscribe=true or
+    /// +priority.factor=PERCENT, separated by commas. -NAME restores a default.
+    #[arg(long = "attributes", allow_hyphen_values = true, value_delimiter = ',')]
+    attributes: Vec<String>,
     /// Has no effect: a new group always starts at the oldest retained message.
     #[arg(short = 'm', long = "consumeFromMinEnable", action = ArgAction::Set)]
     _from_min: Option<bool>,
@@ -61,6 +68,10 @@ impl Update {
         let session = &session.within(self.only_cluster(session).await?.as_deref()).await?;
         let old = find(session, &self.group).await?;
         let config = self.config(old.as_ref())?;
+        let of = (LimitedKind::Group, self.group.as_str());
+        let attributes = lite::edited(session, of, &self.attributes).await?;
+        let bound =
+            attributes.as_ref().and_then(|it| GroupAttributes::parse(&it.values).ok()?.bind_topic);
         let done = if old.is_some() { "updated" } else { "created" };
         let json = json!({
             "done": done,
@@ -73,7 +84,10 @@ impl Update {
                 "initial_ms": e.initial_ms, "max_ms": e.max_ms, "multiplier": e.multiplier,
             })),
         });
-        let order = if config.fifo { "in order" } else { "concurrently" };
+        let order = match bound {
+            Some(topic) => format!("the lite topics of {topic}"),
+            None => if config.fifo { "in order" } else { "concurrently" }.to_owned(),
+        };
         let text = format!(
             "consumer group {} {done}: consumes {order}, {} attempts",
             config.group, config.max_attempts
@@ -81,6 +95,7 @@ impl Update {
         let request = PutGroupRequest { config: Some(config) };
         let answer = session.call(request, |mut c, r| async move { c.put_group(r).await }).await?;
         Failure::of(answer.error)?;
+        lite::put(session, attributes).await?;
         if let Some(enabled) = self.enabled {
             let group = self.group.to_string();
             change::change(
@@ -192,8 +207,17 @@ impl Progress {
             }));
         }
         let total: u64 = queues.iter().map(lag).sum();
-        let json = json!({ "group": group.as_str(), "lag": total, "queues": json });
-        let report = Report::new(json).rows(rows).line(format!("total lag: {total}"));
+        let mut json = json!({ "group": group.as_str(), "lag": total, "queues": json });
+        let by_priority = lag_by_priority(session, &queues).await;
+        if !by_priority.is_empty() {
+            json["lag_by_priority"] = json!(by_priority);
+        }
+        let mut report = Report::new(json).rows(rows).line(format!("total lag: {total}"));
+        for (topic, lags) in by_priority {
+            let lags = lags.iter().rev().map(|(priority, lag)| format!("{priority}: {lag}"));
+            report = report
+                .line(format!("lag by priority in {topic}: {}", Vec::from_iter(lags).join(", ")));
+        }
         Ok(match queues.iter().filter(|queue| queue.at_limit).count() {
 0 => report,
 count => report.line(format!("warning: in-flight limit reached in {count} queue(s); no new messages are delivered there until some are acknowledged (see popInflight)")),
@@ -233,6 +257,22 @@ count => report.line(format!("warning: in-flight limit reached in {count} queue(
     }
 }
 
+/// For each PRIORITY topic among `queues`, the lag by priority over all broker groups.
+async fn lag_by_priority(
+    session: &Session,
+    queues: &[QueueProgress],
+) -> BTreeMap<String, BTreeMap<u32, u64>> {
+    let topics = topic::topics(session).await.unwrap_or_default();
+    let topics = topics.iter().filter(|it| topic::has_type(it, MessageType::Priority));
+    let topics: BTreeSet<_> = topics.map(topic::name).collect();
+    let mut lags = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for queue in queues.iter().filter(|queue| topics.contains(queue.topic.as_str())) {
+        *lags.entry(queue.topic.clone()).or_default().entry(queue.queue_id).or_default() +=
+            lag(queue);
+    }
+    lags
+}
+
 /// A group's queues, of one topic or of all, in order.
 pub(super) async fn queues(
     session: &Session,
@@ -260,7 +300,11 @@ impl Settings {
         let Some(config) = find(session, &self.group).await? else {
             bail!(Failure::Rejected(format!("consumer group {} does not exist", self.group)));
         };
-        let json = settings_json(&config);
+        let mut json = settings_json(&config);
+        let attributes = lite::shown(session, LimitedKind::Group, self.group.as_str()).await;
+        if !attributes.is_empty() {
+            json["attributes"] = json!(attributes);
+        }
         let mut rows = Rows::new(["setting", "value"]);
         for (name, value) in json.as_object().into_iter().flatten() {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);

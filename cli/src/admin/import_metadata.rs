@@ -14,7 +14,7 @@ use proto::admin::{
 use serde_json::json;
 
 use super::{
-    Session, attributes, change, consumer_group, progress,
+    Session, attributes, change, consumer_group, lite, progress,
     rocketmq_metadata::{ImportedTopic, Metadata},
     topic,
 };
@@ -69,6 +69,7 @@ enum Step {
     Topic(PutTopicRequest),
     Group(GroupConfig),
     Change(Change),
+    Attributes(proto::admin::Attributes),
 }
 
 #[derive(Default)]
@@ -126,6 +127,12 @@ impl Plan {
         let known: BTreeMap<_, _> = known.iter().map(|it| (&it.group, it)).collect();
         for wanted in &file.groups {
             plan.group(wanted, known.get(&wanted.group).copied());
+        }
+        for wanted in &file.attributes {
+            if lite::attributes(session, wanted.kind(), &wanted.name).await?.is_empty() {
+                let name = format!("the attributes of {}", wanted.name);
+                plan.steps.push((name, Step::Attributes(wanted.clone())));
+            }
         }
         Ok(plan)
     }
@@ -198,6 +205,7 @@ impl Step {
                 let put = session.call(request, |mut c, r| async move { c.put_group(r).await });
                 Failure::of(put.await?.error)
             }
+            Self::Attributes(attributes) => lite::put(session, Some(attributes)).await,
             Self::Change(setting) => change::change(session, setting).await,
         }
     }

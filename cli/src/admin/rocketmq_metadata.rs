@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, bail, ensure};
 use proto::{
     ConsumerGroup, Topic,
-    admin::{GroupConfig, TopicConfig},
+    admin::{Attributes, GroupConfig, LimitedKind, TopicConfig},
+    lite::{AttributeMap, GroupAttributes, TopicAttributes},
     name::{InvalidName, owning_group},
     text::Flaw,
     v2::Permission,
@@ -89,6 +90,8 @@ pub(super) struct ImportedTopic {
 pub(super) struct Metadata {
     pub(super) topics: Vec<ImportedTopic>,
     pub(super) groups: Vec<GroupConfig>,
+    /// The lite and priority attributes of both.
+    pub(super) attributes: Vec<Attributes>,
     /// Queue counts are those of one broker (`-b`), not sums over a cluster (`-c`).
     pub(super) per_broker: bool,
     /// RocketMQ's own topics and groups, and those of retries and dead letters.
@@ -142,12 +145,12 @@ impl Metadata {
         }
         let TopicEntry { read_queue_nums: read, write_queue_nums: write, perm, .. } = entry;
         ensure!(perm <= ALL_BITS, "perm {perm} is invalid; 2 is write, 4 is read, 6 is both");
-        let mut notes = Vec::new();
+        let (mut notes, mut lite) = (Vec::new(), AttributeMap::new());
         // RocketMQ's brokers take every type in a topic that has none.
         let (mut kind, mut retention_ms) = ("MIXED".to_owned(), 0);
         for (key, value) in entry.attributes.unwrap_or_default() {
             match (key.as_str(), value.as_str()) {
-                ("message.type", "LITE" | "PRIORITY") | ("cleanup.policy", "COMPACTION") => {
+                ("cleanup.policy", "COMPACTION") => {
                     self.not_imported.push(format!("topic {name}: {key}={value} is not supported"));
                     return Ok(());
                 }
@@ -156,6 +159,9 @@ impl Metadata {
                 | ("queue.type", "SimpleCQ") => {}
                 ("message.type", _) => kind = value,
                 ("reserve.time", hours) => retention_ms = attributes::reserved(hours)?,
+                (key, _) if TopicAttributes::NAMES.contains(&key) => {
+                    drop(lite.insert(key.to_owned(), value));
+                }
                 _ => notes.push(format!("the attribute {key}={value} of topic {name}")),
             }
         }
@@ -178,7 +184,19 @@ impl Metadata {
             TopicConfig { topic: name.to_owned(), queues, permission: permission.into(), accepts };
         self.topics.push(ImportedTopic { config, retention_ms });
         self.not_imported.append(&mut notes);
+        self.add_attributes(LimitedKind::Topic, name, TopicAttributes::parse(&lite)?.to_map());
         Ok(())
+    }
+
+    fn add_attributes(&mut self, kind: LimitedKind, name: &str, values: AttributeMap) {
+        if !values.is_empty() {
+            self.attributes.push(Attributes {
+                kind: kind.into(),
+                name: name.to_owned(),
+                values,
+                version: 0,
+            });
+        }
     }
 
     fn group(&mut self, name: &str, entry: GroupEntry) -> Result<()> {
@@ -192,9 +210,21 @@ impl Metadata {
             let note = format!("retryMaxTimes {retries} of group {name}: it gets {MAX_RETRIES}");
             self.not_imported.push(note);
         }
+        let mut attributes = AttributeMap::new();
         for (key, value) in entry.attributes.unwrap_or_default() {
-            self.not_imported.push(format!("the attribute {key}={value} of group {name}"));
+            let one = AttributeMap::from([(key.clone(), value.clone())]);
+            match GroupAttributes::parse(&one) {
+                Ok(_) => attributes.extend(one),
+                Err(_) => {
+                    self.not_imported.push(format!("the attribute {key}={value} of group {name}"));
+                }
+            }
         }
+        self.add_attributes(
+            LimitedKind::Group,
+            name,
+            GroupAttributes::parse(&attributes)?.to_map(),
+        );
         let policy = entry.group_retry_policy.map(RetryPolicy::backoff).transpose();
         let (backoff_ms, exponential_backoff) = (policy.context("groupRetryPolicy")?.flatten())
             .unwrap_or_else(|| (backoff::DEFAULT_MS.to_vec(), None));

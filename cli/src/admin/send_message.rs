@@ -32,6 +32,12 @@ pub struct Send {
     /// Message group; makes it an ordered message.
     #[arg(long = "messageGroup", conflicts_with_all = ["delay_ms", "delay_level"])]
     message_group: Option<MessageGroup>,
+    /// Sends it to this lite topic of a LITE topic.
+    #[arg(long = "liteTopic", conflicts_with_all = ["message_group", "delay_ms", "delay_level"])]
+    lite_topic: Option<String>,
+    /// Its priority in a PRIORITY topic; higher ones are delivered first.
+    #[arg(long = "priority", conflicts_with_all = ["lite_topic", "message_group", "delay_ms", "delay_level"])]
+    priority: Option<u32>,
     /// Delivery delay in milliseconds.
     #[arg(long = "delayMs", conflicts_with = "delay_level")]
     delay_ms: Option<u64>,
@@ -87,6 +93,12 @@ impl Send {
         }
         if let Some(group) = self.message_group {
             message = message.message_group(group.as_str());
+        }
+        if let Some(name) = self.lite_topic {
+            message = message.lite_topic(name);
+        }
+        if let Some(priority) = self.priority {
+            message = message.priority(priority);
         }
         if let Some(ms) = self.delay_ms {
             message = message.deliver_after(Duration::from_millis(ms));

@@ -5,14 +5,14 @@ use clap::Args;
 use proto::{
     Topic,
     admin::{
-        DescribeTopicRequest, ListTopicsRequest, Placement, PutTopicRequest, Retention,
-        TopicConfig, TopicInfo, change_request::Change,
+        DescribeTopicRequest, LimitedKind, ListTopicsRequest, Placement, PutTopicRequest,
+        Retention, TopicConfig, TopicInfo, change_request::Change,
     },
     v2::{MessageType, Permission},
 };
 use serde_json::{Value, json};
 
-use super::{Session, attributes, change, cluster};
+use super::{Session, attributes, change, cluster, lite};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -41,8 +41,9 @@ pub struct Update {
     /// 2: write, 4: read, 6: both [default for a new topic: 6].
     #[arg(short = 'p', long = "perm")]
     permission: Option<u8>,
-    /// Comma-separated: +message.type=NORMAL|FIFO|DELAY|TRANSACTION|MIXED [default for a new topic:
-    /// NORMAL] and +reserve.time=HOURS, the retention time. -NAME removes an attribute.
+    /// Comma-separated: +message.type=NORMAL|FIFO|DELAY|TRANSACTION|PRIORITY|LITE|MIXED [default for
+    /// a new topic: NORMAL], +reserve.time=HOURS (the retention time), and for a LITE topic
+    /// +lite.topic.expiration=MINUTES and +lite.topic.quota=N. -NAME removes an attribute.
     #[arg(short = 'a', long = "attributes", allow_hyphen_values = true)]
     attributes: Option<String>,
     /// true: a new topic is a FIFO topic, unless -a gives its type.
@@ -67,6 +68,8 @@ impl Update {
         let broker_names = self.broker_names(session, old.as_ref()).await?;
         let asked = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
         let config = self.config(&asked, old.as_ref().and_then(|topic| topic.config.as_ref()))?;
+        let of = (LimitedKind::Topic, self.topic.as_str());
+        let lite_attributes = lite::edited(session, of, &asked.lite).await?;
         let request = PutTopicRequest {
             config: Some(config.clone()),
             broker_names,
@@ -75,6 +78,7 @@ impl Update {
         };
         let answer = session.call(request, |mut c, r| async move { c.put_topic(r).await }).await?;
         Failure::of(answer.error)?;
+        lite::put(session, lite_attributes).await?;
         let retention = self.retention(&asked, old.as_ref())?;
         if let Some(retention) = &retention {
             change::change(session, Change::PutRetention(retention.clone())).await?;
@@ -285,7 +289,16 @@ impl Status {
         }
         let line = answer.topic.as_ref().map_or_else(String::new, kept_line);
         let topic = answer.topic.as_ref().map(as_json);
-        Ok(Report::new(json!({ "topic": topic, "queues": json })).line(line).rows(rows))
+        let mut json = json!({ "topic": topic, "queues": json });
+        if !answer.topic.is_some_and(|topic| has_type(&topic, MessageType::Lite)) {
+            return Ok(Report::new(json).line(line).rows(rows));
+        }
+        let attributes = json!(lite::shown(session, LimitedKind::Topic, self.topic.as_str()).await);
+        let note = format!(
+            "its messages are in lite topics (see listLiteTopics); attributes: {attributes}"
+        );
+        json["attributes"] = attributes;
+        Ok(Report::new(json).line(line).line(note))
     }
 }
 
@@ -340,6 +353,10 @@ async fn check_unambiguous(session: &Session, topic: &Topic) -> Result<()> {
         )));
     }
     Ok(())
+}
+
+pub(super) fn has_type(topic: &TopicInfo, kind: MessageType) -> bool {
+    topic.config.as_ref().is_some_and(|config| config.accepts.contains(&kind.into()))
 }
 
 pub(super) fn name(topic: &TopicInfo) -> &str {

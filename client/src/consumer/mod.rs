@@ -17,6 +17,7 @@ macro_rules! subscribe {
 
 mod acker;
 mod idempotent;
+mod lite;
 mod offset_store;
 mod offsets;
 mod positions;
@@ -29,6 +30,7 @@ mod simple;
 mod start_from;
 
 pub use idempotent::{DoneStore, Idempotent, MemoryDone, Standing};
+pub use lite::{LiteOffset, LiteSubscriptions};
 pub use offset_store::{FileOffsets, MemoryOffsets, OffsetStore};
 pub use pull::{Begin, PullConsumer, PullConsumerBuilder};
 pub use push::{ConsumeResult, PushConsumer, PushConsumerBuilder};

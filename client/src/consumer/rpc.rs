@@ -159,7 +159,7 @@ fn entry(message: &MessageView) -> v2::AckMessageEntry {
     v2::AckMessageEntry {
         message_id: message.message_id().to_owned(),
         receipt_handle: message.receipt_handle().to_owned(),
-        lite_topic: None,
+        lite_topic: message.lite_topic().map(str::to_owned),
     }
 }
 

@@ -12,6 +12,7 @@ use futures::{Stream, StreamExt, stream};
 use proto::{limits, v2};
 
 use super::{
+    lite::LiteSubscriptions,
     rpc::{self, Receive},
     start_from::{self, StartFrom},
 };
@@ -33,10 +34,20 @@ pub struct SimpleConsumerBuilder {
     wait: Duration,
     max_batch: usize,
     start_from: StartFrom,
+    bind_topic: Option<String>,
 }
 
 impl SimpleConsumerBuilder {
     subscribe!("A topic, and which of its messages.");
+
+    /// Makes it a lite consumer of this parent topic, in place of any subscription. It receives the
+    /// lite topics that are added through [`SimpleConsumer::lite`], each in order.
+    pub fn bind_topic(mut self, topic: impl Into<String>) -> Self {
+        let topic = topic.into();
+        self.subscriptions = vec![(topic.clone(), "*".into())];
+        self.bind_topic = Some(topic);
+        self
+    }
 
     /// How long a receive waits for messages, 20 s at most. Default: 15 s.
     pub fn await_duration(mut self, wait: Duration) -> Self {
@@ -67,12 +78,20 @@ impl SimpleConsumerBuilder {
         }
         self.subscriptions.iter().try_for_each(|(_, filter)| filter.check())?;
         let role = Role::Consumer {
-            kind: v2::ClientType::SimpleConsumer,
+            kind: match self.bind_topic {
+                Some(_) => v2::ClientType::LiteSimpleConsumer,
+                None => v2::ClientType::SimpleConsumer,
+            },
             group: self.group.clone(),
             subscriptions: self.subscriptions.clone(),
         };
         let (client, _orphans) = Client::start(self.config, role, false).await?;
+        let lite = match self.bind_topic {
+            Some(topic) => Some(LiteSubscriptions::start(&client, &self.group, topic).await?),
+            None => None,
+        };
         let inner = Inner {
+            lite,
             client,
             group: self.group,
             subscriptions: RwLock::new(self.subscriptions),
@@ -109,6 +128,7 @@ pub struct SimpleConsumer(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
+    lite: Option<LiteSubscriptions>,
     client: Arc<Client>,
     group: String,
     subscriptions: RwLock<Vec<(String, FilterExpression)>>,
@@ -139,7 +159,14 @@ impl SimpleConsumer {
             wait: AWAIT,
             max_batch: limits::RECEIVE_BATCH,
             start_from: StartFrom::Server,
+            bind_topic: None,
         }
+    }
+
+    /// Its lite topics; `None` unless it was built with [`SimpleConsumerBuilder::bind_topic`].
+    #[must_use]
+    pub fn lite(&self) -> Option<&LiteSubscriptions> {
+        self.0.lite.as_ref()
     }
 
     /// Up to `max` messages (see [`SimpleConsumerBuilder::max_batch`]), of the subscribed topics in

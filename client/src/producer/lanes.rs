@@ -16,6 +16,8 @@ pub(super) struct Lane {
     pub(super) fixed: bool,
     /// Of ordered messages.
     pub(super) message_group: Option<String>,
+    /// A request has one priority.
+    pub(super) priority: Option<u32>,
 }
 
 /// How large things get.
@@ -113,7 +115,7 @@ mod tests {
     const BOUNDS: Bounds = Bounds { messages: 3, bytes: 100, under_way: 2 };
 
     fn lane(picked: usize) -> Lane {
-        Lane { topic: "t".into(), picked, fixed: false, message_group: None }
+        Lane { topic: "t".into(), picked, fixed: false, message_group: None, priority: None }
     }
 
     fn group(name: &str) -> Lane {

@@ -297,11 +297,11 @@ impl Producer {
         let turn = count / selector::RUN;
         let packed = self.pack(message, &self.0.options.selector, turn, false).await?;
         let Packed { outgoing, picked, fixed } = packed;
-        let Outgoing { topic, message_group, message_id, encoded } = outgoing;
+        let Outgoing { topic, message_group, priority, message_id, encoded } = outgoing;
         // A group has one lane, however many queues the topic has by then.
         let group = message_group.as_deref();
         let picked = group.map_or(picked, |group| selector::hash(group, usize::MAX));
-        let lane = Lane { topic, picked, fixed, message_group };
+        let lane = Lane { topic, picked, fixed, message_group, priority };
         let wait = !self.0.options.fail_fast;
         self.0.batcher.submit(lane, (message_id, encoded), done, wait).await
     }

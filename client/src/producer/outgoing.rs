@@ -13,7 +13,9 @@ use crate::{
 #[derive(Clone, Debug)]
 pub(crate) struct Outgoing {
     pub(crate) topic: String,
+    /// Or its lite topic, which keeps order in the same way.
     pub(crate) message_group: Option<String>,
+    pub(crate) priority: Option<u32>,
     pub(crate) message_id: String,
     pub(crate) encoded: Bytes,
 }
@@ -57,6 +59,8 @@ impl Outgoing {
             delivery_timestamp: deliver.map(Into::into),
             queue_id: packing.queue_id,
             message_group: message.message_group.clone(),
+            lite_topic: message.lite_topic.clone(),
+            priority: message.priority.map(|priority| i32::try_from(priority).unwrap_or(i32::MAX)),
             trace_context: message.trace_context,
             orphaned_transaction_recovery_duration: message.recovery.map(clock::to_wire),
             ..Default::default()
@@ -76,8 +80,8 @@ impl Outgoing {
         }
         let encoded = wire.encode_to_vec().into();
         let message_id = wire.system_properties.map(|system| system.message_id).unwrap_or_default();
-        let (topic, message_group) = (message.topic, message.message_group);
-        Ok(Self { topic, message_group, message_id, encoded })
+        let (topic, message_group) = (message.topic, message.message_group.or(message.lite_topic));
+        Ok(Self { topic, message_group, priority: message.priority, message_id, encoded })
     }
 }
 

@@ -56,9 +56,8 @@ impl QueueSelector {
         turn: usize,
     ) -> Result<(usize, bool), Error> {
         let count = queues.len();
-        if message.message_group.is_some() {
+        if let Some(group) = message.message_group.as_ref().or(message.lite_topic.as_ref()) {
             // One way for all messages of a group: fewer servers have to forward.
-            let group = message.message_group.as_deref().unwrap_or_default();
             return Ok((hash(group, count), true));
         }
         match &self.0 {

@@ -9,17 +9,19 @@ use proto::{
         ChangeRequest, ChangeResponse, ClusterStatusRequest, ClusterStatusResponse,
         DescribeTopicRequest, DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest,
         DrainResponse, Error, GetConfigRequest, GetConfigResponse, GroupProgressRequest,
-        GroupProgressResponse, GroupStatus, ListConnectionsRequest, ListConnectionsResponse,
-        ListGroupsRequest, ListGroupsResponse, ListInFlightRequest, ListInFlightResponse,
+        GroupProgressResponse, GroupStatus, ListAttributesRequest, ListAttributesResponse,
+        ListConnectionsRequest, ListConnectionsResponse, ListGroupsRequest, ListGroupsResponse,
+        ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse,
         ListQuotasRequest, ListQuotasResponse, ListTimersRequest, ListTimersResponse,
         ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse,
-        MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus, PutGroupRequest, PutGroupResponse,
-        PutTopicRequest, PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse,
-        RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest,
-        RedriveDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
-        ResolveTransactionRequest, ResolveTransactionResponse, TrackMessageRequest,
-        TrackMessageResponse, TransferLeaderRequest, TransferLeaderResponse, admin_server::Admin,
-        change_request::Change, error::Fate,
+        MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus, PutAttributesRequest,
+        PutAttributesResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest,
+        PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, RaftStatusRequest,
+        RaftStatusResponse, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
+        ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
+        ResolveTransactionResponse, TrackMessageRequest, TrackMessageResponse,
+        TransferLeaderRequest, TransferLeaderResponse, admin_server::Admin, change_request::Change,
+        error::Fate,
     },
 };
 use tonic::{Request, Response, Status, metadata::MetadataMap};
@@ -503,6 +505,32 @@ impl<D: Directory> Admin for AdminFanout<D> {
     ) -> Result<Response<ListInFlightResponse>, Status> {
         let caller = caller(&request);
         answer!(ListInFlightResponse, self.in_flight(&caller, request.into_inner()).await)
+    }
+
+    async fn put_attributes(
+        &self,
+        request: Request<PutAttributesRequest>,
+    ) -> Result<Response<PutAttributesResponse>, Status> {
+        let caller = caller(&request);
+        let attributes = request.into_inner().attributes.unwrap_or_default();
+        let error = self.set_attributes(&caller, attributes).await.err();
+        Ok(Response::new(PutAttributesResponse { error }))
+    }
+
+    async fn list_attributes(
+        &self,
+        request: Request<ListAttributesRequest>,
+    ) -> Result<Response<ListAttributesResponse>, Status> {
+        let caller = caller(&request);
+        answer!(ListAttributesResponse, self.attributes(&caller, request.into_inner()).await)
+    }
+
+    async fn list_lite_topics(
+        &self,
+        request: Request<ListLiteTopicsRequest>,
+    ) -> Result<Response<ListLiteTopicsResponse>, Status> {
+        let caller = caller(&request);
+        answer!(ListLiteTopicsResponse, self.lite_topics(&caller, request.into_inner()).await)
     }
 
     async fn drain(&self, _: Request<DrainRequest>) -> Result<Response<DrainResponse>, Status> {

@@ -3,6 +3,7 @@
 
 mod calls;
 mod fanout;
+mod lite;
 mod members;
 mod merge;
 mod nodes;

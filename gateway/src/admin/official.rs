@@ -218,7 +218,10 @@ fn one_deployment(name: Option<&str>) -> Result<(), Refused> {
 fn no_lite_topic(name: Option<&str>) -> Result<(), Refused> {
     match name {
         None | Some("") => Ok(()),
-        Some(name) => Err(rejected(format!("no lite topic {name:?}: there are none")).into()),
+        Some(name) => Err(rejected(format!(
+            "this call does not select lite topic {name:?}; use mqadmin listLiteTopics"
+        ))
+        .into()),
     }
 }
 

@@ -21,7 +21,7 @@ use crate::{Caller, Directory, forward::retry::Repeat};
 const SHARED_AT_ONCE: usize = 32;
 
 /// A version above the one known.
-fn above(known: u64) -> u64 {
+pub(super) fn above(known: u64) -> u64 {
     clock::wall_now().0.max(known + 1)
 }
 

@@ -141,6 +141,9 @@ impl<D: Directory> AdminFanout<D> {
         if before.is_some() && !new.is_empty() {
             self.share_retention(caller, &topic, &new).await?;
         }
+        if groups.len() > 1 && !new.is_empty() {
+            self.share_attributes(caller, &topic, &new).await?;
+        }
         Ok(answer)
     }
 

@@ -4,7 +4,7 @@ use prost::Message;
 use proto::{
     ConsumerGroup, SendMessageRequest, Topic,
     acl::Actions,
-    admin::{self, change_request::Change},
+    admin::{self, LimitedKind, change_request::Change},
     users::{self, Permission},
     v2::{self, settings::PubSub},
 };
@@ -86,6 +86,11 @@ declare! {
     };
     admin::GroupProgressRequest, "GroupProgress", |r| [Permission::group(&r.group, GET)];
     admin::ListInFlightRequest, "ListInFlight", |r| [Permission::group(&r.group, GET)];
+    admin::ListAttributesRequest, "ListAttributes", |r| [named(r.kind(), &r.name, GET.or(PUT))];
+    admin::ListLiteTopicsRequest, "ListLiteTopics", |r| {
+        let group = (!r.group.is_empty()).then(|| Permission::group(&r.group, GET));
+        group.into_iter().chain([Permission::topic(&r.topic, GET)])
+    };
     admin::ListQuotasRequest, "ListQuotas", |_| [Permission::cluster(GET)];
     admin::RaftStatusRequest, "RaftStatus", |_| [Permission::cluster(GET)];
     admin::BrokerStatsRequest, "BrokerStats", |_| [Permission::cluster(GET)];
@@ -100,6 +105,10 @@ declare! {
         |r| [Permission::topic(r.config.as_ref().map_or("", |config| &config.topic), PUT)];
     admin::PutGroupRequest, "PutGroup",
         |r| [Permission::group(r.config.as_ref().map_or("", |config| &config.group), PUT)];
+    admin::PutAttributesRequest, "PutAttributes", |r| match &r.attributes {
+        Some(attributes) => [named(attributes.kind(), &attributes.name, PUT)],
+        None => [Permission::cluster(UPDATE)],
+    };
     admin::ChangeRequest, "Change", |r| [change(r.change.as_ref())];
     admin::ResetOffsetsRequest, "ResetOffsets",
         |r| [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))];
@@ -114,6 +123,15 @@ declare! {
     admin::DrainRequest, "Drain", |_| [Permission::cluster(UPDATE)];
     admin::MakeSnapshotRequest, "MakeSnapshot", |_| [Permission::cluster(UPDATE)];
     users::ChangeUserRequest, "ChangeUser", |_| [Permission::super_user()];
+}
+
+/// On a topic or a consumer group; anything else concerns the cluster.
+fn named(kind: LimitedKind, name: &str, actions: Actions) -> Permission {
+    match kind {
+        LimitedKind::Topic => Permission::topic(name, actions),
+        LimitedKind::Group => Permission::group(name, actions),
+        LimitedKind::Client | LimitedKind::Unspecified => Permission::cluster(actions),
+    }
 }
 
 fn change(change: Option<&Change>) -> Permission {

@@ -42,8 +42,8 @@ pub const CONSUMER_BACKOFF: [Duration; 18] = [
     Duration::from_secs(7200),
 ];
 
-/// Lite topics that one client may subscribe to.
-const LITE_QUOTA: i32 = 2000;
+/// Clients are told the highest quota; the leader enforces that of their consumer group.
+const LITE_QUOTA: i32 = proto::lite::MAX_CLIENT_QUOTA.cast_signed();
 
 /// Answers a client's settings. `group` is what the cluster holds about its consumer group; `None`
 /// while nothing is known.
@@ -97,7 +97,7 @@ fn merge_subscription(
     let lite = matches!(kind, ClientType::LitePushConsumer | ClientType::LiteSimpleConsumer);
     let lite_topic_bytes = i32::try_from(limits::LITE_TOPIC_BYTES).expect("a small figure");
     Subscription {
-        fifo: Some(group.is_some_and(|group| group.fifo)),
+        fifo: Some(lite || group.is_some_and(|group| group.fifo)),
         receive_batch_size: Some(i32::try_from(limits::RECEIVE_BATCH).expect("a small figure")),
         long_polling_timeout: Some(clock::to_wire(limits::LONG_POLL_MAX)),
         lite_subscription_quota: lite.then_some(LITE_QUOTA),

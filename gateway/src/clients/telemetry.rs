@@ -3,12 +3,19 @@
 //! Every settings message gets exactly one answer, soon. The stream stays open until the client
 //! closes it or this node stops.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{
+    pin::Pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::Stream;
 use proto::{
-    ClientId, ConsumerGroup, Filter,
-    v2::{Language, Settings, TelemetryCommand, Ua, settings::PubSub, telemetry_command::Command},
+    ClientId, ConsumerGroup, Filter, Topic,
+    v2::{
+        ClientType, Language, MessageType, Settings, TelemetryCommand, Ua, settings::PubSub,
+        telemetry_command::Command,
+    },
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -118,6 +125,7 @@ async fn answer<L: Local, D: Directory>(
 ) -> Result<TelemetryCommand, Status> {
     caller.authorize(&received).map_err(|denial| status::denied(&denial))?;
     check_filters(&received).map_err(|refusal| refusal.to_stream_error())?;
+    check_lite_topics(inner, &received).await.map_err(|refusal| refusal.to_stream_error())?;
     let group = consumer_group(&received).map_err(|refusal| refusal.to_stream_error())?;
     let group = match &group {
         Some(group) => {
@@ -162,6 +170,31 @@ fn check_filters(settings: &Settings) -> Result<(), Refusal> {
     let Some(PubSub::Subscription(subscription)) = &settings.pub_sub else { return Ok(()) };
     for entry in &subscription.subscriptions {
         Filter::from_expression(entry.expression.as_ref())?;
+    }
+    Ok(())
+}
+
+/// Refuses a lite consumer of a topic that has another type. If the topic cannot be looked up now,
+/// the leader refuses the consumer's calls.
+async fn check_lite_topics<L: Local, D: Directory>(
+    inner: &Inner<L, D>,
+    settings: &Settings,
+) -> Result<(), Refusal> {
+    let (
+        ClientType::LitePushConsumer | ClientType::LiteSimpleConsumer,
+        Some(PubSub::Subscription(subscription)),
+    ) = (settings.client_type(), &settings.pub_sub)
+    else {
+        return Ok(());
+    };
+    let caller = Caller::this_node(Instant::now() + GROUP_WAIT);
+    for entry in &subscription.subscriptions {
+        let topic = Topic::from_resource(entry.topic.as_ref())?;
+        let found =
+            inner.forwarder.find_topic(&inner.topics, &caller, &topic, false, GROUP_WAIT).await;
+        if found.ok().flatten().is_some_and(|route| !route.accepts.contains(&MessageType::Lite)) {
+            return Err(Refusal::NotLite(topic));
+        }
     }
     Ok(())
 }

@@ -190,6 +190,12 @@ unary!(
     v2::ChangeInvisibleDurationRequest,
     v2::ChangeInvisibleDurationResponse
 );
+unary!(
+    SyncLiteSubscription,
+    sync_lite_subscription,
+    v2::SyncLiteSubscriptionRequest,
+    v2::SyncLiteSubscriptionResponse
+);
 unary!(RecallMessage, recall_message, v2::RecallMessageRequest, v2::RecallMessageResponse);
 unary!(EndTransaction, end_transaction, v2::EndTransactionRequest, v2::EndTransactionResponse);
 unary!(

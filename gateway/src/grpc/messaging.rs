@@ -272,8 +272,8 @@ impl<L: Local, D: Directory> MessagingService for Gateway<L, D> {
         &self,
         request: Request<SyncLiteSubscriptionRequest>,
     ) -> Result<Response<SyncLiteSubscriptionResponse>, Status> {
-        let missing = Refusal::NotImplemented { rpc: "SyncLiteSubscription" };
-        payload!(SyncLiteSubscriptionResponse {}, Asked::authorized(request).and(Err(missing)))
+        let answer = unary!(self, request, sync_lite_subscription, sync_lite);
+        payload!(SyncLiteSubscriptionResponse {}, answer)
     }
 
     async fn update_offset(

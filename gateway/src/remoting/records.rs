@@ -16,6 +16,9 @@ use crate::status::remoting::Rejection;
 /// A body takes no further record once it has this many bytes. With one more it fits a frame.
 pub(super) const BODY_BYTES: usize = 8 << 20;
 
+/// A record is usually at most this much longer than the stored message.
+const RECORD_OVERHEAD: usize = 192;
+
 /// A body that a gRPC producer compressed is decompressed, if that can be done.
 pub(super) fn decode(stored: Bytes) -> Result<Message, Rejection> {
     let mut message = Message::decode(stored).map_err(Rejection::failed)?;
@@ -36,7 +39,8 @@ pub(super) fn write(
     store_host: SocketAddr,
     cluster: &str,
 ) -> Result<(Vec<u8>, Option<i64>), Rejection> {
-    let mut out = Vec::with_capacity(messages.iter().map(|stored| stored.message.len()).sum());
+    let bytes = messages.iter().map(|stored| stored.message.len() + RECORD_OVERHEAD);
+    let mut out = Vec::with_capacity(bytes.sum());
     for Stored { message, ticket } in messages {
         let message = decode(message)?;
         if !out.is_empty() && out.len() >= max_bytes.min(BODY_BYTES) {

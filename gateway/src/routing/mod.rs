@@ -3,6 +3,7 @@
 pub(crate) mod acks;
 pub(crate) mod consumer_groups;
 pub(crate) mod endpoints;
+pub(crate) mod lite;
 pub(crate) mod peek;
 pub(crate) mod placement;
 pub(crate) mod polls;

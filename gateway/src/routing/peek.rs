@@ -21,6 +21,8 @@ struct SystemHead {
     message_id: String,
     #[prost(string, optional, tag = "17")]
     message_group: Option<String>,
+    #[prost(string, optional, tag = "21")]
+    lite_topic: Option<String>,
 }
 
 /// Only whether a message has an id: as bytes, it is a part of the message and no copy.
@@ -42,7 +44,7 @@ pub(crate) struct SendHead {
     pub(crate) topic: Topic,
     /// Of the first message; empty when it has none.
     pub(crate) message_id: String,
-    /// As sent; the leader checks it.
+    /// Or its lite topic, which is placed in the same way. As sent; the leader checks it.
     pub(crate) message_group: Option<String>,
     pub(crate) repeat: Repeat,
 }
@@ -58,7 +60,7 @@ pub(crate) fn peek(request: &SendMessageRequest) -> Result<SendHead, Refusal> {
     }
     Ok(SendHead {
         topic: Topic::from_resource(first.topic.as_ref())?,
-        message_group: system.message_group,
+        message_group: system.message_group.or(system.lite_topic.filter(|name| !name.is_empty())),
         // The leader recognises a message that it has by the ids of client and message.
         repeat: if identified { Repeat::Safe } else { Repeat::NotDoneOnly },
         message_id: system.message_id,

@@ -73,7 +73,9 @@ impl<L: Local, D: Directory> Gateway<L, D> {
         let share = self.share(caller, &consumers, &route).await?;
         let settings =
             inner.forwarder.group_settings(&inner.consumer_groups, &consumers, GROUP_WAIT).await;
-        let fifo = settings.is_some_and(|settings| settings.fifo);
+        // One poll at each broker group covers all lite topics.
+        let lite = route.accepts.contains(&proto::v2::MessageType::Lite);
+        let fifo = !lite && settings.is_some_and(|settings| settings.fifo);
         let dialled = endpoints::dialled(request.endpoints.as_ref(), authority, caller.local);
         let group = |name: &BrokerName| self.directory().group(name);
         let asker = self.asker(caller, dialled, request.topic, &group);

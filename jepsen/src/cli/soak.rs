@@ -32,7 +32,7 @@ const ROUND: [Part; 10] = [
     Part::Faults(("log+offset", 3, MANY)),
     Part::Scenarios(("log+offset", 3, MANY)),
     Part::Faults(("queue+meta", 5, SOME)),
-    Part::Faults(("fifo+idem", 3, SOME)),
+    Part::Faults(("fifo+idem+lite", 3, SOME)),
     Part::Scenarios(("meta", 3, MANY)),
     Part::Faults(("txn+broadcast", 3, MANY)),
     Part::Scenarios(("log", 5, MANY)),

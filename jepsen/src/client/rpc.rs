@@ -336,6 +336,15 @@ impl Rpc {
         }
     }
 
+    pub async fn sync_lite_subscription(
+        &self,
+        request: v2::SyncLiteSubscriptionRequest,
+    ) -> Result<(), Failure> {
+        let mut client = self.messaging.clone();
+        let answer = client.sync_lite_subscription(self.request(request, DEADLINE)).await;
+        ok(answer.map_err(|e| Failure::of_error(&e))?.into_inner().status.as_ref())
+    }
+
     pub async fn heartbeat(
         &self,
         group: Option<&str>,

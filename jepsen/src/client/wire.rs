@@ -9,13 +9,13 @@ use proto::admin;
 use proto::v2;
 
 use super::administration::{add, bounded, extend, list, parked, read, refused, remove, write};
-use super::body;
 use super::membership::Members;
 use super::message::{id_of, normal_message, timestamp};
 use super::outcome::Failure;
 use super::remoting::{Remoting, RemotingState};
 use super::rpc::{DEADLINE, Rpc, duration, resource};
 use super::users::{grant, probe, revoke};
+use super::{body, lite};
 use crate::history::{
     Answer, Call, Change, Delivery, Entry, Key, Message, Plan, Queue, Resolution,
 };
@@ -120,6 +120,8 @@ pub struct Wire {
     /// Messages of one poll at most.
     polls: i32,
     remoting: Option<Remoting>,
+    /// It has subscribed to the lite topics of its consumer group.
+    subscribed: bool,
 }
 
 impl Wire {
@@ -129,7 +131,15 @@ impl Wire {
         let known = Arc::clone(known);
         let id = points.first().map_or("", |(_, rpc)| rpc.client_id());
         let remoting = known.remoting.as_ref().map(|state| Remoting::new(state, id));
-        Self { known, points, at, members: Members::default(), polls: BATCH, remoting }
+        Self {
+            known,
+            points,
+            at,
+            members: Members::default(),
+            polls: BATCH,
+            remoting,
+            subscribed: false,
+        }
     }
 
     /// Reads much at a time, as who is far behind does.
@@ -196,6 +206,11 @@ impl Wire {
             }
             Call::Lookup { key, id } => self.lookup(&rpc, *key, *id).await,
             Call::Receive { group, key, invisible_ms, wait_ms, attempt_id } => {
+                let topic = &self.known.queue(*key).topic;
+                if !self.subscribed && topic.starts_with(lite::LITE) {
+                    lite::subscribe(&rpc, group, topic).await?;
+                    self.subscribed = true;
+                }
                 let times = (*invisible_ms, *wait_ms);
                 self.receive(&rpc, group, *key, times, attempt_id.as_ref()).await
             }
@@ -265,6 +280,7 @@ impl Wire {
                     properties.message_type = v2::MessageType::Delay.into();
                     properties.delivery_timestamp = Some(timestamp(at));
                 }
+                lite::adapt(topic, properties);
                 message
             })
             .collect();

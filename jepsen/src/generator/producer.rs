@@ -96,7 +96,7 @@ impl Client for Producer {
         let deliver_at = self.delays.map(|delays| delays.due(now, random));
         let message_group = (0 < self.message_groups).then(|| {
             let of = random.random_range(0..self.message_groups);
-            format!("p{}-{of}", self.sender)
+            crate::history::message_group(self.sender, of)
         });
         // A message group lives in one queue.
         let nth = if message_group.is_some() { self.sender } else { nth };

@@ -34,13 +34,15 @@ pub enum Workload {
     Mix,
     /// Rights are granted and revoked while the cluster enforces them.
     Acl,
+    /// Lite topics in order, and messages with priorities.
+    Lite,
 }
 
 impl Workload {
     /// Whether `self` holds what `part` is about.
     #[must_use]
     pub fn includes(self, part: Self) -> bool {
-        self == part || (self == Self::Mix && part != Self::Acl)
+        self == part || (self == Self::Mix && !matches!(part, Self::Acl | Self::Lite))
     }
 }
 

@@ -59,6 +59,7 @@ const TABLE: &[(&str, &[Workload], Checker)] = &[
         &[
             Workload::Queue,
             Workload::Fifo,
+            Workload::Lite,
             Workload::Txn,
             Workload::Delay,
             Workload::Idem,
@@ -70,7 +71,7 @@ const TABLE: &[(&str, &[Workload], Checker)] = &[
     ("poll", READ_BY_OFFSET, poll::check),
     ("max-offset", &[Workload::Log, Workload::Meta], max_offset::check),
     ("offset", &[Workload::Offset, Workload::Rebalance], offset::check),
-    ("fifo", &[Workload::Fifo], fifo::check),
+    ("fifo", &[Workload::Fifo, Workload::Lite], fifo::check),
     ("txn", &[Workload::Txn], txn::check),
     ("delay", &[Workload::Delay], delay::check),
     ("rebalance", &[Workload::Rebalance], rebalance::check),

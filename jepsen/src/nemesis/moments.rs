@@ -31,6 +31,7 @@ pub fn commands(workload: Workload) -> &'static [&'static str] {
         Workload::Log | Workload::Idem | Workload::Broadcast | Workload::Acl => &["Append"],
         Workload::Offset | Workload::Rebalance => &["Append", "CommitOffset"],
         Workload::Fifo => &["Append", "PopFifo", "Ack", "ChangeInvisible"],
+        Workload::Lite => &["AppendLite", "PopFifo", "Pop", "Ack"],
         Workload::Txn => &["AppendHalf", "EndTransaction", "Pop", "Ack"],
         Workload::Delay => &["AppendDelayed", "Fire", "Pop", "Ack"],
         Workload::Meta => &["Append", "PutTopic"],

@@ -27,7 +27,7 @@ const OVER_REMOTING: [Workload; 4] =
 #[derive(Debug, Clone, Args)]
 pub struct Options {
     /// Client workload: queue, log, offset, fifo, txn, delay, rebalance, idem, broadcast, meta,
-    /// acl, or a combination such as log+offset.
+    /// acl, lite, or a combination such as log+offset.
     #[arg(long, short, default_value = "log")]
     pub workload: String,
     /// The protocol that clients speak.
@@ -134,6 +134,7 @@ impl Options {
             ("broadcast", Workload::Broadcast),
             ("meta", Workload::Meta),
             ("acl", Workload::Acl),
+            ("lite", Workload::Lite),
         ];
         if self.workload == "mix" {
             let workloads = all.iter().map(|(_, workload)| *workload);

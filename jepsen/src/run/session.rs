@@ -323,7 +323,7 @@ impl Session<'_> {
                 Workload::Fifo if self.options.protocol == Protocol::Remoting => {
                     (&["send", "receive", "ack"], &[])
                 }
-                Workload::Queue | Workload::Fifo => {
+                Workload::Queue | Workload::Fifo | Workload::Lite => {
                     (&["send", "receive", "ack"], &["change_invisible"])
                 }
                 Workload::Idem => (&["send", "receive", "ack"], &[]),

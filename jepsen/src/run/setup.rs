@@ -7,6 +7,7 @@ use proto::admin;
 use proto::v2;
 
 use super::shape::Topic;
+use crate::client::lite;
 use crate::db::Cluster;
 use crate::history::Group;
 
@@ -82,6 +83,27 @@ pub(super) async fn groups(cluster: &Cluster, groups: &[Group]) -> Result<()> {
             refused(answer.error)
         })
         .await?;
+        if group.name.starts_with(lite::LITE) {
+            let attributes = Some(admin::Attributes {
+                kind: admin::LimitedKind::Group.into(),
+                name: group.name.clone(),
+                values: [("lite.bind.topic".to_owned(), format!("{}-0", lite::LITE))].into(),
+                version: 0,
+            });
+            let request = admin::PutAttributesRequest { attributes };
+            insist(&format!("the attributes of group {}", group.name), async || {
+                refused(
+                    points[0]
+                        .1
+                        .signed_admin()
+                        .put_attributes(request.clone())
+                        .await?
+                        .into_inner()
+                        .error,
+                )
+            })
+            .await?;
+        }
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use proto::v2::MessageType;
 
 use super::Protocol;
-use crate::client::PROBED_TOPIC;
+use crate::client::{PROBED_TOPIC, lite};
 use crate::generator::{
     Administrator, Client, Committer, Consumer, Delays, Keys, Ledger, Member, OrderlyConsumer,
     Presence, Producer, Reader, Teller, Tenant, Visitor,
@@ -230,8 +230,38 @@ impl Shape {
                 self.topics.push(Topic { name, queues: 1, accepts });
                 self.every(TENANT, (0..TENANTS).map(Tenant::new));
             }
+            Workload::Lite => self.lite(frame),
             Workload::Mix => {}
         }
+    }
+
+    /// A LITE topic whose lite topics stand for message groups, and a PRIORITY topic with a key for
+    /// each priority.
+    fn lite(&mut self, frame: Frame<'_>) {
+        let crowds = frame.crowds;
+        let keys = self.topics_of(lite::LITE, 1, MessageType::Lite, frame);
+        self.group("lite-audit", keys, |g| g.fifo = true);
+        self.producers(4 * crowds, 2, |sender| Producer {
+            message_groups: lite::PER_SENDER,
+            ..Producer::new(sender, keys)
+        });
+        self.consumers(4 * crowds, |_| Consumer {
+            names_attempts: true,
+            ..consumer("lite-audit", keys)
+        });
+
+        let (name, broker) = (format!("{}-0", lite::PRIORITY), frame.broker_name.to_owned());
+        let keys =
+            Keys { from: u32::try_from(self.keys.len()).expect("few queues"), count: QUEUES };
+        self.keys.extend((0..QUEUES).map(|id| Queue {
+            topic: name.clone(),
+            broker: broker.clone(),
+            id,
+        }));
+        self.topics.push(Topic { name, queues: QUEUES, accepts: MessageType::Priority });
+        self.group("priority-audit", keys, |_| {});
+        self.producers(2 * crowds, 2, |sender| Producer::new(sender, keys));
+        self.consumers(2 * crowds, |_| consumer("priority-audit", keys));
     }
 
     /// One topic with queues that members share, and more of them half way.

@@ -4,6 +4,7 @@ pub const UNIQ_KEY: &str = "UNIQ_KEY";
 pub const TAGS: &str = "TAGS";
 pub const KEYS: &str = "KEYS";
 pub const SHARDING_KEY: &str = "__SHARDINGKEY";
+pub const PRIORITY: &str = "_SYS_MSG_PRIORITY_";
 pub const TRACE_CONTEXT: &str = "TRACE_CONTEXT";
 pub const TRANSACTION: &str = "TRAN_MSG";
 pub const PRODUCER_GROUP: &str = "PGROUP";
@@ -30,8 +31,9 @@ pub fn parse(text: &str) -> impl Iterator<Item = (&str, &str)> {
 /// Appends a property, unless it is empty, would be read as several, or does not fit a record.
 pub fn push(text: &mut String, name: &str, value: &str) {
     let fits = text.len() + name.len() + value.len() + 2 <= RECORD_BYTES;
-    let intact = !name.contains([AFTER_NAME, AFTER_VALUE]) && !value.contains(AFTER_VALUE);
-    if fits && intact && !value.is_empty() {
+    let splits_name = |byte| [AFTER_NAME, AFTER_VALUE].contains(&char::from(byte));
+    let intact = || !name.bytes().any(splits_name) && !value.contains(AFTER_VALUE);
+    if !value.is_empty() && fits && intact() {
         text.push_str(name);
         text.push(AFTER_NAME);
         text.push_str(value);

@@ -125,6 +125,7 @@ fn text(
         (properties::TAGS, system.tag.as_deref()),
         (properties::KEYS, Some(&system.keys.join(" "))),
         (properties::SHARDING_KEY, system.message_group.as_deref()),
+        (properties::PRIORITY, system.priority.map(|it| it.to_string()).as_deref()),
         (properties::TRACE_CONTEXT, system.trace_context.as_deref()),
         // Clients set a message's transaction id only if it has this.
         (properties::TRANSACTION, transactional.then_some("true")),

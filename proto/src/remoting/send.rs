@@ -116,6 +116,11 @@ impl Envelope {
                 properties::SHARDING_KEY if MessageGroup::check(value).is_ok() => {
                     system.message_group = Some(value.to_owned());
                 }
+                properties::PRIORITY => {
+                    let priority =
+                        value.parse().map_err(|_| InvalidSend::NotANumber(properties::PRIORITY));
+                    system.priority = Some(priority?).filter(|priority| *priority >= 0);
+                }
                 properties::TRANSACTION => half = value.eq_ignore_ascii_case("true"),
                 "DELAY" => {
                     level = Some(value.parse().map_err(|_| InvalidSend::NotANumber("DELAY"))?);

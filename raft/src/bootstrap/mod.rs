@@ -76,7 +76,7 @@ impl Bootstrap {
                     let group = GroupId(rand::random());
                     match self.adoption.adopt(group) {
                         Ok(()) => {
-                            tracing::info!(%group, "all peers are ready, bootstrapping the group")
+                            tracing::info!(%group, "all peers are ready, bootstrapping the group");
                         }
                         Err(error) => {
                             self.failure.report(error);

@@ -33,7 +33,7 @@ pub(crate) async fn finish_changes(raft: RaftNode, turn: Turn) {
             match raft.change_membership(nobody, true).await {
                 Ok(_) => tracing::info!("completed a pending membership change"),
                 Err(error) => {
-                    tracing::info!(%error, "failed to complete a pending membership change")
+                    tracing::info!(%error, "failed to complete a pending membership change");
                 }
             }
         }

@@ -92,12 +92,12 @@ async fn bad_messages_are_rejected_each_with_its_code() {
     assert_eq!(verdict.received, 10, "{verdict}");
 }
 
-/// What is not there yet says so: nothing is accepted and silently done otherwise.
+/// Nothing is accepted and silently done otherwise.
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_that_are_not_there_yet_say_so() {
+async fn a_lite_subscription_to_a_normal_topic_is_refused() {
     let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 1).await;
-    let unimplemented = Some(i32::from(v2::Code::NotImplemented));
+    let illegal_topic = Some(i32::from(v2::Code::IllegalTopic));
     for address in cluster.access_points() {
         let mut client =
             MessagingServiceClient::connect(format!("http://{address}")).await.expect("it answers");
@@ -108,7 +108,7 @@ async fn calls_that_are_not_there_yet_say_so() {
         };
         let answer = client.sync_lite_subscription(identified(subscription)).await;
         let status = answer.expect("an answer").into_inner().status;
-        assert_eq!(status.map(|s| s.code), unimplemented);
+        assert_eq!(status.map(|s| s.code), illegal_topic);
     }
     cluster.finish().await;
 }

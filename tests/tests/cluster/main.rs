@@ -29,6 +29,7 @@ mod follower_reads;
 mod given_back;
 mod growth;
 mod listeners;
+mod lite;
 mod long_life;
 mod manual;
 mod membership;

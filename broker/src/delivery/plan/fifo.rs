@@ -14,7 +14,7 @@ use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::{
     message_groups::Blocks,
-    unordered::{Entry, Plan, Queues, Wish},
+    unordered::{Entry, HIGHEST_FIRST, Plan, Queues, Wish},
 };
 use crate::{
     Error,
@@ -111,6 +111,7 @@ pub(crate) fn plan_in_order(
     wish: &Wish<'_>,
 ) -> Result<OrderedPlan, Error> {
     let mut plan = OrderedPlan::default();
+    plan.plan.by_priority = wish.first == HIGHEST_FIRST;
     for head in queues.ready(wish.now, BLOCKS_REPEATED) {
         if plan.plan.full {
             return Ok(plan);

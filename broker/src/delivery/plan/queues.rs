@@ -8,7 +8,7 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 use super::{
     fifo::{Held, OrderedQueues, Ready},
     skipped::Skipped,
-    unordered::{Entry, Overdue, Queues},
+    unordered::{Entry, HIGHEST_FIRST, Overdue, Queues},
 };
 use crate::{
     Error,
@@ -28,6 +28,11 @@ pub(crate) struct Looking<'a> {
 impl Queues for Looking<'_> {
     fn backlogged(&self, first: QueueId) -> Box<dyn Iterator<Item = QueueId> + '_> {
         let queues = self.state.topic(self.topic).map_or(1, TopicState::readable);
+        if first == HIGHEST_FIRST {
+            let ascending: Vec<_> =
+                self.state.backlogged(self.group, self.topic, QueueId(0)).collect();
+            return Box::new(ascending.into_iter().rev());
+        }
         let first = QueueId(first.0 % queues.max(1));
         Box::new(self.state.backlogged(self.group, self.topic, first))
     }

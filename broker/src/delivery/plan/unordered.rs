@@ -63,6 +63,10 @@ pub(crate) trait Queues {
     fn overdue(&self, now: Timestamp, most: usize) -> Result<Vec<Overdue>, Error>;
 }
 
+/// As the first queue: all queues in descending order. The queues of a PRIORITY topic are its
+/// priorities.
+pub(crate) const HIGHEST_FIRST: QueueId = QueueId(u32::MAX);
+
 /// What a receive call wants.
 #[derive(Debug)]
 pub(crate) struct Wish<'a> {
@@ -91,30 +95,44 @@ pub(crate) struct Plan {
     pub(crate) unknown: bool,
     /// It only skips filtered messages, and there is nothing more to look at.
     pub(crate) final_skip: bool,
+    /// The response is sorted by priority.
+    pub(crate) by_priority: bool,
     /// When each message was stored.
     pub(crate) stamps: HashMap<(QueueId, QueueOffset), Timestamp>,
 }
 
 /// Entries looked at in one queue for one call. What lies behind is found by the next.
 const ENTRIES_LOOKED_AT: usize = 1024;
+/// The longest overdue retries among which the highest priority is chosen.
+const RETRIES_SORTED: usize = 1024;
 /// Queues that one command takes from.
 const QUEUES_TAKEN_FROM: usize = 256;
 
 /// Looks at what there is. An empty plan: nothing to be had now.
 pub(crate) fn plan(queues: &impl Queues, marks: &Marks, wish: &Wish<'_>) -> Result<Plan, Error> {
-    let mut plan = Plan::default();
-    plan.take_overdue(queues, marks, wish)?;
-    if plan.full {
-        return Ok(plan);
+    let mut plan = Plan { by_priority: wish.first == HIGHEST_FIRST, ..Plan::default() };
+    // In reverse order of delivery. A retry keeps its priority, so it waits for higher ones.
+    let most = if plan.by_priority { RETRIES_SORTED } else { wish.messages };
+    let mut overdue = queues.overdue(wish.now, most + marks.again_count())?;
+    overdue.reverse();
+    if plan.by_priority {
+        overdue.sort_by_key(|overdue| overdue.queue);
+    } else {
+        plan.take_overdue(&mut overdue, QueueId(0), queues, marks, wish);
     }
     for queue in queues.backlogged(wish.first) {
+        plan.take_overdue(&mut overdue, queue, queues, marks, wish);
+        if plan.full {
+            break;
+        }
         let from = marks.fresh_from(queue, queues.next(queue));
         plan.take_fresh(queue, from, queues, wish)?;
         plan.more |= plan.picks.len() >= QUEUES_TAKEN_FROM;
-        if plan.full || plan.more {
-            break;
+        if plan.more {
+            return Ok(plan);
         }
     }
+    plan.take_overdue(&mut overdue, QueueId(0), queues, marks, wish);
     Ok(plan)
 }
 
@@ -146,23 +164,22 @@ impl Plan {
         std::mem::take(&mut self.picks).into_values().collect()
     }
 
+    /// Takes from the end of `overdue`, as long as they are of queue `lowest` or a higher one.
     fn take_overdue(
         &mut self,
+        overdue: &mut Vec<Overdue>,
+        lowest: QueueId,
         queues: &impl Queues,
         marks: &Marks,
         wish: &Wish<'_>,
-    ) -> Result<(), Error> {
-        for overdue in queues.overdue(wish.now, wish.messages + marks.again_count())? {
-            let Overdue { queue, entry, delivery } = overdue;
-            if self.full {
-                break;
-            }
+    ) {
+        while let Some(next) = overdue.pop_if(|next| !self.full && next.queue >= lowest) {
+            let Overdue { queue, entry, delivery } = next;
             if !marks.is_marked_again(queue, entry.offset) && self.add(queue, &entry, wish) {
                 let again = Again { offset: entry.offset, delivery };
                 self.pick(queue, queues.next(queue)).again.push(again);
             }
         }
-        Ok(())
     }
 
     /// The part of the command for a queue, empty at first: nothing new from `at` on.

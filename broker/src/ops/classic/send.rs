@@ -13,9 +13,12 @@ use proto::{
 
 use crate::{
     Error,
-    command::NewMessage,
-    error::Bound,
-    ops::{Broker, Sent, send::new_message},
+    command::{NewMessage, TopicConfig},
+    error::{Bound, LiteError},
+    ops::{
+        Broker, Sent,
+        send::{new_message, priority_queue},
+    },
 };
 
 impl Broker {
@@ -40,9 +43,12 @@ impl Broker {
         if !matches!(config.permission, Permission::Write | Permission::ReadWrite) {
             return Err(Error::NotWritable(topic.clone()));
         }
+        if config.accepts == [MessageType::Lite] {
+            return Err(LiteError::LiteTopic(topic.clone()).into());
+        }
         let client = sends.client_id.parse().ok();
         // Nothing in `classic_send` waits before it proposes, and they are first polled in order.
-        let each = |send| self.classic_send(client.as_ref(), queue, send, deadline);
+        let each = |send| self.classic_send(client.as_ref(), (queue, &config), send, deadline);
         Ok(join_all(sends.sends.into_iter().map(each)).await)
     }
 
@@ -55,7 +61,7 @@ impl Broker {
     async fn classic_send(
         &self,
         client: Option<&ClientId>,
-        queue: &Queue,
+        (queue, config): (&Queue, &TopicConfig),
         send: classic::Send,
         deadline: Instant,
     ) -> Result<classic::SendResult, Error> {
@@ -69,6 +75,8 @@ impl Broker {
         let messages = message::decode(&request)?;
         let (rules, now) = (self.tunables().rules, self.view.clock().wall());
         message::check_classic(&messages, topic, &rules, now)?;
+        let id = priority_queue(config, &messages)?.unwrap_or(queue.id);
+        let queue = &Queue { topic: topic.clone(), id };
         self.spend(client, topic, &messages)?;
         let mut new = new_messages(topic, &messages, request.messages, &send.nonce);
 

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use proto::{ConsumerGroup, Topic, clock::millis, limits};
+use proto::{ConsumerGroup, Topic, clock::millis, limits, lite::is_lite};
 
 use crate::ops::{Broker, unexpected};
 use crate::{
     Error,
-    command::{ChangeInvisible, Command, Handle, Outcome},
+    command::{ChangeInvisible, Command, Handle, LiteCommand, Outcome},
 };
 
 /// The back-off after the last attempt: long enough for the request to be repeated.
@@ -24,12 +24,30 @@ impl Broker {
         invisible: Duration,
         deadline: Instant,
     ) -> Result<(), Error> {
+        self.change_invisible_or_suspend((group, topic, handle), invisible, false, deadline).await
+    }
+
+    /// With `suspend`, the delivery of a lite message does not count as an attempt.
+    pub(crate) async fn change_invisible_or_suspend(
+        &self,
+        (group, topic, handle): (ConsumerGroup, Topic, &str),
+        invisible: Duration,
+        suspend: bool,
+        deadline: Instant,
+    ) -> Result<(), Error> {
         self.leading()?;
         if invisible > limits::INVISIBLE_MAX {
             let (asked, max) = (invisible, limits::INVISIBLE_MAX);
             return Err(Error::InvisibleTooLarge { asked, max });
         }
         let parsed = self.handle(handle, &group, &topic)?;
+        if suspend && is_lite(parsed.queue) {
+            let change =
+                ChangeInvisible { group, topic, handle: parsed, invisible_ms: millis(invisible) };
+            return self
+                .propose_change(&Command::Lite(LiteCommand::Suspend(change)), deadline)
+                .await;
+        }
         // A push consumer calls this to report a failure, and no retry follows the last one.
         let is_last = self.view.read(|state| state.is_last_push_attempt(&group, &topic, parsed));
         let invisible = if is_last { invisible.min(LAST_BACKOFF) } else { invisible };
@@ -47,7 +65,11 @@ impl Broker {
     ) -> Result<(), Error> {
         let invisible_ms = millis(invisible);
         let change = ChangeInvisible { group, topic, handle, invisible_ms };
-        match self.propose(&Command::ChangeInvisible(change), deadline).await {
+        self.propose_change(&Command::ChangeInvisible(change), deadline).await
+    }
+
+    async fn propose_change(&self, command: &Command, deadline: Instant) -> Result<(), Error> {
+        match self.propose(command, deadline).await {
             Ok(Outcome::InvisibleChanged { .. }) => Ok(()),
             Ok(other) => unexpected(&other),
             Err(Error::Rejected(crate::command::Rejection::InvalidHandle)) => {

@@ -10,8 +10,11 @@ use std::{
 
 use futures::future::join_all;
 use proto::{
-    ClientId, ConsumerGroup, Filter, QueueId, Topic, clock::millis, hop::CallId, limits,
-    v2::Permission,
+    ClientId, ConsumerGroup, Filter, QueueId, Topic,
+    clock::millis,
+    hop::CallId,
+    limits,
+    v2::{MessageType, Permission},
 };
 
 use crate::ops::{
@@ -25,7 +28,7 @@ use crate::{
     command::{Ack, Command, Granted, Handle, Outcome, Pop, Rejection, TopicConfig},
     delivery::{
         Lease, Place, Reservation,
-        plan::{Plan, Skipped, Wish, plan},
+        plan::{HIGHEST_FIRST, Plan, Skipped, Wish, plan},
     },
     error::Bound,
     filter::Sieve,
@@ -165,13 +168,17 @@ impl Broker {
             return Err(Error::Overloaded(Bound::Answers));
         }
         self.clients().seen(&poll.client, Instant::now());
-        match self.topic(&poll.topic, poll.deadline).await {
-            Ok(config) => self.may_consume(poll, Some(&config))?,
-            Err(Error::TopicNotFound(_)) => self.may_consume(poll, None)?,
+        let config = match self.topic(&poll.topic, poll.deadline).await {
+            Ok(config) => Some(config),
+            Err(Error::TopicNotFound(_)) => None,
             Err(error) => return Err(error),
-        }
+        };
+        self.may_consume(poll, config.as_ref())?;
         self.must_not_owe(limited(&poll.group, Some(&poll.client)))?;
         let place = Place { group: poll.group.clone(), topic: poll.topic.clone() };
+        if config.map_or(Ok(false), |config| self.is_lite_poll(poll, &config))? {
+            return Box::pin(self.find_lite(poll, &place)).await;
+        }
         let mut skipped = Skipped::default();
         let flush_at = poll
             .deadline
@@ -213,7 +220,11 @@ impl Broker {
         }
     }
 
-    fn may_consume(&self, poll: &Poll, topic: Option<&TopicConfig>) -> Result<(), Error> {
+    pub(in crate::ops) fn may_consume(
+        &self,
+        poll: &Poll,
+        topic: Option<&TopicConfig>,
+    ) -> Result<(), Error> {
         match topic.map(|topic| topic.permission) {
             Some(Permission::Read | Permission::ReadWrite) => (),
             // Nothing was given up in this broker group yet.
@@ -261,9 +272,19 @@ impl Broker {
         }
     }
 
-    /// The queue asked for; else they take turns.
+    /// The highest priority, or the queue asked for; else they take turns.
     pub(in crate::ops) fn first_queue(&self, poll: &Poll, place: &Place) -> QueueId {
-        poll.queue.unwrap_or_else(|| QueueId(self.lanes.at(place).lock().next_turn()))
+        let turn = || self.lanes.at(place).lock().next_turn();
+        let priority_factor = self.view.read(|state| {
+            let accepts = &state.topic(&poll.topic)?.config().accepts;
+            let has_priorities = accepts.contains(&MessageType::Priority);
+            has_priorities.then(|| state.group_attributes(&poll.group).priority_factor)
+        });
+        match priority_factor.map(|factor| (factor, turn())) {
+            Some((factor, turn)) if turn % 100 < factor => HIGHEST_FIRST,
+            Some((_, turn)) => QueueId(turn / 100 + turn % 100),
+            None => poll.queue.unwrap_or_else(|| QueueId(turn() % HIGHEST_FIRST.0)),
+        }
     }
 
     /// Looks, marks and proposes in one go: commands stand in the log in the order of the marks.
@@ -356,7 +377,7 @@ impl Broker {
             None => proposal.await,
         };
         let place = Place { group: poll.group.clone(), topic: poll.topic.clone() };
-        let granted = match outcome {
+        let mut granted = match outcome {
             Ok(Outcome::Popped { granted }) => granted,
             Ok(other) => unexpected(&other),
             Err(error) => {
@@ -374,6 +395,9 @@ impl Broker {
         } else {
             drop(reservation);
             self.waiting.pass_on(&place);
+        }
+        if plan.by_priority {
+            granted.sort_by_key(|granted| std::cmp::Reverse(granted.queue));
         }
         self.deliver(poll, granted, plan, body).await
     }

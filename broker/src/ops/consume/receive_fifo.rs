@@ -122,7 +122,7 @@ impl Broker {
             if poll.attempt_id.as_ref().is_some_and(repeated) {
                 let taking =
                     self.propose_in_order(context, poll, &lane, &mut marks, (vec![], vec![]));
-                return Ready::Ready(Ok(taking(Plan::default())));
+                return Ready::Ready(Ok(Look::Taking(taking(Plan::default()))));
             }
             let wish = self.wish(poll, first, sieve);
             let plan = self.view.plan(&poll.group, &poll.topic, skipped, |queues| {
@@ -145,19 +145,19 @@ impl Broker {
                 !plan.plan.more && plan.unread.is_empty() && plan.only_skips().is_some();
             let proposed = (plan.marked(), plan.take_picks());
             let taking = self.propose_in_order(context, poll, &lane, &mut marks, proposed);
-            Ready::Ready(Ok(taking(plan.plan)))
+            Ready::Ready(Ok(Look::Taking(taking(plan.plan))))
         })
         .await
     }
 
-    fn propose_in_order(
+    pub(in crate::ops) fn propose_in_order(
         &self,
         context: &mut std::task::Context<'_>,
         poll: &Poll,
         lane: &Arc<Lane>,
         marks: &mut Marks,
         (marked, picks): (Vec<(QueueId, Marked)>, Vec<FifoPick>),
-    ) -> impl FnOnce(Plan) -> Look + use<> {
+    ) -> impl FnOnce(Plan) -> Box<Taking> + use<> {
         let command = Command::PopFifo(PopFifo {
             group: poll.group.clone(),
             topic: poll.topic.clone(),
@@ -169,7 +169,7 @@ impl Broker {
         });
         let reservation = lane.reserve(marks, marked);
         let (proposal, first) = self.begin(&command, poll.deadline, context);
-        move |plan| Look::Taking(Box::new(Taking::new(proposal, first, reservation, plan, true)))
+        move |plan| Box::new(Taking::new(proposal, first, reservation, plan, true))
     }
 
     /// Whether messages are handed out to the group in order.

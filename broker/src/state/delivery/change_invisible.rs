@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::command::{ChangeInvisible, Effect, Outcome, Rejection};
-use crate::kv::in_flight::Place;
+use crate::kv::in_flight::{Place, SUSPENDED};
 use crate::state::{At, State};
 
 impl State {
@@ -34,6 +34,22 @@ impl State {
             at: due,
         });
         Outcome::InvisibleChanged { due }
+    }
+
+    /// The same, and an ordered delivery does not count as an attempt.
+    pub(in crate::state) fn suspend(&mut self, at: At, c: &ChangeInvisible) -> Outcome {
+        let outcome = self.change_invisible(at, c);
+        if let (Outcome::InvisibleChanged { .. }, Some(group), Some(topic)) =
+            (&outcome, self.groups.id(&c.group), self.topics.id(&c.topic))
+        {
+            let place = Place { group, topic, queue: c.handle.queue, offset: c.handle.offset };
+            self.subscriptions.update(&place, |delivery| {
+                if let Some(order) = &mut delivery.order {
+                    order.attempt_id = Some(SUSPENDED);
+                }
+            });
+        }
+        outcome
     }
 }
 

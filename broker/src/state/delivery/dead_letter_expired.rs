@@ -57,7 +57,7 @@ impl State {
     fn is_expired(&self, place: &Place, delivery: &Delivery, now: Timestamp) -> bool {
         let is_next =
             |block: &Block| block.next(None) == Some(place.offset) && block.ready_at() <= now;
-        self.groups.config(place.group).is_exhausted(delivery.attempt)
+        self.groups.config(place.group).is_exhausted(delivery.counted_attempts())
             && delivery.due <= now
             && self.block_at(place, delivery).is_none_or(is_next)
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use commitlog::Bug;
-use proto::{QueueId, QueueOffset, Timestamp};
+use proto::{QueueId, QueueOffset, Timestamp, lite::is_lite};
 
 use super::in_flight::Record;
 use super::pop::{Grant, Receiver};
@@ -29,7 +29,7 @@ impl State {
             Ok(ids) => ids,
             Err(rejection) => return Ok(Outcome::Rejected(rejection)),
         };
-        if !self.groups.config(group).fifo {
+        if !self.groups.config(group).fifo && self.bound_topic(&c.group) != Some(&c.topic) {
             return Ok(Outcome::Popped { granted: vec![] });
         }
         let due = at.stamp.plus(Duration::from_millis(c.invisible_ms));
@@ -38,6 +38,12 @@ impl State {
         let mut granted = self.replay(at, to, c)?;
         if granted.is_empty() {
             for pick in &c.picks {
+                // The client may have lost the subscription since the leader looked.
+                if is_lite(pick.queue)
+                    && !self.is_subscribed((&c.group, &c.topic, &c.client), pick.queue)
+                {
+                    continue;
+                }
                 let grants = self.deliver_in_order(at, to, c, pick)?;
                 self.locate(at, to, pick.queue, &grants, &mut granted)?;
             }
@@ -56,6 +62,8 @@ impl State {
         let (topic, queues) = self.readable_topic(&c.topic)?;
         for pick in &c.picks {
             let fresh = pick.fresh.iter().map(|fresh| fresh.offset);
+            let lite = is_lite(pick.queue) && self.bound_topic(&c.group).is_some();
+            let queues = if lite { u32::MAX } else { queues };
             super::pop::check_pick(queues, pick.queue, pick.from..pick.to, fresh)?;
         }
         Ok(topic)
@@ -106,7 +114,7 @@ impl State {
             };
             let behind = taken.insert((pick.queue, again.block), again.offset).is_some();
             if !behind
-                && self.groups.config(to.group).is_exhausted(ended.attempt)
+                && self.groups.config(to.group).is_exhausted(ended.counted_attempts())
                 && self.bury(at.stamp, &c.group, &place, ended.attempt)?
             {
                 continue;
@@ -114,7 +122,7 @@ impl State {
             // Whoever keeps order stops at the first failure: what stood behind was not tried.
             let attempt = match behind {
                 true => ended.attempt.max(1),
-                false => ended.attempt.saturating_add(1),
+                false => ended.counted_attempts().saturating_add(1),
             };
             self.deliver(at, to, &place, attempt, Some(order(again.block, c)));
             grants.push(Grant { offset: again.offset, attempt, before: ended.attempt });

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
+use proto::{ConsumerGroup, QueueId, QueueOffset, Topic, lite::is_lite};
 
 use crate::command::{Outcome, Redrive, RedriveToGroup, Rejection};
 use crate::kv::consume_queue::Entry;
 use crate::kv::dead_letter::{Origin, Place};
 use crate::kv::{self, ConsumerGroupId};
-use crate::state::{At, State};
+use crate::state::{At, State, TopicState};
 
 impl State {
     pub(in crate::state) fn redrive(
@@ -67,7 +67,7 @@ impl State {
         Ok(groups.map(|group| self.groups.name(group).clone()).collect())
     }
 
-    /// Whether the message came from a topic that still exists. If its queue takes no messages any
+    /// Whether the message came from a topic or lite topic that still exists. If its queue takes no messages any
     /// more, another one does.
     fn put_back(
         &mut self,
@@ -78,7 +78,11 @@ impl State {
         let Some(Origin { topic, queue, .. }) = self.origin(place)? else {
             return Ok(false);
         };
-        let Some(queue) = self.topics.find_id(topic).map(|topic| topic.instead_of(queue)) else {
+        let target = |topic: &TopicState| match is_lite(queue) {
+            true => topic.head(queue).map(|_| queue),
+            false => Some(topic.instead_of(queue)),
+        };
+        let Some(queue) = self.topics.find_id(topic).and_then(target) else {
             return Ok(false);
         };
         let found = self.entries_at(place.0, place.1, &[place.2])?[0];

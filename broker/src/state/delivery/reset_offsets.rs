@@ -69,7 +69,7 @@ impl State {
         Ok((id, group, targets))
     }
 
-    fn reset_queue(
+    pub(in crate::state) fn reset_queue(
         &mut self,
         at: At,
         place: kv::progress::Place,

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::{ClientId, QueueId, QueueOffset, Timestamp};
+use proto::{ClientId, QueueId, QueueOffset, Timestamp, lite::is_lite};
 
 use super::clients::{ClientSlot, Clients};
 use super::in_flight::{Entry, InFlight, Record};
@@ -34,16 +34,22 @@ pub(in crate::state) struct Progress {
 pub(in crate::state) struct Subscription {
     /// By queue; queues beyond the end have not been touched.
     progress: Vec<Progress>,
+    /// The same for lite topics.
+    lite: BTreeMap<QueueId, Progress>,
     resets: BTreeMap<QueueId, Reset>,
     pub(in crate::state) in_flight: InFlight,
 }
 
 impl Subscription {
     pub(in crate::state) fn of(&self, queue: QueueId) -> Progress {
-        self.progress.get(queue.0 as usize).copied().unwrap_or_default()
+        let known = self.progress.get(queue.0 as usize).or_else(|| self.lite.get(&queue));
+        known.copied().unwrap_or_default()
     }
 
     fn of_mut(&mut self, queue: QueueId) -> &mut Progress {
+        if is_lite(queue) {
+            return self.lite.entry(queue).or_default();
+        }
         let place = queue.0 as usize;
         if self.progress.len() <= place {
             self.progress.resize(place + 1, Progress::default());
@@ -54,6 +60,7 @@ impl Subscription {
     /// Queues with progress, ascending.
     pub(in crate::state) fn progress(&self) -> impl Iterator<Item = (QueueId, Progress)> {
         let touched = self.progress.iter().copied().zip(0..).map(|(p, q)| (QueueId(q), p));
+        let touched = touched.chain(self.lite.iter().map(|(queue, progress)| (*queue, *progress)));
         touched.filter(|(_, progress)| *progress != Progress::default())
     }
 
@@ -217,6 +224,22 @@ impl Subscriptions {
         }
     }
 
+    /// Forgets a consumer group's progress in a lite topic of which it has nothing in flight.
+    pub(in crate::state) fn forget_lite(
+        &mut self,
+        batch: &mut kv::Batch,
+        place: kv::progress::Place,
+    ) {
+        let (group, topic, queue) = place;
+        let Some(subscription) = self.map.get_mut(&(group, topic)) else { return };
+        if subscription.lite.remove(&queue).is_some() {
+            kv::progress::delete(batch, place);
+        }
+        if subscription.resets.remove(&queue).is_some() {
+            kv::reset::delete(batch, place);
+        }
+    }
+
     /// The earliest end of a delivery.
     pub(in crate::state) fn next_due(&self) -> Option<Timestamp> {
         self.next_due.first().map(|(due, ..)| *due)
@@ -252,9 +275,11 @@ impl Subscriptions {
     pub(super) fn at_limit(&self) -> impl Iterator<Item = ConsumerGroupId> {
         self.entries_of.keys().copied().filter(|group| {
             self.of_group(*group).any(|(topic, subscription)| {
-                subscription
-                    .progress()
-                    .any(|(queue, at)| at.in_flight > 0 && self.room(*group, topic, queue) == 0)
+                let queues = (0..).map(QueueId).zip(&subscription.progress);
+                let queues = queues.filter(|(_, at)| at.in_flight > 0).map(|(queue, _)| queue);
+                // A lite topic holds one batch, so only the group's budget can limit it.
+                let any = subscription.in_flight.entries().next().map(|(queue, ..)| queue);
+                queues.chain(any).any(|queue| self.room(*group, topic, queue) == 0)
             })
         })
     }

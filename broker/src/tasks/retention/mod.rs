@@ -6,6 +6,7 @@
 //! same on all replicas, and each frees its files by itself when nothing refers to them.
 
 mod carry;
+mod lite;
 mod rules;
 
 use std::{
@@ -97,6 +98,8 @@ impl Task {
         self.heads.retain(|topic, _| known.contains(topic));
         for (topic, retention, queues) in topics {
             more |= self.end_old(&rules, &topic, retention, queues).await?;
+            let bounds = rules.bounds(&topic, retention.ms);
+            more |= lite::expire_all(&self.broker, &topic, rules.now, bounds).await?;
             more |= self.end_excess(&topic, retention).await?;
         }
         more |= self.end_parked(&rules).await?;

@@ -11,6 +11,7 @@ use tracing::warn;
 
 use super::{
     acker::Acker,
+    lite::LiteSubscriptions,
     start_from::{self, StartFrom},
 };
 use crate::{
@@ -45,11 +46,21 @@ pub struct PushConsumerBuilder {
     at_most_once: bool,
     grace: Duration,
     start_from: StartFrom,
+    bind_topic: Option<String>,
     propagation: Option<Propagation>,
 }
 
 impl PushConsumerBuilder {
     subscribe!("A topic, and which of its messages.");
+
+    /// Makes it a lite consumer of this parent topic, in place of any subscription. It receives the
+    /// lite topics that are added through [`PushConsumer::lite`], each in order.
+    pub fn bind_topic(mut self, topic: impl Into<String>) -> Self {
+        let topic = topic.into();
+        self.subscriptions = vec![(topic.clone(), "*".into())];
+        self.bind_topic = Some(topic);
+        self
+    }
 
     /// How many listeners run at a time, over all topics. Default: 20.
     pub fn concurrency(mut self, listeners: usize) -> Self {
@@ -108,13 +119,21 @@ impl PushConsumerBuilder {
         }
         self.subscriptions.iter().try_for_each(|(_, filter)| filter.check())?;
         let role = Role::Consumer {
-            kind: v2::ClientType::PushConsumer,
+            kind: match self.bind_topic {
+                Some(_) => v2::ClientType::LitePushConsumer,
+                None => v2::ClientType::PushConsumer,
+            },
             group: self.group.clone(),
             subscriptions: self.subscriptions.clone(),
         };
         let (client, _orphans) = Client::start(self.config, role, false).await?;
+        let lite = match self.bind_topic {
+            Some(topic) => Some(LiteSubscriptions::start(&client, &self.group, topic).await?),
+            None => None,
+        };
         // Unless everything below comes to its end, the client is stopped.
         let consumer = PushConsumer(Arc::new(Inner {
+            lite,
             cached: self.cached.min(Semaphore::MAX_PERMITS >> 3),
             grace: self.grace,
             shared: Arc::new(Shared {
@@ -172,6 +191,7 @@ impl fmt::Debug for PushConsumerBuilder {
 pub struct PushConsumer(Arc<Inner>);
 
 struct Inner {
+    lite: Option<LiteSubscriptions>,
     shared: Arc<Shared>,
     cached: usize,
     grace: Duration,
@@ -221,8 +241,15 @@ impl PushConsumer {
             at_most_once: false,
             grace: GRACE,
             start_from: StartFrom::Server,
+            bind_topic: None,
             propagation: None,
         }
+    }
+
+    /// Its lite topics; `None` unless it was built with [`PushConsumerBuilder::bind_topic`].
+    #[must_use]
+    pub fn lite(&self) -> Option<&LiteSubscriptions> {
+        self.0.lite.as_ref()
     }
 
     /// Adds a topic, or changes its filter. What was received before is still consumed.

@@ -53,7 +53,7 @@ pub async fn run(endpoint: Endpoint, interval: Duration, node: Node, page: Page)
         match (push::push(&endpoint, body).await, failing) {
             (Ok(()), true) => info!(%endpoint, "OTLP export works again"),
             (Err(error), false) => {
-                warn!(%endpoint, %error, "failed to export metrics to the OTLP collector")
+                warn!(%endpoint, %error, "failed to export metrics to the OTLP collector");
             }
             (Ok(()), false) | (Err(_), true) => continue,
         }

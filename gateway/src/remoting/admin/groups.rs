@@ -9,8 +9,8 @@ use proto::{
     ConsumerGroup,
     acl::Actions,
     admin::{
-        ChangeRequest, GroupConfig, GroupProgressRequest, ListGroupsRequest, PutGroupRequest,
-        QueueProgress, ResetOffsetsRequest, SwitchGroup, change_request::Change,
+        ChangeRequest, GroupConfig, GroupProgressRequest, LimitedKind, ListGroupsRequest,
+        PutGroupRequest, QueueProgress, ResetOffsetsRequest, SwitchGroup, change_request::Change,
         reset_offsets_request::To,
     },
     classic::{self, Client, Relay, request::Operation},
@@ -39,6 +39,8 @@ struct Settings {
     consume_enable: Option<bool>,
     consume_message_orderly: Option<bool>,
     retry_max_times: Option<u32>,
+    /// `+name` with its value, or `-name`.
+    attributes: Option<BTreeMap<String, String>>,
 }
 
 /// RocketMQ's default.
@@ -58,6 +60,11 @@ pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
         ..GroupConfig::default()
     };
     admin!(call, admin.put_group, PutGroupRequest { config: Some(config) });
+    let changes =
+        settings.attributes.into_iter().flatten().map(|(name, value)| {
+            if name.starts_with('+') { format!("{name}={value}") } else { name }
+        });
+    super::attributes::edit(call, LimitedKind::Group, group.clone(), changes.collect()).await?;
     let enabled = settings.consume_enable.unwrap_or(true);
     if enabled == before.disabled {
         let switch = Change::SwitchGroup(SwitchGroup { group, enabled, version: 0 });

@@ -3,6 +3,7 @@
 //! Those services authorize and audit each call. No call carries an operator's token, so leaders
 //! with `admin.secret_file` refuse every change.
 
+mod attributes;
 pub(super) mod groups;
 pub(super) mod messages;
 pub(super) mod nodes;

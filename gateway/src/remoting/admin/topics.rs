@@ -9,8 +9,8 @@ use proto::{
     BrokerName, Queue, QueueId, Topic,
     acl::Actions,
     admin::{
-        ChangeRequest, DescribeTopicRequest, ListGroupsRequest, ListTopicsRequest, PutTopicRequest,
-        TopicConfig, TopicInfo, change_request::Change,
+        ChangeRequest, DescribeTopicRequest, LimitedKind, ListGroupsRequest, ListTopicsRequest,
+        PutTopicRequest, TopicConfig, TopicInfo, change_request::Change,
     },
     classic::request::Operation,
     remoting::{
@@ -76,6 +76,8 @@ pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
         admin.put_topic,
         PutTopicRequest { config: Some(config), broker_names, ..Default::default() }
     );
+    let changes = call.text("attributes").split(',').map(str::to_owned).collect();
+    super::attributes::edit(call, LimitedKind::Topic, topic.to_string(), changes).await?;
     Ok(success())
 }
 

@@ -162,6 +162,7 @@ pub fn history(workload: Workload, seed: u64) -> History {
             clients.extend(boxed((0..3).map(Tenant::new)));
             clients.extend(producers(|p| p));
         }
+        Workload::Lite => unreachable!("its histories are those of fifo and queue"),
         Workload::Mix => unreachable!("a mix is made of the others"),
     }
     run(plan, clients, seed)

@@ -13,6 +13,7 @@ mod empty;
 mod flush;
 mod groups;
 mod growth;
+mod lite;
 mod load;
 mod queues;
 mod restart;
@@ -60,6 +61,8 @@ enum Scenario {
     Flush,
     /// Ten times the messages.
     Growth,
+    /// A million lite topics in one group.
+    Lite,
 }
 
 /// What a scenario is given.
@@ -104,6 +107,7 @@ async fn run(args: &Args, table: &mut Table) -> Result<()> {
             Scenario::Groups => groups::run(plan, table).await?,
             Scenario::Empty => empty::run(table).await?,
             Scenario::Growth => growth::run(plan, table).await?,
+            Scenario::Lite => lite::run(plan, table).await?,
             Scenario::Flush => flush::run(plan, table).await?,
         }
     }

@@ -1,0 +1,97 @@
+//! The admin RPCs for attributes and lite topics.
+
+use proto::{
+    ConsumerGroup, Topic,
+    admin::{
+        self, LimitedKind, ListAttributesRequest, ListLiteTopicsRequest, ListLiteTopicsResponse,
+        LiteTopicInfo,
+    },
+    limits::LITE_TOPICS_LISTED,
+    lite::{GroupAttributes, TopicAttributes},
+};
+
+use super::admin::deadline;
+use crate::{
+    Error, command::Attributes, error::LiteError, ops::Broker, state::lite::LiteTopicStats,
+};
+
+pub(super) async fn put_attributes(broker: &Broker, wire: admin::Attributes) -> Result<(), Error> {
+    let (name, values) = (&wire.name, &wire.values);
+    let attributes = match wire.kind() {
+        LimitedKind::Topic => Attributes::Topic(
+            name.parse()?,
+            TopicAttributes::parse(values).map_err(LiteError::from)?,
+        ),
+        LimitedKind::Group => Attributes::Group(
+            name.parse()?,
+            GroupAttributes::parse(values).map_err(LiteError::from)?,
+        ),
+        LimitedKind::Client | LimitedKind::Unspecified => {
+            return Err(Error::BadSetting {
+                field: "kind",
+                why: "must be a topic or a consumer group",
+            });
+        }
+    };
+    broker.put_attributes(attributes, wire.version, deadline()).await
+}
+
+pub(super) async fn list_attributes(
+    broker: &Broker,
+    request: ListAttributesRequest,
+) -> Result<Vec<admin::Attributes>, Error> {
+    broker.catch_up(deadline()).await?;
+    let all: Vec<_> = broker.view().read(|state| state.attributes().collect());
+    let all = all.into_iter().map(|(version, attributes)| {
+        let (kind, name, values) = match attributes {
+            Attributes::Topic(topic, values) => {
+                (LimitedKind::Topic, topic.to_string(), values.to_map())
+            }
+            Attributes::Group(group, values) => {
+                (LimitedKind::Group, group.to_string(), values.to_map())
+            }
+        };
+        admin::Attributes { kind: kind.into(), name, values, version }
+    });
+    let every = request.kind() == LimitedKind::Unspecified;
+    Ok(all.filter(|it| every || it.kind == request.kind && it.name == request.name).collect())
+}
+
+pub(super) async fn list_lite_topics(
+    broker: &Broker,
+    request: ListLiteTopicsRequest,
+) -> Result<ListLiteTopicsResponse, Error> {
+    let topic: Topic = request.topic.parse()?;
+    let group =
+        (!request.group.is_empty()).then(|| request.group.parse::<ConsumerGroup>()).transpose()?;
+    broker.catch_up(deadline()).await?;
+    broker.view().topic(&topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
+    let most = match request.max as usize {
+        0 => LITE_TOPICS_LISTED,
+        max => max.min(LITE_TOPICS_LISTED),
+    };
+    let (found, total) = broker.view().read(|state| {
+        let range = (request.prefix.as_str(), request.after.as_str());
+        (
+            state.lite_topics((&topic, group.as_ref()), range, most + 1),
+            state.lite_topic_count(&topic),
+        )
+    });
+    let info = |LiteTopicStats { queue, lite, progress, subscribers }| LiteTopicInfo {
+        name: lite.name.to_string(),
+        broker_name: broker.name().to_string(),
+        queue_id: queue.0,
+        min_offset: lite.head.min.0,
+        max_offset: lite.head.max.0,
+        last_stored_ms: lite.last.0,
+        committed_offset: progress.map_or(0, |at| at.committed.0),
+        lag: progress.map_or(0, |at| at.lag()),
+        subscribers: subscribers.iter().map(ToString::to_string).collect(),
+    };
+    Ok(ListLiteTopicsResponse {
+        error: None,
+        truncated: found.len() > most,
+        lite_topics: found.into_iter().take(most).map(info).collect(),
+        total: total as u64,
+    })
+}

@@ -1,0 +1,5 @@
+//! Operations on lite topics.
+
+mod admin;
+mod receive;
+mod subscribe;

@@ -1,0 +1,138 @@
+//! Serves the receive calls of lite consumers.
+
+use std::{future::poll_fn, pin::pin, task::Poll as Ready, time::Instant};
+
+use proto::{
+    QueueId, Timestamp,
+    v2::{ClientType, MessageType},
+};
+
+use crate::{
+    Error,
+    command::{LiteRejection, Rejection, TopicConfig},
+    delivery::{
+        Marked, Place,
+        plan::{Plan, Skipped, plan_lite},
+        subscribers::Subscriber,
+    },
+    error::{Bound, LiteError},
+    filter::Sieve,
+    ops::{Broker, Poll, Taking},
+};
+
+enum Look {
+    Taking(Box<Taking>),
+    /// Nothing, at least until this time.
+    Wait(Option<Timestamp>),
+}
+
+pub(super) fn is_lite_client(kind: ClientType) -> bool {
+    matches!(kind, ClientType::LitePushConsumer | ClientType::LiteSimpleConsumer)
+}
+
+impl Broker {
+    /// Whether a poll is for lite topics. Refuses a client, consumer group and topic that do not
+    /// fit together, since the client would get the wrong messages or none.
+    pub(in crate::ops) fn is_lite_poll(
+        &self,
+        poll: &Poll,
+        topic: &TopicConfig,
+    ) -> Result<bool, Error> {
+        let kind = self.clients().kind(&poll.client);
+        let lite_client = kind.map(is_lite_client);
+        let lite_topic = topic.accepts.contains(&MessageType::Lite);
+        let refuse = |why: LiteRejection| Err(Rejection::Lite(why).into());
+        match self.view.read(|state| state.bound_topic(&poll.group).cloned()) {
+            _ if lite_client == Some(true) && !lite_topic => refuse(LiteRejection::NotLite),
+            Some(_) if poll.topic.is_dead_letters() => Ok(false),
+            Some(bound) if bound != poll.topic || lite_client == Some(false) => {
+                Err(LiteError::LiteGroup(bound).into())
+            }
+            Some(_) if lite_topic => Ok(true),
+            Some(_) => refuse(LiteRejection::NotLite),
+            None if lite_client == Some(true) => refuse(LiteRejection::NotBound),
+            // A topic that had another type before can still be drained.
+            None if topic.accepts == [MessageType::Lite]
+                && self.view.queue_ends(&poll.topic).iter().all(|(_, min, max)| min == max) =>
+            {
+                Err(LiteError::LiteTopic(poll.topic.clone()).into())
+            }
+            None => Ok(false),
+        }
+    }
+
+    /// [`Broker::find`] for a lite consumer.
+    pub(in crate::ops) async fn find_lite(
+        &self,
+        poll: &Poll,
+        place: &Place,
+    ) -> Result<Option<Taking>, Error> {
+        let subscriber = self.view.subscribers().of(&poll.group, &poll.client);
+        loop {
+            // Both are registered before the look, so that no wake-up is missed. The line bounds the
+            // waiting polls, and tells of a new leader.
+            let changed = pin!(subscriber.changed.notified());
+            let line = self.waiting.join(place);
+            if self.is_stopping() {
+                return Ok(None);
+            }
+            self.leading()?;
+            if let Err(error) = self.may_consume(poll, self.view.topic(&poll.topic).as_ref()) {
+                drop(line);
+                self.waiting.pass_on(place);
+                return Err(error);
+            }
+            let due = match self.look_lite(poll, place, &subscriber).await? {
+                Look::Taking(taking) => return Ok(Some(*taking)),
+                Look::Wait(due) => due,
+            };
+            let now = Instant::now();
+            if now >= poll.wait_until {
+                return Ok(None);
+            }
+            let line = line.map_err(|_| Error::Overloaded(Bound::LongPolls))?;
+            let until = due.map_or(poll.wait_until, |due| {
+                poll.wait_until.min(now + due.since(self.view.now()))
+            });
+            tokio::select! {
+                () = changed => {}
+                () = line.called() => {}
+                () = tokio::time::sleep_until(until.into()) => {}
+            }
+        }
+    }
+
+    /// Looks, marks and proposes in one step.
+    async fn look_lite(
+        &self,
+        poll: &Poll,
+        place: &Place,
+        subscriber: &Subscriber,
+    ) -> Result<Look, Error> {
+        let lane = self.lanes.at(place);
+        poll_fn(|context| {
+            let mut marks = lane.lock();
+            let repeated = |id| self.view.is_repeated(&poll.group, &poll.topic, &poll.client, id);
+            let (plan, picks) = if poll.attempt_id.is_some_and(repeated) {
+                (Plan::default(), Vec::new())
+            } else {
+                let wish = self.wish(poll, QueueId(0), Sieve::All);
+                let plan =
+                    self.view.plan(&poll.group, &poll.topic, &mut Skipped::default(), |queues| {
+                        plan_lite(queues, (&poll.client, &mut subscriber.pending()), &marks, &wish)
+                    });
+                match plan.map(Option::unwrap_or_default) {
+                    Ok(plan) if plan.picks.is_empty() => {
+                        return Ready::Ready(Ok(Look::Wait(plan.due)));
+                    }
+                    Ok(plan) => (plan.plan, plan.picks),
+                    Err(error) => return Ready::Ready(Err(error)),
+                }
+            };
+            let marked = picks.iter().map(|pick| (pick.queue, Marked::default())).collect();
+            let taking = self.propose_in_order(context, poll, &lane, &mut marks, (marked, picks));
+            Ready::Ready(Ok(Look::Taking(taking(plan))))
+        })
+        .await
+    }
+}

@@ -1,0 +1,54 @@
+//! Lite topics, their subscriptions, and the attributes of topics and consumer groups.
+//!
+//! A lite topic is a queue of its parent with an id from [`proto::lite::FIRST_QUEUE`] on. The queue
+//! is one message group, so the ordered delivery of `delivery/` keeps its order.
+
+mod attributes;
+mod queues;
+mod registry;
+mod sync;
+#[cfg(test)]
+mod tests;
+mod view;
+
+use commitlog::position::LogOffset;
+
+pub(super) use registry::Registry;
+pub(crate) use view::{LiteTopicStats, Next};
+
+use super::{At, State};
+use crate::command::{LiteCommand, LiteRejection, Outcome, Rejection};
+use crate::kv;
+
+/// The block of every message of a lite topic.
+pub(crate) const BLOCK: u64 = 0;
+
+impl From<LiteRejection> for Rejection {
+    fn from(rejection: LiteRejection) -> Self {
+        Self::Lite(rejection)
+    }
+}
+
+impl State {
+    pub(super) fn apply_lite(
+        &mut self,
+        at: At,
+        command: LiteCommand,
+        end: LogOffset,
+    ) -> Result<Outcome, kv::Error> {
+        let outcome = match command {
+            LiteCommand::Append { lite_topic, append } => {
+                self.append_lite(at, lite_topic, append, end)
+            }
+            LiteCommand::Sync(c) => return self.sync_lite(at, &c),
+            LiteCommand::Expire { topic, queues, idle_before } => {
+                return self.expire_lite(&topic, &queues, idle_before);
+            }
+            LiteCommand::Suspend(c) => Ok(self.suspend(at, &c)),
+            LiteCommand::PutAttributes { version, attributes } => {
+                self.put_attributes(version, attributes)
+            }
+        };
+        Ok(outcome.unwrap_or_else(Outcome::Rejected))
+    }
+}

@@ -1,0 +1,99 @@
+//! Creates lite topics on their first send, and deletes idle ones.
+
+use commitlog::position::LogOffset;
+use proto::lite::LiteTopic;
+use proto::{QueueId, QueueOffset, Timestamp, Topic, v2::MessageType};
+
+use crate::command::{Append, LiteRejection, Outcome, Rejection};
+use crate::kv::{self, ConsumerGroupId, TopicId};
+use crate::state::{At, State, limits};
+
+impl State {
+    pub(super) fn append_lite(
+        &mut self,
+        at: At,
+        name: LiteTopic,
+        mut append: Append,
+        end: LogOffset,
+    ) -> Result<Outcome, Rejection> {
+        // A parent that is closed in this broker group takes no lite messages either.
+        let (topic, _) = self.writable(&append.topic, QueueId(0))?;
+        let parent = self.topics.get(topic);
+        if !parent.config().accepts.contains(&MessageType::Lite) {
+            return Err(LiteRejection::NotLite.into());
+        }
+        append.queue = match parent.lite().id(&name) {
+            Some(queue) => queue,
+            None => self.create_lite(topic, name, at.stamp)?,
+        };
+        let head = self.topics.get(topic).head(append.queue).expect("it exists").max;
+        Ok(self.append_to(at, (topic, head), &append, end))
+    }
+
+    fn create_lite(
+        &mut self,
+        topic: TopicId,
+        name: LiteTopic,
+        now: Timestamp,
+    ) -> Result<QueueId, LiteRejection> {
+        let parent = self.topics.get(topic);
+        let max = self.topic_attributes(parent.name()).quota;
+        if parent.lite().len() >= max as usize {
+            return Err(LiteRejection::TopicQuota { max });
+        }
+        if self.topics.lite_topics() >= limits::LITE_TOPICS {
+            return Err(LiteRejection::TooManyTopics { max: limits::LITE_TOPICS });
+        }
+        let queue = self.topics.add_lite(topic, name, now);
+        kv::lite::put_next_queue(
+            &mut self.change.batch,
+            topic,
+            self.topics.get(topic).lite().next(),
+        );
+        self.put_head(topic, queue);
+        Ok(queue)
+    }
+
+    pub(super) fn expire_lite(
+        &mut self,
+        topic: &Topic,
+        queues: &[QueueId],
+        idle_before: Timestamp,
+    ) -> Result<Outcome, kv::Error> {
+        let Some(topic) = self.topics.id(topic) else {
+            return Ok(Outcome::Rejected(Rejection::TopicNotFound));
+        };
+        let groups = self.subscriptions.groups_of(topic);
+        for queue in queues {
+            let lite = self.topics.get(topic).lite().get(*queue);
+            if lite.is_some_and(|lite| lite.last < idle_before || lite.messages() == 0) {
+                self.delete_lite(topic, *queue, &groups)?;
+            }
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Deletes key by key: a range tombstone for each of a million lite topics would slow every
+    /// read of the store. Subscriptions are by name, and stay.
+    fn delete_lite(
+        &mut self,
+        topic: TopicId,
+        queue: QueueId,
+        groups: &[ConsumerGroupId],
+    ) -> Result<(), kv::Error> {
+        let head = *self.topics.get(topic).head(queue).expect("it exists");
+        self.release_entries(topic, queue, head.min, head.max)?;
+        for group in groups {
+            let place = (*group, topic, queue);
+            self.end_deliveries(place, QueueOffset(u64::MAX));
+            self.subscriptions.forget_lite(&mut self.change.batch, place);
+        }
+        self.expire_exclusive(topic, queue, head.max);
+        self.change.grown.remove(&(topic, queue));
+        self.change.moved.retain(|(of, at, _), _| (*of, *at) != (topic, queue));
+        kv::consume_queue::delete_all(&*self.kv, &mut self.change.batch, topic, queue)?;
+        kv::lite::delete_queue(&mut self.change.batch, topic, queue);
+        self.topics.remove_lite(topic, queue);
+        Ok(())
+    }
+}

@@ -1,0 +1,157 @@
+//! Applies changes of a client's lite subscriptions.
+
+use std::collections::BTreeSet;
+
+use proto::lite::LiteTopic;
+use proto::{ClientId, QueueOffset, v2::MessageType};
+
+use super::registry::Group;
+use crate::command::{Effect, LiteAction, LiteRejection, LiteStart, Outcome, Rejection, SyncLite};
+use crate::kv::{self, ConsumerGroupId, TopicId};
+use crate::state::{At, State, limits};
+
+/// What a command changes for its client.
+#[derive(Default)]
+struct Diff {
+    added: Vec<LiteTopic>,
+    removed: Vec<LiteTopic>,
+    /// Exclusive subscriptions that their clients have lost.
+    revoked: Vec<(ClientId, LiteTopic)>,
+}
+
+impl Diff {
+    fn of(group: &Group, c: &SyncLite) -> Self {
+        let none = BTreeSet::new();
+        let current = group.by_client.get(&c.client).unwrap_or(&none);
+        let named: BTreeSet<_> = c.lite_topics.iter().cloned().collect();
+        let exclusive = group.attributes.exclusive;
+        let mut diff = Self::default();
+        match c.action {
+            LiteAction::Add(_) => {
+                diff.added.extend(named.difference(current).cloned());
+                for name in diff.added.iter().filter(|_| exclusive) {
+                    let others = group.subscribers(name).iter();
+                    diff.revoked.extend(others.map(|other| (other.clone(), name.clone())));
+                }
+            }
+            LiteAction::Remove => diff.removed.extend(named.intersection(current).cloned()),
+            LiteAction::Replace => {
+                diff.removed.extend(current.difference(&named).cloned());
+                for name in named.difference(current).cloned() {
+                    match exclusive && !group.subscribers(&name).is_empty() {
+                        true => diff.revoked.push((c.client.clone(), name)),
+                        false => diff.added.push(name),
+                    }
+                }
+            }
+            LiteAction::Clear => diff.removed.extend(current.iter().cloned()),
+        }
+        diff
+    }
+}
+
+impl State {
+    pub(super) fn sync_lite(&mut self, at: At, c: &SyncLite) -> Result<Outcome, kv::Error> {
+        let (group, topic, diff) = match self.check_sync(c) {
+            Ok(checked) => checked,
+            Err(rejection) => return Ok(Outcome::Rejected(rejection)),
+        };
+        let attributes = self.group_attributes(&c.group);
+        let from_start = LiteStart::Offset(0);
+        for name in &diff.removed {
+            self.lite.unsubscribe(&mut self.change.batch, (group, &c.client, name));
+            if c.action == LiteAction::Remove && attributes.reset_on_unsubscribe {
+                self.seek(at, (group, topic), name, from_start)?;
+            }
+        }
+        for (client, name) in &diff.revoked {
+            let taken = self.lite.unsubscribe(&mut self.change.batch, (group, client, name));
+            if taken && attributes.reset_on_takeover {
+                self.seek(at, (group, topic), name, from_start)?;
+            }
+        }
+        for name in &diff.added {
+            self.lite.subscribe(&mut self.change.batch, (group, &c.client, name));
+            if let LiteAction::Add(start) = c.action {
+                self.seek(at, (group, topic), name, start)?;
+            }
+            if let Some(queue) = topic.and_then(|topic| self.topics.get(topic).lite().id(name)) {
+                let (group, client) = (c.group.clone(), c.client.clone());
+                self.change.effects.push(Effect::LiteChanged { group, client, queue });
+            }
+        }
+        self.unflushed.work += diff.added.len() + diff.removed.len();
+        Ok(Outcome::LiteSynced { revoked: diff.revoked })
+    }
+
+    /// Unsubscribing also works after the topic was deleted or the group disabled.
+    fn check_sync(
+        &self,
+        c: &SyncLite,
+    ) -> Result<(ConsumerGroupId, Option<TopicId>, Diff), Rejection> {
+        let topic = self.topics.id(&c.topic);
+        if matches!(c.action, LiteAction::Add(_) | LiteAction::Replace) {
+            let parent = self.topics.get(topic.ok_or(Rejection::TopicNotFound)?);
+            if !parent.config().accepts.contains(&MessageType::Lite) {
+                return Err(LiteRejection::NotLite.into());
+            }
+            if !self.is_enabled(&c.group) {
+                return Err(Rejection::GroupDisabled);
+            }
+        }
+        let bound =
+            self.groups.id(&c.group).filter(|_| self.bound_topic(&c.group) == Some(&c.topic));
+        let id = bound.ok_or(LiteRejection::NotBound)?;
+        let group = self.lite.group(id).expect("it is bound");
+        let diff = Diff::of(group, c);
+        let exceeds = |count: usize, max: usize| {
+            diff.added.len() > diff.removed.len()
+                && count + diff.added.len() - diff.removed.len() > max
+        };
+        let max = group.attributes.client_quota;
+        if exceeds(group.by_client.get(&c.client).map_or(0, BTreeSet::len), max as usize) {
+            return Err(LiteRejection::ClientQuota { max }.into());
+        }
+        if exceeds(group.subscriptions, limits::LITE_SUBSCRIPTIONS_PER_GROUP) {
+            return Err(
+                LiteRejection::GroupLimit { max: limits::LITE_SUBSCRIPTIONS_PER_GROUP }.into()
+            );
+        }
+        if exceeds(self.lite.subscriptions(), limits::LITE_SUBSCRIPTIONS) {
+            return Err(
+                LiteRejection::TooManySubscriptions { max: limits::LITE_SUBSCRIPTIONS }.into()
+            );
+        }
+        Ok((id, topic, diff))
+    }
+
+    /// Moves the consumer group in a lite topic, if that exists.
+    fn seek(
+        &mut self,
+        at: At,
+        (group, topic): (ConsumerGroupId, Option<TopicId>),
+        name: &LiteTopic,
+        start: LiteStart,
+    ) -> Result<(), kv::Error> {
+        let Some(topic) = topic else { return Ok(()) };
+        let parent = self.topics.get(topic);
+        let Some(queue) = parent.lite().id(name) else { return Ok(()) };
+        let (place, head) = ((group, topic, queue), *parent.head(queue).expect("it exists"));
+        let to = match start {
+            LiteStart::Committed => return Ok(()),
+            LiteStart::Offset(offset) => QueueOffset(offset),
+            LiteStart::Back(count) => {
+                let (_, known) = self.subscriptions.stands(group, topic, queue);
+                let from = if known { self.committed(place) } else { head.max };
+                QueueOffset(from.0.saturating_sub(count))
+            }
+            LiteStart::Time(time) => {
+                self.offset_at(parent.name(), queue, time)?.expect("it exists")
+            }
+        };
+        let (name, topic) = (self.groups.name(group).clone(), parent.name().clone());
+        self.reset_queue(at, place, to.clamp(head.min, head.max), false);
+        self.change.effects.push(Effect::Visible { group: name, topic, queue, at: at.stamp });
+        Ok(())
+    }
+}

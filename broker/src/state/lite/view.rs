@@ -1,0 +1,210 @@
+//! What the leader reads of lite topics.
+
+use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Unbounded};
+
+use proto::lite::{LiteTopic, is_lite};
+use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
+
+use super::BLOCK;
+use super::registry::Group;
+use crate::command::Effect;
+use crate::kv::lite::LiteQueue;
+use crate::state::{QueueProgress, State};
+
+/// What a subscriber can get next of a lite topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Next {
+    /// It is consumed, deleted, or not subscribed to.
+    Nothing,
+    /// Unacknowledged messages, once their deliveries have ended at this time.
+    Again(Timestamp),
+    /// New messages from this offset on.
+    Fresh(QueueOffset),
+}
+
+/// A lite topic, for administrators.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct LiteTopicStats {
+    pub(crate) queue: QueueId,
+    pub(crate) lite: LiteQueue,
+    /// Of the consumer group that was asked about.
+    pub(crate) progress: Option<QueueProgress>,
+    pub(crate) subscribers: Vec<ClientId>,
+}
+
+/// What is to be deleted of some lite topics.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Expiry {
+    /// To be deleted whole.
+    pub(crate) whole: Vec<QueueId>,
+    /// Those whose first messages are to be deleted, with the time before which they were stored.
+    pub(crate) partly: Vec<(QueueId, Timestamp)>,
+    /// Where the scan continues.
+    pub(crate) next: Option<QueueId>,
+}
+
+/// Lite topics looked at while nothing is applied.
+const SCAN: usize = 4096;
+/// Messages that one command deletes with their lite topics.
+const DELETED_MESSAGES: u64 = 1024;
+
+impl State {
+    pub(super) fn lite_group(&self, group: &ConsumerGroup) -> Option<&Group> {
+        self.lite.group(self.groups.id(group)?)
+    }
+
+    /// The queue of a lite topic, if it exists.
+    #[must_use]
+    pub fn lite_queue(&self, topic: &Topic, name: &LiteTopic) -> Option<QueueId> {
+        self.topic(topic)?.lite().id(name)
+    }
+
+    /// The lite topics that a client subscribes to; `None` if there are none.
+    #[must_use]
+    pub fn lite_subscriptions(
+        &self,
+        group: &ConsumerGroup,
+        client: &ClientId,
+    ) -> Option<&BTreeSet<LiteTopic>> {
+        self.lite_group(group)?.by_client.get(client)
+    }
+
+    /// Every client that has lite subscriptions, with its consumer group.
+    pub(crate) fn lite_subscribers(&self) -> impl Iterator<Item = (&ConsumerGroup, &ClientId)> {
+        self.lite.groups().flat_map(move |(id, group)| {
+            group.by_client.keys().map(move |client| (self.groups.name(id), client))
+        })
+    }
+
+    /// The lite topics that any client of a consumer group subscribes to, after a name.
+    pub(crate) fn subscribed_after(
+        &self,
+        group: &ConsumerGroup,
+        after: Option<LiteTopic>,
+    ) -> impl Iterator<Item = &LiteTopic> {
+        let range = (after.map_or(Unbounded, Excluded), Unbounded);
+        let names = self.lite_group(group).map(|group| group.by_name.range(range));
+        names.into_iter().flatten().map(|(name, _)| name)
+    }
+
+    pub(in crate::state) fn is_subscribed(
+        &self,
+        (group, topic, client): (&ConsumerGroup, &Topic, &ClientId),
+        queue: QueueId,
+    ) -> bool {
+        let lite = self.topic(topic).and_then(|parent| parent.lite().get(queue));
+        let group =
+            self.lite_group(group).filter(|it| it.attributes.bind_topic.as_ref() == Some(topic));
+        lite.zip(group).is_some_and(|(lite, group)| group.has(client, &lite.name))
+    }
+
+    pub(crate) fn next_of_lite(
+        &self,
+        subscriber @ (group, topic, _): (&ConsumerGroup, &Topic, &ClientId),
+        queue: QueueId,
+    ) -> Next {
+        if !self.is_subscribed(subscriber, queue) {
+            return Next::Nothing;
+        }
+        let ids = self.groups.id(group).zip(self.topics.id(topic));
+        let subscription = ids.and_then(|(group, topic)| self.subscriptions.get(group, topic));
+        if let Some(block) = subscription.and_then(|it| it.in_flight.blocks.get(queue, BLOCK)) {
+            return Next::Again(block.ready_at());
+        }
+        let progress = self.progress(group, topic, queue).filter(|at| at.next < at.max);
+        progress.map_or(Next::Nothing, |at| Next::Fresh(at.next))
+    }
+
+    /// Adds an effect for each subscriber of the lite topics that the effects so far concern.
+    pub(in crate::state) fn notify_subscribers(&self, effects: &mut Vec<Effect>) {
+        let mut more = Vec::new();
+        for effect in effects.iter() {
+            let (only, topic, queue) = match effect {
+                Effect::Appended { topic, queue } => (None, topic, *queue),
+                Effect::Visible { group, topic, queue, .. }
+                | Effect::Reset { group, topic, queue, .. } => (Some(group), topic, *queue),
+                _ => continue,
+            };
+            let parent = is_lite(queue).then(|| self.topic(topic)).flatten();
+            let Some(lite) = parent.and_then(|parent| parent.lite().get(queue)) else { continue };
+            for id in self.lite.bound_to(topic) {
+                let group = self.groups.name(id);
+                if only.is_none_or(|only| only == group) {
+                    let clients = self.lite.group(id).expect("it is bound").subscribers(&lite.name);
+                    more.extend(clients.iter().map(|client| Effect::LiteChanged {
+                        group: group.clone(),
+                        client: client.clone(),
+                        queue,
+                    }));
+                }
+            }
+        }
+        effects.append(&mut more);
+    }
+
+    /// How many lite topics a parent has.
+    #[must_use]
+    pub fn lite_topic_count(&self, topic: &Topic) -> usize {
+        self.topic(topic).map_or(0, |parent| parent.lite().len())
+    }
+
+    /// The queues of a parent's lite topics, in the order of creation.
+    pub(crate) fn lite_queues(&self, topic: &Topic) -> impl Iterator<Item = QueueId> {
+        let all = self.topic(topic).into_iter().flat_map(|parent| parent.lite().iter());
+        all.map(|(queue, _)| queue)
+    }
+
+    /// The lite topics whose names begin with `prefix`, ascending from `prefix` or after `after`.
+    pub(crate) fn lite_topics(
+        &self,
+        (topic, group): (&Topic, Option<&ConsumerGroup>),
+        (prefix, after): (&str, &str),
+        most: usize,
+    ) -> Vec<LiteTopicStats> {
+        let Some(parent) = self.topic(topic) else { return Vec::new() };
+        let subscribed = group.and_then(|group| self.lite_group(group));
+        let found = parent.lite().by_name(prefix.max(after));
+        let found = found.skip_while(|(_, lite)| lite.name.as_str() == after);
+        let found = found.take_while(|(_, lite)| lite.name.as_str().starts_with(prefix));
+        let stats = found.take(most).map(|(queue, lite)| LiteTopicStats {
+            queue,
+            lite: lite.clone(),
+            progress: group.and_then(|group| self.progress(group, topic, queue)),
+            subscribers: subscribed
+                .map(|it| it.subscribers(&lite.name).to_vec())
+                .unwrap_or_default(),
+        });
+        stats.collect()
+    }
+
+    /// Scans some lite topics from a queue on. Those whose last message was stored before
+    /// `idle_before` expire whole; one whose first message was stored before `before` loses those
+    /// before `since`.
+    pub(crate) fn lite_expiry(
+        &self,
+        topic: &Topic,
+        from: QueueId,
+        idle_before: Timestamp,
+        (since, before): (Timestamp, Timestamp),
+    ) -> Expiry {
+        let (mut expiry, mut messages) = (Expiry::default(), 0);
+        let all = self.topic(topic).into_iter().flat_map(|parent| parent.lite().from(from));
+        for (scanned, (queue, lite)) in all.enumerate() {
+            if scanned == SCAN || messages >= DELETED_MESSAGES {
+                expiry.next = Some(queue);
+                break;
+            }
+            let idle = lite.last < idle_before;
+            if lite.messages() == 0 || idle && lite.messages() <= DELETED_MESSAGES {
+                expiry.whole.push(queue);
+                messages += lite.messages().max(1);
+            } else if idle {
+                expiry.partly.push((queue, idle_before));
+            } else if lite.first < before {
+                expiry.partly.push((queue, since));
+            }
+        }
+        expiry
+    }
+}

@@ -1,0 +1,35 @@
+//! Ends the lite subscriptions of clients that have timed out, also under an earlier leader.
+
+use std::{
+    collections::HashSet,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use crate::{ops::Broker, sessions::SILENCE};
+
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// Runs until dropped.
+pub(super) async fn run(broker: Arc<Broker>) {
+    let elected = Instant::now();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let subscribers: HashSet<_> = broker.view().read(|state| {
+            state
+                .lite_subscribers()
+                .map(|(group, client)| (group.clone(), client.clone()))
+                .collect()
+        });
+        broker.view().subscribers().prune(|key| subscribers.contains(key));
+        if elected.elapsed() < SILENCE {
+            continue;
+        }
+        let mut gone = Vec::from_iter(subscribers);
+        gone.retain(|(_, client)| !broker.clients().heard_of(client, Instant::now()));
+        gone.sort();
+        for (group, client) in gone {
+            broker.clear_lite(group, client).await;
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Deletes idle lite topics, and the expired messages of the others.
+
+use std::time::Instant;
+
+use proto::{Timestamp, Topic, lite::FIRST_QUEUE};
+
+use super::{MOST_MESSAGES, PROPOSAL_WAIT, expire};
+use crate::{
+    Error,
+    command::{Command, LiteCommand},
+    error::store,
+    ops::Broker,
+};
+
+/// `bounds` are those of the parent's retention. Returns whether messages may be left to delete.
+pub(super) async fn expire_all(
+    broker: &Broker,
+    topic: &Topic,
+    now: Timestamp,
+    bounds: Option<(Timestamp, Timestamp)>,
+) -> Result<bool, Error> {
+    let view = broker.view();
+    let (count, attributes) =
+        view.read(|state| (state.lite_topic_count(topic), state.topic_attributes(topic)));
+    let bounds = bounds.unwrap_or_default();
+    let idle_before = match attributes.expiration_s {
+        0 => bounds.0,
+        seconds => bounds.0.max(Timestamp(now.0.saturating_sub(u64::from(seconds) * 1000))),
+    };
+    let (mut next, mut more) = ((count > 0).then_some(FIRST_QUEUE), false);
+    while let Some(from) = next {
+        let expiry = view.read(|state| state.lite_expiry(topic, from, idle_before, bounds));
+        if !expiry.whole.is_empty() {
+            let command =
+                LiteCommand::Expire { topic: topic.clone(), queues: expiry.whole, idle_before };
+            broker.propose(&Command::Lite(command), Instant::now() + PROPOSAL_WAIT).await?;
+        }
+        let mut ended = Vec::new();
+        for (queue, since) in expiry.partly {
+            let to = view.read(|state| state.older_than(topic, queue, since, MOST_MESSAGES));
+            ended.extend(to.map_err(|error| store(&error))?.map(|to| (queue, to)));
+        }
+        more |= !ended.is_empty();
+        expire(broker, topic, ended).await?;
+        next = expiry.next;
+        tokio::task::yield_now().await;
+    }
+    Ok(more)
+}

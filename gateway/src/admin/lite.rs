@@ -1,0 +1,98 @@
+//! Attributes and lite topics, over all broker groups.
+
+use std::collections::BTreeMap;
+
+use proto::{
+    BrokerName, Topic,
+    admin::{
+        Attributes, Error, LimitedKind, ListAttributesRequest, ListAttributesResponse,
+        ListLiteTopicsRequest, ListLiteTopicsResponse, PutAttributesRequest,
+    },
+    limits::LITE_TOPICS_LISTED,
+};
+
+use super::{AdminFanout, calls, merge::Answers, settings::above};
+use crate::{Caller, Directory};
+
+impl<D: Directory> AdminFanout<D> {
+    /// The highest version of each, sorted by kind and name.
+    pub(super) async fn attributes(
+        &self,
+        caller: &Caller,
+        request: ListAttributesRequest,
+    ) -> Result<ListAttributesResponse, Error> {
+        let answers =
+            self.ask_all::<calls::ListAttributes>(caller, request, |a| a.error.take()).await?;
+        let error = answers.error();
+        let mut all: Vec<_> = answers.good.into_iter().flat_map(|list| list.attributes).collect();
+        all.sort_by_key(|attributes| attributes.version);
+        let newest: BTreeMap<_, _> =
+            all.into_iter().map(|it| ((it.kind, it.name.clone()), it)).collect();
+        Ok(ListAttributesResponse { error, attributes: newest.into_values().collect() })
+    }
+
+    /// Those of a consumer group in every broker group; those of a topic where it is hosted.
+    pub(super) async fn set_attributes(
+        &self,
+        caller: &Caller,
+        mut attributes: Attributes,
+    ) -> Result<(), Error> {
+        let request =
+            ListAttributesRequest { kind: attributes.kind, name: attributes.name.clone() };
+        let known = self.attributes(caller, request).await?.attributes;
+        attributes.version = above(known.iter().map(|it| it.version).max().unwrap_or(0));
+        let everywhere = attributes.kind() == LimitedKind::Group;
+        let request = PutAttributesRequest { attributes: Some(attributes) };
+        let answers =
+            self.ask_all::<calls::PutAttributes>(caller, request, |a| a.error.take()).await?;
+        let error = if everywhere { answers.error() } else { answers.error_unless_known() };
+        error.map_or(Ok(()), Err)
+    }
+
+    /// Copies the attributes of a topic and of all consumer groups to the topic's new hosts.
+    pub(super) async fn share_attributes(
+        &self,
+        caller: &Caller,
+        topic: &Topic,
+        to: &[BrokerName],
+    ) -> Result<(), Error> {
+        // Broker groups of an older release have none, and fail this call.
+        let all = self.attributes(caller, ListAttributesRequest::default()).await?.attributes;
+        for attributes in all {
+            if attributes.kind() == LimitedKind::Group || attributes.name == topic.as_str() {
+                let request = PutAttributesRequest { attributes: Some(attributes) };
+                let answers = self.ask::<calls::PutAttributes>(caller, to.to_vec(), request).await;
+                Answers::of(answers, |answer| answer.error.take()).error().map_or(Ok(()), Err)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn lite_topics(
+        &self,
+        caller: &Caller,
+        request: ListLiteTopicsRequest,
+    ) -> Result<ListLiteTopicsResponse, Error> {
+        let most = match request.max as usize {
+            0 => LITE_TOPICS_LISTED,
+            max => max.min(LITE_TOPICS_LISTED),
+        };
+        let answers =
+            self.ask_all::<calls::ListLiteTopics>(caller, request, |a| a.error.take()).await?;
+        let mut page =
+            ListLiteTopicsResponse { error: answers.error_unless_known(), ..Default::default() };
+        for part in answers.good {
+            page.total += part.total;
+            page.truncated |= part.truncated;
+            page.lite_topics.extend(part.lite_topics);
+        }
+        page.lite_topics.sort_by(|a, b| (&a.name, &a.broker_name).cmp(&(&b.name, &b.broker_name)));
+        // A page ends with a whole name, which is in two groups after the placement has changed.
+        if let Some(last) = page.lite_topics.get(most - 1).map(|info| info.name.clone()) {
+            let count = page.lite_topics.len();
+            page.lite_topics.retain(|info| info.name <= last);
+            page.truncated |= page.lite_topics.len() < count;
+        }
+        Ok(page)
+    }
+}
