@@ -54,6 +54,8 @@ const ROCKETMQ_FILES: [&str; 4] = ["commitlog", "consumequeue", "checkpoint", "a
 const CONDEMNED: &str = "state.damaged";
 /// What else may be there: a file system has this one at its root.
 const LOST_FOUND: &str = "lost+found";
+/// `mqadmin localCluster` keeps its data under the default data directory.
+const LOCAL_CLUSTER: &str = "local-cluster";
 
 /// Lets nobody but the owner into a data directory, which holds secret keys once there are users.
 pub(crate) fn make_private(path: &Path) -> Result<(), DataDirError> {
@@ -155,7 +157,7 @@ fn foreign(path: &Path) -> io::Result<Option<String>> {
         if [LOCK_FILE, RAFT_DIR, STATE_DIR].iter().any(|ours| name == **ours) {
             return Ok(None);
         }
-        if name != LOST_FOUND {
+        if name != LOST_FOUND && name != LOCAL_CLUSTER {
             first.get_or_insert_with(|| name.to_string_lossy().into_owned());
         }
     }

@@ -13,6 +13,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Runs until dropped.
 pub(super) async fn run(broker: Arc<Broker>) {
     let elected = Instant::now();
+    // A poll that raced with the last step-down may have left an entry, which a snapshot outdates.
+    broker.view().subscribers().prune(|_| false);
     loop {
         tokio::time::sleep(INTERVAL).await;
         let subscribers: HashSet<_> = broker.view().read(|state| {

@@ -255,13 +255,13 @@ impl World {
                 (LiteAction::Replace, true, false) if exclusive && !others.is_empty() => {
                     revoked.push((client(me), lite(name)));
                 }
-                (LiteAction::Replace, true, false) => drop(after.insert((name, me))),
+                (LiteAction::Replace, true, false) => after.extend([(name, me)]),
                 (LiteAction::Remove, true, true) => {
                     after.remove(&(name, me));
                     seeks.extend(reset_on_unsubscribe.then_some((name, LiteStart::Offset(0))));
                 }
                 (LiteAction::Replace, false, _) | (LiteAction::Clear, ..) => {
-                    drop(after.remove(&(name, me)))
+                    after.remove(&(name, me));
                 }
                 _ => {}
             }

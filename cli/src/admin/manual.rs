@@ -71,6 +71,7 @@ pub(super) const PAGES: &[Page] = &[
     changes("updateBrokerConfig", "updateBrokerConfig -b broker-a -k log.retention_time -v 48h"),
     looks("consumerStatus", "consumerStatus -g billing"),
     looks("popInflight", "popInflight -g billing"),
+    looks("listLiteTopics", "listLiteTopics -p chat -g gateway"),
     changes("cloneGroupOffset", "cloneGroupOffset -s billing -d audit -t orders --yes"),
     changes("snapshotNow", "snapshotNow -b broker-a"),
     changes("checkMsgSendRT", "checkMsgSendRT -t orders -a 20"),

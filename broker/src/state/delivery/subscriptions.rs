@@ -238,6 +238,11 @@ impl Subscriptions {
         if subscription.resets.remove(&queue).is_some() {
             kv::reset::delete(batch, place);
         }
+        // A restart would not bring an empty subscription back. `write` skips those that are gone.
+        if subscription.progress().next().is_none() && subscription.resets.is_empty() {
+            self.write(batch);
+            self.end(group, topic);
+        }
     }
 
     /// The earliest end of a delivery.

@@ -141,6 +141,10 @@ impl Tour {
         self.cluster.topic_of("reminders", 1, v2::MessageType::Delay).await;
         self.cluster.topic_of("payments", 1, v2::MessageType::Transaction).await;
         self.cluster.topic("orders", 4).await;
+        self.quietly("updateTopic -t chat -a +message.type=LITE").await;
+        self.quietly("updateSubGroup -g gateway --attributes +lite.bind.topic=chat").await;
+        self.quietly("sendMessage -t chat --liteTopic session-17 -p hello").await;
+        self.step("listLiteTopics -p chat -g gateway").await;
         self.step("topicList").await;
         self.step("topicRoute -t orders").await;
         self.step("topicClusterList -t orders").await;
