@@ -45,7 +45,9 @@ fn pack(
     let plain = gateway::remoting::decompress(compression, message.body());
     let replaced = plain.as_deref().map(|plain| message.with_body(plain));
     let message = replaced.as_ref().unwrap_or(message);
-    let known = v2::SystemProperties { body_digest: Some(digest(message.body())), ..known };
+    // A classic record has a checksum of its own.
+    let body_digest = (body != Body::AsSent).then(|| digest(message.body()));
+    let known = v2::SystemProperties { body_digest, ..known };
     Ok(Packed { bytes: message.with(topic, known)?, body: message.body().len() })
 }
 

@@ -14,7 +14,7 @@ use super::compression::gunzip;
 use crate::status::remoting::Rejection;
 
 /// A body takes no further record once it has this many bytes. With one more it fits a frame.
-pub(super) const BODY_BYTES: usize = 8 << 20;
+const BODY_BYTES: usize = 8 << 20;
 
 /// A record is usually at most this much longer than the stored message.
 const RECORD_OVERHEAD: usize = 192;
@@ -31,11 +31,10 @@ pub(super) fn decode(stored: Bytes) -> Result<Message, Rejection> {
     Ok(message)
 }
 
-/// The records of `messages`, at least one and until there are `max_bytes`; and the queue offset of
-/// the first message that was left out.
+/// The records of as many `messages` as fit a frame, and the queue offset of the first one that
+/// was left out.
 pub(super) fn write(
     messages: Vec<Stored>,
-    max_bytes: usize,
     store_host: SocketAddr,
     cluster: &str,
 ) -> Result<(Vec<u8>, Option<i64>), Rejection> {
@@ -43,7 +42,7 @@ pub(super) fn write(
     let mut out = Vec::with_capacity(bytes.sum());
     for Stored { message, ticket } in messages {
         let message = decode(message)?;
-        if !out.is_empty() && out.len() >= max_bytes.min(BODY_BYTES) {
+        if out.len() >= BODY_BYTES {
             return Ok((out, Some(message.system_properties.unwrap_or_default().queue_offset())));
         }
         let delivery = Delivery { ticket, store_host, cluster, half: false };

@@ -15,7 +15,7 @@ use tokio::time::timeout_at;
 
 use crate::{
     Error,
-    ops::{Broker, Pull, assemble::Body, pulling_time},
+    ops::{ANSWER_BYTES, Broker, Pull, assemble::Body, pulling_time},
 };
 
 /// How long a pull waits for the heartbeat that carries its subscription.
@@ -57,7 +57,11 @@ impl Broker {
             deadline,
         };
         let ticket = self.view.read(|state| state.tickets(&queue.topic, queue.id));
-        let mut pulled = self.pull_as(pull, Body::AsSent).await?;
+        let max_bytes = match request.max_bytes {
+            0 => ANSWER_BYTES,
+            max => max.min(ANSWER_BYTES),
+        };
+        let mut pulled = self.pull_as(pull, Body::AsSent, max_bytes).await?;
         let held = self.view.queue(&queue.topic, queue.id)?;
         let messages = std::mem::take(&mut pulled.messages).into_iter().zip(&pulled.offsets);
         Ok(Response {

@@ -103,13 +103,15 @@ impl Broker {
     /// was stored before the call is found. On a follower that may answer, what it has applied is;
     /// what it cannot know is left to the leader. Changes nothing, but that it follows a reset.
     pub async fn pull(self: &Arc<Self>, pull: Pull) -> Result<Pulled, Error> {
-        self.pull_as(pull, Body::Decompressed).await
+        self.pull_as(pull, Body::Decompressed, ANSWER_BYTES).await
     }
 
+    /// Reads at most `max_bytes` of stored messages, unless the first alone is larger.
     pub(in crate::ops) async fn pull_as(
         self: &Arc<Self>,
         mut pull: Pull,
         body: Body,
+        max_bytes: u64,
     ) -> Result<Pulled, Error> {
         let reading = self.reading()?;
         let config = match reading {
@@ -140,7 +142,7 @@ impl Broker {
                 return Err(Error::Overloaded(Bound::LongPolls));
             };
             // What lies below was found in its place, and nothing goes away but by retention.
-            let look = match self.look_from(&pull)? {
+            let look = match self.look_from(&pull, max_bytes)? {
                 Ok(look) => look,
                 // It may be that only this replica has not come so far.
                 Err(Misplaced::BeyondEnd { .. }) if reading == Reading::Applied => {
@@ -206,7 +208,7 @@ impl Broker {
         Ok(None)
     }
 
-    fn look_from(&self, pull: &Pull) -> Result<Result<Look, Misplaced>, Error> {
+    fn look_from(&self, pull: &Pull, max_bytes: u64) -> Result<Result<Look, Misplaced>, Error> {
         let (hashes, most) = match &pull.filter {
             Filter::Tags(tags) => (tags.hashes(), pull.batch),
             Filter::Sql(_) => (None, ENTRIES_READ),
@@ -230,7 +232,7 @@ impl Broker {
         for entry in entries {
             if hashes.as_ref().is_none_or(|hashes| hashes.contains(&entry.tag_hash)) {
                 bytes += u64::from(entry.len);
-                let full = look.entries.len() == most || bytes > ANSWER_BYTES;
+                let full = look.entries.len() == most || bytes > max_bytes;
                 if full && !look.entries.is_empty() {
                     look.next = entry.offset;
                     break;

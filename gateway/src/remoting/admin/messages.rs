@@ -137,6 +137,6 @@ async fn read(
 ) -> Result<Option<Vec<u8>>, Rejection> {
     let messages = call.at(broker, Operation::Query(query)).await?.messages;
     let (host, cluster) = (call.store_host(broker), call.server.cluster_of(broker));
-    let (body, _) = records::write(messages, records::BODY_BYTES, host, &cluster)?;
+    let (body, _) = records::write(messages, host, &cluster)?;
     Ok((!body.is_empty()).then_some(body))
 }

@@ -70,6 +70,7 @@ pub(in crate::remoting) async fn pull(call: &mut Call, change: Option<Change>) -
         subscription_version: call.optional("subVersion")?.unwrap_or_default(),
         client_id: call.client_id(),
         checks_tags: call.text("expressionType") == "TAG",
+        max_bytes: max_bytes.unwrap_or(0),
     };
     let nothing = |code| header(code, &Response::default(), offset);
     let pulled = tokio::select! {
@@ -113,10 +114,8 @@ pub(in crate::remoting) async fn pull(call: &mut Call, change: Option<Change>) -
         tokio::time::sleep(CONGESTION_PAUSE).await;
         return Ok(nothing(PULL_RETRY_IMMEDIATELY));
     }
-    let max_bytes = max_bytes.filter(|max| *max > 0).unwrap_or(records::BODY_BYTES);
     let (host, cluster) = (call.store_host(&place.1), call.server.cluster_of(&place.1));
-    let (body, cut) =
-        records::write(std::mem::take(&mut pulled.messages), max_bytes, host, &cluster)?;
+    let (body, cut) = records::write(std::mem::take(&mut pulled.messages), host, &cluster)?;
     Ok(header(SUCCESS, &pulled, cut.map_or(next, i64::cast_unsigned)).with_body(body))
 }
 

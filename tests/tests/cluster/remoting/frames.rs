@@ -69,6 +69,19 @@ async fn pipelined_sends_keep_their_order_and_equal_ids_are_no_duplicates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pull_ends_at_its_byte_limit_but_returns_one_message_at_least() {
+    let (cluster, mut connection) = started().await;
+    for _ in 0..5 {
+        connection.ok(send(TOPIC, &"x".repeat(10_000))).await;
+    }
+    for (max_bytes, next) in [(1, "2"), (35_000, "4"), (0, "5")] {
+        let pulled = connection.ok(pull(1).with("maxMsgBytes", max_bytes)).await;
+        assert_eq!(pulled.fields["nextBeginOffset"], next, "{max_bytes} bytes");
+    }
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn messages_cross_between_the_protocols() {
     let (cluster, mut connection) = started().await;
     let rpc = cluster.nameservers[0].rpc();
