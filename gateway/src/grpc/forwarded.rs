@@ -17,7 +17,10 @@ use proto::{
 };
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::{Caller, Directory, Gateway, Local, auth::Denial, caller::DEADLINE_MAX, status};
+use crate::{
+    Caller, Directory, Gateway, Local, auth::Denial, caller::DEADLINE_MAX, listener::Arrival,
+    status,
+};
 
 /// Sends of one stream that are in progress. Further ones are not read.
 const IN_FLIGHT: usize = 16_384;
@@ -32,6 +35,12 @@ impl<L: Local, D: Directory> Forward for Gateway<L, D> {
         &self,
         request: Request<Streaming<Sends>>,
     ) -> Result<Response<Self::OpenStream>, Status> {
+        // Audit mode admits a node without the cluster secret. It has to forward each send as a
+        // call, which carries the client's signature.
+        let is_node = request.extensions().get::<Arrival>().is_some_and(|arrival| arrival.node);
+        if self.inner.authorizer.is_some() && !is_node {
+            return Err(status::denied(&Denial::NotANode));
+        }
         let node = Caller { hop: true, ..Caller::of(&request) };
         let gateway = self.clone();
         let results = request

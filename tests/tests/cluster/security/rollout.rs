@@ -63,14 +63,8 @@ async fn security_is_turned_on_node_by_node_without_a_failed_send() {
     secured.until_admin_is_known().await;
     let anonymous = cluster.nodes[0].rpc();
     let before = cluster.nodes[0].process().log().len();
-    // The audit log repeats a line every 10 s at most, and has this one from the rollout already:
-    // the sends that a node without the secret forwarded in a stream were not signed either.
-    eventually("the unsigned send is audited", Duration::from_secs(60), async || {
-        send(&anonymous, "orders").await.expect("audit mode refuses no send");
-        let log = cluster.nodes[0].process().log().split_off(before);
-        if log.contains("the request is not signed") { Ok(()) } else { Err(log) }
-    })
-    .await;
+    send(&anonymous, "orders").await.expect("audit mode refuses no send");
+    cluster.nodes[0].says(before, "the request is not signed").await;
     let (code, output) =
         tests::mqadmin::run(cluster, &list[0], "createUser -u x -p y", ELECTION).await;
     assert!(code == 1 && output.contains("not signed"), "{output}");
