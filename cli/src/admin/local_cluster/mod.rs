@@ -125,6 +125,10 @@ impl LocalCluster {
                     command.arg("--data-dir").arg(self.data_dir.join(format!("broker-{id}")));
                     command.args(["--set", "auto_create_topics=true"]);
                     command.args(self.set.iter().flat_map(|setting| ["--set", setting]));
+                    // Its VIP port is the first broker's port, which serves those clients too.
+                    if CLIENT_PORTS.contains(&(port - 2)) {
+                        command.args(["--set", "remoting.vip=false"]);
+                    }
                 });
             servers.push(broker?);
         }
