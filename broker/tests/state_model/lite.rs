@@ -437,7 +437,7 @@ fn the_logs_redeliver_revoke_expire_and_reach_quotas() {
         for outcome in world.outcomes.iter().flatten() {
             match outcome {
                 Outcome::Popped { granted } => {
-                    reached[1] += granted.iter().filter(|it| it.attempt > 1).count()
+                    reached[1] += granted.iter().filter(|it| it.attempt > 1).count();
                 }
                 Outcome::LiteSynced { revoked } => reached[2] += revoked.len(),
                 Outcome::Rejected(Rejection::Lite(_)) => reached[3] += 1,
