@@ -229,7 +229,7 @@ fn retention_ms(text: &str) -> Result<u64, String> {
 /// How much of a topic is kept, in words.
 fn kept_line(topic: &TopicInfo) -> String {
     let time = match topic.retention_ms {
-        0 => "as long as the brokers say".to_owned(),
+        0 => "for the brokers' log.retention_time".to_owned(),
         FOR_EVER => "for ever".to_owned(),
         ms => format!("for {} s", ms as f64 / 1000.0),
     };

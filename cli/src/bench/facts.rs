@@ -134,7 +134,7 @@ pub(super) async fn leader_and_other(
     connector: &Connector,
     address: &str,
 ) -> Result<(String, String)> {
-    const SAY: &str = "say which with --leader and --access-point";
+    const SAY: &str = "choose them with --leader and --access-point";
     let groups = broker_groups(connector, address).await.context(SAY)?;
     let [group] = groups.as_slice() else {
         bail!("{address} knows {} brokers, not one; {SAY}", groups.len());
