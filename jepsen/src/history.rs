@@ -39,6 +39,9 @@ pub use writer::Writer;
 
 pub use crate::accounting::Message;
 
+/// The prefix of topics whose message groups are lite topics.
+pub(crate) const LITE: &str = "lite";
+
 /// The name of one of a sender's message groups.
 pub(crate) fn message_group(sender: u32, nth: u32) -> String {
     format!("p{sender}-{nth}")

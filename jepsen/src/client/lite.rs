@@ -4,10 +4,10 @@ use proto::v2;
 
 use super::outcome::Failure;
 use super::rpc::{Rpc, resource};
+pub(crate) use crate::history::LITE;
 use crate::history::message_group;
 
-/// The names of the workload's topics begin with these.
-pub(crate) const LITE: &str = "lite";
+/// The prefix of the workload's PRIORITY topic.
 pub(crate) const PRIORITY: &str = "priority";
 /// The lite topics of each sender.
 pub(crate) const PER_SENDER: u32 = 4;

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::{Answer, Call, Delivery, Key, Message, Op};
+use crate::history::{Answer, Call, Delivery, Key, LITE, Message, Op};
 use crate::judge::{Case, Fate, Finding, Kind, MS};
 
 /// A message was seen, somewhere or at a place.
@@ -117,19 +117,29 @@ fn origins(case: &Case<'_>, sightings: &[Sighting<'_>], finding: &mut Finding) {
 }
 
 /// Who lies where, by the first read of each place.
-type Places = BTreeMap<Key, BTreeMap<u64, Message>>;
+type Places<'a> = BTreeMap<Sequence<'a>, BTreeMap<u64, Message>>;
 
-fn places(case: &Case<'_>, sightings: &[Sighting<'_>], finding: &mut Finding) -> Places {
+/// What has offsets of its own: a queue, or one lite topic of a parent topic.
+type Sequence<'a> = (Key, Option<&'a str>);
+
+fn sequence<'a>(case: &'a Case<'_>, key: Key, id: Message) -> Sequence<'a> {
+    let is_lite = case.plan.keys.get(key as usize).is_some_and(|it| it.topic.starts_with(LITE));
+    let sent = case.sends.by_id.get(&id).filter(|_| is_lite);
+    (key, sent.and_then(|sent| sent.message_group.as_deref()))
+}
+
+fn places<'a>(case: &'a Case<'_>, sightings: &[Sighting<'_>], finding: &mut Finding) -> Places<'a> {
     let mut places = Places::new();
-    let mut first_holder: BTreeMap<(Key, u64), &Sighting<'_>> = BTreeMap::new();
+    let mut first_holder: BTreeMap<(Sequence<'_>, u64), &Sighting<'_>> = BTreeMap::new();
     let mut first_place: BTreeMap<Message, &Sighting<'_>> = BTreeMap::new();
     let mut told: BTreeSet<(Message, u64)> = BTreeSet::new();
     for seen in sightings {
         let (id, key, Some(offset)) = (seen.id, seen.key, seen.offset) else { continue };
+        let sequence = sequence(case, key, id);
         if seen.read {
-            places.entry(key).or_default().entry(offset).or_insert(id);
+            places.entry(sequence).or_default().entry(offset).or_insert(id);
         }
-        let holder = *first_holder.entry((key, offset)).or_insert(seen);
+        let holder = *first_holder.entry((sequence, offset)).or_insert(seen);
         if holder.id != id && told.insert((id, offset)) {
             finding.add(Kind::InconsistentOffset, [holder.op, seen.op], || {
                 let queue = case.plan.queue(key);
@@ -204,8 +214,8 @@ fn duplicate(
 }
 
 /// Offsets are dense: in a queue that was read to its end there is no hole.
-fn gaps(case: &Case<'_>, places: &Places, finding: &mut Finding) {
-    for (key, holders) in places {
+fn gaps(case: &Case<'_>, places: &Places<'_>, finding: &mut Finding) {
+    for ((key, _), holders) in places {
         let all = case.plan.groups.iter().filter(|g| g.keys.contains(key));
         let drained = case.record.drained_key(*key)
             || all.clone().count() > 0 && all.clone().all(|g| case.record.drained_group(&g.name));
@@ -228,7 +238,7 @@ fn gaps(case: &Case<'_>, places: &Places, finding: &mut Finding) {
 }
 
 /// A batch is there as a whole and in one piece, or not at all.
-fn batches(case: &Case<'_>, places: &Places, finding: &mut Finding) {
+fn batches(case: &Case<'_>, places: &Places<'_>, finding: &mut Finding) {
     let mut at: BTreeMap<Message, u64> = BTreeMap::new();
     for holders in places.values() {
         at.extend(holders.iter().map(|(offset, id)| (*id, *offset)));

@@ -57,6 +57,23 @@ fn a_place_holds_one_message() {
 }
 
 #[test]
+fn each_lite_topic_has_its_own_offsets() {
+    let both_at_0 = |topic: &str, groups: [&str; 2]| {
+        let mut story = Story::new();
+        story.plan.keys[0].topic = topic.into();
+        for (nth, group) in (1..).zip(groups) {
+            let message_group = Some(group.into());
+            let call = Call::Send { key: 0, ids: vec![m(nth)], message_group, deliver_at: None };
+            story = story.told([0, 1], call, Answer::Send { offsets: vec![0] });
+        }
+        shows(&story)
+    };
+    assert_eq!(both_at_0("lite-0", ["a", "b"]), []);
+    assert_eq!(both_at_0("lite-0", ["a", "a"]), [(Kind::InconsistentOffset, 1)]);
+    assert_eq!(both_at_0("fifo-0", ["a", "b"]), [(Kind::InconsistentOffset, 1)]);
+}
+
+#[test]
 fn a_message_lies_where_the_acknowledgement_said() {
     let acked = || Story::new().stores([0, 10], m(1), 1);
     assert_eq!(shows(&acked().stores([20, 30], m(1), 1)), []);
