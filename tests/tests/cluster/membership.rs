@@ -337,7 +337,7 @@ async fn what_would_stop_the_group_is_refused() {
     followers[0].kill();
     let (alive, dead) = (followers[1].id, followers[0].id);
     let refused = [
-        (format!("removePeer -b broker-a -i {alive} --yes"), "2 of the 2 voters"),
+        (format!("removePeer -b broker-a -i {alive} --yes"), "2 of its 2 voters"),
         ("promote -b broker-a -i 9".to_owned(), "not a member"),
         ("addLearner -b broker-a -i 9".to_owned(), "--join"),
         (format!("addLearner -b broker-a -i {alive} -r 127.0.0.1:1"), "member already"),
