@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tests::cluster::{CATCH_UP, DRAIN, Plan};
-use tests::damage::flip;
+use tests::damage::{flip, rewind_hard_state};
 use tests::file_system::Mount;
 use tests::node::Node;
 use tests::{Cluster, Producer, eventually};
@@ -495,12 +495,16 @@ async fn two_of_three_that_are_damaged_in_different_places_make_each_other_whole
 async fn a_damaged_node_waits_until_others_know_what_is_committed() {
     let cluster = plan().alone().start().await;
     cluster.topic("orders", 4).await;
-    let nodes = cluster.followers().await;
-    // No pause before the kill: a log that is idle for a second records its commit index.
     assert_eq!(cluster.producer("orders").with_bodies_of(BODY).send(200, 16).await, 200);
+    cluster.replicas_agree().await;
+    let nodes = cluster.followers().await;
     cluster.groups[0].kill();
+    for node in &nodes {
+        rewind_hard_state(&node.directory().join("raft/log/hardstate"));
+    }
     let first = segments(&nodes[0]).remove(0);
-    let at = fs::metadata(&first).expect("a segment").size() - 4 * BODY as u64;
+    // The end of a sealed segment is padding, as long as a whole batch.
+    let at = fs::metadata(&first).expect("a segment").size() / 2;
     cluster.ledger.fault(format!("{} at {at}", first.display()));
     flip(&first, at);
     let before = nodes[0].process().log().len();
