@@ -13,7 +13,7 @@ const V2: [&str; 3] = [
     "apache/rocketmq/v2/admin.proto",
 ];
 const ADMIN: &str = "raftmq/admin.proto";
-/// What our own processes say to each other.
+/// Files of released packages. Their messages are constructible structs and can gain no field.
 const OURS: [&str; 10] = [
     "raftmq/raft.proto",
     "raftmq/registry.proto",
@@ -26,20 +26,34 @@ const OURS: [&str; 10] = [
     "raftmq/classic.proto",
     "raftmq/forward.proto",
 ];
+/// Later files, one package each: `raftmq/NAME.proto` holds `raftmq.NAME.v1`. Their types are
+/// non-exhaustive and their services have default methods, so both can grow.
+const EXTENSIBLE: &[&str] = &[];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=protos");
-    let all = protox::compile(V2.iter().chain(&OURS), ["protos"])?;
+    let extensible: Vec<_> = EXTENSIBLE.iter().map(|name| format!("raftmq/{name}.proto")).collect();
+    let ours: Vec<_> = OURS.into_iter().chain(extensible.iter().map(String::as_str)).collect();
+    let all = protox::compile(V2.iter().chain(&ours), ["protos"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("descriptors.bin"), all.encode_to_vec())?;
 
     // In several passes, because types that `extern_path` maps to a module are not generated: a
     // pass leaves an incomplete file for them, which a later one replaces.
-    configure()
-        .extern_path(".apache.rocketmq.v2", "crate::v2")
-        .extern_path(".raftmq.admin.v1", "crate::admin")
-        .skip_debug([".raftmq.users.v1.Secret"])
+    let importing = || {
+        configure()
+            .extern_path(".apache.rocketmq.v2", "crate::v2")
+            .extern_path(".raftmq.admin.v1", "crate::admin")
+    };
+    EXTENSIBLE
+        .iter()
+        .fold(importing().generate_default_stubs(true), |builder, name| {
+            builder.type_attribute(format!(".raftmq.{name}.v1"), "#[non_exhaustive]")
+        })
         .compile_fds(all.clone())?;
+    importing()
+        .skip_debug([".raftmq.users.v1.Secret"])
+        .compile_fds(protox::compile(OURS, ["protos"])?)?;
     // With default methods, so that a new RPC breaks no implementation of the service.
     let admin = protox::compile([ADMIN], ["protos"])?;
     fs::write(out.join("admin_rpcs.rs"), admin_rpcs(&admin))?;
@@ -59,7 +73,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         )
         // Most of what a message is itself, and that is moved many times on its way.
         .boxed(".apache.rocketmq.v2.Message.system_properties")
-        .compile_fds(without(all, &OURS))?;
+        .compile_fds(without(all, &ours))?;
     Ok(())
 }
 
