@@ -13,6 +13,8 @@ const V2: [&str; 3] = [
     "apache/rocketmq/v2/admin.proto",
 ];
 const ADMIN: &str = "raftmq/admin.proto";
+/// The messages of [`ADMIN`] from this one on are non-exhaustive.
+const FIRST_EXTENSIBLE: &str = "QueueConfig";
 /// Files of released packages. Their messages are constructible structs and can gain no field.
 const OURS: [&str; 10] = [
     "raftmq/raft.proto",
@@ -57,7 +59,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     // With default methods, so that a new RPC breaks no implementation of the service.
     let admin = protox::compile([ADMIN], ["protos"])?;
     fs::write(out.join("admin_rpcs.rs"), admin_rpcs(&admin))?;
-    configure()
+    extensible_admin_types(&admin)
+        .iter()
+        .fold(configure(), |builder, name| builder.type_attribute(name, "#[non_exhaustive]"))
         .extern_path(".apache.rocketmq.v2", "crate::v2")
         .generate_default_stubs(true)
         .compile_fds(admin)?;
@@ -79,6 +83,13 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 fn configure() -> tonic_prost_build::Builder {
     tonic_prost_build::configure().bytes(".").codec_path("crate::codec::Codec")
+}
+
+/// The full names of the messages from [`FIRST_EXTENSIBLE`] on.
+fn extensible_admin_types(set: &FileDescriptorSet) -> Vec<String> {
+    let file = set.file.iter().find(|file| file.name() == ADMIN).expect("it was compiled");
+    let messages = file.message_type.iter().skip_while(|it| it.name() != FIRST_EXTENSIBLE);
+    messages.map(|message| format!(".{}.{}", file.package(), message.name())).collect()
 }
 
 /// The source of a macro that lists the RPCs of the admin service.

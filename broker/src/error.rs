@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use proto::{
     BrokerName, InvalidFilter, InvalidMessage, InvalidName, InvalidRecallHandle,
-    InvalidReceiptHandle, InvalidTransactionId, Topic, v2,
+    InvalidReceiptHandle, InvalidTransactionId, Topic,
+    admin::{Pending, pending::Kind},
+    v2,
 };
 use raft::{LogOffset, ProposeError};
 
@@ -196,6 +198,53 @@ pub enum Error {
         /// Why not.
         reason: String,
     },
+}
+
+/// An [`Error`], or a failure that was added after its release. `Error` is exhaustive, so new
+/// variants go here.
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+pub(crate) enum Failure {
+    #[error(transparent)]
+    Released(#[from] Error),
+    /// Removing the topic would lose these.
+    #[error("the topic is not drained on this broker: {}", listed(.0))]
+    NotDrained(Vec<Pending>),
+}
+
+impl From<InvalidName> for Failure {
+    fn from(error: InvalidName) -> Self {
+        Self::Released(error.into())
+    }
+}
+
+impl Failure {
+    /// The nearest released error, which decides the status code and the outcome.
+    pub(crate) fn to_released(&self) -> Error {
+        match self {
+            Self::Released(error) => error.clone(),
+            Self::NotDrained(pending) => {
+                let most = |kinds: &[Kind]| {
+                    let of_kind = pending.iter().filter(|it| kinds.contains(&it.kind()));
+                    of_kind.map(|it| it.count).max().unwrap_or(0)
+                };
+                Error::Rejected(Rejection::TopicNotDrained {
+                    messages: most(&[Kind::Unconsumed, Kind::Unpulled]),
+                    delayed: most(&[Kind::Delayed]),
+                    half: most(&[Kind::Half]),
+                })
+            }
+        }
+    }
+}
+
+fn listed(pending: &[Pending]) -> String {
+    /// A topic may have thousands of consumer groups.
+    const LISTED: usize = 20;
+    let mut texts: Vec<_> = pending.iter().take(LISTED).map(Pending::to_string).collect();
+    if pending.len() > LISTED {
+        texts.push(format!("and {} more", pending.len() - LISTED));
+    }
+    texts.join("; ")
 }
 
 /// See [`Error::Lite`].

@@ -19,7 +19,10 @@ use crate::{
     auth::Authorizer,
     clients::{registry::Registry, session},
     forward::{answers::Answers, channels::Channels, forwarder::Forwarder},
-    routing::{consumer_groups::ConsumerGroups, suspects::Suspects, topics::Learned},
+    routing::{
+        consumer_groups::ConsumerGroups, queue_configs::QueueConfigCache, suspects::Suspects,
+        topics::Learned,
+    },
 };
 
 /// An access point. Clones share everything; its sessions end with the last clone.
@@ -38,6 +41,7 @@ pub(crate) struct Inner<L, D> {
     pub(crate) answers: Arc<Answers>,
     pub(crate) topics: Learned,
     pub(crate) consumer_groups: ConsumerGroups,
+    pub(crate) queue_configs: QueueConfigCache,
     /// Whose turn it is among the broker groups of a topic, for what has no id.
     pub(crate) turn: AtomicU64,
     /// Broker groups that gave no answer lately.
@@ -82,6 +86,7 @@ impl<L: Local, D: Directory> Gateway<L, D> {
             },
             topics: Learned::default(),
             consumer_groups: ConsumerGroups::default(),
+            queue_configs: QueueConfigCache::default(),
             turn: AtomicU64::new(0),
             suspects: Suspects::default(),
             closing: watch::Sender::new(false),

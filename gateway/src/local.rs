@@ -4,7 +4,7 @@ use std::pin::Pin;
 
 use futures::Stream;
 use proto::{
-    BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic, classic,
+    BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic, admin, classic,
     session::GroupSettings, v2,
 };
 use tonic::Status;
@@ -157,6 +157,15 @@ pub trait Local: Send + Sync + 'static {
         _request: classic::Request,
     ) -> Result<classic::Response, Miss> {
         Err(NOBODY)
+    }
+
+    /// The read and write counts of this broker group's topics. The default reports none, like a
+    /// leader of an earlier release.
+    async fn queue_configs(
+        &self,
+        _request: admin::ListQueueConfigsRequest,
+    ) -> Result<admin::ListQueueConfigsResponse, Miss> {
+        Ok(admin::ListQueueConfigsResponse::default())
     }
 }
 

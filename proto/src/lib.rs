@@ -21,6 +21,7 @@ pub mod message;
 pub mod name;
 pub mod operator;
 pub mod position;
+pub mod queues;
 pub mod recall_handle;
 pub mod receipt_handle;
 pub mod remoting;

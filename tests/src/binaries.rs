@@ -70,4 +70,4 @@ fn build() -> PathBuf {
 }
 
 /// The feature level that these binaries understand.
-pub const LEVEL: u32 = 5;
+pub const LEVEL: u32 = 6;

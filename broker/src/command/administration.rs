@@ -107,6 +107,8 @@ pub struct Expire {
 
 /// Removes queues that a topic has beyond its number and that are drained, the last ones first.
 /// Answered by [`super::Outcome::Done`]; nothing to remove is nothing to do.
+///
+/// Leaders no longer propose it; the logs of earlier releases hold it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CloseQueues {
     pub topic: Topic,

@@ -436,7 +436,7 @@ pub(super) fn text(out: &mut BytesMut, text: &str) {
     out.put_slice(text.as_bytes());
 }
 
-fn enum_byte(value: i32) -> u8 {
+pub(super) fn enum_byte(value: i32) -> u8 {
     u8::try_from(value).expect("the protocol's enums have small values")
 }
 
@@ -448,12 +448,18 @@ pub(super) fn count_u16(n: usize) -> u16 {
     u16::try_from(n).expect("list was bounded where the request came in")
 }
 
+/// The bytes of a command after its tag.
+pub(super) trait Encoding: Sized {
+    fn encode(&self, out: &mut BytesMut);
+    fn decode(input: &mut Input) -> Result<Self, DecodeError>;
+}
+
 /// What is left of the bytes.
 pub(super) struct Input(pub(super) Bytes);
 
 impl Input {
     /// `done`, if nothing is left.
-    fn end<T>(self, done: T) -> Result<T, DecodeError> {
+    pub(super) fn end<T>(self, done: T) -> Result<T, DecodeError> {
         match self.0.len() {
             0 => Ok(done),
             bytes => Err(DecodeError::Trailing { bytes }),
@@ -531,11 +537,14 @@ impl Input {
         Ok(PutTopic { topic, create_only, config: self.topic_config()? })
     }
 
-    fn topic_config(&mut self) -> Result<TopicConfig, DecodeError> {
-        let queues = self.u32()?;
+    pub(super) fn permission(&mut self) -> Result<v2::Permission, DecodeError> {
         let value = self.u8()?;
-        let permission = v2::Permission::try_from(i32::from(value))
-            .map_err(|_| DecodeError::UnknownValue { field: "permission", value })?;
+        v2::Permission::try_from(i32::from(value))
+            .map_err(|_| DecodeError::UnknownValue { field: "permission", value })
+    }
+
+    pub(super) fn topic_config(&mut self) -> Result<TopicConfig, DecodeError> {
+        let (queues, permission) = (self.u32()?, self.permission()?);
         let accepts = (0..self.u8()?).map(|_| self.message_type()).collect::<Result<_, _>>()?;
         let placement = self.list(6, |i| Ok((i.name("broker name")?, i.u32()?)))?;
         Ok(TopicConfig { queues, permission, accepts, placement, version: self.u64()? })

@@ -6,15 +6,15 @@
 //! member has said that it understands more; until then commands of a higher level are not proposed.
 //! The level never falls: a release that does not understand it refuses to start.
 //!
-//! A new command gets the level after [`LEVEL`], and an arm in [`since`], and [`LEVEL`] grows by one
-//! with the release.
+//! A new command gets the level after [`LEVEL`] in its row of the table in `added`, and [`LEVEL`]
+//! grows by one with the release.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use super::codec::tag;
+use super::{added, codec::tag};
 
 /// What this release understands. `docs/protocol/commands.md` lists the commands of each level.
-pub const LEVEL: u32 = 5;
+pub const LEVEL: u32 = 6;
 
 /// From this level on, messages share in-flight records, and each consumer group has its own budget.
 pub(crate) const SHARED_RECORDS: u32 = 2;
@@ -52,7 +52,7 @@ pub(crate) fn since(tag: u8) -> u32 {
         tag::PUT_USER => 3,
         tag::LOCK_QUEUES..=tag::SEND_BACK => CLASSIC,
         tag::APPEND_LITE..=tag::PUT_ATTRIBUTES => LITE,
-        _ => 1,
+        _ => added::level(tag).unwrap_or(1),
     }
 }
 

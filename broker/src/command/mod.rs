@@ -2,8 +2,9 @@
 //!
 //! A command is proposed by the leader, replicated, and applied by every replica in log order.
 //! Its bytes are described in `docs/protocol/commands.md` and never change their meaning: a new
-//! layout is a new tag.
+//! layout is a new tag. Commands from feature level 6 on are in the table of `added`.
 
+mod added;
 mod administration;
 mod classic;
 mod codec;
@@ -17,6 +18,7 @@ mod offsets;
 mod ordered;
 mod ordered_codec;
 mod outcome;
+mod queues;
 mod retention;
 mod setting;
 mod timers;
@@ -26,6 +28,7 @@ mod users;
 use bytes::Bytes;
 use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
+pub(crate) use added::{Added, Logged};
 pub use administration::{
     CloseQueues, DeleteGroup, DeleteTopic, Expire, Limited, PutQuota, PutRetention, Quota,
     Retention, RetireTopic, SwitchGroup,
@@ -49,6 +52,7 @@ pub use ordered::{
 pub use outcome::{
     Accepted, AckOutcome, Effect, Granted, Outcome, Placed, QueueReset, RecallOutcome, Rejection,
 };
+pub(crate) use queues::{AddSubscriptions, PutQueues, QueueCounts, RemoveDrainedTopic, Subscribe};
 pub use retention::{CarriedMessage, Carry, ExpireTransactions, Reference};
 pub use setting::{PutLiveSetting, PutSetting, Setting, SettingKind, SettingOf};
 pub use timers::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId};
@@ -112,8 +116,8 @@ pub enum Command {
 /// Creates a topic, or replaces its settings. Answered by [`Outcome::TopicPut`].
 ///
 /// An existing topic takes only a higher version (or exactly what it already has). Queues beyond a
-/// lower number take no messages from then on; they are read until they are drained, see
-/// [`CloseQueues`].
+/// lower number take no messages from then on, and are erased once they are drained, see
+/// [`CloseQueues`]. Leaders therefore no longer propose it with a lower number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutTopic {
     pub topic: Topic,

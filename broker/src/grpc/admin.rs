@@ -8,38 +8,46 @@ use std::{
 
 use gateway::Caller;
 use proto::{
-    BrokerName, ConsumerGroup, Topic, TransactionId,
+    ConsumerGroup, Topic, TransactionId,
     admin::{
-        BrokerStatsRequest, BrokerStatsResponse, ChangeMembershipRequest, ChangeMembershipResponse,
-        ChangeRequest, ChangeResponse, ClusterStatusRequest, ClusterStatusResponse, Connection,
-        DescribeTopicRequest, DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest,
-        DrainResponse, Error as WireError, ExponentialBackoff, GetConfigRequest, GetConfigResponse,
-        GroupConfig, GroupProgressRequest, GroupProgressResponse, GroupStatus,
-        ListAttributesRequest, ListAttributesResponse, ListConnectionsRequest,
-        ListConnectionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
-        ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse, ListQuotasRequest,
-        ListQuotasResponse, ListTimersRequest, ListTimersResponse, ListTopicsRequest,
-        ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
-        MakeSnapshotResponse, NodeStatus, Placement, PutAttributesRequest, PutAttributesResponse,
-        PutGroupRequest, PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
-        QueryMessagesResponse, QueueInfo, RaftStatusRequest, RaftStatusResponse,
-        RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResetOffsetsRequest,
-        ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse, TopicConfig,
-        TopicInfo, TrackMessageRequest, TrackMessageResponse, Transaction, TransferLeaderRequest,
-        TransferLeaderResponse, admin_server::Admin, error::Fate as WireFate,
+        AddSubscriptionsRequest, AddSubscriptionsResponse, BrokerStatsRequest, BrokerStatsResponse,
+        ChangeMembershipRequest, ChangeMembershipResponse, ChangeRequest, ChangeResponse,
+        ClusterStatusRequest, ClusterStatusResponse, Connection, DescribeTopicRequest,
+        DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest, DrainResponse,
+        Error as WireError, ExponentialBackoff, GetConfigRequest, GetConfigResponse, GroupConfig,
+        GroupProgressRequest, GroupProgressResponse, GroupStatus, ListAttributesRequest,
+        ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse, ListGroupsRequest,
+        ListGroupsResponse, ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest,
+        ListLiteTopicsResponse, ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest,
+        ListQueueConfigsResponse, ListQuotasRequest, ListQuotasResponse, ListTimersRequest,
+        ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
+        ListTransactionsResponse, MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus,
+        PutAttributesRequest, PutAttributesResponse, PutGroupRequest, PutGroupResponse,
+        PutTopicRequest, PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, QueueInfo,
+        RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest,
+        RedriveDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
+        ResolveTransactionRequest, ResolveTransactionResponse, TrackMessageRequest,
+        TrackMessageResponse, Transaction, TransferLeaderRequest, TransferLeaderResponse,
+        UpdateTopicRequest, UpdateTopicResponse, admin_server::Admin, error::Fate as WireFate,
     },
-    v2::{Code, MessageType, Permission},
+    v2::Code,
 };
 use raft::NodeId;
 use tonic::{Request, Response, Status};
 
-use super::{admin_lite, admin_node, administration, local::miss, membership, status};
+use super::{
+    admin_lite, admin_node, admin_queues,
+    admin_topics::{placement_to, spec_of, topic_info},
+    administration,
+    local::miss,
+    membership, status,
+};
 use crate::{
     Error, Fate,
     command::{self, SettingKind, SettingOf},
     directory,
     metrics::Rpc,
-    ops::{Broker, GroupSpec, ListedTransaction, TopicSpec},
+    ops::{Broker, GroupSpec, ListedTransaction},
     sessions::Client,
 };
 
@@ -106,56 +114,6 @@ pub(super) fn deadline() -> Instant {
     Instant::now() + CALL_WAIT
 }
 
-fn placement_of(wire: &[Placement]) -> Result<Vec<(BrokerName, u32)>, Error> {
-    wire.iter().map(|part| Ok((part.broker_name.parse()?, part.queues))).collect()
-}
-
-fn placement_to(placement: &[(BrokerName, u32)]) -> Vec<Placement> {
-    let part = |(name, queues): &(BrokerName, u32)| Placement {
-        broker_name: name.to_string(),
-        queues: *queues,
-    };
-    placement.iter().map(part).collect()
-}
-
-fn spec_of(request: PutTopicRequest) -> Result<TopicSpec, Error> {
-    let config = request.config.unwrap_or_default();
-    let bad = |field, why| Error::BadSetting { field, why };
-    let kind = |kind: &i32| {
-        MessageType::try_from(*kind).map_err(|_| bad("accepts", "holds an unknown message type"))
-    };
-    Ok(TopicSpec {
-        topic: config.topic.parse()?,
-        queues: config.queues,
-        permission: Permission::try_from(config.permission)
-            .map_err(|_| bad("permission", "is unknown"))?,
-        accepts: config.accepts.iter().map(kind).collect::<Result<_, _>>()?,
-        create_only: request.create_only,
-        version: request.version,
-        placement: placement_of(&request.placement)?,
-    })
-}
-
-fn topic_info(
-    topic: &Topic,
-    config: &command::TopicConfig,
-    (retention, retention_version): (command::Retention, u64),
-) -> TopicInfo {
-    TopicInfo {
-        config: Some(TopicConfig {
-            topic: topic.to_string(),
-            queues: config.queues,
-            permission: config.permission.into(),
-            accepts: config.accepts.iter().map(|kind| (*kind).into()).collect(),
-        }),
-        placement: placement_to(&config.placement),
-        version: config.version,
-        retention_ms: retention.ms,
-        retention_bytes: retention.bytes,
-        retention_version,
-    }
-}
-
 fn connection(id: &proto::ClientId, client: &Client, now: Instant) -> Connection {
     let topics = client.topics.iter().map(|(topic, filter)| {
         (topic.to_string(), filter.as_ref().map(ToString::to_string).unwrap_or_default())
@@ -208,6 +166,59 @@ impl Admin for LocalAdmin {
             },
             Err(error) => PutTopicResponse { error: Some(told(&error)?), ..Default::default() },
         }))
+    }
+
+    async fn update_topic(
+        &self,
+        request: Request<UpdateTopicRequest>,
+    ) -> Result<Response<UpdateTopicResponse>, Status> {
+        self.leading()?;
+        let outcome = async {
+            let request = request.into_inner();
+            let counts = admin_queues::counts(&request)?;
+            let spec = spec_of(request.route.unwrap_or_default())?;
+            self.broker.put_queues(spec, Some(counts), deadline()).await
+        };
+        let mut response = UpdateTopicResponse::default();
+        response.error = outcome.await.err().as_ref().map(told).transpose()?;
+        Ok(Response::new(response))
+    }
+
+    async fn list_queue_configs(
+        &self,
+        request: Request<ListQueueConfigsRequest>,
+    ) -> Result<Response<ListQueueConfigsResponse>, Status> {
+        self.leading()?;
+        let mut response = ListQueueConfigsResponse::default();
+        match admin_queues::list(&self.broker, request.get_ref(), deadline()).await {
+            Ok(listed) => response = listed,
+            Err(error) => response.error = Some(told(&error)?),
+        }
+        Ok(Response::new(response))
+    }
+
+    async fn add_subscriptions(
+        &self,
+        request: Request<AddSubscriptionsRequest>,
+    ) -> Result<Response<AddSubscriptionsResponse>, Status> {
+        self.leading()?;
+        let added = admin_queues::add_subscriptions(&self.broker, request.into_inner(), deadline());
+        let mut response = AddSubscriptionsResponse::default();
+        response.error = added.await.err().as_ref().map(told).transpose()?;
+        Ok(Response::new(response))
+    }
+
+    async fn list_pending(
+        &self,
+        _: Request<ListPendingRequest>,
+    ) -> Result<Response<ListPendingResponse>, Status> {
+        self.leading()?;
+        let mut response = ListPendingResponse::default();
+        match self.broker.list_pending(deadline()).await {
+            Ok(pending) => response.pending = pending,
+            Err(error) => response.error = Some(told(&error)?),
+        }
+        Ok(Response::new(response))
     }
 
     async fn list_topics(
@@ -369,7 +380,11 @@ impl Admin for LocalAdmin {
         let changed = administration::change(&self.broker, request.into_inner(), deadline());
         Ok(Response::new(match changed.await {
             Ok(changed) => ChangeResponse { error: None, absent: !changed },
-            Err(error) => ChangeResponse { error: Some(told(&error)?), absent: false },
+            Err(failure) => {
+                let error =
+                    WireError { message: failure.to_string(), ..told(&failure.to_released())? };
+                ChangeResponse { error: Some(error), absent: false }
+            }
         }))
     }
 

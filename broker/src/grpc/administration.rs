@@ -7,6 +7,7 @@ use proto::admin::{self, ChangeRequest, LimitedKind, change_request::Change};
 use crate::{
     Error,
     command::{Limited, PutLiveSetting, Quota, Rejection, Retention},
+    error::Failure,
     ops::Broker,
 };
 
@@ -16,20 +17,24 @@ pub(super) async fn change(
     broker: &Broker,
     request: ChangeRequest,
     deadline: Instant,
-) -> Result<bool, Error> {
+) -> Result<bool, Failure> {
     let deletes = matches!(request.change, Some(Change::DeleteTopic(_) | Change::DeleteGroup(_)));
     match perform(broker, request, deadline).await {
         Ok(()) => Ok(true),
-        Err(Error::Rejected(Rejection::TopicNotFound | Rejection::GroupNotFound)) if deletes => {
-            Ok(false)
-        }
+        Err(Failure::Released(Error::Rejected(
+            Rejection::TopicNotFound | Rejection::GroupNotFound,
+        ))) if deletes => Ok(false),
         Err(error) => Err(error),
     }
 }
 
-async fn perform(broker: &Broker, request: ChangeRequest, deadline: Instant) -> Result<(), Error> {
+async fn perform(
+    broker: &Broker,
+    request: ChangeRequest,
+    deadline: Instant,
+) -> Result<(), Failure> {
     let missing = Error::BadSetting { field: "change", why: "is missing" };
-    match request.change.ok_or(missing)? {
+    Ok(match request.change.ok_or(missing)? {
         Change::DeleteTopic(topic) => broker.delete_topic(topic.parse()?, deadline).await,
         Change::DeleteGroup(group) => broker.delete_group(group.parse()?, deadline).await,
         Change::SwitchGroup(switch) => {
@@ -47,17 +52,19 @@ async fn perform(broker: &Broker, request: ChangeRequest, deadline: Instant) -> 
             let retention = Retention { ms: wire.ms, bytes: wire.bytes };
             broker.put_retention(wire.topic.parse()?, retention, wire.version, deadline).await
         }
-        Change::RetireTopic(retire) => broker.retire_topic(retire.topic.parse()?, deadline).await,
+        Change::RetireTopic(retire) => {
+            return broker.remove_drained_topic(retire.topic.parse()?, deadline).await;
+        }
         Change::PutLiveSetting(wire) => {
             let admin::LiveSetting { key, value, broker_name: _, version } = wire;
             let long = |text: &str| text.len() > PutLiveSetting::MAX_BYTES;
             if long(&key) || value.as_deref().is_some_and(long) {
                 let why = "is longer than 1024 bytes";
-                return Err(Error::BadSetting { field: "the setting", why });
+                return Err(Error::BadSetting { field: "the setting", why }.into());
             }
             broker.put_live_setting(key, value, version, deadline).await
         }
-    }
+    }?)
 }
 
 fn limited(wire: &admin::Quota) -> Result<Limited, Error> {

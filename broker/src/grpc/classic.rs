@@ -153,8 +153,9 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
         Operation::Relayed(relayed) => broker.classic.relayed(relayed),
         Operation::Describe(topic) => {
             response.auto_create_queues = broker.auto_create_queues();
-            let readable =
-                |topic| broker.view().read(|state| Some(state.topic(&topic)?.readable()));
+            let readable = |topic| {
+                broker.view().read(|state| Some(state.topic(&topic)?.queue_config().counts.read))
+            };
             response.readable_queues = topic.parse().ok().and_then(readable).unwrap_or_default();
         }
         Operation::GroupsOf(topic) => response.groups = groups_of(broker, &topic.parse()?),

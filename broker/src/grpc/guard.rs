@@ -84,7 +84,8 @@ mod tests {
     use super::*;
 
     /// The calls that the release guards.
-    const GUARDED: [&str; 15] = [
+    const GUARDED: [&str; 16] = [
+        "/raftmq.admin.v1.Admin/UpdateTopic",
         "/raftmq.admin.v1.Admin/PutAttributes",
         "/raftmq.admin.v1.Admin/PutTopic",
         "/raftmq.admin.v1.Admin/PutGroup",
@@ -102,8 +103,11 @@ mod tests {
         "/apache.rocketmq.v2.Admin/ResetGroupOffset",
     ];
 
-    /// Calls of these services that anybody may make: they only look.
-    const OPEN: [&str; 22] = [
+    /// Calls of these services that anybody may make: they only look, or do what any consumer can.
+    const OPEN: [&str; 25] = [
+        "AddSubscriptions",
+        "ListQueueConfigs",
+        "ListPending",
         "ListTopics",
         "DescribeTopic",
         "ListGroups",

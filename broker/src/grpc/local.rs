@@ -4,7 +4,9 @@ use std::{sync::Arc, time::Instant};
 
 use gateway::{Caller, Local, Miss, PullStream, ReceiveStream, TopicRoute};
 use proto::{
-    BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic, classic,
+    BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic,
+    admin::{ListQueueConfigsRequest, ListQueueConfigsResponse},
+    classic,
     session::GroupSettings,
     v2::{
         AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationRequest,
@@ -18,7 +20,7 @@ use proto::{
 };
 use tracing::error;
 
-use super::status;
+use super::{admin_queues, status};
 use crate::{
     Error, Fate,
     directory::route,
@@ -216,6 +218,15 @@ impl Local for Edge {
         request: classic::Request,
     ) -> Result<classic::Response, Miss> {
         self.run_classic(caller, request).await
+    }
+
+    async fn queue_configs(
+        &self,
+        request: ListQueueConfigsRequest,
+    ) -> Result<ListQueueConfigsResponse, Miss> {
+        self.broker.leading().map_err(|error| miss(&error))?;
+        let deadline = Instant::now() + LONGEST_LOOK_UP;
+        admin_queues::list(&self.broker, &request, deadline).await.map_err(|error| miss(&error))
     }
 
     async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, Miss> {

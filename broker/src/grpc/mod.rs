@@ -5,6 +5,8 @@ mod admin;
 mod admin_lite;
 mod admin_node;
 mod admin_queries;
+mod admin_queues;
+mod admin_topics;
 mod administration;
 mod backup;
 mod change_invisible_duration;

@@ -9,7 +9,9 @@ use proto::{QueueId, QueueOffset};
 use super::{Batch, ConsumerGroupId, Family, TopicId, consume_queue, dead_letter, prefix, retry};
 
 /// Keys `prefix | topic id 4 ..`.
-const BY_TOPIC: [u8; 11] = [
+const BY_TOPIC: [u8; 13] = [
+    prefix::QUEUE_CONFIG,
+    prefix::RESTORE_POINT,
     prefix::LITE_TOPIC,
     prefix::LITE_NEXT_QUEUE,
     prefix::TOPIC_ATTRIBUTES,
@@ -23,7 +25,8 @@ const BY_TOPIC: [u8; 11] = [
     prefix::RETAINED,
 ];
 /// Keys `prefix | consumer group id 4 ..`, those by subscription among them.
-const BY_GROUP: [u8; 7] = [
+const BY_GROUP: [u8; 8] = [
+    prefix::SUBSCRIPTION,
     prefix::LITE_SUBSCRIPTION,
     prefix::GROUP_ATTRIBUTES,
     prefix::CONSUMER_GROUP,
@@ -33,7 +36,8 @@ const BY_GROUP: [u8; 7] = [
     prefix::GROUP_STANDING,
 ];
 /// Keys `prefix | consumer group id 4 | topic id 4 ..`.
-const BY_SUBSCRIPTION: [u8; 3] = [prefix::PROGRESS, prefix::IN_FLIGHT, prefix::RESET];
+const BY_SUBSCRIPTION: [u8; 4] =
+    [prefix::SUBSCRIPTION, prefix::PROGRESS, prefix::IN_FLIGHT, prefix::RESET];
 
 /// A topic with its queues; not what consumer groups have to do with it.
 pub fn topic(batch: &mut Batch, topic: TopicId) {

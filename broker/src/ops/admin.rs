@@ -8,10 +8,10 @@ use proto::{
     v2::{MessageType, Permission},
 };
 
-use super::{Broker, unexpected};
+use super::Broker;
 use crate::{
     Error,
-    command::{Backoff, Command, GroupConfig, Outcome, PutGroup, PutTopic, Setting, TopicConfig},
+    command::{Backoff, GroupConfig, PutGroup, Setting, TopicConfig},
 };
 
 /// Attempts of a group that does not say.
@@ -71,21 +71,10 @@ impl Broker {
         spec: TopicSpec,
         deadline: Instant,
     ) -> Result<TopicConfig, Error> {
-        self.leading()?;
-        let config = self.topic_config(&spec)?;
-        let topic = spec.topic;
-        let create_only = spec.create_only;
-        let put = PutTopic { topic: topic.clone(), config, create_only };
-        match self.propose(&Command::PutTopic(put), deadline).await? {
-            Outcome::TopicPut { created, version } => {
-                tracing::info!(%topic, version, created, "topic set");
-            }
-            other => unexpected(&other),
-        }
-        self.view.topic(&topic).ok_or(Error::TopicNotFound(topic))
+        self.put_queues(spec, None, deadline).await
     }
 
-    fn topic_config(&self, spec: &TopicSpec) -> Result<TopicConfig, Error> {
+    pub(super) fn topic_config(&self, spec: &TopicSpec) -> Result<TopicConfig, Error> {
         let bad = |field, why| Err(Error::BadSetting { field, why });
         if spec.permission == Permission::Unspecified {
             return bad("permission", "must be none, read, write or both");

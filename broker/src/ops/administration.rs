@@ -9,7 +9,7 @@ use crate::{
     Error,
     command::{
         Command, DeleteGroup, DeleteTopic, Limited, Outcome, PutQuota, PutRetention, PutSetting,
-        Quota, Retention, RetireTopic, Setting, SwitchGroup,
+        Quota, Retention, Setting, SwitchGroup,
     },
 };
 
@@ -24,10 +24,7 @@ impl Broker {
 
     /// Removes the topic from this broker group, where nothing must be left of it.
     pub async fn retire_topic(&self, topic: Topic, deadline: Instant) -> Result<(), Error> {
-        let retire = RetireTopic { topic: topic.clone() };
-        self.administer(&Command::RetireTopic(retire), deadline).await?;
-        tracing::info!(%topic, "topic retired from this broker group");
-        Ok(())
+        self.remove_drained_topic(topic, deadline).await.map_err(|failure| failure.to_released())
     }
 
     /// Removes the consumer group with its progress.

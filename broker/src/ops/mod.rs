@@ -19,6 +19,7 @@ mod members;
 mod offsets;
 mod orphans;
 mod queries;
+mod queues;
 mod quota;
 mod runtime;
 mod send;
@@ -93,6 +94,9 @@ const CLIENT_RESERVE: Duration = Duration::from_millis(1500);
 const ANSWER_RESERVE: Duration = Duration::from_millis(100);
 /// Answers with messages that no access point has confirmed. Each is of about 40 bytes a message.
 const ANSWERS_ON_THEIR_WAY: usize = 32_768;
+/// A new group reaches its feature level within a second of its first election.
+const LEVEL_TIMEOUT: Duration = Duration::from_millis(1500);
+const LEVEL_POLL: Duration = Duration::from_millis(20);
 /// A proposal that nobody waits longer for has an unknown outcome.
 pub(crate) const LONGEST_PROPOSAL: Duration = Duration::from_secs(30);
 
@@ -213,6 +217,8 @@ pub struct Broker {
     pub(crate) buckets: quota::Buckets,
     pub(crate) couriers: Couriers,
     pub(crate) classic: ClassicClients,
+    classic_traffic: queues::ClassicTraffic,
+    resumed: consume::Resumed,
     clients: Mutex<Clients>,
     introductions: Mutex<members::Introductions>,
     doubts: Mutex<consume::Doubts>,
@@ -250,6 +256,8 @@ impl Broker {
             buckets: quota::Buckets::default(),
             couriers: Couriers::default(),
             classic: ClassicClients::default(),
+            classic_traffic: queues::ClassicTraffic::default(),
+            resumed: consume::Resumed::default(),
             blocks: Blocks::default(),
             turns: (0..TURN_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             tunables: RwLock::new(Arc::new(live::tunables(
@@ -384,6 +392,23 @@ impl Broker {
             return Err(Error::Level { needed, level });
         }
         propose(&self.group, &self.settings.fault, parts, deadline).await
+    }
+
+    /// `Ok` on a leader whose group has reached a feature level, or does so within
+    /// [`LEVEL_TIMEOUT`].
+    async fn await_level(&self, needed: u32) -> Result<(), Error> {
+        let until = Instant::now() + LEVEL_TIMEOUT;
+        loop {
+            self.leading()?;
+            let level = self.view.level();
+            if level >= needed {
+                return Ok(());
+            }
+            if Instant::now() >= until {
+                return Err(Error::Level { needed, level });
+            }
+            tokio::time::sleep(LEVEL_POLL).await;
+        }
     }
 
     /// Returns once this node's state holds everything that was committed before the call.

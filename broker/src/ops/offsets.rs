@@ -5,10 +5,10 @@ use std::time::Instant;
 use commitlog::Bug;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use super::{Broker, sown, unexpected};
+use super::{Broker, consume::Protocol, sown, unexpected};
 use crate::{
     Error,
-    command::{Command, CommitOffset, Outcome, QueueReset, ResetOffsets, ResetTo},
+    command::{Command, CommitOffset, Outcome, QueueReset, Rejection, ResetOffsets, ResetTo},
 };
 
 /// An offset by description.
@@ -33,6 +33,9 @@ impl Broker {
         deadline: Instant,
     ) -> Result<QueueOffset, Error> {
         self.leading()?;
+        if let Some(to) = self.stale_since_restore(&commit, Protocol::Grpc)? {
+            return Err(Rejection::OffsetReset { to }.into());
+        }
         match self.propose(&Command::CommitOffset(commit), deadline).await? {
             Outcome::OffsetCommitted { offset } => Ok(offset),
             other => unexpected(&other),

@@ -11,7 +11,9 @@ use std::{
 };
 
 use prost::Message as _;
-use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, lite::is_lite, v2};
+use proto::{
+    ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, lite::is_lite, remoting, v2,
+};
 use raft::{LogClock, LogIndex, LogOffset, Reader};
 use tokio::sync::{broadcast, watch};
 
@@ -551,11 +553,22 @@ impl View {
                 (0..queues).map(|id| (topic.clone(), QueueId(id))).collect()
             }
         };
+        // Retries are the group's before it has pulled any of them.
+        let retries = (remoting::retry_topic(group), QueueId(0));
+        let is_waiting =
+            state.progress(group, &retries.0, retries.1).is_some_and(|at| at.lag() > 0);
+        if topic.is_none() && is_waiting && !places.contains(&retries) {
+            places.push(retries);
+        }
         let parent =
             state.bound_topic(group).filter(|bound| topic.is_none_or(|it| it == *bound)).cloned();
         if let Some(parent) = &parent {
+            let known = state.topic(parent);
+            let is_lite =
+                known.is_none_or(|it| it.config().accepts.contains(&v2::MessageType::Lite));
+            let queues = known.filter(|_| !is_lite).map_or(1, TopicState::readable);
             places.retain(|(topic, _)| topic != parent);
-            places.push((parent.clone(), QueueId(0)));
+            places.extend((0..queues).map(|id| (parent.clone(), QueueId(id))));
         }
         let mut found = Vec::with_capacity(places.len());
         for (topic, queue) in places {

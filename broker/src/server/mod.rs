@@ -59,6 +59,7 @@ use crate::{
     registration::Registration,
     security::{self, SecuredPlatform, UserKeeper},
     state::Machine,
+    tasks::subscriptions,
 };
 
 /// Where the `raft` crate keeps the log's files.
@@ -210,6 +211,8 @@ impl Server {
             let cluster = config.cluster.clone();
             tasks.spawn(UserKeeper { broker, authorizer, directory, cluster, initial_user }.run());
         }
+        let admin = AdminFanout::over(transport.clone(), Arc::clone(&directory));
+        tasks.spawn(subscriptions::run(Arc::clone(&broker), Arc::clone(&directory), admin));
         tasks.spawn(directory::inform(Arc::clone(&broker), config.cluster.clone(), directory));
         if let Some(endpoint) = config.otlp_endpoint().expect("validated") {
             let node = otlp::Node {

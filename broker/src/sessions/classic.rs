@@ -215,6 +215,11 @@ pub(crate) fn consumer<'a>(client: &'a Client, group: &str) -> Option<&'a Consum
     client.consumers.iter().find(|consumer| consumer.group == group)
 }
 
+/// Whether a member keeps its own offsets, and gets every message.
+pub(crate) fn broadcasts(member: &Consumer) -> bool {
+    member.message_model.eq_ignore_ascii_case("BROADCASTING")
+}
+
 impl Table {
     fn members(&self, group: &str) -> impl Iterator<Item = &Arc<Client>> {
         self.members.get(group).into_iter().flatten().map(|id| &self.clients[id])

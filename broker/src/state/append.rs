@@ -64,7 +64,7 @@ impl State {
                 return Err(Rejection::TopicNotWritable);
             }
         }
-        let queues = topic.config().queues;
+        let queues = topic.accepting(self.stamp);
         let taken = queue.0 < queues;
         let head = topic.head(queue).filter(|_| taken);
         let head = head.ok_or(Rejection::QueueNotFound { queues })?;

@@ -1,4 +1,5 @@
-//! Queues that a topic is to lose go when nobody needs them any more.
+//! Erases drained queues beyond a topic's write count, as `PutTopic` and `CloseQueues` of earlier
+//! releases do. It serves the replay of their logs; `queues` has today's commands.
 
 use proto::{QueueId, Topic};
 

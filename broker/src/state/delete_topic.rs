@@ -26,6 +26,7 @@ impl State {
         self.change.origins.retain(|(graves, ..), _| *graves != id);
         self.redriven.retain(|(graves, _), _| *graves != id);
         self.exclusive.retain(|(topic, ..), _| *topic != id);
+        self.restore_points.retain(|(topic, _), _| *topic != id);
         self.lite.topics.remove(&id);
         self.topics.remove(id);
         kv::forget::topic(&mut self.change.batch, id);

@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::State;
 use crate::command::{encode_attributes, encode_group_config, encode_limited, encode_topic_config};
+use crate::kv;
 
 /// Folds words into one. Not for strangers' data: it finds accidents, not forgeries. Persisted as
 /// part of the queue heads and the frontier, so it must remain as it is.
@@ -83,6 +84,9 @@ impl State {
             let standing = topic.standing();
             fold = fold.word(standing.born).word(standing.readable.into());
             fold = fold.word(standing.retention.ms).word(standing.retention.bytes);
+            if let Some(config) = topic.stored_queue_config() {
+                fold = fold.bytes(&kv::queue_config::value(config));
+            }
             for head in topic.heads() {
                 fold = fold.word(head.min.0).word(head.max.0).word(head.digest);
             }
@@ -119,6 +123,9 @@ impl State {
     fn fold_subscriptions(&self, mut fold: Fold) -> Fold {
         for ((group, topic), subscription) in self.subscriptions.iter() {
             fold = fold.word(group.0.into()).word(topic.0.into());
+            if let Some(since) = subscription.since {
+                fold = fold.word(since.0);
+            }
             for (queue, progress) in subscription.progress() {
                 fold = fold.word(queue.0.into()).word(progress.next.0).word(progress.known.into());
             }

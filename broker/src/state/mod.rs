@@ -40,9 +40,11 @@ mod put_group;
 mod put_setting;
 mod put_topic;
 mod queue_locks;
+mod queues;
 mod quotas;
 mod raise_level;
 mod recall;
+mod restore;
 mod retained;
 mod retained_view;
 mod retire_topic;
@@ -67,7 +69,9 @@ use commitlog::position::{LogId, LogIndex, LogOffset};
 use proto::{QueueId, QueueOffset, Timestamp};
 use raft::{Entry, Payload};
 
-use crate::command::{Command, DecodeError, Effect, LiteCommand, Outcome, Retry, level};
+use crate::command::{
+    Added, Command, DecodeError, Effect, LiteCommand, Logged, Outcome, Retry, level,
+};
 use crate::kv::{self, Batch, Durable, Frontier, Kv, TopicId};
 
 pub use delivery::{Backlog, Consumption, InFlightAt};
@@ -75,6 +79,7 @@ pub use digest::Digest;
 pub use entries::QueueEntry;
 pub use machine::{Machine, SharedState};
 pub use pending::{PendingTimer, TimerPage};
+pub(crate) use queues::Undrained;
 pub use retained_view::{Kept, Lying, Walk};
 pub use topics::TopicState;
 pub use transactions_view::{Transaction, Unresolved};
@@ -129,6 +134,7 @@ pub struct State {
     /// Dead letters that were redriven to one consumer group.
     exclusive: kv::exclusive::Ranges,
     locks: queue_locks::Locks,
+    restore_points: kv::restore_point::RestorePoints,
     lite: lite::Registry,
     transactions: Transactions,
     quotas: Quotas,
@@ -236,6 +242,7 @@ impl State {
             subscriptions: Subscriptions::load(&*kv, level)?,
             exclusive: kv::exclusive::load(&*kv)?,
             locks: queue_locks::Locks::load(&*kv)?,
+            restore_points: kv::restore_point::load(&*kv)?,
             lite: lite::Registry::load(&*kv)?,
             dedupe: Dedupe::load(&*kv, &frontier)?,
             keys: MessageKeys::load(&*kv, &frontier)?,
@@ -343,6 +350,7 @@ impl State {
         let outcomes = match entry.payload {
             Payload::Blank => vec![],
             Payload::Membership(membership) => {
+                self.note_restore(entry.log_id);
                 kv::membership::put(&mut self.change.batch, &membership);
                 self.membership = Some(membership);
                 vec![]
@@ -364,18 +372,33 @@ impl State {
             self.change.command = at.delivery;
             let len = command.bytes.len();
             let end = command.position + len as u64;
-            let command = Command::decode(command.bytes).map_err(|source| Error::Command {
+            let command = Logged::decode(command.bytes).map_err(|source| Error::Command {
                 index,
                 number,
                 source,
             })?;
             self.unflushed.log_bytes += len;
-            self.unflushed.work += work(&command);
-            outcomes.push(self.apply_command(at, command, end)?);
+            outcomes.push(match command {
+                Logged::Released(command) => {
+                    self.unflushed.work += work(&command);
+                    self.apply_command(at, command, end)?
+                }
+                Logged::Added(command) => self.apply_added(command),
+            });
             self.retained.reached(end, self.stamp);
         }
         self.dedupe.write(&mut self.change.batch, self.stamp);
         Ok(outcomes)
+    }
+
+    fn apply_added(&mut self, command: Added) -> Outcome {
+        self.unflushed.work += 1;
+        let outcome = match command {
+            Added::PutQueues(c) => self.put_queues(c),
+            Added::AddSubscriptions(c) => self.add_subscriptions(&c),
+            Added::RemoveDrainedTopic(c) => self.remove_drained_topic(c),
+        };
+        outcome.unwrap_or_else(Outcome::Rejected)
     }
 
     fn apply_command(

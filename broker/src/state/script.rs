@@ -12,7 +12,7 @@ use raft::{Entry, Payload};
 
 use super::State;
 use crate::command::{
-    Accepted, Ack, AckOutcome, Append, AppendDelayed, AppendHalf, ChangeInvisible,
+    Accepted, Ack, AckOutcome, Added, Append, AppendDelayed, AppendHalf, ChangeInvisible,
     CheckTransactions, Command, CommitOffset, DelayedMessage, Effect, EndTransaction, Fire,
     Granted, Handle, NewMessage, Orphan, Outcome, Pick, Pop, PutTopic, Recall, RecallOutcome,
     Release, Renew, ResetOffsets, ResetTo, Resolver, TimerId, TopicConfig, Verdict,
@@ -165,11 +165,19 @@ impl Script {
 
     /// The same for several commands in one entry.
     pub(super) fn does_all(&mut self, commands: Vec<Command>) -> Vec<Outcome> {
+        self.applies(commands.into_iter().map(|command| command.encode()))
+    }
+
+    pub(super) fn does_added(&mut self, command: &Added) -> Outcome {
+        self.applies([command.encode()]).remove(0)
+    }
+
+    fn applies(&mut self, commands: impl IntoIterator<Item = Vec<Bytes>>) -> Vec<Outcome> {
         let mut position = LogOffset(self.index * SEGMENT);
         let mut batch = vec![];
         for command in commands {
             let mut bytes = BytesMut::new();
-            command.encode().iter().for_each(|part| bytes.extend_from_slice(part));
+            command.iter().for_each(|part| bytes.extend_from_slice(part));
             let len = bytes.len() as u64;
             batch.push(raft::Command { position, bytes: bytes.freeze() });
             position = position + len;

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
 use proto::lite::{LiteTopic, is_lite};
+use proto::queues::{STALE_ROUTE, can_read};
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use super::lite_queues::LiteQueues;
-use crate::command::{Retention, TopicConfig};
+use crate::command::{QueueCounts, Retention, TopicConfig};
 use crate::kv::lite::LiteQueue;
+use crate::kv::queue_config::QueueConfig;
 use crate::kv::queue_head::QueueHead;
 use crate::kv::topic_standing::TopicStanding;
 use crate::kv::{self, Kv, TopicId};
@@ -19,6 +21,8 @@ pub struct TopicState {
     name: Topic,
     config: TopicConfig,
     standing: TopicStanding,
+    /// `None` until the first `PutQueues`.
+    queue_config: Option<QueueConfig>,
     /// One per queue that the topic ever had; those that are not readable are empty.
     heads: Vec<QueueHead>,
     lite: LiteQueues,
@@ -41,12 +45,44 @@ impl TopicState {
         self.standing.retention
     }
 
-    /// Queues that can be read: ids from 0 on. More than take messages, while queues that the topic
-    /// is to lose are not drained; and never none, so that a message that was accepted earlier has
-    /// somewhere to go.
+    /// Queues that hold messages or can: ids from 0 on, whatever the read and write counts are.
+    /// Never none, so that a message that was accepted earlier has somewhere to go.
     #[must_use]
     pub fn readable(&self) -> u32 {
         self.standing.readable
+    }
+
+    /// The counts and the permission on this broker group.
+    pub(crate) fn queue_config(&self) -> QueueConfig {
+        self.queue_config.unwrap_or_else(|| {
+            let TopicConfig { queues: write, permission, .. } = self.config;
+            QueueConfig {
+                counts: QueueCounts { read: self.standing.readable, write, permission },
+                last_write: write,
+                opened: Timestamp(0),
+                stale_write: 0,
+                closed: Timestamp(0),
+            }
+        })
+    }
+
+    pub(super) fn stored_queue_config(&self) -> Option<&QueueConfig> {
+        self.queue_config.as_ref()
+    }
+
+    /// Queues that consumers get messages from: ids from 0 on. The others keep theirs.
+    pub(crate) fn served(&self) -> u32 {
+        match &self.queue_config {
+            Some(QueueConfig { counts, .. }) if can_read(counts.permission) => counts.read,
+            Some(_) => 0,
+            None => self.standing.readable,
+        }
+    }
+
+    /// Queues that take sends at `now`: those of the route, and of one that clients may still have.
+    pub(crate) fn accepting(&self, now: Timestamp) -> u32 {
+        let stale = self.queue_config.filter(|config| now < config.closed.plus(STALE_ROUTE));
+        self.config.queues.max(stale.map_or(0, |config| config.stale_write))
     }
 
     /// The offsets that a queue holds; `None` when there is no such queue.
@@ -55,10 +91,14 @@ impl TopicState {
         self.head(queue).map(|head| head.min..head.max)
     }
 
-    /// The queue, or one that takes messages in its place if it does not any more; the first one where
-    /// none does.
+    /// The queue for a message that was accepted earlier: its own, or another one if the write
+    /// count has fallen below it.
     pub(super) fn instead_of(&self, queue: QueueId) -> QueueId {
-        QueueId(queue.0 % self.config.queues.max(1))
+        let queues = match &self.queue_config {
+            Some(config) if self.config.queues == 0 => config.last_write.min(config.counts.read),
+            Some(_) | None => self.config.queues,
+        };
+        QueueId(queue.0 % queues.max(1))
     }
 
     /// Names the command that created it.
@@ -134,6 +174,10 @@ impl Topics {
         }
         kv::topic_standing::load(kv, |id, standing| {
             topics.by_id.get_mut(&id).ok_or("there is no such topic")?.standing = standing;
+            Ok(())
+        })?;
+        kv::queue_config::load(kv, |id, config| {
+            topics.by_id.get_mut(&id).ok_or("there is no such topic")?.queue_config = Some(config);
             Ok(())
         })?;
         kv::queue_head::load(kv, |id, queue, head| {
@@ -234,18 +278,34 @@ impl Topics {
         let standing = TopicStanding::default();
         self.by_id.insert(
             id,
-            TopicState { name, config, standing, heads: vec![], lite: LiteQueues::default() },
+            TopicState {
+                name,
+                config,
+                standing,
+                queue_config: None,
+                heads: vec![],
+                lite: LiteQueues::default(),
+            },
         );
     }
 
     /// Replaces the settings of a topic. Queues that it has no more stay readable.
     pub(super) fn replace(&mut self, id: TopicId, config: TopicConfig) {
+        self.grow(id, config.queues);
+        self.get_mut(id).config = config;
+    }
+
+    pub(super) fn set_queue_config(&mut self, id: TopicId, config: QueueConfig) {
+        self.grow(id, config.counts.read.max(config.counts.write));
+        self.get_mut(id).queue_config = Some(config);
+    }
+
+    /// Gives a topic at least so many queues.
+    fn grow(&mut self, id: TopicId, queues: u32) {
         let before = count(self.get(id));
         let topic = self.get_mut(id);
-        topic.standing.readable = topic.standing.readable.max(config.queues);
-        let queues = topic.heads.len().max(config.queues as usize);
-        topic.heads.resize(queues, QueueHead::default());
-        topic.config = config;
+        topic.standing.readable = topic.standing.readable.max(queues);
+        topic.heads.resize(topic.heads.len().max(queues as usize), QueueHead::default());
         self.queues += count(self.get(id)) - before;
     }
 

@@ -239,7 +239,7 @@ impl State {
         let found = self.topics.find(topic);
         let group = self.groups.id(group);
         found.into_iter().flat_map(move |(id, state)| {
-            let queues = state.readable();
+            let queues = state.served();
             let start = if from.0 < queues { from.0 } else { 0 };
             let all = (start..queues).chain(0..start).map(QueueId);
             all.filter(move |queue| self.has_fresh(group, id, state, *queue))
@@ -278,6 +278,29 @@ impl State {
     ) -> Vec<DueDelivery> {
         let due = self.due_in(group, topic, now);
         due.filter(|due| queue.is_none_or(|q| q == due.queue)).take(limit).collect()
+    }
+
+    /// [`State::due`] for a pop: without lite topics, and without queues beyond the read count.
+    pub(crate) fn due_in_served(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        now: Timestamp,
+        limit: usize,
+    ) -> Vec<DueDelivery> {
+        let served = self.topic(topic).map_or(0, TopicState::served);
+        self.due_in(group, topic, now).filter(|due| due.queue.0 < served).take(limit).collect()
+    }
+
+    /// [`State::next_due`] for a pop.
+    pub(crate) fn next_due_in_served(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+    ) -> Option<Timestamp> {
+        let (group, topic) = self.ids(group, topic)?;
+        let served = self.topics.get(topic).served();
+        self.subscriptions.get(group, topic)?.in_flight.next_due_below(served)
     }
 
     /// When the next delivery of a consumer group on a topic ends; in the past when there is one

@@ -10,7 +10,7 @@ mod level;
 mod lite_clients;
 mod orphans;
 mod retention;
-mod shrink;
+pub(crate) mod subscriptions;
 mod timers;
 
 use std::sync::Arc;
@@ -33,7 +33,6 @@ pub fn start(broker: &Arc<Broker>, duties: &mut JoinSet<()>) {
     duties.spawn(orphans::run(Arc::clone(broker)));
     duties.spawn(timers::run(Arc::clone(broker)));
     duties.spawn(retention::run(Arc::clone(broker)));
-    duties.spawn(shrink::run(Arc::clone(broker)));
     let (waiting, view) = (Arc::clone(&broker.waiting), broker.view().clone());
     duties.spawn(async move { waiting.watch_due_times(|| view.now()).await });
 }

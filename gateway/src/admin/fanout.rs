@@ -5,23 +5,24 @@ use std::{fmt, time::Duration};
 use proto::{
     BrokerName, TransactionId,
     admin::{
-        BrokerStatsRequest, BrokerStatsResponse, ChangeMembershipRequest, ChangeMembershipResponse,
-        ChangeRequest, ChangeResponse, ClusterStatusRequest, ClusterStatusResponse,
-        DescribeTopicRequest, DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest,
-        DrainResponse, Error, GetConfigRequest, GetConfigResponse, GroupProgressRequest,
-        GroupProgressResponse, GroupStatus, ListAttributesRequest, ListAttributesResponse,
-        ListConnectionsRequest, ListConnectionsResponse, ListGroupsRequest, ListGroupsResponse,
-        ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse,
-        ListQuotasRequest, ListQuotasResponse, ListTimersRequest, ListTimersResponse,
-        ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse,
-        MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus, PutAttributesRequest,
-        PutAttributesResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest,
-        PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, RaftStatusRequest,
-        RaftStatusResponse, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
-        ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
-        ResolveTransactionResponse, TrackMessageRequest, TrackMessageResponse,
-        TransferLeaderRequest, TransferLeaderResponse, admin_server::Admin, change_request::Change,
-        error::Fate,
+        AddSubscriptionsRequest, AddSubscriptionsResponse, BrokerStatsRequest, BrokerStatsResponse,
+        ChangeMembershipRequest, ChangeMembershipResponse, ChangeRequest, ChangeResponse,
+        ClusterStatusRequest, ClusterStatusResponse, DescribeTopicRequest, DescribeTopicResponse,
+        DigestRequest, DigestResponse, DrainRequest, DrainResponse, Error, GetConfigRequest,
+        GetConfigResponse, GroupProgressRequest, GroupProgressResponse, GroupStatus,
+        ListAttributesRequest, ListAttributesResponse, ListConnectionsRequest,
+        ListConnectionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
+        ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse, ListPendingRequest,
+        ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest,
+        ListQuotasResponse, ListTimersRequest, ListTimersResponse, ListTopicsRequest,
+        ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
+        MakeSnapshotResponse, NodeStatus, PutAttributesRequest, PutAttributesResponse,
+        PutGroupRequest, PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
+        QueryMessagesResponse, RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest,
+        RedriveDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
+        ResolveTransactionRequest, ResolveTransactionResponse, TrackMessageRequest,
+        TrackMessageResponse, TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest,
+        UpdateTopicResponse, admin_server::Admin, change_request::Change, error::Fate,
     },
 };
 use tonic::{Request, Response, Status, metadata::MetadataMap};
@@ -76,6 +77,12 @@ impl<D: Directory> AdminFanout<D> {
 
     pub(super) fn cluster_of(&self, name: &BrokerName) -> Option<String> {
         self.forwarder.directory.group(name).map(|group| group.cluster.clone())
+    }
+
+    /// The broker groups of a topic, as far as the directory knows.
+    pub(super) fn hosts_of(&self, topic: &str) -> Vec<BrokerName> {
+        let route = topic.parse().ok().and_then(|topic| self.forwarder.directory.topic(&topic));
+        route.iter().flat_map(|route| &route.placement).map(|(name, _)| name.clone()).collect()
     }
 
     pub(super) async fn call<O: Operation>(
@@ -220,9 +227,11 @@ fn group_status(group: &GroupView, listener: usize) -> GroupStatus {
 /// Answers an error in the field that every response has for it.
 macro_rules! answer {
     ($response:ident, $answer:expr) => {
-        Ok(Response::new(
-            $answer.unwrap_or_else(|error| $response { error: Some(error), ..Default::default() }),
-        ))
+        Ok(Response::new($answer.unwrap_or_else(|error| {
+            let mut response = <$response>::default();
+            response.error.replace(error);
+            response
+        })))
     };
 }
 
@@ -234,6 +243,39 @@ impl<D: Directory> Admin for AdminFanout<D> {
     ) -> Result<Response<PutTopicResponse>, Status> {
         let caller = caller(&request);
         answer!(PutTopicResponse, self.put(&caller, request.into_inner()).await)
+    }
+
+    async fn update_topic(
+        &self,
+        request: Request<UpdateTopicRequest>,
+    ) -> Result<Response<UpdateTopicResponse>, Status> {
+        let caller = caller(&request);
+        answer!(UpdateTopicResponse, self.update(&caller, request.into_inner()).await)
+    }
+
+    async fn list_queue_configs(
+        &self,
+        request: Request<ListQueueConfigsRequest>,
+    ) -> Result<Response<ListQueueConfigsResponse>, Status> {
+        let caller = caller(&request);
+        answer!(ListQueueConfigsResponse, self.queue_configs(&caller, request.into_inner()).await)
+    }
+
+    async fn add_subscriptions(
+        &self,
+        request: Request<AddSubscriptionsRequest>,
+    ) -> Result<Response<AddSubscriptionsResponse>, Status> {
+        let caller = caller(&request);
+        let added = self.add_subscriptions_at(&caller, request.into_inner()).await;
+        answer!(AddSubscriptionsResponse, added.map(|()| AddSubscriptionsResponse::default()))
+    }
+
+    async fn list_pending(
+        &self,
+        request: Request<ListPendingRequest>,
+    ) -> Result<Response<ListPendingResponse>, Status> {
+        let caller = caller(&request);
+        answer!(ListPendingResponse, self.pending(&caller, request.into_inner()).await)
     }
 
     async fn list_topics(
@@ -303,15 +345,7 @@ impl<D: Directory> Admin for AdminFanout<D> {
         request: Request<GroupProgressRequest>,
     ) -> Result<Response<GroupProgressResponse>, Status> {
         let caller = caller(&request);
-        let request = request.into_inner();
-        let answers = self.ask_all::<calls::GroupProgress>(&caller, request, |a| a.error.take());
-        answer!(
-            GroupProgressResponse,
-            answers.await.map(|answers| GroupProgressResponse {
-                error: answers.error_unless_known(),
-                queues: merge::progress(answers.good.into_iter().flat_map(|a| a.queues)),
-            })
-        )
+        answer!(GroupProgressResponse, self.progress(&caller, request.into_inner()).await)
     }
 
     async fn redrive_dead_letters(

@@ -32,7 +32,7 @@ impl<D: Directory> AdminFanout<D> {
         self.call::<calls::RaftStatus>(caller, &group, Repeat::Safe, request).await
     }
 
-    async fn one_group(&self, caller: &Caller, name: &str) -> Result<BrokerName, Error> {
+    pub(super) async fn one_group(&self, caller: &Caller, name: &str) -> Result<BrokerName, Error> {
         let groups = self.groups(caller).await?;
         let mut chosen = chosen(&groups, &[name.to_owned()])?;
         Ok(chosen.pop().expect("one name gives one group"))

@@ -5,12 +5,10 @@ use std::collections::BTreeMap;
 use proto::{
     BrokerName,
     admin::{
-        Connection, Error, GroupConfig, Placement, QueueInfo, QueueProgress, Quota, TopicInfo,
-        error::Fate,
+        Connection, Error, GroupConfig, QueueInfo, QueueProgress, Quota, TopicInfo, error::Fate,
     },
+    queues::is_internal,
 };
-
-use crate::TopicRoute;
 
 /// The answers of leaders to one call, apart by how they ended.
 pub(super) struct Answers<T> {
@@ -92,6 +90,16 @@ fn newer_topic(a: &TopicInfo, b: &TopicInfo) -> TopicInfo {
     let kept = if b.retention_version > a.retention_version { b } else { a };
     (newer.retention_ms, newer.retention_bytes) = (kept.retention_ms, kept.retention_bytes);
     newer.retention_version = kept.retention_version;
+    // Each broker group creates its retry and dead-letter topics by itself.
+    let name = newer.config.as_ref().and_then(|config| config.topic.parse().ok());
+    if name.is_some_and(|name| is_internal(&name)) {
+        for place in a.placement.iter().chain(&b.placement) {
+            if newer.placement.iter().all(|known| known.broker_name != place.broker_name) {
+                newer.placement.push(place.clone());
+            }
+        }
+        newer.placement.sort_by(|a, b| a.broker_name.cmp(&b.broker_name));
+    }
     newer
 }
 
@@ -155,26 +163,9 @@ pub(super) fn connections(lists: impl IntoIterator<Item = Connection>) -> Vec<Co
     merged.into_values().collect()
 }
 
-/// Where a topic is to live: as before, with these groups added or changed. Sorted by name.
-pub(super) fn placement(
-    before: Option<&TopicRoute>,
-    chosen: &[BrokerName],
-    queues: u32,
-) -> Vec<Placement> {
-    let mut placed: BTreeMap<&BrokerName, u32> = BTreeMap::new();
-    let before = before.map_or(&[][..], |route| &route.placement);
-    placed.extend(before.iter().map(|(name, queues)| (name, *queues)));
-    placed.extend(chosen.iter().map(|name| (name, queues)));
-    let placed = placed.into_iter();
-    placed.map(|(name, queues)| Placement { broker_name: name.to_string(), queues }).collect()
-}
-
 #[cfg(test)]
 mod tests {
-    use proto::{
-        admin::TopicConfig,
-        v2::{MessageType, Permission},
-    };
+    use proto::{admin::Placement, admin::TopicConfig};
 
     use super::*;
 
@@ -274,19 +265,5 @@ mod tests {
         let listed: Vec<_> =
             merged.iter().map(|c| (c.client_id.as_str(), c.last_seen_ms_ago)).collect();
         assert_eq!(listed, [("a", 1), ("x", 20)]);
-    }
-
-    #[test]
-    fn a_topic_keeps_the_groups_that_are_not_named() {
-        let before = TopicRoute {
-            topic: "orders".parse().expect("valid"),
-            permission: Permission::ReadWrite,
-            accepts: vec![MessageType::Normal],
-            placement: vec![(name("a"), 4), (name("b"), 4)],
-            version: 1,
-        };
-        let placed = placement(Some(&before), &[name("b"), name("c")], 8);
-        let placed: Vec<_> = placed.iter().map(|p| (p.broker_name.as_str(), p.queues)).collect();
-        assert_eq!(placed, [("a", 4), ("b", 8), ("c", 8)]);
     }
 }

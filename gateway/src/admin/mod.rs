@@ -10,6 +10,8 @@ mod nodes;
 mod official;
 mod protected;
 mod queries;
+mod queue_counts;
+mod queues;
 mod settings;
 mod switch;
 mod topics;

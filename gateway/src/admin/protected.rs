@@ -70,6 +70,8 @@ fn filter(response: &mut dyn Any, access: &Access) {
     let sees_group = |name: &str| access.may(&Permission::group(name, VISIBLE));
     if let Some(list) = response.downcast_mut::<admin::ListTopicsResponse>() {
         list.topics.retain(|info| info.config.as_ref().is_some_and(|it| sees_topic(&it.topic)));
+    } else if let Some(list) = response.downcast_mut::<admin::ListQueueConfigsResponse>() {
+        list.queues.retain(|config| sees_topic(&config.topic));
     } else if let Some(list) = response.downcast_mut::<admin::ListGroupsResponse>() {
         list.groups.retain(|config| sees_group(&config.group));
     } else if let Some(list) = response.downcast_mut::<admin::ListConnectionsResponse>()

@@ -1,15 +1,18 @@
 //! Where a topic lives: created, changed, extended to further broker groups, and taken out of one.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
 use proto::{
     BrokerName, Topic,
     admin::{
-        ChangeRequest, DescribeTopicRequest, Error, Placement, PutTopicRequest, PutTopicResponse,
-        Retention, RetireTopic, TopicConfig, change_request::Change, error::Fate,
+        ChangeRequest, DescribeTopicRequest, Error, ListQueueConfigsRequest, PutTopicRequest,
+        PutTopicResponse, QueueConfig, Retention, RetireTopic, TopicConfig, TopicInfo,
+        UpdateTopicRequest, UpdateTopicResponse, change_request::Change, error::Fate,
     },
-    clock,
+    clock, queues,
+    remoting::retrying_group,
+    v2::{MessageType, Permission},
 };
 
 use super::{
@@ -17,15 +20,39 @@ use super::{
     fanout::{chosen, rejected},
     merge,
     merge::Answers,
+    queue_counts::{Counts, Edit, Hosts},
 };
 use crate::{
     Caller, Directory, TopicRoute,
     forward::{
-        operation::{DescribeTopic, TopicQuestion},
+        operation::{DescribeTopic, TopicQuestion, queues::QueueConfigs},
         retry::Repeat,
     },
     status::Refusal,
 };
+
+/// A new broker group reaches its feature level within a second of its first election.
+const LEVEL_TIMEOUT: Duration = Duration::from_millis(1200);
+
+/// A change of a topic, as it was asked for.
+struct Update {
+    topic: Topic,
+    /// `None`: where the topic is. Empty: everywhere.
+    broker_names: Option<Vec<String>>,
+    edit: Edit,
+    /// `None`: as before.
+    accepts: Option<Vec<i32>>,
+    create_only: bool,
+}
+
+/// A topic as its hosts are to store it.
+struct Layout {
+    topic: Topic,
+    accepts: Vec<i32>,
+    hosts: Hosts,
+    /// The hosts below [`queues::LEVEL`], which store only the route.
+    earlier: Vec<BrokerName>,
+}
 
 /// What each broker group says of a topic.
 struct Seen(Vec<(BrokerName, Result<Option<TopicRoute>, Error>)>);
@@ -45,12 +72,11 @@ impl Seen {
     }
 
     /// Refuses a change that a group has to make and cannot, before any other one makes it.
-    fn all_answer(&self, hosts: &[Placement]) -> Result<(), Error> {
-        let is_host = |name: &BrokerName| hosts.iter().any(|h| h.broker_name == name.as_str());
+    fn all_answer(&self, hosts: &[BrokerName]) -> Result<(), Error> {
         let silent = self
             .0
             .iter()
-            .filter(|(name, _)| is_host(name))
+            .filter(|(name, _)| hosts.contains(name))
             .find_map(|(name, answer)| answer.as_ref().err().map(|error| (name, error)));
         match silent {
             None => Ok(()),
@@ -62,11 +88,39 @@ impl Seen {
     }
 
     /// The hosts that did not have the topic.
-    fn new_among(&self, hosts: &[Placement]) -> Vec<BrokerName> {
-        let is_host = |name: &BrokerName| hosts.iter().any(|h| h.broker_name == name.as_str());
-        let new = self.0.iter().filter(|(name, answer)| is_host(name) && *answer == Ok(None));
+    fn new_among(&self, hosts: &[BrokerName]) -> Vec<BrokerName> {
+        let new =
+            self.0.iter().filter(|(name, answer)| hosts.contains(name) && *answer == Ok(None));
         new.map(|(name, _)| name.clone()).collect()
     }
+}
+
+impl Layout {
+    fn config(&self, queues: u32) -> TopicConfig {
+        let (topic, accepts) = (self.topic.to_string(), self.accepts.clone());
+        TopicConfig { topic, queues, permission: self.hosts.permission().into(), accepts }
+    }
+
+    /// A host that cannot store its edited counts, or that would erase queues for them.
+    fn lacks_level_for(&self, edited: &Hosts) -> Option<&BrokerName> {
+        let permission = edited.permission();
+        let lacks = |name: &&BrokerName| {
+            edited.0.get(*name).is_some_and(|counts| {
+                let had = self.hosts.0.get(*name).map_or(0, |before| before.read);
+                *counts != Counts::plain(counts.write, permission) || counts.read < had
+            })
+        };
+        self.earlier.iter().find(lacks)
+    }
+}
+
+fn parse(topic: &str) -> Result<Topic, Error> {
+    topic.parse().map_err(|error| Refusal::from(error).to_admin())
+}
+
+fn permission(value: i32) -> Result<Permission, Error> {
+    let known = Permission::try_from(value).ok().filter(|it| *it != Permission::Unspecified);
+    known.ok_or_else(|| rejected("permission: must be none, read, write or both".to_owned()))
 }
 
 impl<D: Directory> AdminFanout<D> {
@@ -93,8 +147,12 @@ impl<D: Directory> AdminFanout<D> {
         routes.sort_by_key(|(_, route)| route.version);
         let is_silent =
             |host: &BrokerName| seen.0.iter().any(|(name, answer)| name == host && answer.is_err());
+        // Dead letters are wherever any version says, as in routes.
+        if !routes.iter().any(|(_, route)| route.topic.is_dead_letters()) {
+            routes = BTreeMap::from_iter(routes).into_iter().collect();
+        }
         let mut placement = BTreeMap::new();
-        for (cluster, route) in BTreeMap::from_iter(routes) {
+        for (cluster, route) in routes {
             let hosts = route.placement.iter().filter(|(host, _)| {
                 is_silent(host) || self.cluster_of(host).is_none_or(|own| Some(own) == cluster)
             });
@@ -118,71 +176,180 @@ impl<D: Directory> AdminFanout<D> {
         caller: &Caller,
         request: PutTopicRequest,
     ) -> Result<PutTopicResponse, Error> {
-        let config = request.config.clone().unwrap_or_default();
-        let topic: Topic = config.topic.parse().map_err(|error| Refusal::from(error).to_admin())?;
+        let config = request.config.unwrap_or_default();
+        let permission = Some(permission(config.permission)?);
+        let update = Update {
+            topic: parse(&config.topic)?,
+            broker_names: Some(request.broker_names),
+            edit: Edit { read: None, write: Some(config.queues), permission },
+            accepts: Some(config.accepts),
+            create_only: request.create_only,
+        };
+        let (version, layout) = self.apply(caller, update).await?;
+        Ok(PutTopicResponse { error: None, version, placement: layout.hosts.placement() })
+    }
+
+    pub(super) async fn update(
+        &self,
+        caller: &Caller,
+        request: UpdateTopicRequest,
+    ) -> Result<UpdateTopicResponse, Error> {
+        let permission = request.permission.map(permission).transpose()?;
+        let update = Update {
+            topic: parse(&request.topic)?,
+            broker_names: Some(request.broker_names).filter(|names| !names.is_empty()),
+            edit: Edit { read: request.read_queues, write: request.write_queues, permission },
+            accepts: Some(request.accepts).filter(|accepts| !accepts.is_empty()),
+            create_only: false,
+        };
+        let (version, layout) = self.apply(caller, update).await?;
+        let placement = layout.hosts.placement();
+        let config = layout.config(placement.iter().map(|place| place.queues).max().unwrap_or(0));
+        let mut response = UpdateTopicResponse::default();
+        response.topic =
+            Some(TopicInfo { config: Some(config), placement, version, ..TopicInfo::default() });
+        for (name, counts) in &layout.hosts.0 {
+            let mut wire = QueueConfig::default();
+            (wire.topic, wire.broker_name) = (layout.topic.to_string(), name.to_string());
+            (wire.read_queues, wire.write_queues) = (counts.read, counts.write);
+            (wire.permission, wire.version) = (counts.permission.into(), version);
+            response.queues.push(wire);
+        }
+        Ok(response)
+    }
+
+    /// Returns the topic's new version and layout.
+    async fn apply(&self, caller: &Caller, update: Update) -> Result<(u64, Layout), Error> {
+        let Update { topic, broker_names, edit, accepts, create_only } = update;
         let groups = self.groups(caller).await?;
-        let chosen = chosen(&groups, &request.broker_names)?;
+        let mut chosen = chosen(&groups, broker_names.as_deref().unwrap_or_default())?;
         let seen = self.seen(caller, &groups, &topic).await;
         let before = seen.newest()?;
-        if request.create_only && before.is_some() {
+        if create_only && before.is_some() {
             return Err(rejected(format!("topic {topic} exists")));
         }
-        let placement = merge::placement(before, &chosen, config.queues);
-        if placement.iter().all(|place| place.queues == 0) {
+        let mut names: Vec<_> = before
+            .iter()
+            .flat_map(|route| &route.placement)
+            .map(|(name, _)| name.clone())
+            .collect();
+        if broker_names.is_none() && before.is_some() {
+            chosen.retain(|name| names.contains(name));
+        }
+        names.extend(
+            chosen.iter().filter(|name| !names.contains(name)).cloned().collect::<Vec<_>>(),
+        );
+        seen.all_answer(&names)?;
+
+        let mut layout = self.layout(caller, topic.clone(), before, &names).await?;
+        let mut edited = layout.hosts.clone();
+        edited.edit(&chosen, edit);
+        if edited.0.values().all(|counts| counts.write == 0) {
             return Err(rejected(format!("{topic} would have no writable broker")));
         }
-        seen.all_answer(&placement)?;
-        let new = seen.new_among(&placement);
+        if layout.lacks_level_for(&edited).is_some() {
+            tokio::time::sleep(LEVEL_TIMEOUT).await;
+            layout.earlier = self.layout(caller, topic.clone(), before, &names).await?.earlier;
+        }
+        if let Some(name) = layout.lacks_level_for(&edited) {
+            let message = format!(
+                "nothing was changed anywhere: fewer queues, a separate read count and a permission \
+                 for one broker need feature level {}; upgrade all replicas of {name}",
+                queues::LEVEL
+            );
+            return Err(Error { fate: Fate::NotDone.into(), message });
+        }
+        layout.hosts = edited;
+        layout.accepts = accepts.unwrap_or(layout.accepts);
+
+        let new = seen.new_among(&names);
         if groups.len() > 1 {
             self.share_settings(caller, &groups, &new).await?;
         }
-        let create_only = request.create_only;
-        let answer = self.write(caller, before, config, &placement, &new, create_only).await?;
+        let version = self.write(caller, before, &layout, &new, create_only).await?;
         if before.is_some() && !new.is_empty() {
             self.share_retention(caller, &topic, &new).await?;
         }
         if groups.len() > 1 && !new.is_empty() {
             self.share_attributes(caller, &topic, &new).await?;
         }
-        Ok(answer)
+        Ok((version, layout))
     }
 
-    /// The same to every host, under one version: first to those that are `new`, because as soon as
-    /// one host knows the placement all of them are sent messages.
+    /// The topic as it is on those of `names` that host it.
+    async fn layout(
+        &self,
+        caller: &Caller,
+        topic: Topic,
+        route: Option<&TopicRoute>,
+        names: &[BrokerName],
+    ) -> Result<Layout, Error> {
+        let mut request = ListQueueConfigsRequest::default();
+        request.topic = topic.to_string();
+        let accepts = route.map_or(&[MessageType::Normal][..], |route| &route.accepts);
+        let accepts = accepts.iter().map(|kind| i32::from(*kind)).collect();
+        let mut layout = Layout { topic, accepts, hosts: Hosts::default(), earlier: Vec::new() };
+        for (name, response) in self.ask::<QueueConfigs>(caller, names.to_vec(), request).await {
+            let response = response?;
+            response.error.map_or(Ok(()), Err)?;
+            if response.feature_level < queues::LEVEL {
+                layout.earlier.push(name.clone());
+            }
+            let placed = route.and_then(|route| {
+                let (_, write) = route.placement.iter().find(|(host, _)| *host == name)?;
+                Some(Counts::plain(*write, route.permission))
+            });
+            if let Some(placed) = placed {
+                layout.hosts.0.insert(name, response.queues.first().map_or(placed, Counts::of));
+            }
+        }
+        Ok(layout)
+    }
+
+    /// The same route to every host, under one version: first to those that are `new`, because as
+    /// soon as one host knows the placement all of them are sent messages. Returns the version.
     async fn write(
         &self,
         caller: &Caller,
         before: Option<&TopicRoute>,
-        config: TopicConfig,
-        placement: &[Placement],
+        layout: &Layout,
         new: &[BrokerName],
         create_only: bool,
-    ) -> Result<PutTopicResponse, Error> {
+    ) -> Result<u64, Error> {
         let version = clock::wall_now().0.max(before.map_or(0, |before| before.version) + 1);
         let repeat = if create_only { Repeat::NotDoneOnly } else { Repeat::Safe };
-        let is_new = |place: &&Placement| new.iter().any(|name| name.as_str() == place.broker_name);
-        let (first, then): (Vec<_>, Vec<_>) = placement.iter().partition(is_new);
+        let placement = layout.hosts.placement();
+        let hosts = layout.hosts.0.iter().zip(&placement);
+        let (first, then): (Vec<_>, Vec<_>) = hosts.partition(|((name, _), _)| new.contains(name));
         for hosts in [first, then] {
-            let calls = hosts.into_iter().map(|place| {
-                let request = PutTopicRequest {
-                    config: Some(TopicConfig { queues: place.queues, ..config.clone() }),
+            let calls = hosts.into_iter().map(|((group, counts), place)| {
+                let route = PutTopicRequest {
+                    config: Some(layout.config(place.queues)),
                     broker_names: Vec::new(),
                     create_only,
                     version,
-                    placement: placement.to_vec(),
+                    placement: placement.clone(),
                 };
                 async move {
-                    let group: BrokerName = place.broker_name.parse().expect("made of valid names");
-                    let put = self.call::<calls::PutTopic>(caller, &group, repeat, request).await;
-                    (group, put)
+                    let error = if layout.earlier.contains(group) {
+                        let put = self.call::<calls::PutTopic>(caller, group, repeat, route);
+                        put.await.map(|response| response.error)
+                    } else {
+                        let mut request = UpdateTopicRequest::default();
+                        (request.topic, request.route) = (layout.topic.to_string(), Some(route));
+                        (request.read_queues, request.write_queues) =
+                            (Some(counts.read), Some(counts.write));
+                        request.permission = Some(counts.permission.into());
+                        let update =
+                            self.call::<calls::UpdateTopic>(caller, group, repeat, request);
+                        update.await.map(|response| response.error)
+                    };
+                    (group.clone(), error)
                 }
             });
-            let answers = Answers::of(join_all(calls).await, |answer| answer.error.take());
-            if let Some(error) = answers.error() {
-                return Err(error);
-            }
+            Answers::of(join_all(calls).await, Option::take).error().map_or(Ok(()), Err)?;
         }
-        Ok(PutTopicResponse { error: None, version, placement: placement.to_vec() })
+        Ok(version)
     }
 
     /// A topic has the same retention in every group that hosts it.
@@ -217,33 +384,33 @@ impl<D: Directory> AdminFanout<D> {
     /// group first, since only it can tell; asking again goes on where it ended.
     pub(super) async fn retire(&self, caller: &Caller, retire: RetireTopic) -> Result<(), Error> {
         let RetireTopic { topic, broker_name, force } = retire;
-        let topic: Topic = topic.parse().map_err(|error| Refusal::from(error).to_admin())?;
+        let topic = parse(&topic)?;
         let groups = self.groups(caller).await?;
         let group = chosen(&groups, &[broker_name])?.remove(0);
         let seen = self.seen(caller, &groups, &topic).await;
         let before =
             seen.newest()?.ok_or_else(|| Refusal::TopicNotFound(topic.clone()).to_admin())?;
-        let others: Vec<_> = before.placement.iter().filter(|(name, _)| *name != group).collect();
-        if others.iter().all(|(_, queues)| *queues == 0) {
+        // The retry topic of another broker group knows nothing of this one's.
+        let is_separate = retrying_group(&topic).is_some() && before.placement.len() == 1;
+        let hosts = if is_separate { &[][..] } else { &before.placement };
+        let others: Vec<_> = hosts.iter().filter(|(name, _)| *name != group).collect();
+        if others.iter().all(|(_, queues)| *queues == 0) && !queues::is_internal(&topic) {
             return Err(rejected(format!(
                 "{topic} has no other writable broker; delete it instead"
             )));
         }
-        let placement: Vec<_> = others
-            .iter()
-            .map(|(name, queues)| Placement { broker_name: name.to_string(), queues: *queues })
-            .collect();
-        seen.all_answer(&placement)?;
+        let others: Vec<_> = others.into_iter().map(|(name, _)| name.clone()).collect();
+        seen.all_answer(&others)?;
         let here = seen.0.iter().find(|(name, _)| *name == group).map(|(_, answer)| answer);
         match here {
             Some(Ok(Some(_))) => {
-                let change = match force {
-                    true => Change::DeleteTopic(topic.to_string()),
-                    false => Change::RetireTopic(RetireTopic {
-                        topic: topic.to_string(),
-                        broker_name: group.to_string(),
-                        force,
-                    }),
+                let change = if force {
+                    Change::DeleteTopic(topic.to_string())
+                } else {
+                    let all = others.iter().chain([&group]).cloned().collect();
+                    self.share_subscriptions(caller, Some(&topic), all, &group).await?;
+                    let (topic, broker_name) = (topic.to_string(), group.to_string());
+                    Change::RetireTopic(RetireTopic { topic, broker_name, force })
                 };
                 self.change_at(caller, &group, ChangeRequest { change: Some(change) }).await?;
             }
@@ -254,15 +421,10 @@ impl<D: Directory> AdminFanout<D> {
             Some(Err(error)) => return Err(error.clone()),
             None => return Err(rejected(format!("{group} does not host {topic}"))),
         }
-        if others.len() == before.placement.len() {
+        if others.len() == hosts.len() {
             return Ok(());
         }
-        let config = TopicConfig {
-            topic: topic.to_string(),
-            queues: 0,
-            permission: before.permission.into(),
-            accepts: before.accepts.iter().map(|kind| i32::from(*kind)).collect(),
-        };
-        self.write(caller, Some(before), config, &placement, &[], false).await.map(|_| ())
+        let layout = self.layout(caller, topic, Some(before), &others).await?;
+        self.write(caller, Some(before), &layout, &[], false).await.map(drop)
     }
 }

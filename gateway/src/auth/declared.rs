@@ -91,6 +91,12 @@ declare! {
         let group = (!r.group.is_empty()).then(|| Permission::group(&r.group, GET));
         group.into_iter().chain([Permission::topic(&r.topic, GET)])
     };
+    admin::ListQueueConfigsRequest, "ListQueueConfigs",
+        |r| (!r.topic.is_empty()).then(|| Permission::topic(&r.topic, GET.or(PUT))).into_iter()
+            .chain(r.with_subscriptions.then(|| Permission::cluster(GET)));
+    admin::ListPendingRequest, "ListPending", |_| [Permission::cluster(GET)];
+    // Leaders send it without an operator's token. It does no more than a consumer's first commit.
+    admin::AddSubscriptionsRequest, "AddSubscriptions", |_| [Permission::cluster(UPDATE)];
     admin::ListQuotasRequest, "ListQuotas", |_| [Permission::cluster(GET)];
     admin::RaftStatusRequest, "RaftStatus", |_| [Permission::cluster(GET)];
     admin::BrokerStatsRequest, "BrokerStats", |_| [Permission::cluster(GET)];
@@ -103,6 +109,7 @@ declare! {
     changes: true,
     admin::PutTopicRequest, "PutTopic",
         |r| [Permission::topic(r.config.as_ref().map_or("", |config| &config.topic), PUT)];
+    admin::UpdateTopicRequest, "UpdateTopic", |r| [Permission::topic(&r.topic, PUT)];
     admin::PutGroupRequest, "PutGroup",
         |r| [Permission::group(r.config.as_ref().map_or("", |config| &config.group), PUT)];
     admin::PutAttributesRequest, "PutAttributes", |r| match &r.attributes {

@@ -2,6 +2,7 @@
 
 pub(crate) mod classic;
 pub(crate) mod offsets;
+pub(crate) mod queues;
 
 use std::{error::Error, future::Future, pin::Pin, sync::Arc, time::Duration};
 

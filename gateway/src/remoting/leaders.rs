@@ -7,6 +7,7 @@ use std::{
 
 use proto::{
     BrokerName, Topic,
+    admin::QueueConfig,
     classic::{Request, Response, request::Operation},
 };
 use tonic::metadata::MetadataMap;
@@ -34,6 +35,9 @@ pub(super) trait Leaders: Send + Sync {
 
     /// Never creates the topic.
     async fn find_topic(&self, caller: &Caller, topic: &Topic) -> Result<Arc<TopicRoute>, Refusal>;
+
+    /// See [`Gateway::queue_configs`].
+    async fn queue_configs_of(&self, route: &TopicRoute) -> Vec<Option<QueueConfig>>;
 
     /// Runs an operation on a group's leader, and waits for one as long as the caller does.
     async fn call(
@@ -64,6 +68,10 @@ impl<L: Local, D: Directory> Leaders for Gateway<L, D> {
 
     async fn find_topic(&self, caller: &Caller, topic: &Topic) -> Result<Arc<TopicRoute>, Refusal> {
         self.topic(caller, topic, false).await
+    }
+
+    async fn queue_configs_of(&self, route: &TopicRoute) -> Vec<Option<QueueConfig>> {
+        self.queue_configs(route).await
     }
 
     async fn call(

@@ -8,6 +8,7 @@ pub(crate) mod peek;
 pub(crate) mod placement;
 pub(crate) mod polls;
 pub(crate) mod pulls;
+pub(crate) mod queue_configs;
 pub(crate) mod receive;
 pub(crate) mod requests;
 pub(crate) mod route;

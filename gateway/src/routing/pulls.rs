@@ -111,7 +111,7 @@ impl<L: Local, D: Directory> Gateway<L, D> {
         let (hold, forwarder) = (self.inner.config.hold, &self.inner.forwarder);
         let question = (group.clone(), route.topic.clone());
         let members = forwarder.ask_any::<ListMembers>(caller, &hosts, question, hold).await?;
-        Ok(Some(share(&route.placement, members, own)))
+        Ok(Some(share(&self.read_counts(route).await, members, own)))
     }
 }
 

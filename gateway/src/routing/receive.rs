@@ -116,13 +116,19 @@ impl<L: Local, D: Directory> Gateway<L, D> {
         let queue = request.message_queue.as_ref();
         let named = queue.and_then(|queue| queue.broker.as_ref());
         let named = named.and_then(|broker| group_of(&broker.name));
+        let topic = Topic::from_resource(queue.and_then(|queue| queue.topic.as_ref()));
+        // The client's route may still name a group that the topic has left.
+        let has_left = |name: &BrokerName| {
+            let route = topic.as_ref().ok().and_then(|topic| self.directory().topic(topic));
+            route.is_some_and(|route| route.placement.iter().all(|(host, _)| host != name))
+        };
         if let Some(name) = &named
+            && !has_left(name)
             && (self.local().broker_name() == Some(name) || self.directory().group(name).is_some())
         {
             return Ok(name.clone());
         }
-        let topic = Topic::from_resource(queue.and_then(|queue| queue.topic.as_ref()))?;
-        let route = self.topic(caller, &topic, false).await?;
+        let route = self.topic(caller, &topic?, false).await?;
         let placed = |name: &BrokerName| route.placement.iter().any(|(placed, _)| placed == name);
         match named {
             Some(name) if placed(&name) => Ok(name),

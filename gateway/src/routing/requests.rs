@@ -55,8 +55,11 @@ impl<L: Local, D: Directory> Gateway<L, D> {
         let create = caller.may(&Permission::topic(topic.as_str(), Actions::PUB.or(Actions::SUB)));
         let route = self.topic(caller, &topic, create).await?;
         let dialled = endpoints::dialled(request.endpoints.as_ref(), authority, caller.local);
+        let read_counts = self.read_counts(&route).await;
         let group = |name: &BrokerName| self.directory().group(name);
-        let message_queues = self.asker(caller, dialled, request.topic, &group).queues(&route);
+        let asker = self.asker(caller, dialled, request.topic, &group);
+        let mut message_queues = asker.queues(&route);
+        message_queues.extend(asker.surplus_queues(&route, &read_counts));
         Ok(QueryRouteResponse { status: Some(status::ok()), message_queues })
     }
 

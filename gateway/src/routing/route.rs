@@ -47,6 +47,31 @@ impl Asker<'_> {
         }
     }
 
+    /// The queues that are read but no longer written, beyond those of [`Self::queues`].
+    pub(crate) fn surplus_queues(
+        &self,
+        route: &TopicRoute,
+        read_counts: &[(BrokerName, u32)],
+    ) -> Vec<MessageQueue> {
+        if !readable(route) || self.mode == RouteMode::Split && self.splits(route) {
+            return Vec::new();
+        }
+        let mut surplus = Vec::new();
+        for ((name, write), (_, read)) in route.placement.iter().zip(read_counts) {
+            surplus.extend((id((*write).max(1))..id(*read)).map(|id| {
+                self.queue(route, id, Permission::Read, name.as_str(), self.endpoints(name))
+            }));
+        }
+        surplus
+    }
+
+    fn endpoints(&self, name: &BrokerName) -> Endpoints {
+        match self.mode {
+            RouteMode::AccessPoint | RouteMode::Split => self.dialled.clone(),
+            RouteMode::Direct => self.leader(name),
+        }
+    }
+
     /// The answer to QueryAssignment; `None` when the topic cannot be read.
     pub(crate) fn assignments(&self, route: &TopicRoute, fifo: bool) -> Option<Vec<Assignment>> {
         if !readable(route) {
@@ -76,10 +101,7 @@ impl Asker<'_> {
     }
 
     fn assignment(&self, route: &TopicRoute, name: &BrokerName, id: i32) -> Assignment {
-        let endpoints = match self.mode {
-            RouteMode::AccessPoint | RouteMode::Split => self.dialled.clone(),
-            RouteMode::Direct => self.leader(name),
-        };
+        let endpoints = self.endpoints(name);
         let mut queue = self.queue(route, id, route.permission, name.as_str(), endpoints);
         queue.accept_message_types = Vec::new();
         Assignment { message_queue: Some(queue) }

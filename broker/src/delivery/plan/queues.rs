@@ -27,7 +27,7 @@ pub(crate) struct Looking<'a> {
 
 impl Queues for Looking<'_> {
     fn backlogged(&self, first: QueueId) -> Box<dyn Iterator<Item = QueueId> + '_> {
-        let queues = self.state.topic(self.topic).map_or(1, TopicState::readable);
+        let queues = self.state.topic(self.topic).map_or(1, TopicState::served);
         if first == HIGHEST_FIRST {
             let ascending: Vec<_> =
                 self.state.backlogged(self.group, self.topic, QueueId(0)).collect();
@@ -54,7 +54,7 @@ impl Queues for Looking<'_> {
     fn overdue(&self, now: Timestamp, most: usize) -> Result<Vec<Overdue>, Error> {
         let mut overdue = Vec::new();
         let early = Duration::from_millis(if Bug::B16.is_sown() { 500 } else { 0 });
-        for due in self.state.due(self.group, self.topic, None, now.plus(early), most) {
+        for due in self.state.due_in_served(self.group, self.topic, now.plus(early), most) {
             let entry = self
                 .state
                 .entry(self.topic, due.queue, due.offset)
@@ -70,7 +70,7 @@ impl Queues for Looking<'_> {
 
 impl OrderedQueues for Looking<'_> {
     fn ready(&self, now: Timestamp, most: usize) -> Vec<DueDelivery> {
-        self.state.due(self.group, self.topic, None, now, most)
+        self.state.due_in_served(self.group, self.topic, now, most)
     }
 
     fn messages(&self, head: &DueDelivery, most: usize) -> Result<Ready, Error> {

@@ -13,7 +13,7 @@ use crate::{
     Error,
     command::{QueueReset, ResetTo},
     ops::Broker,
-    sessions::classic::consumer,
+    sessions::classic::{broadcasts, consumer},
 };
 
 const RESET_CONSUMER_CLIENT_OFFSET: i32 = 220;
@@ -27,10 +27,7 @@ impl Broker {
         topic: &Topic,
         targets: &[(QueueId, ResetTo)],
     ) -> Result<Option<Vec<QueueReset>>, Error> {
-        let broadcasts = |client: &Client| {
-            consumer(client, group.as_str())
-                .is_some_and(|it| it.message_model.eq_ignore_ascii_case("BROADCASTING"))
-        };
+        let broadcasts = |client: &Client| consumer(client, group.as_str()).is_some_and(broadcasts);
         let members = self.classic_consumers(group.as_str()).await?;
         if members.is_empty() || !members.iter().all(|client| broadcasts(client)) {
             return Ok(None);

@@ -11,8 +11,9 @@ mod pop;
 mod pull;
 mod retry;
 mod send;
+mod start;
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use proto::{Queue, Topic, remoting::retrying_group};
 
@@ -22,26 +23,11 @@ use crate::{
     command::{TopicConfig, level},
 };
 
-/// A new group reaches its feature level within a second of its first election.
-const LEVEL_TIMEOUT: Duration = Duration::from_millis(1500);
-const LEVEL_POLL: Duration = Duration::from_millis(20);
-
 impl Broker {
     /// `Ok` on a leader whose replicas all know classic messages: an older one would deliver a
     /// compressed body as a plain one.
     pub(crate) async fn serves_classic(&self) -> Result<(), Error> {
-        let until = Instant::now() + LEVEL_TIMEOUT;
-        loop {
-            self.leading()?;
-            let (needed, level) = (level::CLASSIC, self.view.level());
-            if level >= needed {
-                return Ok(());
-            }
-            if Instant::now() >= until {
-                return Err(Error::Level { needed, level });
-            }
-            tokio::time::sleep(LEVEL_POLL).await;
-        }
+        self.await_level(level::CLASSIC).await
     }
 
     async fn existing_topic(&self, topic: &Topic, deadline: Instant) -> Result<TopicConfig, Error> {

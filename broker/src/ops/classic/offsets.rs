@@ -11,19 +11,11 @@ use proto::{
 use crate::{
     Error,
     command::{Command, CommitOffset, Rejection},
-    ops::Broker,
-    sessions::classic::consumer,
+    ops::{Broker, consume::Protocol},
 };
-
-/// A queue is young while its first message ever is this close to the end of the log.
-const YOUNG_BYTES: u64 = 4 << 30;
-const FROM_TIMESTAMP: &str = "CONSUME_FROM_TIMESTAMP";
 
 impl Broker {
     /// Where a group continues; `None` if the client is to choose. Linearizable.
-    ///
-    /// Like RocketMQ, it starts a new group at 0 in a young queue, so that a consumer with default
-    /// settings gets the messages that were sent just before it.
     pub(crate) async fn classic_offset(
         &self,
         group: &ConsumerGroup,
@@ -43,20 +35,7 @@ impl Broker {
         if remoting::retrying_group(topic).is_some() {
             return Ok(Some(held.start));
         }
-        let young = self.is_young(queue)?;
-        let by_time = self.classic_consumers(group.as_str()).await?.iter().any(|client| {
-            consumer(client, group.as_str())
-                .is_some_and(|it| it.consume_from_where == FROM_TIMESTAMP)
-        });
-        Ok((zero_if_young && young && !by_time).then_some(QueueOffset(0)))
-    }
-
-    pub(super) fn is_young(&self, Queue { topic, id }: &Queue) -> Result<bool, Error> {
-        let log_end = self.group.log_span().map_or(0, |span| span.end.0);
-        Ok(match self.view.entry(topic, *id, QueueOffset(0))? {
-            Some(first) => log_end.saturating_sub(first.position.0) <= YOUNG_BYTES,
-            None => self.view.queue(topic, *id)?.end == QueueOffset(0),
-        })
+        self.start_offset(group, queue, zero_if_young, deadline).await
     }
 
     /// Commits an offset. A commit that a pending reset overrules succeeds, as in RocketMQ.
@@ -69,6 +48,9 @@ impl Broker {
         self.catch_up(deadline).await?;
         let CommitOffset { group, topic, queue, offset } = &commit;
         if self.is_future_retry_queue(&Queue { topic: topic.clone(), id: *queue }) {
+            return Ok(());
+        }
+        if self.stale_since_restore(&commit, Protocol::Classic)?.is_some() {
             return Ok(());
         }
         let command = match self.view.committed_offset(group, topic, *queue) {

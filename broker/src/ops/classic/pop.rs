@@ -5,16 +5,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::future::try_join_all;
 use proto::{
-    ConsumerGroup, Queue, QueueId, Topic,
-    classic::{Pop, Stored, commit::Rewind},
+    QueueId,
+    classic::{Pop, Stored},
     limits,
 };
 
 use crate::{
     Error,
-    command::CommitOffset,
     ops::{Broker, Poll, assemble::Body, invisible_duration, pulling_time},
 };
 
@@ -62,31 +60,5 @@ impl Broker {
             }
         }
         Ok(Vec::new())
-    }
-
-    /// Gives the group an offset in each queue where it has none: 0 in a young queue, else the end.
-    async fn start_at_end(
-        &self,
-        group: &ConsumerGroup,
-        topic: &Topic,
-        deadline: Instant,
-    ) -> Result<(), Error> {
-        let unstarted = || {
-            let mut queues = self.view.queue_ends(topic);
-            queues.retain(|(id, ..)| self.view.committed_offset(group, topic, *id).is_none());
-            queues
-        };
-        if unstarted().is_empty() {
-            return Ok(());
-        }
-        self.catch_up(deadline).await?;
-        let commits = unstarted().into_iter().map(|(id, start, end)| async move {
-            let offset =
-                if self.is_young(&Queue { topic: topic.clone(), id })? { start } else { end };
-            let commit =
-                CommitOffset { group: group.clone(), topic: topic.clone(), queue: id, offset };
-            self.classic_commit(commit, Rewind::Never, deadline).await
-        });
-        try_join_all(commits).await.map(drop)
     }
 }

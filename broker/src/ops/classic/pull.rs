@@ -15,7 +15,7 @@ use tokio::time::timeout_at;
 
 use crate::{
     Error,
-    ops::{ANSWER_BYTES, Broker, Pull, assemble::Body, pulling_time},
+    ops::{ANSWER_BYTES, Broker, Misplaced, Pull, assemble::Body, pulling_time},
 };
 
 /// How long a pull waits for the heartbeat that carries its subscription.
@@ -40,7 +40,12 @@ impl Broker {
                 ..Response::default()
             });
         }
-        self.existing_topic(&queue.topic, deadline).await?;
+        if self.existing_topic(&queue.topic, deadline).await?.queues == 0 {
+            let closed = self.view.read(|it| Some(it.topic(&queue.topic)?.queue_config().closed));
+            let reader = (request.group.clone(), request.client_id.clone(), queue.clone());
+            let offset = QueueOffset(request.offset);
+            self.classic_traffic.pulled(reader, closed.unwrap_or_default(), offset);
+        }
         let Some(filter) = self.filter_for(&queue, &request).await else {
             self.leading()?;
             return Ok(Response { no_subscription: true, ..Response::default() });
@@ -63,6 +68,12 @@ impl Broker {
         };
         let mut pulled = self.pull_as(pull, Body::AsSent, max_bytes).await?;
         let held = self.view.queue(&queue.topic, queue.id)?;
+        let committed = self.view.committed_offset(&group, &queue.topic, queue.id);
+        if let Some(Misplaced::BeyondEnd { .. }) = pulled.misplaced {
+            // The client commits what it is told here. Its position is of another queue of this
+            // name, so the end would skip messages that it has not seen.
+            pulled.next = committed.unwrap_or(held.start);
+        }
         let messages = std::mem::take(&mut pulled.messages).into_iter().zip(&pulled.offsets);
         Ok(Response {
             messages: messages
@@ -72,10 +83,7 @@ impl Broker {
             min_offset: held.start.0,
             max_offset: held.end.0,
             moved: pulled.misplaced.is_some(),
-            committed: self
-                .view
-                .committed_offset(&group, &queue.topic, queue.id)
-                .map_or(0, |at| at.0),
+            committed: committed.map_or(0, |at| at.0),
             ..Response::default()
         })
     }

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use futures::future::join_all;
 use prost::Message as _;
 use proto::{
-    ClientId, InvalidMessage, Queue, RecallHandle, SendMessageRequest, Topic, classic, message,
+    ClientId, InvalidMessage, Queue, QueueId, RecallHandle, SendMessageRequest, Topic, classic,
+    message,
     remoting::{self, Ticket, properties},
     v2::{self, MessageType, Permission},
 };
@@ -19,6 +20,7 @@ use crate::{
         Broker, Sent,
         send::{new_message, priority_queue},
     },
+    state::State,
 };
 
 impl Broker {
@@ -31,7 +33,12 @@ impl Broker {
     ) -> Result<Vec<Result<classic::SendResult, Error>>, Error> {
         let topic = &queue.topic;
         let create = sends.create_queues.min(self.auto_create_queues());
+        self.classic_traffic.sent();
         if remoting::retrying_group(topic).is_some() {
+            // Routes list a retry queue on every broker group, also on one that was just retired.
+            if self.view.read(State::has_lost_all_topics) {
+                return Err(Error::NotWritable(topic.clone()));
+            }
             self.ensure_retry_topic(topic, deadline).await?;
         } else if create > 0
             && !topic.is_dead_letters()
@@ -39,17 +46,44 @@ impl Broker {
         {
             self.create_on_use(topic, create, deadline).await?;
         }
-        let config = self.existing_topic(topic, deadline).await?;
+        let mut config = self.existing_topic(topic, deadline).await?;
         if !matches!(config.permission, Permission::Write | Permission::ReadWrite) {
             return Err(Error::NotWritable(topic.clone()));
         }
         if config.accepts == [MessageType::Lite] {
             return Err(LiteError::LiteTopic(topic.clone()).into());
         }
+        let queue = &match queue.id.0 < config.queues {
+            true => queue.clone(),
+            false => self.queue_for_stale_route(queue, &mut config)?,
+        };
         let client = sends.client_id.parse().ok();
         // Nothing in `classic_send` waits before it proposes, and they are first polled in order.
         let each = |send| self.classic_send(client.as_ref(), (queue, &config), send, deadline);
         Ok(join_all(sends.sends.into_iter().map(each)).await)
+    }
+
+    /// Where a send to a closed queue goes: there while it is still read, else to one that is. A
+    /// topic that is closed here gets its last write count in `config`, for priorities.
+    fn queue_for_stale_route(
+        &self,
+        queue: &Queue,
+        config: &mut TopicConfig,
+    ) -> Result<Queue, Error> {
+        let (topic, now) = (queue.topic.clone(), self.view.now());
+        let found = self.view.read(|state| {
+            state.topic(&topic).map(|known| (known.accepting(now), known.queue_config()))
+        });
+        let (accepting, queues) = found.ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
+        if queue.id.0 >= accepting {
+            // Producers try another broker after this error.
+            let was_closed = queue.id.0 < queues.counts.read.max(queues.last_write);
+            return if was_closed { Err(Error::NotWritable(topic)) } else { Ok(queue.clone()) };
+        }
+        if config.queues == 0 {
+            config.queues = queues.last_write.min(accepting);
+        }
+        Ok(Queue { topic, id: QueueId(queue.id.0 % queues.counts.read.max(1)) })
     }
 
     /// The most queues of a topic that is created on use; 0 where none is.

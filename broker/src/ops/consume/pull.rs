@@ -5,8 +5,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proto::{ClientId, ConsumerGroup, Filter, QueueId, QueueOffset, Topic, limits, v2::Permission};
+use proto::{
+    ClientId, ConsumerGroup, Filter, QueueId, QueueOffset, Topic, limits, lite::is_lite,
+    v2::Permission,
+};
 
+use super::restored::Protocol;
 use crate::ops::{
     ANSWER_BYTES, ANSWER_RESERVE, Broker, CLIENT_RESERVE, Reading,
     assemble::{Body, Packed},
@@ -18,7 +22,7 @@ use crate::{
     delivery::Lease,
     error::Bound,
     metrics::Tally,
-    state::QueueEntry,
+    state::{QueueEntry, TopicState},
 };
 
 /// Entries looked at in one go when not every message is wanted.
@@ -136,6 +140,11 @@ impl Broker {
         if let Some(misplaced) = self.follow_reset(&pull, reading).await? {
             return Ok(Pulled::misplaced(misplaced));
         }
+        let protocol =
+            if matches!(body, Body::AsSent) { Protocol::Classic } else { Protocol::Grpc };
+        if let Some(to) = self.resume_after_restore(&pull, protocol, reading)? {
+            return Ok(Pulled::misplaced(Misplaced::Reset { to }));
+        }
         let began = pull.offset;
         loop {
             let Ok(mut place) = self.readers.join(&pull.topic, pull.queue) else {
@@ -221,6 +230,11 @@ impl Broker {
         }
         if asked > range.end {
             return Ok(Err(Misplaced::BeyondEnd { asked, max: range.end }));
+        }
+        let served = self.view.read(|state| state.topic(&pull.topic).map(TopicState::served));
+        if !is_lite(pull.queue) && served.is_some_and(|served| pull.queue.0 >= served) {
+            // Beyond the read count, a queue looks as if it had nothing new.
+            entries.clear();
         }
         let next = entries.last().map_or(asked, |entry| entry.offset.next());
         self.view.read(|state| {

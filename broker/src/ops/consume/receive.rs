@@ -205,7 +205,8 @@ impl Broker {
             if let Some(taking) = self.try_take(poll, &place, &mut skipped).await? {
                 return Ok(Some(taking));
             }
-            if let Some(due) = self.view.next_due(&poll.group, &poll.topic) {
+            let next_due = self.view.read(|it| it.next_due_in_served(&poll.group, &poll.topic));
+            if let Some(due) = next_due {
                 self.waiting.due_at(&place, due);
             }
             let must_flush = !skipped.is_empty() && !skipped.flush;

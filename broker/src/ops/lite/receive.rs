@@ -42,14 +42,21 @@ impl Broker {
         let lite_client = kind.map(is_lite_client);
         let lite_topic = topic.accepts.contains(&MessageType::Lite);
         let refuse = |why: LiteRejection| Err(Rejection::Lite(why).into());
-        match self.view.read(|state| state.bound_topic(&poll.group).cloned()) {
+        let (bound, has_lite_topics) = self.view.read(|state| {
+            (state.bound_topic(&poll.group).cloned(), state.lite_topic_count(&poll.topic) > 0)
+        });
+        match bound {
+            // After a change of type, lite consumers drain the lite topics and others get the rest.
+            Some(bound) if bound == poll.topic && !lite_topic && lite_client != Some(true) => {
+                Ok(false)
+            }
+            Some(bound) if bound == poll.topic && !lite_topic && has_lite_topics => Ok(true),
             _ if lite_client == Some(true) && !lite_topic => refuse(LiteRejection::NotLite),
             Some(_) if poll.topic.is_dead_letters() => Ok(false),
             Some(bound) if bound != poll.topic || lite_client == Some(false) => {
                 Err(LiteError::LiteGroup(bound).into())
             }
-            Some(_) if lite_topic => Ok(true),
-            Some(_) => refuse(LiteRejection::NotLite),
+            Some(_) => Ok(true),
             None if lite_client == Some(true) => refuse(LiteRejection::NotBound),
             // A topic that had another type before can still be drained.
             None if topic.accepts == [MessageType::Lite]

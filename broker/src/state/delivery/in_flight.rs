@@ -201,6 +201,14 @@ impl InFlight {
         [due, self.blocks.next_ready()].into_iter().flatten().min()
     }
 
+    /// [`InFlight::next_due`] of the queues below `queues`.
+    pub(in crate::state) fn next_due_below(&self, queues: u32) -> Option<Timestamp> {
+        let due = self.due.iter().map(|(due, queue, ..)| (*due, *queue));
+        let ready = self.blocks.ready(Timestamp(u64::MAX)).map(|(at, queue, _)| (at, queue));
+        let below = |(at, queue): (Timestamp, QueueId)| (queue.0 < queues).then_some(at);
+        due.filter_map(below).take(1).chain(ready.filter_map(below).take(1)).min()
+    }
+
     /// What can be delivered again at `until`: deliveries that have ended, in the order in which
     /// they ended, then the first message of each block that is ready.
     pub(in crate::state) fn due(

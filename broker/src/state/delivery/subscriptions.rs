@@ -38,6 +38,8 @@ pub(in crate::state) struct Subscription {
     lite: BTreeMap<QueueId, Progress>,
     resets: BTreeMap<QueueId, Reset>,
     pub(in crate::state) in_flight: InFlight,
+    /// See `Subscribe::since`. `None` if it began with a pop or a commit.
+    pub(in crate::state) since: Option<Timestamp>,
 }
 
 impl Subscription {
@@ -101,6 +103,8 @@ impl Dirty {
 #[derive(Debug, Default)]
 pub(in crate::state) struct Subscriptions {
     map: BTreeMap<(ConsumerGroupId, TopicId), Subscription>,
+    /// How many were removed since the state was opened.
+    ended: u64,
     /// When the next delivery of each subscription ends, earliest first.
     next_due: BTreeSet<(Timestamp, ConsumerGroupId, TopicId)>,
     clients: Clients,
@@ -116,6 +120,7 @@ pub(in crate::state) struct Subscriptions {
 impl Subscriptions {
     pub(in crate::state) fn load(kv: &dyn Kv, level: u32) -> Result<Self, kv::Error> {
         let mut all = Self::default();
+        kv::subscription::load(kv, |group, topic, since| all.add(group, topic, since))?;
         kv::progress::load(kv, |(group, topic, queue), next| {
             all.set_next(group, topic, queue, next);
             Ok(())
@@ -139,6 +144,20 @@ impl Subscriptions {
         // Only now: entries that were stored apart stay apart, as on a replica that did not restart.
         all.set_level(level);
         Ok(all)
+    }
+
+    pub(in crate::state) fn add(
+        &mut self,
+        group: ConsumerGroupId,
+        topic: TopicId,
+        since: Timestamp,
+    ) {
+        self.map.entry((group, topic)).or_default().since = Some(since);
+    }
+
+    /// Grows whenever a subscription begins or ends. It is not the same on all replicas.
+    pub(in crate::state) fn version(&self) -> u64 {
+        self.map.len() as u64 + 2 * self.ended
     }
 
     pub(in crate::state) fn set_level(&mut self, level: u32) {
@@ -216,6 +235,7 @@ impl Subscriptions {
     /// Forgets everything that a consumer group has to do with a topic.
     pub(in crate::state) fn end(&mut self, group: ConsumerGroupId, topic: TopicId) {
         let Some(gone) = self.map.remove(&(group, topic)) else { return };
+        self.ended += 1;
         if let Some(due) = gone.in_flight.next_due() {
             self.next_due.remove(&(due, group, topic));
         }
@@ -239,7 +259,8 @@ impl Subscriptions {
             kv::reset::delete(batch, place);
         }
         // A restart would not bring an empty subscription back. `write` skips those that are gone.
-        if subscription.progress().next().is_none() && subscription.resets.is_empty() {
+        let is_empty = subscription.progress().next().is_none() && subscription.resets.is_empty();
+        if is_empty && subscription.since.is_none() {
             self.write(batch);
             self.end(group, topic);
         }

@@ -9,15 +9,17 @@ use proto::{
     BrokerName, Queue, QueueId, Topic,
     acl::Actions,
     admin::{
-        ChangeRequest, DescribeTopicRequest, LimitedKind, ListGroupsRequest, ListTopicsRequest,
-        PutTopicRequest, TopicConfig, TopicInfo, change_request::Change,
+        ChangeRequest, DescribeTopicRequest, LimitedKind, ListGroupsRequest,
+        ListQueueConfigsRequest, ListTopicsRequest, QueueConfig, TopicInfo, UpdateTopicRequest,
+        change_request::Change,
     },
     classic::request::Operation,
+    queues,
     remoting::{
         self,
         json::{MessageQueue, offset_table},
     },
-    v2::{MessageType, Permission},
+    v2::MessageType,
 };
 use serde_json::{Value, json};
 
@@ -34,8 +36,8 @@ const MESSAGE_TYPE: &str = "message.type";
 const MIXED: [MessageType; 4] =
     [MessageType::Normal, MessageType::Fifo, MessageType::Delay, MessageType::Transaction];
 
-/// Sets the share of one broker group; tools send it to each. The number of queues is the write
-/// count, and a new topic without a message type accepts all.
+/// Sets the counts and the permission on one broker group; tools send it to each. A new topic
+/// without a message type accepts all.
 pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
     let topic = call.topic()?;
     call.authorize(
@@ -58,24 +60,14 @@ pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
         },
     };
     let bits: u32 = call.required("perm")?;
-    let permission = match (bits & READ != 0, bits & WRITE != 0) {
-        (true, true) => Permission::ReadWrite,
-        (true, false) => Permission::Read,
-        (false, true) => Permission::Write,
-        (false, false) => Permission::None,
-    };
-    let config = TopicConfig {
-        topic: topic.to_string(),
-        queues: call.required("writeQueueNums")?,
-        permission: permission.into(),
-        accepts: accepts.into_iter().map(Into::into).collect(),
-    };
-    let broker_names = vec![call.broker_group().await?.to_string()];
-    admin!(
-        call,
-        admin.put_topic,
-        PutTopicRequest { config: Some(config), broker_names, ..Default::default() }
-    );
+    let mut request = UpdateTopicRequest::default();
+    request.topic = topic.to_string();
+    request.broker_names = vec![call.broker_group().await?.to_string()];
+    request.read_queues = call.optional("readQueueNums")?;
+    request.write_queues = Some(call.required("writeQueueNums")?);
+    request.permission = Some(queues::permission(bits & READ != 0, bits & WRITE != 0).into());
+    request.accepts = accepts.into_iter().map(Into::into).collect();
+    admin!(call, admin.update_topic, request);
     let changes = call.text("attributes").split(',').map(str::to_owned).collect();
     super::attributes::edit(call, LimitedKind::Topic, topic.to_string(), changes).await?;
     Ok(success())
@@ -124,7 +116,11 @@ pub(in crate::remoting) fn system_names(call: &mut Call) -> Outcome {
 pub(in crate::remoting) async fn all_configs(call: &mut Call) -> Outcome {
     let topics = admin!(call, admin.list_topics, ListTopicsRequest {}).topics;
     let broker = call.broker_group().await?;
-    let table: BTreeMap<_, _> = topics.iter().filter_map(|info| config_at(info, &broker)).collect();
+    let queues = admin!(call, admin.list_queue_configs, ListQueueConfigsRequest::default()).queues;
+    let queues = queues.iter().filter(|it| it.broker_name == broker.as_str());
+    let queues: BTreeMap<_, _> = queues.map(|it| (it.topic.as_str(), it)).collect();
+    let config = |info| config_at(info, &broker, |topic| queues.get(topic).copied());
+    let table: BTreeMap<_, _> = topics.iter().filter_map(config).collect();
     Ok(json(&json!({ "topicConfigTable": table, "dataVersion": data_version() })))
 }
 
@@ -132,13 +128,17 @@ pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
     let topic = call.topic()?;
     call.authorize("GetTopicConfig", [on_topic(&topic, Actions::GET)])?;
     if remoting::retrying_group(&topic).is_some() {
-        return Ok(json(&topic_config(topic.as_str(), 1, READ | WRITE, "MIXED")));
+        return Ok(json(&topic_config(topic.as_str(), (1, 1), READ | WRITE, "MIXED")));
     }
     let broker = call.broker_group().await?;
     call.server.leaders.find_topic(&call.caller, &topic).await?;
     let info =
         admin!(call, admin.describe_topic, DescribeTopicRequest { topic: topic.to_string() }).topic;
-    let config = info.as_ref().and_then(|info| config_at(info, &broker));
+    let mut request = ListQueueConfigsRequest::default();
+    request.topic = topic.to_string();
+    let queues = admin!(call, admin.list_queue_configs, request).queues;
+    let queues = queues.iter().find(|it| it.broker_name == broker.as_str());
+    let config = info.as_ref().and_then(|info| config_at(info, &broker, |_| queues));
     Ok(json(&config.ok_or(Refusal::TopicNotFound(topic))?.1))
 }
 
@@ -178,23 +178,30 @@ pub(super) fn message_queue(topic: &str, broker_name: String, queue_id: u32) -> 
 }
 
 /// The name and settings of a topic, if the broker group has it.
-fn config_at<'a>(info: &'a TopicInfo, broker: &BrokerName) -> Option<(&'a str, Value)> {
+fn config_at<'a, 'q>(
+    info: &'a TopicInfo,
+    broker: &BrokerName,
+    queues_of: impl Fn(&str) -> Option<&'q QueueConfig>,
+) -> Option<(&'a str, Value)> {
     let config = info.config.as_ref()?;
     let share = info.placement.iter().find(|share| share.broker_name == broker.as_str())?;
     let kind = match config.accepts[..] {
         [only] => MessageType::try_from(only).ok()?.as_str_name(),
         _ => "MIXED",
     };
-    let (name, perm) =
-        (remoting::topic_name(&config.topic), perm(config.permission.try_into().ok()?));
-    Some((name, topic_config(name, share.queues, perm, kind)))
+    let (counts, permission) = match queues_of(&config.topic) {
+        Some(queues) => ((queues.read_queues, queues.write_queues), queues.allowed()),
+        None => ((share.queues, share.queues), config.permission.try_into().ok()?),
+    };
+    let name = remoting::topic_name(&config.topic);
+    Some((name, topic_config(name, counts, perm(permission), kind)))
 }
 
-fn topic_config(name: &str, queues: u32, perm: u32, kind: &str) -> Value {
+fn topic_config(name: &str, (read, write): (u32, u32), perm: u32, kind: &str) -> Value {
     json!({
         "topicName": name,
-        "readQueueNums": queues,
-        "writeQueueNums": queues,
+        "readQueueNums": read,
+        "writeQueueNums": write,
         "perm": perm,
         "topicFilterType": "SINGLE_TAG",
         "attributes": { MESSAGE_TYPE: kind },

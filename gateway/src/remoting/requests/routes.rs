@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
 use proto::{
-    BrokerName, Topic, acl::Actions, classic::request::Operation, remoting, v2::Permission,
+    BrokerName, Topic, acl::Actions, admin::QueueConfig, classic::request::Operation, remoting,
+    v2::Permission,
 };
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -131,16 +132,29 @@ async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
         Err(Refusal::TopicNotFound(_)) => return groups_named(call, topic),
         route => route?,
     };
-    let perm = perm(route.permission);
-    let share = async |group: BrokerName, writable: u32| {
-        // After a topic was shrunk, consumers must go on reading the queues that it lost.
-        let described =
-            timeout(DRAINING_TIMEOUT, call.at(&group, Operation::Describe(topic.to_string())));
-        let readable = described.await.ok().and_then(Result::ok).map_or(0, |it| it.readable_queues);
-        Share { group, readable: readable.max(writable).max(1), writable, perm }
+    let share = async |(group, writable): (BrokerName, u32), config: Option<QueueConfig>| {
+        if let Some(config) = config.as_ref().filter(|config| config.version >= route.version) {
+            let (readable, writable) = (config.read_queues, config.write_queues);
+            return Share { group, readable, writable, perm: perm(config.allowed()) };
+        }
+        // The leader is down or behind, or runs a release that has only this request.
+        let describe = Operation::Describe(topic.to_string());
+        let readable = match config {
+            Some(last) => last.read_queues,
+            None => match timeout(DRAINING_TIMEOUT, call.at(&group, describe)).await {
+                Ok(Ok(described)) => described.readable_queues,
+                Ok(Err(_)) | Err(_) => 0,
+            },
+        };
+        Share {
+            group,
+            readable: readable.max(writable).max(1),
+            writable,
+            perm: perm(route.permission),
+        }
     };
-    let shares: Vec<_> =
-        route.placement.iter().map(|(group, queues)| share(group.clone(), *queues)).collect();
+    let hosts = route.placement.iter().cloned().zip(leaders.queue_configs_of(&route).await);
+    let shares: Vec<_> = hosts.map(|(host, config)| share(host, config)).collect();
     match join_all(shares).await {
         shares if shares.is_empty() => Err(Refusal::TopicNotFound(topic.clone()).into()),
         shares => Ok(shares),

@@ -1,0 +1,90 @@
+//! Commands that change a topic's queues without touching its messages.
+
+use bytes::{BufMut, BytesMut};
+use proto::{ConsumerGroup, Timestamp, Topic, v2::Permission};
+
+use super::{
+    DecodeError, TopicConfig,
+    codec::{Encoding, Input, count_u16, encode_topic_config, enum_byte, text},
+};
+
+/// What an administrator has set for a topic on this broker group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct QueueCounts {
+    pub(crate) read: u32,
+    pub(crate) write: u32,
+    pub(crate) permission: Permission,
+}
+
+/// Creates or changes a topic like `PutTopic`, but never removes a queue. Answered by `TopicPut`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PutQueues {
+    pub(crate) topic: Topic,
+    /// The route, which follows from the counts of all broker groups.
+    pub(crate) config: TopicConfig,
+    pub(crate) counts: QueueCounts,
+}
+
+/// A consumer group reads a topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Subscribe {
+    pub(crate) group: ConsumerGroup,
+    pub(crate) topic: Topic,
+    /// When it started at the topic's end; 0 if it started at the beginning.
+    pub(crate) since: Timestamp,
+}
+
+/// Creates the subscriptions that do not exist, to topics that do. Answered by `Done`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct AddSubscriptions(pub(crate) Vec<Subscribe>);
+
+/// Deletes a topic that is closed or internal, if nothing of it is pending. Answered by `Done`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RemoveDrainedTopic {
+    pub(crate) topic: Topic,
+}
+
+impl Encoding for PutQueues {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.topic.as_str());
+        encode_topic_config(out, &self.config);
+        out.put_u32(self.counts.read);
+        out.put_u32(self.counts.write);
+        out.put_u8(enum_byte(self.counts.permission.into()));
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let (topic, config) = (input.name("topic")?, input.topic_config()?);
+        let (read, write, permission) = (input.u32()?, input.u32()?, input.permission()?);
+        Ok(Self { topic, config, counts: QueueCounts { read, write, permission } })
+    }
+}
+
+impl Encoding for AddSubscriptions {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u16(count_u16(self.0.len()));
+        for Subscribe { group, topic, since } in &self.0 {
+            text(out, group.as_str());
+            text(out, topic.as_str());
+            out.put_u64(since.0);
+        }
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let subscribe = |input: &mut Input| {
+            let (group, topic) = (input.name("consumer group")?, input.name("topic")?);
+            Ok(Subscribe { group, topic, since: Timestamp(input.u64()?) })
+        };
+        input.list(14, subscribe).map(Self)
+    }
+}
+
+impl Encoding for RemoveDrainedTopic {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.topic.as_str());
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self { topic: input.name("topic")? })
+    }
+}

@@ -1,0 +1,80 @@
+//! The admin RPCs for read and write counts, and for the removal of topics.
+
+use std::{collections::HashMap, time::Instant};
+
+use proto::{
+    Timestamp, Topic,
+    admin::{
+        AddSubscriptionsRequest, ListQueueConfigsRequest, ListQueueConfigsResponse, QueueConfig,
+        Subscription, UpdateTopicRequest,
+    },
+    v2::Permission,
+};
+
+use crate::{
+    Error,
+    command::{QueueCounts, Subscribe},
+    ops::Broker,
+    state::TopicState,
+};
+
+/// The counts of a request that an access point has completed.
+pub(super) fn counts(request: &UpdateTopicRequest) -> Result<QueueCounts, Error> {
+    let permission = request.permission.and_then(|value| Permission::try_from(value).ok());
+    match (request.read_queues, request.write_queues, permission) {
+        (Some(read), Some(write), Some(permission)) if permission != Permission::Unspecified => {
+            Ok(QueueCounts { read, write, permission })
+        }
+        _ => Err(Error::BadSetting { field: "queues", why: "need both counts and a permission" }),
+    }
+}
+
+pub(super) async fn list(
+    broker: &Broker,
+    request: &ListQueueConfigsRequest,
+    deadline: Instant,
+) -> Result<ListQueueConfigsResponse, Error> {
+    let only = (!request.topic.is_empty()).then(|| request.topic.parse::<Topic>()).transpose()?;
+    broker.catch_up(deadline).await?;
+    let mut response = ListQueueConfigsResponse::default();
+    broker.view().read(|state| {
+        let mut subscriptions = HashMap::<&Topic, Vec<Subscription>>::new();
+        let wanted = request.with_subscriptions.then(|| state.all_subscriptions());
+        for (topic, group, since) in wanted.into_iter().flatten() {
+            if only.as_ref().is_none_or(|only| only == topic.name()) {
+                let mut wire = Subscription::default();
+                (wire.topic, wire.group) = (topic.name().to_string(), group.to_string());
+                wire.since_ms = since.0;
+                subscriptions.entry(topic.name()).or_default().push(wire);
+            }
+        }
+        let to_wire = |topic: &TopicState| {
+            let (config, mut wire) = (topic.queue_config(), QueueConfig::default());
+            (wire.topic, wire.broker_name) = (topic.name().to_string(), broker.name().to_string());
+            (wire.read_queues, wire.write_queues) = (config.counts.read, config.counts.write);
+            wire.permission = config.counts.permission.into();
+            (wire.last_write_queues, wire.version) = (config.last_write, topic.config().version);
+            wire.subscriptions = subscriptions.remove(topic.name()).unwrap_or_default();
+            wire
+        };
+        response.queues = match &only {
+            Some(only) => state.topic(only).into_iter().map(to_wire).collect(),
+            None => state.topics().map(to_wire).collect(),
+        };
+        response.feature_level = state.level();
+    });
+    Ok(response)
+}
+
+pub(super) async fn add_subscriptions(
+    broker: &Broker,
+    request: AddSubscriptionsRequest,
+    deadline: Instant,
+) -> Result<(), Error> {
+    let parse = |wire: &Subscription| {
+        let (group, topic) = (wire.group.parse()?, wire.topic.parse()?);
+        Ok(Subscribe { group, topic, since: Timestamp(wire.since_ms) })
+    };
+    let subscriptions = request.subscriptions.iter().map(parse).collect::<Result<_, Error>>()?;
+    broker.add_subscriptions(subscriptions, deadline).await
+}

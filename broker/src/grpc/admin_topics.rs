@@ -1,0 +1,59 @@
+//! Topics as the admin service carries them.
+
+use proto::{
+    BrokerName, Topic,
+    admin::{Placement, PutTopicRequest, TopicConfig, TopicInfo},
+    v2::{MessageType, Permission},
+};
+
+use crate::{Error, command, ops::TopicSpec};
+
+fn placement_of(wire: &[Placement]) -> Result<Vec<(BrokerName, u32)>, Error> {
+    wire.iter().map(|part| Ok((part.broker_name.parse()?, part.queues))).collect()
+}
+
+pub(super) fn placement_to(placement: &[(BrokerName, u32)]) -> Vec<Placement> {
+    let part = |(name, queues): &(BrokerName, u32)| Placement {
+        broker_name: name.to_string(),
+        queues: *queues,
+    };
+    placement.iter().map(part).collect()
+}
+
+pub(super) fn spec_of(request: PutTopicRequest) -> Result<TopicSpec, Error> {
+    let config = request.config.unwrap_or_default();
+    let bad = |field, why| Error::BadSetting { field, why };
+    let kind = |kind: &i32| {
+        MessageType::try_from(*kind).map_err(|_| bad("accepts", "holds an unknown message type"))
+    };
+    Ok(TopicSpec {
+        topic: config.topic.parse()?,
+        queues: config.queues,
+        permission: Permission::try_from(config.permission)
+            .map_err(|_| bad("permission", "is unknown"))?,
+        accepts: config.accepts.iter().map(kind).collect::<Result<_, _>>()?,
+        create_only: request.create_only,
+        version: request.version,
+        placement: placement_of(&request.placement)?,
+    })
+}
+
+pub(super) fn topic_info(
+    topic: &Topic,
+    config: &command::TopicConfig,
+    (retention, retention_version): (command::Retention, u64),
+) -> TopicInfo {
+    TopicInfo {
+        config: Some(TopicConfig {
+            topic: topic.to_string(),
+            queues: config.queues,
+            permission: config.permission.into(),
+            accepts: config.accepts.iter().map(|kind| (*kind).into()).collect(),
+        }),
+        placement: placement_to(&config.placement),
+        version: config.version,
+        retention_ms: retention.ms,
+        retention_bytes: retention.bytes,
+        retention_version,
+    }
+}

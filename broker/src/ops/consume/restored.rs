@@ -1,0 +1,145 @@
+//! Consumers that kept running while their broker group was restored from a backup.
+//!
+//! A restore reassigns the offsets behind the backup. A client whose position is among them would
+//! skip the new messages, so its pulls are sent back and its commits have no effect, until it has
+//! pulled from an offset that the backup knows.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{Mutex, MutexGuard},
+    time::Duration,
+};
+
+use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
+
+use crate::{
+    Error,
+    command::CommitOffset,
+    ops::{Broker, Pull, Reading},
+};
+
+/// How long after a queue's first new message the positions of unknown groups are doubted.
+/// Broadcasting groups never become known, and new ones must be able to start at the end.
+const UNKNOWN_GROUP_WINDOW: Duration = Duration::from_mins(10);
+/// Resumed clients that are remembered. Beyond it all are forgotten, and sent back once more.
+const CLIENTS: usize = 262_144;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::ops) enum Protocol {
+    Classic,
+    Grpc,
+}
+
+type GroupQueue = (ConsumerGroup, Topic, QueueId);
+
+/// The clients that have pulled from before the restore point, as far as this node has seen.
+#[derive(Debug, Default)]
+pub(in crate::ops) struct Resumed(Mutex<Clients>);
+
+#[derive(Debug, Default)]
+struct Clients {
+    of: HashMap<GroupQueue, HashSet<Option<ClientId>>>,
+    count: usize,
+}
+
+impl Resumed {
+    fn lock(&self) -> MutexGuard<'_, Clients> {
+        self.0.lock().expect("no holder panics")
+    }
+
+    fn add(&self, queue: GroupQueue, client: Option<ClientId>) {
+        let mut clients = self.lock();
+        if clients.count >= CLIENTS {
+            *clients = Clients::default();
+        }
+        let is_new = clients.of.entry(queue).or_default().insert(client);
+        clients.count += usize::from(is_new);
+    }
+}
+
+/// A consumer group that has not passed the restore point of a queue yet.
+struct Fence {
+    /// The last offset that means the same before and after the restore.
+    end: QueueOffset,
+    /// Where a client beyond it continues.
+    resume_at: QueueOffset,
+    /// Each member has a position of its own.
+    per_client: bool,
+}
+
+impl Broker {
+    /// Where a pull must continue instead, if its offset may be from before the restore.
+    pub(super) fn resume_after_restore(
+        &self,
+        pull: &Pull,
+        protocol: Protocol,
+        reading: Reading,
+    ) -> Result<Option<QueueOffset>, Error> {
+        let Some(fence) = self.fence(&pull.group, &pull.topic, pull.queue, protocol)? else {
+            return Ok(None);
+        };
+        if reading == Reading::Applied {
+            // Only the leader knows who has resumed.
+            return Err(self.elsewhere());
+        }
+        let queue = (pull.group.clone(), pull.topic.clone(), pull.queue);
+        if pull.offset <= fence.end {
+            self.resumed.add(queue, pull.client.clone());
+            return Ok(None);
+        }
+        let clients = self.resumed.lock();
+        let has_resumed = clients.of.get(&queue);
+        let has_resumed =
+            has_resumed.is_some_and(|it| !fence.per_client || it.contains(&pull.client));
+        Ok((!has_resumed).then_some(fence.resume_at))
+    }
+
+    /// Where the group must pull from first, if the offset may be from before the restore.
+    pub(in crate::ops) fn stale_since_restore(
+        &self,
+        CommitOffset { group, topic, queue, offset }: &CommitOffset,
+        protocol: Protocol,
+    ) -> Result<Option<QueueOffset>, Error> {
+        let Some(fence) = self.fence(group, topic, *queue, protocol)? else { return Ok(None) };
+        let is_stale = *offset > fence.end
+            && !self.resumed.lock().of.contains_key(&(group.clone(), topic.clone(), *queue));
+        Ok(is_stale.then_some(fence.resume_at))
+    }
+
+    fn fence(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        queue: QueueId,
+        protocol: Protocol,
+    ) -> Result<Option<Fence>, Error> {
+        let found = self.view.read(|state| {
+            let point = state.restore_point(topic, queue)?;
+            Some((
+                point,
+                state.subscribed_since(group, topic),
+                state.progress(group, topic, queue)?,
+            ))
+        });
+        let Some((point, since, progress)) = found else { return Ok(None) };
+        let end = point.end;
+        // The group has passed the restore point, or retention has.
+        if progress.next > end {
+            return Ok(None);
+        }
+        Ok(match since {
+            Some(since) => (since <= point.time).then_some(Fence {
+                end,
+                resume_at: progress.committed,
+                per_client: false,
+            }),
+            None if protocol == Protocol::Classic => {
+                let first_new = self.view.visible_at(topic, queue, end)?;
+                first_new
+                    .is_none_or(|at| self.view.now() < at.plus(UNKNOWN_GROUP_WINDOW))
+                    .then_some(Fence { end, resume_at: end, per_client: true })
+            }
+            None => None,
+        })
+    }
+}

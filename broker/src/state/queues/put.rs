@@ -1,0 +1,56 @@
+//! Sets a topic's read count, write count and permission.
+
+use crate::command::{Effect, Outcome, PutQueues, Rejection};
+use crate::kv::{self, queue_config::QueueConfig};
+use crate::state::{State, limits};
+
+impl State {
+    pub(in crate::state) fn put_queues(&mut self, c: PutQueues) -> Result<Outcome, Rejection> {
+        let PutQueues { topic: name, config, counts } = c;
+        let (version, known) = (config.version, self.topics.find(&name));
+        match known {
+            Some((_, topic))
+                if (topic.config(), topic.queue_config().counts) == (&config, counts) =>
+            {
+                return Ok(Outcome::TopicPut { created: false, version });
+            }
+            Some((_, topic)) if version <= topic.config().version => {
+                return Err(Rejection::StaleVersion { current: topic.config().version });
+            }
+            None if self.topics.len() >= limits::TOPICS as usize => {
+                return Err(Rejection::TooManyTopics { max: limits::TOPICS });
+            }
+            Some(_) | None => {}
+        }
+        let needed = counts.read.max(counts.write).max(config.queues).max(1) as usize;
+        let added = needed.saturating_sub(known.map_or(0, |(_, topic)| topic.heads().len()));
+        if added > limits::QUEUES.saturating_sub(self.topics.queues()) as usize {
+            return Err(Rejection::TooManyQueues { max: limits::QUEUES });
+        }
+
+        let (now, created) = (self.stamp, known.is_none());
+        let id = match known {
+            Some((id, _)) => id,
+            None => self.add_topic(name.clone(), config.clone()),
+        };
+        let topic = self.topics.get(id);
+        let mut next = QueueConfig { counts, ..topic.queue_config() };
+        if counts.write > 0 {
+            next.last_write = counts.write;
+        }
+        if created || config.queues > topic.config().queues || counts.read > topic.served() {
+            next.opened = now;
+        }
+        if config.queues < topic.config().queues {
+            (next.stale_write, next.closed) = (topic.accepting(now), now);
+        }
+        kv::topic::put(&mut self.change.batch, id, &name, &config);
+        kv::queue_config::put(&mut self.change.batch, id, &next);
+        self.topics.replace(id, config);
+        self.topics.set_queue_config(id, next);
+        kv::topic_standing::put(&mut self.change.batch, id, self.topics.get(id).standing());
+        self.topics_version += 1;
+        self.change.effects.push(Effect::TopicChanged { topic: name });
+        Ok(Outcome::TopicPut { created, version })
+    }
+}

@@ -1,0 +1,74 @@
+//! Removes a topic from this broker group once nothing of it is pending.
+
+use proto::{ConsumerGroup, QueueId, Topic, queues::is_internal};
+
+use crate::command::{DeleteTopic, Outcome, Rejection, RemoveDrainedTopic};
+use crate::kv::{ConsumerGroupId, TopicId};
+use crate::state::State;
+
+/// What a topic's removal would lose.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Undrained {
+    /// Queues that take messages. Those of an internal topic do not count.
+    pub(crate) writable: u32,
+    /// By consumer group. While the topic has none, its messages wait for one.
+    pub(crate) unconsumed: Vec<(Option<ConsumerGroup>, u64)>,
+    pub(crate) delayed: u64,
+    pub(crate) half: u64,
+}
+
+impl State {
+    pub(in crate::state) fn remove_drained_topic(
+        &mut self,
+        c: RemoveDrainedTopic,
+    ) -> Result<Outcome, Rejection> {
+        let left = self.undrained_of(&c.topic).ok_or(Rejection::TopicNotFound)?;
+        if left.writable > 0 {
+            return Err(Rejection::TopicOpen);
+        }
+        if left != Undrained::default() {
+            let messages = left.unconsumed.iter().map(|(_, count)| *count).max().unwrap_or(0);
+            let Undrained { delayed, half, .. } = left;
+            return Err(Rejection::TopicNotDrained { messages, delayed, half });
+        }
+        Ok(self.delete_topic(DeleteTopic { topic: c.topic }))
+    }
+
+    /// Whether this broker group had topics and has none left, as after its retirement.
+    pub(crate) fn has_lost_all_topics(&self) -> bool {
+        self.topics.len() == 0 && self.topics.next_id() > TopicId(0)
+    }
+
+    /// `None` if there is no such topic.
+    pub(crate) fn undrained_of(&self, name: &Topic) -> Option<Undrained> {
+        let (id, topic) = self.topics.find(name)?;
+        let mut groups: Vec<_> = self.subscriptions.groups_of(id).into_iter().map(Some).collect();
+        if groups.is_empty() {
+            groups.push(None);
+        }
+        let counts = groups.into_iter().map(|group| (group, self.unconsumed(id, group)));
+        let named = |(group, count): (Option<_>, u64)| {
+            (count > 0).then(|| (group.map(|group| self.groups.name(group).clone()), count))
+        };
+        Some(Undrained {
+            writable: if is_internal(name) { 0 } else { topic.config().queues },
+            unconsumed: counts.filter_map(named).collect(),
+            delayed: self.timers.pending(id),
+            half: self.transactions.of_topic(id).len() as u64,
+        })
+    }
+
+    /// Dead letters that were redriven count as consumed.
+    fn unconsumed(&self, id: TopicId, group: Option<ConsumerGroupId>) -> u64 {
+        let topic = self.topics.get(id);
+        let subscription = group.and_then(|group| self.subscriptions.get(group, id));
+        let in_queue = |queue| {
+            let head = topic.any_head(queue);
+            let progress = subscription.map(|it| it.of(queue)).unwrap_or_default();
+            let redriven = self.redriven.get(&(id, queue)).copied().unwrap_or_default();
+            let next = progress.next.max(head.min).max(redriven);
+            head.max.0.saturating_sub(next.0) + u64::from(progress.in_flight)
+        };
+        topic.queues_from(QueueId(0)).map(in_queue).sum()
+    }
+}

@@ -1,0 +1,127 @@
+//! Read and write counts, and the consumer groups of a topic, over all broker groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::join_all;
+use proto::{
+    BrokerName, Topic,
+    admin::{
+        AddSubscriptionsRequest, Error, GroupProgressRequest, GroupProgressResponse,
+        ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse,
+        QueueConfig,
+    },
+    queues::SUBSCRIPTIONS_PER_REQUEST,
+};
+
+use super::{AdminFanout, calls, merge, merge::Answers};
+use crate::{
+    Caller, Directory,
+    forward::{operation::queues::QueueConfigs, retry::Repeat},
+};
+
+impl<D: Directory> AdminFanout<D> {
+    pub(super) async fn queue_configs(
+        &self,
+        caller: &Caller,
+        request: ListQueueConfigsRequest,
+    ) -> Result<ListQueueConfigsResponse, Error> {
+        let answers = self.ask_all::<QueueConfigs>(caller, request, |a| a.error.take()).await?;
+        let mut response = ListQueueConfigsResponse::default();
+        response.error = answers.error();
+        response.queues = answers.good.into_iter().flat_map(|list| list.queues).collect();
+        response.queues.sort_by(|a, b| (&a.topic, &a.broker_name).cmp(&(&b.topic, &b.broker_name)));
+        Ok(response)
+    }
+
+    /// A consumer group's progress on every broker group of its topics, also on those that have
+    /// not heard of it yet.
+    pub(super) async fn progress(
+        &self,
+        caller: &Caller,
+        request: GroupProgressRequest,
+    ) -> Result<GroupProgressResponse, Error> {
+        let (group, of_all_topics) = (request.group.clone(), request.topic.is_empty());
+        let answers =
+            self.ask_all::<calls::GroupProgress>(caller, request, |a| a.error.take()).await?;
+        let error = answers.error_unless_known();
+        let mut queues: Vec<_> = answers.good.into_iter().flat_map(|a| a.queues).collect();
+        if of_all_topics && error.is_none() {
+            let groups = self.groups(caller).await?;
+            let seen: BTreeSet<_> =
+                queues.iter().map(|it| (&*it.topic, &*it.broker_name)).collect();
+            let topics: BTreeSet<_> = seen.iter().map(|(topic, _)| *topic).collect();
+            let calls = topics.into_iter().map(|topic| {
+                let mut hosts = self.hosts_of(topic);
+                hosts.retain(|host| {
+                    groups.contains(host) && !seen.contains(&(topic, host.as_str()))
+                });
+                let request =
+                    GroupProgressRequest { group: group.clone(), topic: topic.to_owned() };
+                self.ask::<calls::GroupProgress>(caller, hosts, request)
+            });
+            let answers = join_all(calls).await.into_iter().flatten().collect();
+            let answers = Answers::of(answers, |answer| answer.error.take());
+            answers.error().map_or(Ok(()), Err)?;
+            queues.extend(answers.good.into_iter().flat_map(|answer| answer.queues));
+        }
+        Ok(GroupProgressResponse { error, queues: merge::progress(queues) })
+    }
+
+    pub(super) async fn add_subscriptions_at(
+        &self,
+        caller: &Caller,
+        request: AddSubscriptionsRequest,
+    ) -> Result<(), Error> {
+        let group = self.one_group(caller, &request.broker_name).await?;
+        let added = self.call::<calls::AddSubscriptions>(caller, &group, Repeat::Safe, request);
+        added.await?.error.map_or(Ok(()), Err)
+    }
+
+    pub(super) async fn pending(
+        &self,
+        caller: &Caller,
+        request: ListPendingRequest,
+    ) -> Result<ListPendingResponse, Error> {
+        let group = self.one_group(caller, &request.broker_name).await?;
+        self.share_subscriptions(caller, None, self.groups(caller).await?, &group).await?;
+        self.call::<calls::ListPending>(caller, &group, Repeat::Safe, request).await
+    }
+
+    /// Tells one broker group of every consumer group that reads its topics, or one of them, on
+    /// the others. Leaders do so by themselves within seconds, which a removal cannot rely on.
+    pub(super) async fn share_subscriptions(
+        &self,
+        caller: &Caller,
+        topic: Option<&Topic>,
+        groups: Vec<BrokerName>,
+        to: &BrokerName,
+    ) -> Result<(), Error> {
+        let mut request = ListQueueConfigsRequest::default();
+        request.topic = topic.map(Topic::to_string).unwrap_or_default();
+        request.with_subscriptions = true;
+        let groups = groups.into_iter().filter(|it| self.cluster_of(it) == self.cluster_of(to));
+        let answers = self.ask::<QueueConfigs>(caller, groups.collect(), request).await;
+        let answers = Answers::of(answers, |answer| answer.error.take());
+        answers.error().map_or(Ok(()), Err)?;
+
+        let configs = answers.good.into_iter().flat_map(|list| list.queues);
+        let (here, elsewhere): (Vec<QueueConfig>, Vec<_>) =
+            configs.partition(|config| config.broker_name == to.as_str());
+        let mut known: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for config in here {
+            known.insert(
+                config.topic,
+                config.subscriptions.into_iter().map(|it| it.group).collect(),
+            );
+        }
+        let mut missing: Vec<_> = elsewhere.into_iter().flat_map(|it| it.subscriptions).collect();
+        missing
+            .retain(|it| known.get_mut(&it.topic).is_some_and(|all| all.insert(it.group.clone())));
+        for chunk in missing.chunks(SUBSCRIPTIONS_PER_REQUEST) {
+            let mut request = AddSubscriptionsRequest::default();
+            (request.broker_name, request.subscriptions) = (to.to_string(), chunk.to_vec());
+            self.add_subscriptions_at(caller, request).await?;
+        }
+        Ok(())
+    }
+}

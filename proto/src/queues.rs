@@ -1,0 +1,94 @@
+//! The read and write counts of a topic on one broker group, and what removing it waits for.
+
+use std::{fmt, time::Duration};
+
+use crate::{
+    Topic,
+    admin::{Pending, QueueConfig, pending::Kind},
+    remoting::retrying_group,
+    v2::Permission,
+};
+
+/// The feature level from which a broker group has read counts, and knows the consumer groups that
+/// read its topics elsewhere.
+pub const LEVEL: u32 = 6;
+
+/// How long a closed queue still takes sends. Clients keep a route for 30 s, and may miss a refresh.
+pub const STALE_ROUTE: Duration = Duration::from_secs(60);
+
+/// Subscriptions in one `AddSubscriptions` request.
+pub const SUBSCRIPTIONS_PER_REQUEST: usize = 1024;
+
+/// Whether a permission allows receiving.
+#[must_use]
+pub fn can_read(permission: Permission) -> bool {
+    matches!(permission, Permission::Read | Permission::ReadWrite)
+}
+
+/// Whether a permission allows sending.
+#[must_use]
+pub fn can_write(permission: Permission) -> bool {
+    matches!(permission, Permission::Write | Permission::ReadWrite)
+}
+
+/// The permission that allows exactly these.
+#[must_use]
+pub fn permission(read: bool, write: bool) -> Permission {
+    match (read, write) {
+        (true, true) => Permission::ReadWrite,
+        (true, false) => Permission::Read,
+        (false, true) => Permission::Write,
+        (false, false) => Permission::None,
+    }
+}
+
+/// The read count after a change that names only a write count. Surplus queues stay readable, and
+/// queues that were held back stay so.
+#[must_use]
+pub fn read_count_after(read: u32, write: u32, new_write: u32) -> u32 {
+    if read < write { read } else { read.max(new_write) }
+}
+
+/// Whether each broker group creates this topic by itself: a retry or dead-letter topic.
+#[must_use]
+pub fn is_internal(topic: &Topic) -> bool {
+    topic.is_dead_letters() || retrying_group(topic).is_some()
+}
+
+impl QueueConfig {
+    /// [`QueueConfig::permission`] as its enum.
+    #[must_use]
+    pub fn allowed(&self) -> Permission {
+        Permission::try_from(self.permission).unwrap_or_default()
+    }
+}
+
+impl fmt::Display for Pending {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { group, count, .. } = self;
+        let topic = self.topic.parse::<Topic>().ok();
+        let is_retry = topic.as_ref().and_then(retrying_group).is_some();
+        match self.kind() {
+            Kind::WritableQueues => write!(f, "{count} queues are still writable"),
+            Kind::Unconsumed if topic.is_some_and(|topic| topic.is_dead_letters()) => {
+                write!(f, "{count} dead letters are neither redriven nor consumed")
+            }
+            Kind::Unconsumed | Kind::Delayed if is_retry => {
+                write!(f, "{count} retries are pending")
+            }
+            Kind::Unconsumed if group.is_empty() => {
+                write!(f, "{count} messages are unconsumed, and no consumer group reads the topic")
+            }
+            Kind::Unconsumed => write!(f, "{count} messages are unconsumed by group {group}"),
+            Kind::Delayed => write!(f, "{count} delayed messages are not due yet"),
+            Kind::Half => write!(f, "{count} half messages are unresolved"),
+            Kind::Unpulled => {
+                write!(f, "{count} messages were not pulled by a broadcasting member of {group}")
+            }
+            Kind::StaleRoutes => {
+                write!(f, "classic producers may use the old route for another {count} s")
+            }
+            Kind::Unspecified => write!(f, "{count} items of an unknown kind"),
+        }
+    }
+}
