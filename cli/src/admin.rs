@@ -2,7 +2,11 @@
 //!
 //! Names and flags are RocketMQ's; the calls go over `raftmq.admin.v1` to any access point.
 
-use std::{future::Future, path::PathBuf, time::Duration};
+use std::{
+    future::Future,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::Result;
 use clap::Parser;
@@ -14,6 +18,7 @@ use self::operator::Operator;
 use crate::{failure::Failure, output::Report, security::SecurityArgs};
 
 mod acl;
+mod added;
 mod allocate;
 mod attributes;
 mod backoff;
@@ -49,8 +54,10 @@ mod offsets;
 mod operator;
 mod plain_acl;
 mod progress;
+mod queue_counts;
 mod raft_status;
 mod replicas;
+mod retire_broker;
 mod rocketmq;
 mod rocketmq_metadata;
 mod route;
@@ -119,10 +126,8 @@ async fn run_in(
         Command::ImportAcl(command) if command.dry_run => return command.preview(),
         _ => {}
     }
-    let connector = security.map(SecurityArgs::connector).transpose()?.unwrap_or_default();
-    let operator = Operator::new(args.secret_file.as_deref(), connector)?;
-    let (channel, address) = operator.connector.dial(&args.namesrv).await?;
-    let session = Session::new(channel, address, operator).within(cluster).await?;
+    let session = Session::open(&args.namesrv, args.secret_file.as_deref(), security).await?;
+    let session = session.within(cluster).await?;
     args.command.run(&session, &args.namesrv, args.json).await
 }
 
@@ -141,6 +146,17 @@ impl Session {
         let client =
             AdminClient::new(channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
         Self { scope: Scope::default(), client, channel, address, operator }
+    }
+
+    async fn open(
+        addresses: &str,
+        secret_file: Option<&Path>,
+        security: Option<&SecurityArgs>,
+    ) -> Result<Self> {
+        let connector = security.map(SecurityArgs::connector).transpose()?.unwrap_or_default();
+        let operator = Operator::new(secret_file, connector)?;
+        let (channel, address) = operator.connector.dial(addresses).await?;
+        Ok(Self::new(channel, address, operator))
     }
 
     /// A session whose calls concern only this cluster, which must exist.

@@ -1,16 +1,18 @@
 //! The command line with what the manual adds to it, carried out once or again and again.
 
-use std::{ffi::OsString, time::Duration};
+use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use anyhow::Result;
 use clap::{
-    Arg, ArgMatches, CommandFactory, FromArgMatches,
+    Arg, ArgMatches, CommandFactory, FromArgMatches, Subcommand,
     error::{ContextKind, ErrorKind},
     value_parser,
 };
 
 use super::{
-    Args, manual, rocketmq, run_in,
+    Args, Session,
+    added::Added,
+    manual, rocketmq, run_in,
     when::{self, When},
 };
 use crate::{output::Report, security::SecurityArgs};
@@ -30,23 +32,33 @@ pub struct Invocation {
     matches: ArgMatches,
 }
 
+enum Parsed {
+    Released(Box<Args>),
+    Added(Added),
+}
+
+impl Parsed {
+    fn of(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        match matches.subcommand_name().is_some_and(Added::has_subcommand) {
+            true => Added::from_arg_matches(matches).map(Self::Added),
+            false => Args::from_arg_matches(matches).map(|args| Self::Released(Box::new(args))),
+        }
+    }
+}
+
 impl Invocation {
     /// This process's. Ends the process, with a text, when it cannot be understood.
     pub fn of_process() -> Self {
         let matches = parse(std::env::args_os().collect()).unwrap_or_else(|error| refuse(&error));
-        if let Err(error) = Args::from_arg_matches(&matches) {
+        if let Err(error) = Parsed::of(&matches) {
             error.exit();
         }
         Self { matches }
     }
 
-    fn args(&self) -> Args {
-        Args::from_arg_matches(&self.matches).expect("it was understood before")
-    }
-
     /// Whether the answer is for a program.
     pub fn as_json(&self) -> bool {
-        self.args().json
+        self.matches.get_flag("json")
     }
 
     /// The pause between two looks, if it is to look again and again.
@@ -66,7 +78,16 @@ impl Invocation {
                 times.for_each(|time| time.warn_if_ambiguous());
             }
             let security = SecurityArgs::from_arg_matches(&self.matches)?;
-            run_in(self.args(), self.cluster(), Some(&security)).await
+            match Parsed::of(&self.matches)? {
+                Parsed::Released(args) => run_in(*args, self.cluster(), Some(&security)).await,
+                Parsed::Added(command) => {
+                    let namesrv: &String =
+                        self.matches.get_one("namesrv").expect("it has a default");
+                    let secret_file = self.matches.get_one("secret_file").map(PathBuf::as_path);
+                    let session = Session::open(namesrv, secret_file, Some(&security)).await?;
+                    command.run(&session.within(self.cluster()).await?).await
+                }
+            }
         };
         when::ZONE.scope(zone, Box::pin(run)).await
     }
@@ -124,7 +145,8 @@ pub(super) fn command() -> clap::Command {
         .allow_hyphen_values(true)
         .value_parser(when::parse_zone)
         .help("Time zone: local, UTC, +08:00 or Asia/Shanghai [default: UTC]");
-    SecurityArgs::added_to(Args::command().arg(zone)).mut_subcommands(|command| {
+    let all = Added::augment_subcommands(Args::command().arg(zone));
+    SecurityArgs::added_to(all).mut_subcommands(|command| {
         let mut command = rocketmq::with_flags(command);
         if SCOPED.contains(&command.get_name()) {
             let is_free = command.get_arguments().all(|arg| arg.get_short() != Some('c'));
@@ -160,7 +182,7 @@ mod tests {
     fn invocation(line: &str) -> Result<Invocation, clap::Error> {
         let words = std::iter::once("mqadmin").chain(line.split_whitespace());
         let matches = command().try_get_matches_from(words)?;
-        Args::from_arg_matches(&matches)?;
+        Parsed::of(&matches)?;
         Ok(Invocation { matches })
     }
 

@@ -101,6 +101,7 @@ pub(super) const PAGES: &[Page] = &[
     ),
     changes("localCluster", "localCluster --dataDir data/local-cluster"),
     changes("completion", "completion bash"),
+    changes("retireBroker", "retireBroker -b broker-b --wait 600 --yes"),
 ];
 
 pub(super) fn page(name: &str) -> Option<&'static Page> {

@@ -173,7 +173,6 @@ const FLAGS: &[Flag] = &[
     flag("updateTopic", ('u', "unit"), Only("false"), NO_UNITS),
     flag("updateTopic", ('s', "hasUnitSub"), Only("false"), NO_UNITS),
     flag("updateTopicPerm", ('c', "clusterName"), Anything, ONLY_CLUSTER),
-    flag("updateTopicPerm", BROKER, Nothing, "updateTopic -b BROKER -w 0 closes it on one broker"),
 ];
 
 /// A command with the flags that RocketMQ's has besides. They are not in its help.

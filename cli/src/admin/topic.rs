@@ -5,14 +5,14 @@ use clap::Args;
 use proto::{
     Topic,
     admin::{
-        DescribeTopicRequest, LimitedKind, ListTopicsRequest, Placement, PutTopicRequest,
-        Retention, TopicConfig, TopicInfo, change_request::Change,
+        DescribeTopicRequest, DescribeTopicResponse, LimitedKind, ListTopicsRequest, Placement,
+        Retention, TopicConfig, TopicInfo, UpdateTopicRequest, change_request::Change,
     },
     v2::{MessageType, Permission},
 };
 use serde_json::{Value, json};
 
-use super::{Session, attributes, change, cluster, lite};
+use super::{Session, attributes, change, cluster, lite, queue_counts};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -31,14 +31,15 @@ pub struct Update {
     /// Only on these brokers, comma-separated: names, or the address of one of a broker's replicas.
     #[arg(short = 'b', long = "brokerAddr")]
     broker: Option<String>,
-    /// Read queues on each broker [default for a new topic: 8].
+    /// Queues that consumers read on each broker; the others keep their messages. Without -w it
+    /// also sets the write count, if the two were equal [default for a new topic: 8].
     #[arg(short = 'r', long = "readQueueNums")]
     read_queues: Option<u32>,
-    /// Write queues on each broker: equal to the read queues, or 0 to close the topic for sends on
-    /// the named brokers, whose messages stay readable. See deleteTopic -b.
+    /// Queues that producers send to on each broker; 0 closes the topic on the named brokers.
+    /// Without -r, surplus queues stay readable.
     #[arg(short = 'w', long = "writeQueueNums")]
     write_queues: Option<u32>,
-    /// 2: write, 4: read, 6: both [default for a new topic: 6].
+    /// 2: write, 4: read, 6: both; with -b on those brokers only [default for a new topic: 6].
     #[arg(short = 'p', long = "perm")]
     permission: Option<u8>,
     /// Comma-separated: +message.type=NORMAL|FIFO|DELAY|TRANSACTION|PRIORITY|LITE|MIXED [default for
@@ -70,14 +71,12 @@ impl Update {
         let config = self.config(&asked, old.as_ref().and_then(|topic| topic.config.as_ref()))?;
         let of = (LimitedKind::Topic, self.topic.as_str());
         let lite_attributes = lite::edited(session, of, &asked.lite).await?;
-        let request = PutTopicRequest {
-            config: Some(config.clone()),
-            broker_names,
-            create_only: false,
-            ..PutTopicRequest::default()
-        };
-        let answer = session.call(request, |mut c, r| async move { c.put_topic(r).await }).await?;
-        Failure::of(answer.error)?;
+        let mut request = UpdateTopicRequest::default();
+        (request.topic, request.broker_names) = (self.topic.to_string(), broker_names);
+        (request.read_queues, request.write_queues) = (self.read_queues, self.write_queues);
+        request.permission = self.permission.map(|_| config.permission);
+        request.accepts.clone_from(&config.accepts);
+        let (topic, queues) = queue_counts::update(session, request, config).await?;
         lite::put(session, lite_attributes).await?;
         let retention = self.retention(&asked, old.as_ref())?;
         if let Some(retention) = &retention {
@@ -86,15 +85,18 @@ impl Update {
         let kept = retention.unwrap_or_else(|| kept(old.as_ref()));
         let done = if old.is_some() { "updated" } else { "created" };
         let topic = TopicInfo {
-            config: Some(config),
-            placement: answer.placement,
-            version: answer.version,
             retention_ms: kept.ms,
             retention_bytes: kept.bytes,
             retention_version: kept.version,
+            ..topic
         };
-        let json = json!({ "done": done, "topic": as_json(&topic) });
-        Ok(Report::new(json).line(format!("topic {} {done}", self.topic)).rows(table(&[topic])))
+        let json = json!({ "done": done, "topic": as_json(&topic), "brokers": queue_counts::as_json(&queues) });
+        let report = Report::new(json).line(format!("topic {} {done}", self.topic));
+        let held = match self.read_queues.and(old) {
+            Some(_) => describe(session, &self.topic).await?.queues,
+            None => Vec::new(),
+        };
+        Ok(queue_counts::shown(report.rows(table(&[topic])), &queues, &held))
     }
 
     /// The cluster that `-c` names, or that all brokers of `-b` belong to.
@@ -150,17 +152,8 @@ impl Update {
         if closes && self.broker.is_none() {
             bail!("-w 0 closes the topic on some brokers: name them by -b");
         }
-        let queues = match (self.read_queues, self.write_queues) {
-            (_, Some(0)) => 0,
-            (Some(read), Some(write)) if read != write => {
-                bail!(
-                    "-r {read} and -w {write} differ, but read and write queue counts must be \
-                     equal"
-                )
-            }
-            (Some(queues), _) | (None, Some(queues)) => queues,
-            (None, None) => old.map_or(DEFAULT_QUEUES, |old| old.queues),
-        };
+        let queues = self.write_queues.or(self.read_queues);
+        let queues = queues.unwrap_or(old.map_or(DEFAULT_QUEUES, |old| old.queues));
         if queues == 0 && !closes {
             bail!("a topic has at least one queue");
         }
@@ -184,17 +177,27 @@ pub struct UpdatePermission {
     /// 2: write, 4: read, 6: both.
     #[arg(short = 'p', long = "perm")]
     permission: u8,
+    /// Only on these brokers, comma-separated: names, or the address of one of a broker's replicas.
+    #[arg(short = 'b', long = "brokerAddr")]
+    broker: Option<String>,
 }
 
 impl UpdatePermission {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        if find(session, &self.topic).await?.is_none() {
+        let Some(old) = find(session, &self.topic).await? else {
             bail!(Failure::Rejected(format!("topic {} does not exist", self.topic)));
+        };
+        if let Some(brokers) = &self.broker {
+            for name in cluster::broker_names(session, brokers).await? {
+                if old.placement.iter().all(|place| place.broker_name != name) {
+                    bail!(Failure::Rejected(format!("{name} does not host {}", self.topic)));
+                }
+            }
         }
         let update = Update {
             topic: self.topic,
             cluster: None,
-            broker: None,
+            broker: self.broker,
             read_queues: None,
             write_queues: None,
             permission: Some(self.permission),
@@ -263,10 +266,7 @@ pub struct Status {
 
 impl Status {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        let request = DescribeTopicRequest { topic: self.topic.to_string() };
-        let answer =
-            session.call(request, |mut c, r| async move { c.describe_topic(r).await }).await?;
-        Failure::of(answer.error)?;
+        let answer = describe(session, &self.topic).await?;
         let mut queues = answer.queues;
         queues.sort_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
         let mut rows = Rows::new(["broker", "queue", "min offset", "max offset", "messages"]);
@@ -289,9 +289,15 @@ impl Status {
         }
         let line = answer.topic.as_ref().map_or_else(String::new, kept_line);
         let topic = answer.topic.as_ref().map(as_json);
-        let mut json = json!({ "topic": topic, "queues": json });
+        let counts = queue_counts::list(session, self.topic.as_str()).await?;
+        let mut json =
+            json!({ "topic": topic, "queues": json, "brokers": queue_counts::as_json(&counts) });
         if !answer.topic.is_some_and(|topic| has_type(&topic, MessageType::Lite)) {
-            return Ok(Report::new(json).line(line).rows(rows));
+            return Ok(queue_counts::shown(
+                Report::new(json).line(line).rows(rows),
+                &counts,
+                &queues,
+            ));
         }
         let attributes = json!(lite::shown(session, LimitedKind::Topic, self.topic.as_str()).await);
         let note = format!(
@@ -300,6 +306,13 @@ impl Status {
         json["attributes"] = attributes;
         Ok(Report::new(json).line(line).line(note))
     }
+}
+
+async fn describe(session: &Session, topic: &Topic) -> Result<DescribeTopicResponse, Failure> {
+    let request = DescribeTopicRequest { topic: topic.to_string() };
+    let answer = session.call(request, |mut c, r| async move { c.describe_topic(r).await }).await?;
+    Failure::of(answer.error.clone())?;
+    Ok(answer)
 }
 
 /// The names of all topics, in order.
@@ -471,7 +484,7 @@ mod tests {
 
     #[test]
     fn contradictions_are_refused() {
-        for bad in ["-t a -r 4 -w 8", "-t a -p 7", "-t a -r 0", "-t a -w 0", "-t a -a +x=y"] {
+        for bad in ["-t a -p 7", "-t a -r 0", "-t a -w 0", "-t a -a +x=y"] {
             assert!(update(bad).config_of(None).is_err(), "{bad}");
         }
         assert_eq!(update("-t a -r 4 -w 4").config_of(None).unwrap().queues, 4);

@@ -4,11 +4,13 @@ use anyhow::{Result, bail};
 use clap::Args;
 use proto::{
     Topic,
-    admin::{PutTopicRequest, TopicConfig, TopicInfo},
+    admin::{TopicConfig, TopicInfo, UpdateTopicRequest},
+    queues::{can_read, is_internal, permission},
+    v2::Permission,
 };
 use serde_json::json;
 
-use super::{Session, cluster, members::Consent, topic};
+use super::{Session, cluster, members::Consent, queue_counts, topic};
 use crate::{failure::Failure, output::Report};
 
 #[derive(Debug, Args)]
@@ -24,23 +26,15 @@ impl Wipe {
     /// Topics that no other broker takes messages of stay open: closing them would stop producers.
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let broker = one_broker(session, &self.broker).await?;
-        let topics = topic::topics(session).await?;
-        // Dead letters are the broker's own: what it still delivers may be given up there.
-        let open = topics
-            .into_iter()
-            .filter(|topic| queues(topic, &broker) > Some(0) && !holds_dead_letters(topic));
-        let (elsewhere, alone): (Vec<_>, Vec<_>) = open.partition(|topic| {
-            topic.placement.iter().any(|place| place.broker_name != broker && place.queues > 0)
-        });
+        let (elsewhere, alone) = open_topics(session, &broker).await?;
         if !elsewhere.is_empty() {
             let many = elsewhere.len();
             self.consent.get(&format!("remove write permission on {broker} from {many} topics"))?;
         }
         let mut closed = Vec::new();
         for topic in elsewhere {
-            closed.push(put(session, topic, &broker, 0).await?);
+            closed.push(put(session, topic, &broker, 0, None).await?);
         }
-        let alone: Vec<String> = alone.iter().map(|topic| topic::name(topic).to_owned()).collect();
         let json = json!({ "broker": broker, "closed": closed, "alone": alone });
         let line = match closed.is_empty() {
             true => format!("nothing was closed on {broker}"),
@@ -49,11 +43,7 @@ impl Wipe {
         let report = Report::new(json).line(line);
         Ok(match alone.is_empty() {
             true => report,
-            false => report.failing(format!(
-                "{broker} is the only writable broker of {}: add another one first with \
-                 updateTopic -t TOPIC -b BROKER",
-                listed(&alone)
-            )),
+            false => report.failing(only_writable(&broker, &alone)),
         })
     }
 }
@@ -66,17 +56,25 @@ pub struct Add {
 }
 
 impl Add {
-    /// With as many queues as a topic has where it has most: which of them it had here is forgotten
-    /// once they are read to their end.
+    /// With the write count that each topic had there. One that an earlier release closed gets the
+    /// highest of the other brokers.
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let broker = one_broker(session, &self.broker).await?;
+        let mut counts = queue_counts::list(session, "").await?;
+        counts.retain(|config| config.broker_name == broker);
         let mut opened = Vec::new();
         for topic in topic::topics(session).await? {
             if queues(&topic, &broker) != Some(0) {
                 continue;
             }
             let most = topic.placement.iter().map(|place| place.queues).max();
-            opened.push(put(session, topic, &broker, most.unwrap_or(0).max(1)).await?);
+            let before = counts.iter().find(|config| config.topic == topic::name(&topic));
+            let last = before.map(|config| config.last_write_queues).filter(|last| *last > 0);
+            // With a write count, it is the permission that closes it here.
+            let read_only = before.filter(|config| config.write_queues > 0);
+            let permission = read_only.map(|config| permission(can_read(config.allowed()), true));
+            let write = last.or(most).unwrap_or(0).max(1);
+            opened.push(put(session, topic, &broker, write, permission).await?);
         }
         let line = match opened.is_empty() {
             true => format!("nothing was closed on {broker}"),
@@ -86,7 +84,7 @@ impl Add {
     }
 }
 
-async fn one_broker(session: &Session, name: &str) -> Result<String> {
+pub(super) async fn one_broker(session: &Session, name: &str) -> Result<String> {
     let mut names = cluster::broker_names(session, name).await?;
     if names.len() > 1 {
         bail!("-b names {} brokers; name one", names.len());
@@ -94,8 +92,29 @@ async fn one_broker(session: &Session, name: &str) -> Result<String> {
     Ok(names.remove(0))
 }
 
-fn holds_dead_letters(topic: &TopicInfo) -> bool {
-    topic::name(topic).parse::<Topic>().is_ok_and(|name| name.is_dead_letters())
+/// The topics that are open on a broker: those that another one takes too, and the names of the
+/// rest. Retry and dead-letter topics are left out, since what it still delivers may go there.
+pub(super) async fn open_topics(
+    session: &Session,
+    broker: &str,
+) -> Result<(Vec<TopicInfo>, Vec<String>), Failure> {
+    let mut open = topic::topics(session).await?;
+    open.retain(|topic| {
+        let is_internal = topic::name(topic).parse::<Topic>().is_ok_and(|name| is_internal(&name));
+        queues(topic, broker) > Some(0) && !is_internal
+    });
+    let (elsewhere, alone): (Vec<_>, Vec<_>) = open.into_iter().partition(|topic| {
+        topic.placement.iter().any(|place| place.broker_name != broker && place.queues > 0)
+    });
+    Ok((elsewhere, alone.iter().map(|topic| topic::name(topic).to_owned()).collect()))
+}
+
+pub(super) fn only_writable(broker: &str, topics: &[String]) -> String {
+    format!(
+        "{broker} is the only writable broker of {}: add another one first with \
+         updateTopic -t TOPIC -b BROKER",
+        listed(topics)
+    )
 }
 
 /// That take messages; nothing where the broker does not have the topic.
@@ -104,25 +123,22 @@ fn queues(topic: &TopicInfo, broker: &str) -> Option<u32> {
 }
 
 /// The topic's name, once it has so many queues there that take messages.
-async fn put(
+pub(super) async fn put(
     session: &Session,
     topic: TopicInfo,
     broker: &str,
     queues: u32,
+    permission: Option<Permission>,
 ) -> Result<String, Failure> {
     let config = TopicConfig { queues, ..topic.config.unwrap_or_default() };
-    let name = config.topic.clone();
-    let request = PutTopicRequest {
-        config: Some(config),
-        broker_names: vec![broker.to_owned()],
-        ..PutTopicRequest::default()
-    };
-    let answer = session.call(request, |mut c, r| async move { c.put_topic(r).await }).await?;
-    Failure::of(answer.error)?;
+    let (name, mut request) = (config.topic.clone(), UpdateTopicRequest::default());
+    (request.topic, request.broker_names) = (name.clone(), vec![broker.to_owned()]);
+    (request.write_queues, request.permission) = (Some(queues), permission.map(Into::into));
+    queue_counts::update(session, request, config).await?;
     Ok(name)
 }
 
-fn listed(topics: &[String]) -> String {
+pub(super) fn listed(topics: &[String]) -> String {
     match topics {
         [one] => format!("topic {one}"),
         all => format!("{} topics ({})", all.len(), all.join(", ")),

@@ -42,6 +42,7 @@ mod ordered;
 mod ordered_clients;
 mod pressure;
 mod pull;
+mod queues;
 mod random_faults;
 mod remoting;
 mod retention;

@@ -334,7 +334,7 @@ impl Tour {
         self.cluster.forget(id);
     }
 
-    /// Another broker shares a topic, is closed for all that it has, and opened again.
+    /// Another broker shares a topic, is closed for all that it has, opened again, and retired.
     async fn second_broker(&mut self) {
         let name = self.cluster.add_group(1).await.name.clone();
         eventually("it is known", ELECTION, async || {
@@ -346,13 +346,14 @@ impl Tour {
         self.step(&format!("wipeWritePerm -b {name} --yes")).await;
         assert_eq!(self.queues_at(&name).await, 0);
         self.step(&format!("addWritePerm -b {name}")).await;
-        assert_eq!(self.queues_at(&name).await, self.queues_at("broker-a").await);
+        assert_eq!(self.queues_at(&name).await, 3);
         // What only this one has would be without a broker.
         let (code, said) =
             mqadmin::run(&self.cluster, &self.through, "wipeWritePerm -b broker-a --yes", SOON)
                 .await;
         assert!(code == 1 && said.contains("payments"), "{code}: {said}");
         self.quietly("addWritePerm -b broker-a").await;
+        self.step(&format!("retireBroker -b {name} --wait 60 --yes")).await;
     }
 
     /// That take messages of `orders` at this broker.
