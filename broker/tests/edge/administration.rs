@@ -105,10 +105,9 @@ async fn queues_that_a_topic_loses_are_read_to_their_end() {
     let received = client.receive_all("g", "t", 5).await;
     client.ack("g", "t", &received).await;
     let topic = "t".parse().unwrap();
-    eventually("the drained queues are gone", || async {
-        (node.server().broker().view().queue_ends(&topic).len() == 1).then_some(())
-    })
-    .await;
+    let queues = node.server().broker().view().queue_ends(&topic);
+    let held: Vec<_> = queues.iter().map(|(_, min, max)| (min.0, max.0)).collect();
+    assert_eq!(held, [(0, 2), (0, 1), (0, 1), (0, 1)], "consumed messages stay until retention");
     client.sent(&[message("t", "after", "after")]).await;
     assert_eq!(client.receive(poll("g", "t")).await.bodies(), ["after"]);
     put(&client, "t", 8, Permission::ReadWrite).await;
