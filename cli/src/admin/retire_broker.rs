@@ -110,7 +110,7 @@ fn waiting(broker: &str, pending: &[Pending]) -> Report {
             .push(json!({ "topic": it.topic, "kind": kind, "group": it.group, "count": it.count }));
     }
     let json = json!({ "broker": broker, "retired": false, "removed": [], "pending": listed });
-    Report::new(json).rows(rows).not_done(format!(
+    Report::new(json).rows(rows).failing(format!(
         "{broker} is closed for sends but not drained; repeat the command, or add --wait SECONDS"
     ))
 }

@@ -23,7 +23,7 @@ async fn send(cluster: &Cluster, numbers: std::ops::Range<u32>) {
 /// The kinds that `retireBroker` waits for, each after its topic.
 async fn waits_for(cluster: &Cluster) -> Vec<String> {
     let (code, output) = try_admin(cluster, &format!("retireBroker -b {B} --yes --json")).await;
-    assert_eq!(code, 3, "{output}");
+    assert_eq!(code, 1, "{output}");
     let report = serde_json::Deserializer::from_str(&output).into_iter::<Value>().next();
     let report = report.and_then(Result::ok).unwrap_or_else(|| panic!("{output}"));
     let text = |it: &Value, name: &str| it[name].as_str().expect("a text").to_owned();
