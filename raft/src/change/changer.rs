@@ -79,9 +79,17 @@ impl Changer {
         let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
         let membership = membership.membership();
         let members = membership::members(membership);
-        let survives = survives(membership.voter_ids().count());
+        self.tracker.look(false);
+        let survives = self.tolerance(membership.voter_ids());
         tracing::info!(%change, %survives, "membership change completed");
         Ok(Changed { members, survives })
+    }
+
+    /// How many more failures these voters tolerate, as of the tracker's last look.
+    pub(super) fn tolerance(&self, voters: impl Iterator<Item = u64>) -> String {
+        let standing = self.tracker.tracks.standing(&self.presence);
+        let others = voters.map(NodeId).filter(|node| *node != self.local.node);
+        survives(&others.map(|node| (node, standing.get(&node).copied())).collect::<Vec<_>>())
     }
 
     /// A leader that was just elected has not heard of everybody: what it misses may come at once.

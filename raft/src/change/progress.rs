@@ -32,7 +32,7 @@ pub struct Replication {
     pub waiting: Vec<Waiting>,
     /// The change of the membership that is being made, if one is.
     pub change: Option<String>,
-    /// What the group survives as it is.
+    /// How many more failures the group tolerates now.
     pub survives: String,
 }
 

@@ -8,7 +8,6 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use super::Lag;
 use super::changer::Changer;
 use super::progress::{MemberProgress, Replication, Tracked};
-use super::rules::survives;
 use crate::{Member, Role};
 
 impl Changer {
@@ -40,7 +39,7 @@ impl Changer {
             members: members.into_iter().map(progress).collect(),
             waiting: Vec::new(),
             change: self.turn.holder(),
-            survives: survives(metrics.membership_config.voter_ids().count()),
+            survives: self.tolerance(metrics.membership_config.voter_ids()),
         })
     }
 }

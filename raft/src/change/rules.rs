@@ -223,20 +223,28 @@ impl Scene {
     }
 }
 
-/// What a group of so many voters does not survive, where it is worth a warning.
-pub(crate) fn survives(voters: usize) -> String {
-    let may_fail = voters.saturating_sub(1) / 2;
-    match (voters, may_fail) {
+/// How many more failures the group tolerates now. `others` are its voters but for the leader, each
+/// with its standing if it has one.
+pub(crate) fn survives(others: &[(NodeId, Option<Standing>)]) -> String {
+    let voters = others.len() + 1;
+    let unavailable = others.iter().filter_map(|(node, standing)| match standing {
+        Some(Standing { connected: true, lag: Some(lag) }) if lag.is_small() => None,
+        Some(Standing { connected: true, .. }) => Some(format!(", node {node} is behind")),
+        Some(_) | None => Some(format!(", node {node} is not connected")),
+    });
+    let unavailable: Vec<String> = unavailable.collect();
+    let tolerance = match (voters, (others.len() / 2).checked_sub(unavailable.len())) {
         (1, _) => {
-            "1 voter: the group stops when it fails, and its disk is the only guaranteed copy"
-                .to_owned()
+            return "1 voter: the group stops when it fails, and its disk is the only guaranteed copy"
+                .to_owned();
         }
-        (2, _) => "2 voters: the group stops when either of them fails; add a third".to_owned(),
-        (voters, 1) => format!("{voters} voters: the group tolerates one failure"),
-        (voters, may_fail) => {
-            format!("{voters} voters: the group tolerates {may_fail} failures")
-        }
-    }
+        (_, None) => "no majority is connected and caught up".to_owned(),
+        (2, _) => "the group stops when either of them fails; add a third".to_owned(),
+        (_, Some(0)) => "the group stops at the next failure".to_owned(),
+        (_, Some(1)) => "the group tolerates one failure".to_owned(),
+        (_, Some(failures)) => format!("the group tolerates {failures} failures"),
+    };
+    format!("{voters} voters{}: {tolerance}", unavailable.concat())
 }
 
 #[cfg(test)]

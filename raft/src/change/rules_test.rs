@@ -146,10 +146,22 @@ fn an_address_changes_only_to_a_free_one() {
 }
 
 #[test]
-fn two_voters_are_told_what_they_do_not_survive() {
-    assert!(survives(1).contains("stops when it fails"));
-    assert!(survives(2).contains("stops when either"));
-    assert!(survives(3).contains("tolerates one"));
-    assert!(survives(4).contains("tolerates one"));
-    assert!(survives(5).contains("tolerates 2"));
+fn tolerance_counts_the_voters_that_are_connected_and_caught_up() {
+    let of = |others: &[Standing]| {
+        survives(&(2..).map(NodeId).zip(others.iter().copied().map(Some)).collect::<Vec<_>>())
+    };
+    assert!(of(&[]).contains("stops when it fails"));
+    assert!(of(&[FINE]).contains("stops when either"));
+    assert_eq!(of(&[FINE; 2]), "3 voters: the group tolerates one failure");
+    assert!(of(&[FINE; 3]).contains("tolerates one"));
+    assert!(of(&[FINE; 4]).contains("tolerates 2"));
+    assert_eq!(
+        of(&[FINE, DEAD]),
+        "3 voters, node 3 is not connected: the group stops at the next failure"
+    );
+    assert_eq!(
+        of(&[SLOW, FINE, FINE, FINE]),
+        "5 voters, node 2 is behind: the group tolerates one failure"
+    );
+    assert!(of(&[SLOW, DEAD]).ends_with("no majority is connected and caught up"));
 }

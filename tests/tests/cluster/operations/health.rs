@@ -27,6 +27,9 @@ async fn loses_its_quorum(leader_survives: bool) {
     followers[0].kill();
     leader.says(0, "peer is down").await;
     assert!(leader.is_ready().await && followers[1].is_ready().await);
+    let (_, status) = run(&cluster, &format!("raftStatus -b {}", cluster.broker_name)).await;
+    let down = format!("node {} is not connected", followers[0].id);
+    assert_contains(&status, &[&down, "the group stops at the next failure"]);
 
     let (survivor, victim) =
         if leader_survives { (&leader, &followers[1]) } else { (&followers[1], &leader) };
