@@ -53,7 +53,7 @@ const ROCKETMQ_FILES: [&str; 4] = ["commitlog", "consumequeue", "checkpoint", "a
 /// The state is not to be used.
 const CONDEMNED: &str = "state.damaged";
 /// What else may be there: a file system has this one at its root.
-const LOST_FOUND: &str = "lost+found";
+pub(crate) const LOST_FOUND: &str = "lost+found";
 /// `mqadmin localCluster` keeps its data under the default data directory.
 const LOCAL_CLUSTER: &str = "local-cluster";
 

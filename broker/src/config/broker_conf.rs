@@ -156,10 +156,8 @@ impl Translation {
             self.settings.push(entry.translated("log.disk_high", "100"));
         }
         if let Some(entry) = self.file.take("storePathCommitLog") {
-            self.warnings.push(about(
-                &entry,
-                "not applied; the log is stored under storePathRootDir (default ./data)",
-            ));
+            self.warnings
+                .push(about(&entry, "not applied; the log is stored under storePathRootDir"));
         }
         Ok(())
     }

@@ -44,7 +44,10 @@ pub(super) const KEYS: Keys = Keys(&[
     key("metrics", "HTTP address for /metrics, /health, /ready and /status. Empty: off."),
     raftmq_console::CONSOLE_KEY,
     raftmq_console::HOSTS_KEY,
-    key("data_dir", "Directory of the log and the state. One process at a time can use it."),
+    key(
+        "data_dir",
+        "Directory of the log and the state. One process at a time can use it. If not set, ./data\nis used with --dev, or if it holds a broker's data.",
+    ),
     key(
         "flush",
         "sync: acknowledge once a quorum has fsynced the message.\nasync: once a quorum has written it; a power loss may lose acknowledged messages.",
@@ -102,7 +105,7 @@ pub(super) const KEYS: Keys = Keys(&[
     ),
     key(
         "log.disk_high",
-        "Percent used of any replica's disk above which the oldest messages are evicted. 100: never.",
+        "Percent used of the disks of a majority above which the oldest messages are evicted.\n100: never.",
     ),
     key(
         "log.disk_full",
@@ -110,7 +113,7 @@ pub(super) const KEYS: Keys = Keys(&[
     ),
     key(
         "log.disk_reserve",
-        "With this much free space, log.disk_high and log.disk_full do not apply.",
+        "With this much free space, log.disk_high does not apply. For log.disk_full the amount is\nsmaller, in the ratio of their free percentages, so that eviction comes first.",
     ),
     key(
         "tls.certificate_file",

@@ -7,7 +7,7 @@ use gateway::{
     remoting::VIP_KEY,
 };
 
-use super::{Args, Config, ConfigError, broker_conf, keys::KEYS, units::dledger_id};
+use super::{Args, Config, ConfigError, broker_conf, default_dir, keys::KEYS, units::dledger_id};
 
 /// The checked settings from all layers. `environment` is the process's, or a test's.
 pub fn load(
@@ -53,6 +53,8 @@ pub fn load_with_warnings(
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<(Loaded, Vec<String>), ConfigError> {
     let kinds = flat(&Config::default());
+    let environment: Vec<_> = environment.into_iter().collect();
+    let home = default_dir::home(&environment);
     let given = assignments(environment, "namesrv", &args.set, args.assignments());
     let mut given = given.map_err(LayerError::from)?;
     let (mut toml, mut warnings) = (args.config.as_ref(), Vec::new());
@@ -79,6 +81,9 @@ pub fn load_with_warnings(
         for (key, _) in set {
             origins.entry(key).or_insert_with(|| "--dev".to_owned());
         }
+    }
+    if !config.dev && !origins.contains_key("data_dir") {
+        config.data_dir = default_dir::choose(&config.data_dir, home.as_deref(), &mut warnings)?;
     }
     // Elsewhere the VIP port may be another broker's: that of 8083 is 8081.
     let rocketmq_port = format!(":{}", broker_conf::DEFAULT_PORT);

@@ -7,6 +7,7 @@
 mod args;
 mod book;
 mod broker_conf;
+mod default_dir;
 mod error;
 mod keys;
 mod load;

@@ -90,7 +90,8 @@ fn the_readme_links_to_every_page() {
 /// The output of `--print-config` as a table.
 fn settings(binary: &str, arguments: &[&str]) -> String {
     let mut command = Command::new(binaries::program(binary));
-    let output = command.env_clear().arg("--print-config").args(arguments).output();
+    let output =
+        command.env_clear().env("HOME", "~").arg("--print-config").args(arguments).output();
     let output = output.expect("it runs");
     assert!(output.status.success(), "{output:?}");
     let mut table = format!("\n## {binary}\n\n| key | default | effect |\n|---|---|---|\n");
@@ -152,7 +153,7 @@ impl Shell {
         fs::create_dir(directory).expect("a directory");
         fs::write(directory.join("broker.conf"), "brokerName=broker-a\n").expect("a file");
         fs::write(directory.join("namesrv.properties"), "listenPort=9876\n").expect("a file");
-        let script = format!("cd \"$1\" && export PATH=\"$2\" && exec {line}");
+        let script = format!("cd \"$1\" && export HOME=\"$1\" PATH=\"$2\" && exec {line}");
         let arguments: Vec<OsString> = vec![
             "-c".into(),
             script.into(),

@@ -85,6 +85,29 @@ fn errors_name_the_file_the_line_the_key_and_what_to_do() {
     }
 }
 
+#[test]
+fn the_default_data_directory_does_not_depend_on_the_working_directory() {
+    let home = tempfile::tempdir().expect("a directory");
+    let home = home.path().canonicalize().expect("it exists");
+    let conf = home.join("broker.conf");
+    fs::write(&conf, "brokerName=broker-a\n").expect("write");
+    fs::create_dir_all(home.join("old/data/raft")).expect("create");
+    fs::create_dir_all(home.join("other/data/photos")).expect("create");
+    let conf = ["-c", conf.to_str().expect("UTF-8")];
+    let flags = ["--broker-name", "a", "--node-id", "1", "--raft-peers", "1=127.0.0.1:40911"];
+    for arguments in [&conf[..], &flags] {
+        for (from, expected) in
+            [("", "raftmq-store"), ("other", "raftmq-store"), ("old", "old/data")]
+        {
+            let mut broker = Command::new(binaries::program("broker"));
+            broker.current_dir(home.join(from)).env("HOME", &home);
+            let output = broker.args(arguments).arg("--print-config").output().expect("it runs");
+            let line = format!("data_dir = \"{}\"", home.join(expected).display());
+            assert_contains(&String::from_utf8_lossy(&output.stdout), &[&line]);
+        }
+    }
+}
+
 #[tokio::test]
 async fn rocketmqs_store_is_left_untouched() {
     let (store, logs) = (tempfile::tempdir().expect("a directory"), std::env::temp_dir());
