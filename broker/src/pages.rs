@@ -46,7 +46,7 @@ fn index(index: Option<LogIndex>) -> u64 {
 }
 
 /// What a replica waits for before it can serve.
-fn lacks(status: &Status, health: &Health) -> Option<String> {
+fn lacks(status: &Status, health: &Health, caught_up: bool) -> Option<String> {
     if status.waits_to_be_added {
         return Some("waiting to be added to the group (mqadmin addLearner)".to_owned());
     }
@@ -67,6 +67,9 @@ fn lacks(status: &Status, health: &Health) -> Option<String> {
         // Elected, and still catching up.
         Some(leader) if leader == status.node_id && !status.role.is_leader() => {
             Some("becoming the leader".to_owned())
+        }
+        Some(_) if !status.role.is_leader() && (!caught_up || status.suspect) => {
+            Some(format!("catching up with the leader; entry {} is applied", index(status.applied)))
         }
         Some(_) => None,
     }
@@ -115,7 +118,8 @@ impl Pages for NodePages {
             return Some("stopping".to_owned());
         }
         let status = self.broker.group.status();
-        let mut why = lacks(&status, &self.broker.group.health().borrow())?;
+        let caught_up = self.broker.group.has_caught_up();
+        let mut why = lacks(&status, &self.broker.group.health().borrow(), caught_up)?;
         for (node, mismatch) in &status.mismatches {
             why.push_str(&format!(
                 "; node {node} has an incompatible protocol version: {mismatch}"

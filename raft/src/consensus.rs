@@ -42,12 +42,13 @@ use crate::snapshot::install::{self, Installs, Target};
 use crate::snapshot::receive::Receiver;
 use crate::snapshot::store::Store;
 use crate::space::Space;
+use crate::stall_monitor::StallMonitor;
 use crate::suspect::{Suspect, Suspicion, rehabilitate};
 use crate::transfer::Transfer;
 use crate::watermarks::Watermarks;
 use crate::{
-    Applied, ApplyError, Config, Error, Flush, NodeId, StateMachine, batch, bootstrap, snapshot,
-    vote,
+    Applied, ApplyError, Config, Error, Flush, NodeId, StateMachine, batch, bootstrap, catch_up,
+    snapshot, vote,
 };
 
 /// How often it is looked whether the log has failed while nobody waited for it.
@@ -98,7 +99,8 @@ pub(crate) async fn open<S: StateMachine>(
         failure: parts.failure.clone(),
         upkeep: parts.upkeep.clone(),
     };
-    let room = state_machine.room();
+    let (state_has_room, reserve) = (state_machine.room(), parts.reserve.clone());
+    let room = Box::new(move || !reserve.is_lent() && state_has_room());
     let machine = Machine::new(state_machine, surroundings)?;
     let voters = parts.local.roster.get().nodes.len().max(config.peers.len());
     let log_store = LogStore::new(log.clone(), view.clone()).repaired_by(mender.clone());
@@ -452,10 +454,13 @@ impl Services {
             view,
             store: store.clone(),
             upkeep: parts.upkeep.clone(),
+            reserve: parts.reserve.clone(),
         };
         tasks.spawn(watch_log(commit_log.clone(), parts.failure.clone()));
         let failure = parts.failure.clone();
-        tasks.spawn(Purger { remover: remover.clone(), segment_size, failure }.run());
+        tasks.spawn(
+            Purger { remover: remover.clone(), space: space.clone(), segment_size, failure }.run(),
+        );
         let scrubber = Scrubber {
             raft: raft.clone(),
             log: commit_log.clone(),
@@ -506,6 +511,7 @@ impl Services {
             proposals,
             failure: parts.failure.clone(),
             stop: parts.stop.subscribe(),
+            stalled_vote: log.stalled_vote.subscribe(),
         };
         tasks.spawn(keeper.run());
         let changer = changer(parts, &raft);
@@ -525,6 +531,15 @@ impl Services {
         };
         tasks.spawn(preference.run());
         tasks.spawn(health_monitor(parts, &raft).run());
+        tasks.spawn(catch_up::run(raft.clone(), parts.local.clone()));
+        let stalls = StallMonitor {
+            log: log.clone(),
+            local: parts.local.clone(),
+            links: parts.links.clone(),
+            credentials: parts.credentials.clone(),
+            transfer: changer.transfer.clone(),
+        };
+        tasks.spawn(stalls.run());
         let (clock, local) = (parts.clock.clone(), parts.local.clone());
         tasks.spawn(ClockMonitor { clock, log, local, transfer: changer.transfer.clone() }.run());
         let consensus = Consensus { raft, detector, suspicion, space, receiver, changer };

@@ -221,6 +221,17 @@ impl<O: Send + 'static> Group<O> {
         self.inner.parts.local.set_disk(space);
     }
 
+    /// Sets up to `bytes` of the data directory's disk aside, for the snapshot that purging the log
+    /// needs when that disk is full. By default nothing is set aside.
+    pub fn set_snapshot_reserve(&self, bytes: u64) {
+        self.inner.parts.reserve.set_size(bytes);
+    }
+
+    /// Whether this node has caught up with its group since it started. Later lag does not reset it.
+    pub fn has_caught_up(&self) -> bool {
+        self.inner.parts.local.has_caught_up()
+    }
+
     /// Whether this node can do a leader's work. While it cannot, nobody hands leadership to it for
     /// being preferred; it may be elected all the same.
     pub fn set_fit_to_lead(&self, fit: bool) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use proto::raft_rpc as rpc;
 use proto::wire;
@@ -48,6 +49,9 @@ pub(crate) struct Local {
     leads_quorum: AtomicBool,
     /// Its wall clock disagrees with the quorum's.
     clock_wrong: AtomicBool,
+    /// Its stall score; `None` while it is slow or has not caught up.
+    stall: Mutex<Option<Duration>>,
+    caught_up: AtomicBool,
 }
 
 impl Local {
@@ -76,6 +80,8 @@ impl Local {
             unfit: AtomicBool::new(false),
             leads_quorum: AtomicBool::new(false),
             clock_wrong: AtomicBool::new(false),
+            stall: Mutex::new(Some(Duration::ZERO)),
+            caught_up: AtomicBool::new(false),
         }
     }
 
@@ -96,11 +102,27 @@ impl Local {
         self.clock_wrong.swap(wrong, Ordering::Relaxed)
     }
 
+    pub(crate) fn set_stall(&self, score: Option<Duration>) {
+        *self.stall.lock().expect("no holder panics") = score;
+    }
+
+    /// This node's stall score, unless it avoids leadership for any reason.
+    pub(crate) fn stall_if_fit(&self) -> Option<Duration> {
+        let unfit = self.unfit.load(Ordering::Relaxed) || self.clock_wrong.load(Ordering::Relaxed);
+        self.stall.lock().expect("no holder panics").filter(|_| !unfit)
+    }
+
     /// Others should hand leadership to this node.
     pub(crate) fn is_preferred(&self) -> bool {
-        self.preferred
-            && !self.unfit.load(Ordering::Relaxed)
-            && !self.clock_wrong.load(Ordering::Relaxed)
+        self.preferred && self.stall_if_fit().is_some()
+    }
+
+    pub(crate) fn set_caught_up(&self) {
+        self.caught_up.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.caught_up.load(Ordering::Relaxed)
     }
 
     pub(crate) fn log_opened(&self, log: Arc<LogView>) {

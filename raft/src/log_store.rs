@@ -5,6 +5,7 @@
 //! disk in the order in which they were given.
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,9 +14,10 @@ use commitlog::{CommitLog, Kind, Record};
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use crate::log_reader::LogReader;
-use crate::log_view::LogView;
+use crate::log_view::{LogView, STALL};
 use crate::repair::Mender;
 use crate::types::{EntryPayload, LogEntry, RaftLogId, RaftVote, TypeConfig, from_raft, to_raft};
 use crate::vote;
@@ -104,7 +106,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &RaftVote) -> Result<(), io::Error> {
         let (done, saved) = signal();
         self.log.save_vote(vote::encode(vote), done).map_err(io::Error::other)?;
-        finished(saved).await?;
+        let mut saved = pin!(finished(saved));
+        match timeout(STALL, &mut saved).await {
+            Ok(result) => result?,
+            Err(_) => {
+                self.view.stalled_vote.send_replace(vote.leader_id().term);
+                saved.await?;
+            }
+        }
         self.view.set_vote(*vote);
         Ok(())
     }

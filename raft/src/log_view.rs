@@ -2,12 +2,16 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use commitlog::position::{LogId, LogIndex, LogOffset};
 use tokio::sync::watch;
 
 use crate::types::RaftVote;
 use crate::watermarks::Watermarks;
+
+/// A sync or an apply that takes this long is a stall.
+pub(crate) const STALL: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
 pub(crate) struct LogView {
@@ -22,6 +26,10 @@ pub(crate) struct LogView {
     floor: AtomicU64,
     /// The last entry that counts as stored on this node.
     stored: watch::Sender<Option<LogIndex>>,
+    /// Total duration of the applies that stalled.
+    slow_applies: Mutex<Duration>,
+    /// The term of the last vote whose sync stalled.
+    pub(crate) stalled_vote: watch::Sender<u64>,
 }
 
 impl LogView {
@@ -40,6 +48,8 @@ impl LogView {
             last_stamp: AtomicU64::new(last_stamp),
             floor: AtomicU64::new(0),
             stored: watch::Sender::new(last.map(|last| last.index)),
+            slow_applies: Mutex::default(),
+            stalled_vote: watch::Sender::new(0),
         }
     }
 
@@ -70,6 +80,20 @@ impl LogView {
         self.watermarks.appended(last.index);
         *self.last.lock().expect("no holder panics") = Some(last);
         self.last_stamp.store(stamp, Ordering::Release);
+    }
+
+    pub(crate) fn apply_took(&self, took: Duration) {
+        if took >= STALL {
+            *self.slow_applies.lock().expect("no holder panics") += took;
+        }
+    }
+
+    pub(crate) fn slow_applies(&self) -> Duration {
+        *self.slow_applies.lock().expect("no holder panics")
+    }
+
+    pub(crate) fn stored(&self) -> Option<LogIndex> {
+        *self.stored.borrow()
     }
 
     pub(crate) fn set_stored(&self, last: LogIndex) {

@@ -210,7 +210,9 @@ impl Machine {
         // The state machine may make durable what it applied at any moment. It must not get ahead
         // of the log, which a crash would otherwise leave with a hole.
         self.log.wait_stored(last.index).await;
+        let began = tokio::time::Instant::now();
         let replies = self.apply_or_fail(chunk.entries)?;
+        self.log.apply_took(began.elapsed());
         self.applied = Some(to_raft(last));
         if let Some((membership, highest)) = chunk.membership {
             self.roster.apply(membership.membership(), highest);

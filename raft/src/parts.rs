@@ -22,6 +22,7 @@ use crate::network::presence::Presence;
 use crate::network::server::Consensus;
 use crate::read_barrier::ReadBarrier;
 use crate::repair::Mender;
+use crate::reserve::Reserve;
 use crate::role::UNFORMED;
 use crate::upkeep::Counters;
 use crate::{Config, NodeId, Role, contacts, membership};
@@ -44,6 +45,7 @@ pub(crate) struct Parts {
     pub mender: Arc<OnceLock<Arc<Mender>>>,
     pub clock: Arc<LogClock>,
     pub upkeep: Arc<Counters>,
+    pub reserve: Arc<Reserve>,
     /// The members of which the data directory told when it was opened.
     pub known: Arc<Mutex<BTreeMap<NodeId, String>>>,
     pub waiting_for: Arc<WaitingFor>,
@@ -71,6 +73,7 @@ impl Parts {
             Reception::new(local.clone(), role.subscribe(), barrier.clone(), config.segment_size);
         Parts {
             links: Arc::new(Links::new(credentials.clone(), config.platform.clone())),
+            reserve: Arc::new(Reserve::new(config.data_dir.clone())),
             config: Arc::new(config),
             local,
             credentials,

@@ -133,7 +133,7 @@ impl<O: Send + 'static> Sender<O> {
                 continue;
             };
             let batch = self.pack(&load, &mut alarm);
-            let Ok(claim) = self.space.claim(batch.body.len(), 1) else {
+            let Ok(claim) = self.space.claim_proposal(batch.body.len()) else {
                 self.turn_away(load);
                 continue;
             };

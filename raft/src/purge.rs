@@ -21,9 +21,11 @@ use crate::failure::{Chain, Failure};
 use crate::log_view::LogView;
 use crate::machine::Machine;
 use crate::network::server::RaftNode;
+use crate::reserve::{Loan, Reserve};
 use crate::snapshot;
 use crate::snapshot::send::blocking;
 use crate::snapshot::store::{Store, Stored};
+use crate::space::Space;
 use crate::types::from_raft;
 use crate::upkeep::Counters;
 use crate::{Applied, ApplyError, Error};
@@ -41,6 +43,7 @@ const RENEW_SEGMENTS: u64 = 16;
 
 pub(crate) struct Purger {
     pub(crate) remover: Remover,
+    pub(crate) space: Arc<Space>,
     pub(crate) segment_size: u64,
     pub(crate) failure: Failure,
 }
@@ -53,23 +56,43 @@ impl Purger {
         let mut renewed_at = log.state().end;
         loop {
             looks.tick().await;
+            self.refill_reserve().await;
             self.replace_damaged().await;
             let removable = self.remover.removable(view.floor());
             let covers = match removable {
                 Some(removable) => self.remover.covers(removable),
                 None => store.last().is_none() || !self.is_old(renewed_at),
             };
-            if !covers {
+            // A state that cannot be flushed blocks every command, deletions too. A snapshot
+            // flushes it, and may use the reserve.
+            let blocked = self.remover.reserve.is_enabled() && !self.space.state_has_room();
+            let mut _loan = None;
+            if !covers || blocked {
                 renewed_at = log.state().end;
-                if let Err(error) = self.remover.build().await {
-                    tracing::warn!(error = %Chain(&error), "failed to create a snapshot; the log is not purged");
-                    sleep(RETRY).await;
-                    continue;
+                match self.remover.build().await {
+                    Ok(loan) => _loan = loan,
+                    Err(error) => {
+                        tracing::warn!(error = %Chain(&error), "failed to create a snapshot; the log is not purged");
+                        sleep(RETRY).await;
+                        continue;
+                    }
                 }
             }
             if let Some(removable) = removable {
                 self.remover.remove(removable).await;
             }
+        }
+    }
+
+    async fn refill_reserve(&self) {
+        let reserve = self.remover.reserve.clone();
+        if reserve.is_enabled() {
+            let refilled = blocking(move || {
+                reserve.refill();
+                Ok(())
+            });
+            // It fails only when the runtime ends.
+            let _ = refilled.await;
         }
     }
 
@@ -110,6 +133,7 @@ pub(crate) struct Remover {
     pub(crate) view: Arc<LogView>,
     pub(crate) store: Arc<Store>,
     pub(crate) upkeep: Arc<Counters>,
+    pub(crate) reserve: Arc<Reserve>,
 }
 
 impl Remover {
@@ -126,9 +150,7 @@ impl Remover {
     /// No snapshot could be made of what is applied here, and nothing was removed.
     pub(crate) async fn remove_below(&self, start: LogOffset) -> Result<(), snapshot::Error> {
         let Some(removable) = self.removable(start) else { return Ok(()) };
-        if !self.covers(removable) {
-            self.build().await?;
-        }
+        let _loan = if self.covers(removable) { None } else { self.build().await? };
         self.remove(removable).await;
         Ok(())
     }
@@ -154,9 +176,13 @@ impl Remover {
         Some(removable.purge) <= self.store.last()
     }
 
-    /// Makes a snapshot of what is applied now.
-    async fn build(&self) -> Result<(), snapshot::Error> {
-        make(&self.raft, &self.store, &self.upkeep, None).await.map(|_made| ())
+    /// Makes a snapshot of what is applied now, in the reserve's space if the disk is full. Keep the
+    /// loan until the segments are removed, so that the reserve is refilled from their space.
+    async fn build(&self) -> Result<Option<Loan<'_>>, snapshot::Error> {
+        let attempt = || make(&self.raft, &self.store, &self.upkeep, None);
+        let Err(error) = attempt().await else { return Ok(None) };
+        let Some(loan) = self.reserve.lend() else { return Err(error) };
+        attempt().await.map(|_made| Some(loan))
     }
 
     /// Whether consensus has let go of everything up to `upto`.

@@ -24,10 +24,12 @@ pub(crate) struct RoleKeeper<O> {
     pub(crate) proposals: Arc<Proposals<O>>,
     pub(crate) failure: Failure,
     pub(crate) stop: watch::Receiver<bool>,
+    /// The term of the last vote whose sync stalled.
+    pub(crate) stalled_vote: watch::Receiver<u64>,
 }
 
 impl<O: Send + 'static> RoleKeeper<O> {
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(mut self) {
         let mut server = self.raft.server_metrics();
         let mut data = self.raft.data_metrics();
         loop {
@@ -36,6 +38,7 @@ impl<O: Send + 'static> RoleKeeper<O> {
             let alive = tokio::select! {
                 changed = server.changed() => changed.is_ok(),
                 changed = data.changed(), if catching_up => changed.is_ok(),
+                changed = self.stalled_vote.changed() => changed.is_ok(),
             };
             if !alive {
                 break;
@@ -58,6 +61,10 @@ impl<O: Send + 'static> RoleKeeper<O> {
         let applied = self.raft.data_metrics().borrow_watched().last_applied;
         let ready = applied.is_some_and(|applied| **applied.committed_leader_id() == term);
         let won = server.state == ServerState::Leader;
+        // openraft reports a newer term only once its vote is synced, which a slow disk delays.
+        if won && *self.stalled_vote.borrow() > term {
+            return (Role { kind: RoleKind::Follower, term: Term(term), leader: None }, false);
+        }
         let kind = match server.state {
             ServerState::Leader if ready => RoleKind::Leader,
             ServerState::Leader | ServerState::Follower | ServerState::Shutdown => {

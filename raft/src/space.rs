@@ -15,6 +15,11 @@ use crate::Room;
 /// Kept for what cannot be turned away: blanks of new leaders and changes of membership.
 const KEPT: u64 = 64 << 10;
 
+/// A leader's entry must leave room for this many of its own size, up to [`MAX_HEADROOM`]. A log that
+/// sends have filled then still takes the small commands that free it.
+const HEADROOM_ENTRIES: u64 = 64;
+const MAX_HEADROOM: u64 = 256 << 10;
+
 /// The disk is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Full;
@@ -55,13 +60,31 @@ impl Space {
 
     /// Claims space for `frames` entries with bodies of `bytes` bytes in all.
     pub(crate) fn claim(self: &Arc<Self>, bytes: usize, frames: usize) -> Result<Claim, Full> {
+        self.claim_leaving(KEPT, bytes, frames)
+    }
+
+    /// Claims space for an entry that this node proposes.
+    pub(crate) fn claim_proposal(self: &Arc<Self>, bytes: usize) -> Result<Claim, Full> {
+        self.claim_leaving(KEPT + (bytes as u64 * HEADROOM_ENTRIES).min(MAX_HEADROOM), bytes, 1)
+    }
+
+    pub(crate) fn state_has_room(&self) -> bool {
+        (self.room)()
+    }
+
+    fn claim_leaving(
+        self: &Arc<Self>,
+        kept: u64,
+        bytes: usize,
+        frames: usize,
+    ) -> Result<Claim, Full> {
         let frames = frames as u64;
         let bytes = bytes as u64 + frames * 2 * FRAME_HEADER;
         let mut claimed = self.claimed.lock().expect("no holder panics");
-        let (all, count) = (claimed.bytes + bytes + KEPT, claimed.frames + frames + 1);
+        let (all, count) = (claimed.bytes + bytes + kept, claimed.frames + frames + 1);
         // Anything else than a full disk ended the log: the append says so, and the node ends.
         let log_is_full = matches!(self.log.reserve(all, count), Err(commitlog::Error::DiskFull));
-        if log_is_full || !(self.room)() {
+        if log_is_full || !self.state_has_room() {
             if !std::mem::replace(&mut claimed.told, true) {
                 let of = if log_is_full { "log" } else { "state" };
                 tracing::warn!(of, "no disk space: new entries are rejected");
@@ -118,6 +141,19 @@ mod tests {
         disk.set_capacity(None);
         assert!(space.claim(100 << 10, 1).is_ok());
         drop(claim);
+    }
+
+    #[test]
+    fn a_log_that_sends_have_filled_takes_smaller_commands() {
+        let disk = SimDisk::new();
+        let space = log(&disk, Box::new(|| true));
+        disk.set_capacity(Some(3 << 20));
+        let fill = |bytes| -> Vec<Claim> {
+            std::iter::from_fn(|| space.claim_proposal(bytes).ok()).take(10_000).collect()
+        };
+        let (sends, acks, deletions) = (fill(1024), fill(200), fill(40));
+        assert!((100..10_000).contains(&sends.len()), "{}", sends.len());
+        assert!(acks.len() > 100 && deletions.len() > 10, "{} {}", acks.len(), deletions.len());
     }
 
     #[test]

@@ -64,6 +64,8 @@ use crate::{
 
 /// Where the `raft` crate keeps the log's files.
 const LOG_DIR: &str = "log";
+/// Disk space set aside for a snapshot: the state's memtables, and the files that describe them.
+const SNAPSHOT_RESERVE: u64 = 96 << 20;
 /// How often it is looked whether what was found at the start is applied.
 const REPLAY_LOOK: Duration = Duration::from_millis(200);
 /// A transfer of leadership that takes longer is given up; the others elect somebody.
@@ -492,6 +494,7 @@ async fn look_at_rates(broker: Arc<Broker>) {
 /// The log and the state may be on file systems of their own.
 fn watch_disk(broker: Arc<Broker>, data_dir: &DataDir) -> impl Future<Output = ()> + use<> {
     let paths = vec![data_dir.raft().join(LOG_DIR), data_dir.state()];
+    broker.group.set_snapshot_reserve(SNAPSHOT_RESERVE);
     async move {
         let replicas = |own: Space| {
             broker.group.set_disk(raft::DiskSpace { total: own.total, free: own.free });

@@ -118,7 +118,9 @@ impl StateMachine for Machine {
 
     fn checkpoint(&self) -> Checkpoint {
         let kv = self.state.read().store();
+        let (state, must_flush) = (self.state.clone(), Arc::clone(&self.must_flush));
         Box::new(move |into| {
+            let was_blocked = must_flush.load(Ordering::Relaxed);
             let mut applied = raft::Applied::default();
             let copied = kv.checkpoint(into, &mut |copy| {
                 applied.log_id = kv::Frontier::load(copy)?.applied;
@@ -126,6 +128,12 @@ impl StateMachine for Machine {
                 Ok(())
             });
             copied.map_err(CheckpointError::new)?;
+            // A checkpoint flushes the store.
+            if was_blocked {
+                let mut state = state.write();
+                state.unflushed.store_bytes = 0;
+                must_flush.store(false, Ordering::Relaxed);
+            }
             Ok(applied)
         })
     }

@@ -1,5 +1,7 @@
 //! Asks a node who it is. Its answer must prove that it knows the secret.
 
+use std::time::Duration;
+
 use proto::raft_rpc as rpc;
 use tonic::Status;
 
@@ -8,12 +10,17 @@ use super::links::Link;
 use crate::NodeId;
 use crate::local::Local;
 
+/// Response metadata: the node's stall score in milliseconds.
+pub(super) const STALL_MS: &str = "raftmq-stall-ms";
+
 /// What a node says of itself, and of the caller.
 #[derive(Debug, Clone)]
 pub(crate) struct Greeting {
     pub(crate) from: rpc::Introduction,
     /// The caller was a member and is none any more.
     pub(crate) removed: bool,
+    /// Its stall score; `None` if it avoids leadership, or its release reports none.
+    pub(crate) stall: Option<Duration>,
 }
 
 /// # Errors
@@ -29,10 +36,12 @@ pub(crate) async fn hello(
         nonce: bytes::Bytes::copy_from_slice(&nonce),
     };
     let request = link.request(Method::Hello, message);
-    let response = link.control().hello(request).await?.into_inner();
+    let response = link.control().hello(request).await?;
+    let stall = response.metadata().get(STALL_MS).and_then(|ms| ms.to_str().ok()?.parse().ok());
+    let response = response.into_inner();
     let from = response.from.ok_or_else(|| Status::internal("no introduction"))?;
     if !credentials.is_proof(NodeId(from.node_id), &nonce, &response.proof) {
         return Err(Status::unauthenticated("no valid HMAC token"));
     }
-    Ok(Greeting { from, removed: response.removed })
+    Ok(Greeting { from, removed: response.removed, stall: stall.map(Duration::from_millis) })
 }

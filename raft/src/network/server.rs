@@ -17,6 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::auth::{Credentials, Method};
 use super::convert;
+use super::hello::STALL_MS;
 use super::presence::Presence;
 use super::{
     CONNECTION_WINDOW, FRAME_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX,
@@ -162,7 +163,11 @@ impl Raft for Server {
         let proof = self.credentials.proof(&message.nonce).into();
         let from = Some(self.local.introduction());
         let removed = self.has_removed(caller, message.from.as_ref());
-        Ok(Response::new(rpc::HelloResponse { from, proof, removed }))
+        let mut response = Response::new(rpc::HelloResponse { from, proof, removed });
+        if let Some(score) = self.local.stall_if_fit() {
+            response.metadata_mut().insert(STALL_MS, proto::clock::millis(score).into());
+        }
+        Ok(response)
     }
 
     async fn join(

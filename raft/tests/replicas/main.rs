@@ -6,5 +6,6 @@ mod bootstrap;
 mod membership;
 mod overload;
 mod snapshots;
+mod stalls;
 mod support;
 mod three_nodes;

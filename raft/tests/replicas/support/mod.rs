@@ -11,14 +11,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use raft::{
     Applied, ApplyError, Change, ChangeError, ChangeRefusal, Changed, Checkpoint, CheckpointError,
-    Config, Entry, Error, Group, LogId, LogOffset, NodeId, Payload, ProposeError, Refusal, Secret,
-    StateMachine, Status, Term,
+    Config, Entry, Error, Group, LogId, LogOffset, NodeId, Payload, ProposeError, Refusal, Room,
+    Secret, StateMachine, Status, Term,
 };
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -43,6 +44,10 @@ pub fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T 
 pub struct Toy {
     state: Arc<Mutex<ToyState>>,
     pub gate: Gate,
+    /// How long each apply takes.
+    pub delay: Arc<Mutex<Duration>>,
+    /// It has no room until the next checkpoint.
+    pub unflushed: Arc<AtomicBool>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -113,6 +118,9 @@ impl StateMachine for Toy {
 
     fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Vec<Number>>, ApplyError> {
         self.gate.pass();
+        let delay = *self.delay.lock().unwrap();
+        #[expect(clippy::disallowed_methods, reason = "it stands for slow work")]
+        std::thread::sleep(delay);
         let mut state = self.state.lock().unwrap();
         let mut outcomes = Vec::new();
         for entry in entries {
@@ -156,7 +164,13 @@ impl StateMachine for Toy {
         self.state.lock().unwrap().floor
     }
 
+    fn room(&self) -> Room {
+        let unflushed = self.unflushed.clone();
+        Box::new(move || !unflushed.load(Ordering::Relaxed))
+    }
+
     fn checkpoint(&self) -> Checkpoint {
+        self.unflushed.store(false, Ordering::Relaxed);
         let state = self.state();
         Box::new(move |into| {
             let write = || -> std::io::Result<()> {

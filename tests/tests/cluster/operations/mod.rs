@@ -7,6 +7,7 @@ mod configuration;
 mod health;
 mod machine;
 mod prometheus;
+mod slow_disk;
 mod unreadable_file;
 
 use tests::{Cluster, mqadmin};

@@ -1,0 +1,43 @@
+//! State machines that apply slowly, or have no disk space.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use raft::ProposeError;
+
+use crate::support::{Cluster, eventually, logging};
+
+const SLOW_APPLY: Duration = Duration::from_millis(600);
+/// Longer than a slow leader takes to notice.
+const OBSERVATION: Duration = Duration::from_secs(6);
+
+#[test]
+fn a_slow_leader_is_replaced_unless_all_are_slow() {
+    logging();
+    let cluster = Cluster::running(3);
+    let slow = cluster.leader();
+    *cluster.nodes[&slow].toy.delay.lock().unwrap() = SLOW_APPLY;
+    let next = eventually("another node leads", || {
+        cluster.propose_at_last("x");
+        Some(cluster.leader()).filter(|leader| *leader != slow)
+    });
+
+    for node in cluster.nodes.values() {
+        *node.toy.delay.lock().unwrap() = SLOW_APPLY;
+    }
+    let (term, until) = (cluster.nodes[&next].status().term, Instant::now() + OBSERVATION);
+    while Instant::now() < until {
+        cluster.propose("x");
+        assert_eq!(cluster.nodes[&cluster.leader()].status().term, term);
+    }
+}
+
+#[test]
+fn a_state_without_room_is_flushed_by_a_snapshot() {
+    let cluster = Cluster::running(1);
+    let node = &cluster.nodes[&1];
+    node.toy.unflushed.store(true, Ordering::Relaxed);
+    assert!(matches!(node.propose("x"), Err(ProposeError::DiskFull)));
+    node.group().set_snapshot_reserve(1 << 20);
+    eventually("it accepts commands again", || node.propose("x").ok());
+}
