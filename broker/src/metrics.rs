@@ -1,6 +1,7 @@
 //! What is counted and timed, one function an event: here under the product's own names, in
 //! [`rocketmq`] and [`standing`] under those that it has in RocketMQ.
 
+mod evictions;
 mod label;
 pub mod rates;
 mod rocketmq;
@@ -22,8 +23,8 @@ use prometheus_client::{
 use proto::{ConsumerGroup, Timestamp, Topic, clock::millis, v2::MessageType};
 use raft::Upkeep;
 
-pub(crate) use self::standing::TypeStats;
-use self::{rocketmq::Events, standing::Storage};
+pub(crate) use self::{evictions::EvictionCause, standing::TypeStats};
+use self::{evictions::Evictions, rocketmq::Events, standing::Storage};
 use crate::{
     command::{RecallOutcome, Verdict},
     state::{Kept, Unresolved},
@@ -166,6 +167,7 @@ pub struct Metrics {
     registry: Mutex<Registry>,
     rates: Rates,
     rocketmq: Events,
+    pub(crate) evictions: Evictions,
     calls: Family<Call, Counter>,
     seconds: Seconds,
     sent_messages: Counter,
@@ -323,6 +325,7 @@ impl Metrics {
             })
             .collect();
         Metrics {
+            evictions: Evictions::register(&mut registry),
             registry: Mutex::new(registry),
             rates: Rates::default(),
             rocketmq: Events::new(base),

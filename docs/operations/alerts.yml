@@ -33,12 +33,22 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} % of the disk is in use; messages are evicted from 85 % on"
+          summary: "{{ $labels.instance }}: {{ $value }} % of the disk is in use; messages are evicted when a majority is above 85 %"
       - alert: DiskFull
         expr: raftmq_disk_used_percent > 85
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: messages are being evicted, and from 90 % on sends are refused"
+          summary: "{{ $labels.instance }}: the disk is nearly full. This replica will fall behind; if a majority is as full, messages are evicted and then sends refused"
+      - alert: UnreadMessagesEvicted
+        # A series appears with its first eviction, which increase() does not see.
+        expr: >
+          sum by (consumer_group, topic, cause) (
+            (raftmq_evicted_unread_messages_total unless raftmq_evicted_unread_messages_total offset 10m)
+            or increase(raftmq_evicted_unread_messages_total[10m])
+          ) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.consumer_group }} lost unread messages of {{ $labels.topic }} to a {{ $labels.cause }} limit"
       - alert: ConsumerLate
         expr: max by (consumer_group, topic) (rocketmq_consumer_lag_latency) > 300000
         for: 5m

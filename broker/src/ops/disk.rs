@@ -1,15 +1,12 @@
 //! Whether there is space on the disks of the group.
 //!
-//! Two bounds, both parts of a whole disk. Neither counts while plenty of space is free.
-//!
-//! | bound | looked at | then |
+//! | threshold | reached by | effect |
 //! |---|---|---|
-//! | the lower | the fullest disk of all replicas | old messages go earlier than they would: the same on all replicas, so the one that is short of space gets some |
-//! | the upper | this node's own disk, and that of a majority of the voters | sends are refused, so that neither the log nor the key-value store ever meets a full disk. If it is only the leader's, another one takes over |
+//! | `high` | a majority of the voters | the oldest messages are evicted, on all replicas |
+//! | `full` | this node, or so many voters that no majority has space | sends are refused, so that neither the log nor the key-value store meets a full disk. If only the leader is full, another voter takes over |
 //!
-//! One follower whose disk is full does not stop the group: it stays behind until it has space. A
-//! replica that is not heard of counts as one with space: whether it can be done without is for
-//! consensus to find out.
+//! A minority that is short of space costs no message: it falls behind until it has some. A replica
+//! that does not report its disk never counts towards eviction.
 
 use std::{
     cmp::Reverse,
@@ -21,6 +18,7 @@ use std::{
 
 use commitlog::Bug;
 use raft::NodeId;
+use tokio::sync::Notify;
 
 /// Between two looks. A disk takes longer to fill from the upper bound on.
 const EVERY: Duration = Duration::from_secs(1);
@@ -32,7 +30,7 @@ pub struct DiskSettings {
     pub high: u64,
     /// Percent used from which on sends are refused; 100 leaves it to the disk.
     pub full: u64,
-    /// Free bytes that are plenty.
+    /// Free bytes with which neither percentage applies.
     pub reserve: u64,
 }
 
@@ -83,6 +81,7 @@ pub struct Disk {
     replicas: Mutex<Vec<ReplicaDisk>>,
     /// What was last logged of each replica.
     said: Mutex<BTreeMap<NodeId, Use>>,
+    shortage: Notify,
 }
 
 impl Disk {
@@ -93,6 +92,7 @@ impl Disk {
             seen: Mutex::default(),
             replicas: Mutex::default(),
             said: Mutex::default(),
+            shortage: Notify::new(),
         }
     }
 
@@ -107,8 +107,7 @@ impl Disk {
                 (before, now) if before == now => {}
                 (_, Use::Full) => tracing::warn!(%node, used, "the disk of a replica is full"),
                 (Use::Fine, Use::High) => {
-                    tracing::warn!(%node, used, "the disk of a replica is above log.disk_high: deleting the oldest \
-                         messages before they expire");
+                    tracing::warn!(%node, used, "the disk of a replica is above log.disk_high");
                 }
                 (_, Use::High | Use::Fine) => {
                     tracing::info!(%node, used, "disk usage of a replica has dropped");
@@ -118,6 +117,14 @@ impl Disk {
         said.retain(|node, _| replicas.iter().any(|replica| replica.node == *node));
         drop(said);
         *self.replicas.lock().expect("no holder panics") = replicas;
+        if self.excess() > 0 {
+            self.shortage.notify_one();
+        }
+    }
+
+    /// Resolves when a majority is next seen to be short of space.
+    pub(crate) async fn shortage(&self) {
+        self.shortage.notified().await;
     }
 
     fn use_of(&self, space: Space) -> Use {
@@ -145,13 +152,14 @@ impl Disk {
         spaces.filter(|space| self.use_of(*space) > Use::Fine).count() as u64
     }
 
-    /// Whether a majority of the voters has space.
+    /// Whether no voter is full, or a majority reports space. With one voter down, a full one would
+    /// soon block every command.
     fn majority_has_space(&self) -> bool {
         let replicas = self.replicas.lock().expect("no holder panics");
         let voters = replicas.iter().filter(|replica| replica.voter);
-        let full = |replica: &&ReplicaDisk| replica.space.is_some_and(|s| self.is_full_at(s));
-        let (all, full) = (voters.clone().count(), voters.filter(full).count());
-        all == 0 || all - full > all / 2
+        let spaces = voters.clone().filter_map(|replica| replica.space);
+        let full = spaces.clone().filter(|space| self.is_full_at(*space)).count();
+        full == 0 || spaces.count() - full > voters.count() / 2
     }
 
     /// Who should lead instead of `own`, whose disk is this one and full, while a majority has space:
@@ -200,28 +208,30 @@ impl Disk {
 
     /// Whether a node with such a disk refuses sends.
     pub fn is_full_at(&self, space: Space) -> bool {
-        let bound = self.settings.full;
-        self.counts(space) && bound < 100 && space.used_percent() >= bound
+        let DiskSettings { high, full, reserve } = self.settings;
+        // Where the reserve sets the thresholds, they keep the ratio of the percentages.
+        let min_free = match high < full && full < 100 {
+            true => reserve / (100 - high) * (100 - full),
+            false => reserve,
+        };
+        space.total > 0 && space.free < min_free && full < 100 && space.used_percent() >= full
     }
 
-    /// Bytes that are to be freed on the disk that lacks most.
+    /// Bytes to free until no majority of the voters is short of space. Until the voters are known,
+    /// this node's own disk counts.
     pub fn excess(&self) -> u64 {
         let replicas = self.replicas.lock().expect("no holder panics");
-        let told = replicas.iter().filter_map(|replica| replica.space);
-        let worst = told.map(|space| self.excess_of(space)).max().unwrap_or(0);
-        worst.max(self.excess_of(self.space()))
+        let voters = replicas.iter().filter(|replica| replica.voter);
+        let excess = |replica: &ReplicaDisk| replica.space.map_or(0, |space| self.excess_of(space));
+        let mut excesses: Vec<u64> = voters.map(excess).collect();
+        excesses.sort_unstable_by_key(|excess| Reverse(*excess));
+        excesses.get(excesses.len() / 2).copied().unwrap_or_else(|| self.excess_of(self.space()))
     }
 
     fn excess_of(&self, space: Space) -> u64 {
-        let high = self.settings.high;
-        if !self.counts(space) || high >= 100 {
-            return 0;
-        }
-        space.used().saturating_sub(space.total / 100 * high)
-    }
-
-    fn counts(&self, space: Space) -> bool {
-        space.free < self.settings.reserve && space.total > 0
+        let DiskSettings { high, reserve, .. } = self.settings;
+        let min_free = space.total / 100 * 100_u64.saturating_sub(high);
+        min_free.min(reserve).saturating_sub(space.free)
     }
 
     /// Looks at the file systems of `paths` until dropped; the fullest counts. Tells `replicas`
@@ -281,9 +291,21 @@ mod tests {
     fn plenty_is_enough_however_large_the_disk() {
         let disk = seen(1000 * GIB, 16 * GIB);
         assert_eq!((disk.is_full(), disk.excess()), (false, 0));
-        assert!(seen(1000 * GIB, 15 * GIB).is_full());
+        assert_eq!(seen(1000 * GIB, 15 * GIB).excess(), GIB, "no more than restores the reserve");
+        assert!(seen(1000 * GIB, 10 * GIB).is_full());
         let unknown = seen(0, 0);
         assert_eq!((unknown.is_full(), unknown.excess()), (false, 0));
+    }
+
+    #[test]
+    fn eviction_begins_well_before_refusal_on_disks_of_any_size() {
+        for total in [10, 100, 120, 160, 1000, 20_000].map(|gib| gib * GIB) {
+            let mut free =
+                (0..=200).rev().map(|tenths| tenths * GIB / 10).filter(|free| *free < total);
+            let evicts = free.find(|free| seen(total, *free).excess() > 0).unwrap();
+            let refuses = free.find(|free| seen(total, *free).is_full()).unwrap();
+            assert!(refuses < evicts / 4 * 3, "{total}: {evicts} and {refuses} free");
+        }
     }
 
     #[test]
@@ -300,21 +322,35 @@ mod tests {
     }
 
     #[test]
-    fn one_full_follower_begins_expiry_and_stops_nobody() {
+    fn a_short_minority_evicts_nothing_and_stops_nobody() {
         let disk = seen(100 * GIB, 50 * GIB);
         let fine = |node| replica(node, true, 50 * GIB);
         disk.observe_replicas(vec![fine(1), fine(2), replica(3, true, 2 * GIB)]);
-        assert!(!disk.is_full());
-        assert_eq!(disk.excess() / GIB, 13);
+        assert_eq!((disk.is_full(), disk.excess()), (false, 0));
         assert_eq!((disk.fullest_percent(), disk.short_replicas()), (98, 1));
-        // A learner's disk counts for expiry, and never for a majority.
-        let learners = [replica(4, false, GIB), replica(5, false, GIB), replica(6, false, GIB)];
-        let mut all = vec![fine(1), fine(2), fine(3)];
-        all.extend(learners);
-        disk.observe_replicas(all);
-        assert!(!disk.is_full() && disk.excess() > 0);
-        disk.observe_replicas(vec![fine(1), fine(2), fine(3)]);
-        assert_eq!((disk.excess(), disk.short_replicas()), (0, 0));
+        let learners = [4, 5, 6, 7].map(|node| replica(node, false, GIB));
+        disk.observe_replicas([&[fine(1), fine(2), fine(3)][..], &learners].concat());
+        assert_eq!((disk.is_full(), disk.excess(), disk.short_replicas()), (false, 0, 4));
+    }
+
+    #[test]
+    fn a_short_majority_evicts_until_it_is_a_minority() {
+        let excess = |free: &[Option<u64>]| {
+            // The leader's own disk has no more weight than the others.
+            let disk = seen(100 * GIB, free[0].unwrap() * GIB);
+            let voter = |(node, free): (u64, &Option<u64>)| match free {
+                Some(free) => replica(node, true, free * GIB),
+                None => ReplicaDisk { space: None, ..replica(node, true, 0) },
+            };
+            disk.observe_replicas((1..).zip(free).map(voter).collect());
+            disk.excess() / GIB
+        };
+        assert_eq!(excess(&[Some(2), Some(50), Some(50)]), 0);
+        assert_eq!(excess(&[Some(2), Some(50), None]), 0);
+        assert_eq!(excess(&[Some(2), Some(50)]), 0);
+        assert_eq!(excess(&[Some(50), Some(2), Some(12)]), 3);
+        assert_eq!(excess(&[Some(2), Some(5), Some(12)]), 10);
+        assert_eq!(excess(&[Some(2), Some(2), Some(50), Some(50), Some(50)]), 0);
     }
 
     #[test]
@@ -323,9 +359,12 @@ mod tests {
         let (fine, full) = (replica(1, true, 50 * GIB), |node| replica(node, true, 2 * GIB));
         disk.observe_replicas(vec![fine, full(2), full(3)]);
         assert!(disk.is_full());
-        // Who is not heard of may have space.
-        let silent = ReplicaDisk { space: None, ..full(3) };
-        disk.observe_replicas(vec![fine, full(2), silent]);
+        let down = |node| ReplicaDisk { space: None, ..full(node) };
+        disk.observe_replicas(vec![fine, full(2), down(3)]);
+        assert!(disk.is_full(), "every commit needs the full one");
+        disk.observe_replicas(vec![fine, down(2), down(3)]);
+        assert!(!disk.is_full(), "a lost quorum is not a full disk");
+        disk.observe_replicas(vec![fine, full(2), replica(3, true, 50 * GIB)]);
         assert!(!disk.is_full());
     }
 

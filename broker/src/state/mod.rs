@@ -57,6 +57,7 @@ mod timers;
 mod topics;
 mod transactions;
 mod transactions_view;
+mod unread;
 mod users;
 mod view;
 

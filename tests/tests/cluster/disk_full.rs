@@ -11,11 +11,15 @@ use jepsen::Fate;
 use tests::cluster::{CATCH_UP, Plan};
 use tests::file_system::Mount;
 use tests::node::Node;
-use tests::{Cluster, Failure, Producer, eventually, mqadmin};
+use tests::{Cluster, Failure, Producer, eventually, mqadmin, throughout};
+
+use crate::delivery::{admin, receive, stored};
 
 const MIB: u64 = 1 << 20;
 /// Who is preferred and fit for five seconds is given leadership.
 const PREFERENCE_SECONDS: u64 = 10;
+/// Longer than the pause between two rounds of retention.
+const RETENTION_ROUND: Duration = Duration::from_secs(6);
 const BODY: usize = 256 << 10;
 /// RocketMQ's code for what was not done and may be tried again later.
 const TOO_MANY_REQUESTS: i32 = 42900;
@@ -222,7 +226,7 @@ async fn a_full_follower_that_the_log_has_left_behind_comes_back_by_itself() {
 /// Followers with file systems of this size, of which the bounds count half; the others' disks are
 /// far from any bound.
 async fn with_small_followers(plan: Plan, count: usize, mib: u64) -> (Cluster, Vec<Mount>) {
-    let plan = plan.set("log.segment_size", "32MiB").set("log.disk_reserve", "1GiB");
+    let plan = plan.set("log.segment_size", "9MiB").set("log.disk_reserve", "1GiB");
     let cluster = plan.start().await;
     let mut mounts = Vec::new();
     for follower in cluster.followers().await.into_iter().take(count) {
@@ -238,43 +242,81 @@ async fn with_small_followers(plan: Plan, count: usize, mib: u64) -> (Cluster, V
     (cluster, mounts)
 }
 
-/// What one replica lacks, all of them free, because their logs are the same.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root to mount file systems"]
-async fn a_follower_that_is_short_of_space_is_seen_and_given_some() {
-    let plan = Cluster::of(3).set("log.disk_high", "50").set("log.disk_full", "100");
-    let (cluster, mounts) = with_small_followers(plan, 1, 500).await;
+async fn messages_are_evicted_only_when_a_majority_is_short_of_disk() {
+    const SENT: u64 = 120;
+    let plan = Cluster::of(3).set("log.disk_high", "85").set("log.disk_full", "90");
+    let (cluster, mounts) = with_small_followers(plan, 2, 200).await;
     cluster.topic("orders", 1).await;
-    let (leader, before) = cluster.leader().await;
-    let producer = cluster.producer("orders").with_bodies_of(BODY);
-    let mut seen = false;
-    // More than the small disk holds, but not so fast that it is full before anything old has gone:
-    // then the log leaves the follower behind, and it has no space for a snapshot either.
-    let mut pace = tokio::time::interval(Duration::from_secs(1));
-    for _ in 0..24 {
-        pace.tick().await;
-        assert_eq!(producer.send(100, 8).await, 100, "nobody is held up");
-        let short = leader.metric("raftmq_replicas_short_of_disk").await.expect("a metric");
-        seen |= short >= 1.0;
-    }
-    assert!(seen, "the leader never saw that a follower is short of space");
-    let own = leader.metric("raftmq_disk_used_percent").await.expect("a metric");
-    let fullest = leader.metric("raftmq_replica_disk_used_percent").await.expect("a metric");
-    assert!(fullest >= own, "{fullest} {own}");
-    eventually("old messages went", CATCH_UP, async || {
-        let start = leader.metric("raftmq_log_start_offset").await.map_err(|e| e.to_string())?;
-        let short = leader.metric("raftmq_replicas_short_of_disk").await;
-        match (start > 0.0, short.map_err(|e| e.to_string())?) {
-            (true, 0.0) => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
+    let (leader, producer) =
+        (cluster.leader().await.0, cluster.producer("orders").with_bodies_of(BODY));
+    assert_eq!(producer.send(1, 1).await, 1);
+    let consumed = receive(&cluster, "billing", "orders", CATCH_UP).await;
+    cluster.consumer("billing", "orders").ack(&consumed).await.expect("acknowledged");
+    assert_eq!(producer.send(119, 8).await, 119);
+
+    mounts[0].fill();
+    leader.says(0, "the disk of a replica is full").await;
+    throughout("every message is kept", RETENTION_ROUND, async || {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        let kept = stored(&cluster, "orders").await;
+        if kept == [SENT] { Ok(()) } else { Err(format!("{kept:?}")) }
     })
     .await;
-    let log = leader.process().log();
-    assert!(log.contains("the disk of a replica is above log.disk_high"), "nothing was said");
-    let (_, after) = cluster.leader().await;
-    assert_eq!(before.term, after.term, "nobody was elected");
-    // The follower is one of those that agree.
+    assert_eq!(leader.metric("raftmq_replicas_short_of_disk").await.ok(), Some(1.0));
+    assert_eq!(producer.send(1, 1).await, 1, "nobody is held up");
+
+    mounts[1].fill();
+    leader.says(0, "unread messages were evicted").await;
+    eventually("the evictions are counted", CATCH_UP, async || {
+        let gone = (SENT + 1 - stored(&cluster, "orders").await[0]) as f64;
+        let all = leader.metric("raftmq_evicted_messages_total").await.ok();
+        let unread = leader.metric("raftmq_evicted_unread_messages_total").await.ok();
+        let exact = (all, unread) == (Some(gone), Some(gone - 1.0));
+        if exact { Ok(()) } else { Err(format!("{gone} are gone: {all:?}, {unread:?}")) }
+    })
+    .await;
+    mounts.iter().for_each(Mount::empty);
+    cluster.finish().await;
+    drop(mounts);
+}
+
+async fn all_disks(cluster: &Cluster, what: &str, used: fn(f64) -> bool) {
+    for node in &cluster.nodes {
+        eventually(what, CATCH_UP, async || match node.metric("raftmq_disk_used_percent").await {
+            Ok(percent) if used(percent) => Ok(()),
+            other => Err(format!("{node:?}: {other:?}")),
+        })
+        .await;
+    }
+}
+
+/// Purging needs a snapshot, and the snapshot needs space.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
+async fn deleting_a_topic_frees_disks_that_are_full_to_the_last_byte() {
+    let plan = Cluster::of(3).set("log.segment_size", "9MiB").set("log.disk_full", "95");
+    let cluster = plan.lay_out().await;
+    let mounts: Vec<Mount> = cluster.nodes.iter().map(|_| Mount::new(300 * MIB)).collect();
+    for (mount, node) in mounts.iter().zip(&cluster.nodes) {
+        mount.serve(node.directory());
+    }
+    cluster.heal();
+    cluster.topic("orders", 1).await;
+    let orders = cluster.producer("orders");
+    // The second time needs the reserve again, and the relocation of a message of `orders`.
+    for topic in ["first", "second"] {
+        cluster.topic(topic, 1).await;
+        assert_eq!(cluster.producer(topic).with_bodies_of(BODY).send(180, 8).await, 180);
+        mounts.iter().for_each(Mount::fill);
+        all_disks(&cluster, "the disks are seen to be full", |used| used >= 95.0).await;
+        fills_up(&orders).await;
+        admin(&cluster, &format!("deleteTopic -t {topic} --yes")).await;
+        all_disks(&cluster, "the logs are purged", |used| used < 95.0).await;
+        goes_on(&orders).await;
+        mounts.iter().for_each(Mount::empty);
+    }
     cluster.finish().await;
     drop(mounts);
 }

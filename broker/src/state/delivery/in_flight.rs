@@ -186,6 +186,12 @@ impl InFlight {
         page.offsets(union(entries)).next()
     }
 
+    /// How many messages of a queue below `end` are in flight.
+    pub(in crate::state) fn count_below(&self, queue: QueueId, end: QueueOffset) -> usize {
+        let offsets = self.pages_of(queue).flat_map(|(page, entries)| page.offsets(union(entries)));
+        offsets.take_while(|offset| *offset < end).count()
+    }
+
     /// Deliveries of a queue that have not ended at `now`.
     pub(super) fn lasting(&self, queue: QueueId, now: Timestamp) -> u32 {
         let entries = self.pages_of(queue).flat_map(|(_, entries)| entries);

@@ -129,3 +129,13 @@ fn nothing_stays_in_the_store_of_what_is_deleted() {
     let digest = script.state.digest();
     assert_eq!(script.restarted().state.digest(), digest);
 }
+
+#[test]
+fn only_subscribed_lite_topics_count_as_unread() {
+    let mut script = bound();
+    ["a", "a", "b"].into_iter().for_each(|name| send(&mut script, name));
+    let parent = topic();
+    let queues = script.state.lite_queues(&parent);
+    let ends: Vec<_> = queues.map(|queue| (queue, QueueOffset(u64::MAX))).collect();
+    assert_eq!(script.state.unread_below(&topic(), &ends), [(group(), 2)].into());
+}

@@ -9,6 +9,7 @@ use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 use super::BLOCK;
 use super::registry::Group;
 use crate::command::Effect;
+use crate::kv::ConsumerGroupId;
 use crate::kv::lite::LiteQueue;
 use crate::state::{QueueProgress, State};
 
@@ -86,6 +87,19 @@ impl State {
         let range = (after.map_or(Unbounded, Excluded), Unbounded);
         let names = self.lite_group(group).map(|group| group.by_name.range(range));
         names.into_iter().flatten().map(|(name, _)| name)
+    }
+
+    /// The consumer groups with a client that subscribes to the lite topic in `queue`.
+    pub(in crate::state) fn lite_subscribed_groups(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+    ) -> impl Iterator<Item = ConsumerGroupId> {
+        let lite = self.topic(topic).and_then(|parent| parent.lite().get(queue));
+        self.lite.bound_to(topic).filter(move |id| {
+            let both = lite.zip(self.lite.group(*id));
+            both.is_some_and(|(lite, group)| !group.subscribers(&lite.name).is_empty())
+        })
     }
 
     pub(in crate::state) fn is_subscribed(

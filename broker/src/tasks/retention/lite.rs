@@ -2,22 +2,25 @@
 
 use std::time::Instant;
 
-use proto::{Timestamp, Topic, lite::FIRST_QUEUE};
+use proto::{QueueOffset, Timestamp, Topic, lite::FIRST_QUEUE};
 
-use super::{MOST_MESSAGES, PROPOSAL_WAIT, expire};
+use super::{MOST_MESSAGES, PROPOSAL_WAIT, evictions::Eviction, expire};
 use crate::{
     Error,
     command::{Command, LiteCommand},
     error::store,
+    metrics::EvictionCause,
     ops::Broker,
 };
 
-/// `bounds` are those of the parent's retention. Returns whether messages may be left to delete.
+/// `bounds` are those of the parent's retention, or of an eviction with a `cause`. Returns whether
+/// messages may be left to delete.
 pub(super) async fn expire_all(
     broker: &Broker,
     topic: &Topic,
     now: Timestamp,
     bounds: Option<(Timestamp, Timestamp)>,
+    cause: Option<EvictionCause>,
 ) -> Result<bool, Error> {
     let view = broker.view();
     let (count, attributes) =
@@ -31,9 +34,15 @@ pub(super) async fn expire_all(
     while let Some(from) = next {
         let expiry = view.read(|state| state.lite_expiry(topic, from, idle_before, bounds));
         if !expiry.whole.is_empty() {
+            let ends: Vec<_> =
+                expiry.whole.iter().map(|queue| (*queue, QueueOffset(u64::MAX))).collect();
+            let eviction = cause.map(|cause| (Eviction::of(broker, topic, &ends), cause));
             let command =
                 LiteCommand::Expire { topic: topic.clone(), queues: expiry.whole, idle_before };
             broker.propose(&Command::Lite(command), Instant::now() + PROPOSAL_WAIT).await?;
+            if let Some((eviction, cause)) = eviction {
+                eviction.report(broker, topic, cause);
+            }
         }
         let mut ended = Vec::new();
         for (queue, since) in expiry.partly {
@@ -41,7 +50,7 @@ pub(super) async fn expire_all(
             ended.extend(to.map_err(|error| store(&error))?.map(|to| (queue, to)));
         }
         more |= !ended.is_empty();
-        expire(broker, topic, ended).await?;
+        expire(broker, topic, ended, cause).await?;
         next = expiry.next;
         tokio::task::yield_now().await;
     }

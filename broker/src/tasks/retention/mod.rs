@@ -6,6 +6,7 @@
 //! same on all replicas, and each frees its files by itself when nothing refers to them.
 
 mod carry;
+mod evictions;
 mod lite;
 mod rules;
 
@@ -16,17 +17,19 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream};
-use proto::{QueueId, QueueOffset, Topic};
+use proto::{QueueId, QueueOffset, Timestamp, Topic};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
 use crate::{
     Error,
     command::{CheckTransactions, Command, Expire, ExpireTransactions, Retention},
+    metrics::EvictionCause,
     ops::{Broker, Head},
 };
 
-use rules::{Rules, cut};
+use evictions::Eviction;
+use rules::{RecentSpans, Rules, cut};
 
 /// Between two rounds.
 const EVERY: Duration = Duration::from_secs(5);
@@ -48,7 +51,8 @@ const _: () = assert!(MOST_TRANSACTIONS <= CheckTransactions::MAX_ORPHANS);
 /// Runs until dropped.
 pub(super) async fn run(broker: Arc<Broker>) {
     let mut changed = broker.view().topics_changed();
-    let mut task = Task { broker, heads: HashMap::new(), pressed: false };
+    let mut task =
+        Task { broker, heads: HashMap::new(), spans: RecentSpans::default(), pressed: false };
     loop {
         changed.mark_unchanged();
         let more = match task.round().await {
@@ -62,7 +66,11 @@ pub(super) async fn run(broker: Arc<Broker>) {
         tokio::time::sleep(if more { SOON } else { AFTER_CHANGE }).await;
         if !more {
             // A topic that keeps less from now on is looked at soon.
-            let _ = timeout(EVERY, changed.changed()).await;
+            tokio::select! {
+                biased;
+                _ = timeout(EVERY, changed.changed()) => {}
+                () = task.broker.disk.shortage() => {}
+            }
         }
     }
 }
@@ -71,6 +79,7 @@ struct Task {
     broker: Arc<Broker>,
     /// What was seen of the first message of each queue.
     heads: HashMap<Topic, Vec<Head>>,
+    spans: RecentSpans,
     /// The log or the disk was over its bound in the last round.
     pressed: bool,
 }
@@ -78,28 +87,46 @@ struct Task {
 impl Task {
     /// Whether it left something over.
     async fn round(&mut self) -> Result<bool, Error> {
-        let settings = self.broker.tunables().retention;
-        let kept = self.broker.view().kept();
-        let span = self.broker.group.log_span();
+        let (settings, kept) = (self.broker.tunables().retention, self.broker.view().kept());
+        let span =
+            self.broker.group.log_span().map(|span| self.spans.as_reported(span, Instant::now()));
+        let by_size = cut(&settings, &kept, span.clone(), 0);
         let cut = cut(&settings, &kept, span, self.broker.disk.excess());
+        let cause = if cut > by_size { EvictionCause::Disk } else { EvictionCause::Size };
+        // Relocation frees the disk without a loss. If it fails, eviction is still tried.
+        if cause == EvictionCause::Disk
+            && carry::forward(&self.broker, true).await.is_ok()
+            && self.broker.view().kept().floor > kept.floor
+        {
+            return Ok(true);
+        }
         let before = cut.and_then(|base| self.broker.view().segment_started(base));
         if before.is_some() && !self.pressed {
             warn!(
                 ?cut,
-                "log.retention_bytes or log.disk_high exceeded; deleting the oldest messages before they expire"
+                "{} exceeded; deleting the oldest messages before they expire",
+                match cause {
+                    EvictionCause::Disk => "log.disk_high of a majority",
+                    EvictionCause::Size => "log.retention_bytes",
+                }
             );
         }
         self.pressed = before.is_some();
-        let rules = Rules { settings, now: self.broker.view().clock().retention_time(), before };
+        let rules = Rules { settings, now: self.broker.view().clock().retention_time() };
 
         let topics = self.broker.view().topics_kept();
         let mut more = false;
         let known: HashSet<&Topic> = topics.iter().map(|(topic, ..)| topic).collect();
         self.heads.retain(|topic, _| known.contains(topic));
         for (topic, retention, queues) in topics {
-            more |= self.end_old(&rules, &topic, retention, queues).await?;
             let bounds = rules.bounds(&topic, retention.ms);
-            more |= lite::expire_all(&self.broker, &topic, rules.now, bounds).await?;
+            more |= self.end_old(&topic, queues, bounds, None).await?;
+            more |= lite::expire_all(&self.broker, &topic, rules.now, bounds, None).await?;
+            if let Some(before) = before {
+                let (bounds, cause) = (Some((before, before)), Some(cause));
+                more |= self.end_old(&topic, queues, bounds, cause).await?;
+                more |= lite::expire_all(&self.broker, &topic, before, bounds, cause).await?;
+            }
             more |= self.end_excess(&topic, retention).await?;
         }
         more |= self.end_parked(&rules).await?;
@@ -107,14 +134,15 @@ impl Task {
         Ok(more)
     }
 
+    /// `bounds` are as in [`Rules::bounds`]. With a `cause` the messages have not expired yet.
     async fn end_old(
         &mut self,
-        rules: &Rules,
         topic: &Topic,
-        retention: Retention,
         queues: u32,
+        bounds: Option<(Timestamp, Timestamp)>,
+        cause: Option<EvictionCause>,
     ) -> Result<bool, Error> {
-        let Some(bounds) = rules.bounds(topic, retention.ms) else { return Ok(false) };
+        let Some(bounds) = bounds else { return Ok(false) };
         let heads = self.heads.entry(topic.clone()).or_default();
         let mut more = false;
         for first in (0..queues).step_by(QUEUES_AT_A_TIME as usize) {
@@ -122,7 +150,7 @@ impl Task {
             let view = self.broker.view();
             let ended = view.overdue_in(topic, some, bounds, MOST_MESSAGES, heads)?;
             more |= !ended.is_empty();
-            expire(&self.broker, topic, ended).await?;
+            expire(&self.broker, topic, ended, cause).await?;
             tokio::task::yield_now().await;
         }
         Ok(more)
@@ -138,7 +166,7 @@ impl Task {
         let most = usize::try_from(MOST_MESSAGES).expect("it is small");
         let ended = self.broker.view().oldest_of(topic, excess, most)?;
         let more = !ended.is_empty();
-        expire(&self.broker, topic, ended).await?;
+        expire(&self.broker, topic, ended, Some(EvictionCause::Size)).await?;
         Ok(more)
     }
 
@@ -160,23 +188,32 @@ impl Task {
     }
 }
 
+/// With a `cause`, the messages are counted as evicted.
 async fn expire(
     broker: &Broker,
     topic: &Topic,
     ended: Vec<(QueueId, QueueOffset)>,
+    cause: Option<EvictionCause>,
 ) -> Result<(), Error> {
-    let mut proposals = stream::iter(ended.into_iter().map(|(queue, to)| {
+    let mut evicted = Eviction::default();
+    let proposals = stream::iter(ended.into_iter().map(|(queue, to)| async move {
+        let eviction = cause.map(|_| Eviction::of(broker, topic, &[(queue, to)]));
         let expire = Command::Expire(Expire { topic: topic.clone(), queue, to });
-        async move { broker.propose(&expire, Instant::now() + PROPOSAL_WAIT).await }
-    }))
-    .buffer_unordered(AT_ONCE);
-    while let Some(outcome) = proposals.next().await {
+        broker.propose(&expire, Instant::now() + PROPOSAL_WAIT).await.map(|_| eviction)
+    }));
+    let (mut proposals, mut result) = (proposals.buffer_unordered(AT_ONCE), Ok(()));
+    while result.is_ok()
+        && let Some(outcome) = proposals.next().await
+    {
         match outcome {
-            Ok(_) => {}
+            Ok(eviction) => evicted.add(eviction.unwrap_or_default()),
             // The topic or the queue went meanwhile.
             Err(error @ Error::Rejected(_)) => debug!(%topic, %error, "nothing to end"),
-            Err(error) => return Err(error),
+            Err(error) => result = Err(error),
         }
     }
-    Ok(())
+    if let Some(cause) = cause {
+        evicted.report(broker, topic, cause);
+    }
+    result
 }

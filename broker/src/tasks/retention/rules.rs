@@ -1,6 +1,10 @@
 //! How long what is kept: settings, the clock, and the space there is.
 
-use std::{ops::Range, time::Duration};
+use std::{
+    collections::VecDeque,
+    ops::Range,
+    time::{Duration, Instant},
+};
 
 use proto::{Timestamp, Topic, clock::millis};
 use raft::LogOffset;
@@ -17,14 +21,14 @@ const STEP: u64 = 100;
 const LONGEST_STEP: Duration = Duration::from_secs(5 * 60);
 /// A topic that is over its bytes goes below them by this part.
 const SLACK: u64 = 100;
+/// How long it takes until freed segments show in the replicas' disk reports.
+const REPORT_DELAY: Duration = Duration::from_secs(3);
 
 /// What holds in one round.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rules {
     pub(super) settings: RetentionSettings,
     pub(super) now: Timestamp,
-    /// Older messages go in any case: there is no space for them.
-    pub(super) before: Option<Timestamp>,
 }
 
 impl Rules {
@@ -44,13 +48,11 @@ impl Rules {
     /// Messages that entered before the first go, in queues whose first message entered before the
     /// second.
     pub(super) fn bounds(&self, topic: &Topic, ms: u64) -> Option<(Timestamp, Timestamp)> {
-        let by_time = self.time(topic, ms).map(|ms| {
+        self.time(topic, ms).map(|ms| {
             let since = self.now.0.saturating_sub(ms);
             let step = (ms / STEP).min(millis(LONGEST_STEP));
             (Timestamp(since), Timestamp(since.saturating_sub(step)))
-        });
-        let by_space = self.before.map(|before| (before, before));
-        by_time.into_iter().chain(by_space).reduce(|a, b| (a.0.max(b.0), a.1.max(b.1)))
+        })
     }
 
     /// Transactions that were given up before this are kept no longer.
@@ -64,9 +66,27 @@ pub(super) fn excess(kept: u64, bound: u64) -> Option<u64> {
     (kept > bound).then(|| kept - bound + bound / SLACK)
 }
 
+/// The log's extent in the last rounds.
+#[derive(Debug, Default)]
+pub(super) struct RecentSpans(VecDeque<(Instant, Range<LogOffset>)>);
+
+impl RecentSpans {
+    /// The log as the disk reports may still count it: as long as it was [`REPORT_DELAY`] ago, if it
+    /// has shrunk since. Otherwise one shortage would be evicted for twice.
+    pub(super) fn as_reported(&mut self, span: Range<LogOffset>, now: Instant) -> Range<LogOffset> {
+        self.0.push_back((now, span.clone()));
+        while self.0.get(1).is_some_and(|(at, _)| *at + REPORT_DELAY <= now) {
+            self.0.pop_front();
+        }
+        let (_, then) = &self.0[0];
+        let start = span.end.0.saturating_sub(then.end.0 - then.start.0);
+        span.start.min(LogOffset(start))..span.end
+    }
+}
+
 /// The first segment that there is space for; `None` when there is for all. The segment that is
-/// written and the one before it are never without. `span` is the log on this node, `disk` how
-/// many bytes its disk is over its bound.
+/// written and the one before it are never without. `span` is the log on the disks, `disk` how
+/// many bytes they are over their bound.
 pub(super) fn cut(
     settings: &RetentionSettings,
     kept: &Kept,
@@ -102,7 +122,7 @@ mod tests {
     }
 
     fn rules() -> Rules {
-        Rules { settings: settings(), now: Timestamp(1000 * HOUR), before: None }
+        Rules { settings: settings(), now: Timestamp(1000 * HOUR) }
     }
 
     fn topic(name: &str) -> Topic {
@@ -131,14 +151,17 @@ mod tests {
     }
 
     #[test]
-    fn a_lack_of_space_ends_messages_earlier_never_later() {
-        let at = |before| Rules { before: Some(Timestamp(before)), ..rules() };
-        let bounds = |before, ms| at(before).bounds(&topic("t"), ms).unwrap();
-        let early = Timestamp(950 * HOUR);
-        assert_eq!(bounds(early.0, 0), (early, early));
-        assert_eq!(bounds(early.0, Retention::FOR_EVER), (early, early));
-        assert_eq!(bounds(5, HOUR).0, Timestamp(999 * HOUR));
-        assert_eq!(at(early.0).parked_until(&topic("t"), 0), Some(Timestamp(928 * HOUR)));
+    fn removed_segments_count_until_the_disk_reports_show_them() {
+        let (mut spans, began) = (RecentSpans::default(), Instant::now());
+        let mut start = |second, start, end| {
+            let now = began + Duration::from_secs(second);
+            spans.as_reported(LogOffset(start)..LogOffset(end), now).start.0
+        };
+        let starts =
+            [(0, 200), (1, 400), (3, 400), (4, 400)].map(|(at, from)| start(at, from, 950));
+        assert_eq!(starts, [200, 200, 200, 400]);
+        assert_eq!(start(9, 600, 1100), 550, "what was written since has taken the freed space");
+        assert_eq!(start(20, 600, 1500), 600);
     }
 
     fn kept(floor: u64, end: u64) -> Kept {

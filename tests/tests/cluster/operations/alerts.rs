@@ -122,6 +122,19 @@ async fn a_full_disk_raises_alerts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn evicted_unread_messages_raise_an_alert() {
+    let cluster = Cluster::of(1).start().await;
+    cluster.topic("orders", 1).await;
+    send(&cluster, &cluster.producer("orders"), 100, |_| {}).await;
+    receive(&cluster, "audit", "orders", Duration::from_mins(10)).await;
+    let healthy = scrape(&cluster).await;
+    admin(&cluster, "updateTopic -t orders --retentionBytes 1000").await;
+    let broken = exceeding(&cluster, "raftmq_evicted_unread_messages_total", 0.0).await;
+    assert_fire(&healthy, &broken, &[], 1, &["UnreadMessagesEvicted"]);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn slow_syncs_raise_an_alert() {
     let cluster = Cluster::of(1).lay_out().await;
     // With -D the broker stays the child process. The delay is in microseconds.

@@ -1,0 +1,74 @@
+//! Counters of the messages that were deleted before they expired.
+
+use prometheus_client::{
+    encoding::EncodeLabelSet,
+    metrics::{counter::Counter, family::Family},
+    registry::Registry,
+};
+use proto::{ConsumerGroup, Topic};
+
+use super::label::Name;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EvictionCause {
+    /// A majority of the disks is above `log.disk_high`.
+    Disk,
+    /// The log or the topic is above its size limit.
+    Size,
+}
+
+impl EvictionCause {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            EvictionCause::Disk => "disk",
+            EvictionCause::Size => "size",
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct TopicLabels {
+    topic: Name<Topic>,
+    cause: &'static str,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct GroupLabels {
+    consumer_group: Name<ConsumerGroup>,
+    topic: Name<Topic>,
+    cause: &'static str,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Evictions {
+    all: Family<TopicLabels, Counter>,
+    unread: Family<GroupLabels, Counter>,
+}
+
+impl Evictions {
+    pub(super) fn register(registry: &mut Registry) -> Self {
+        let this = Evictions::default();
+        let help = "Messages deleted before they expired";
+        registry.register("evicted_messages", help, this.all.clone());
+        let help = "Evicted messages that a consumer group had not consumed";
+        registry.register("evicted_unread_messages", help, this.unread.clone());
+        this
+    }
+
+    pub(crate) fn evicted(&self, topic: &Topic, cause: EvictionCause, messages: u64) {
+        let labels = TopicLabels { topic: Name(topic.clone()), cause: cause.as_str() };
+        self.all.get_or_create(&labels).inc_by(messages);
+    }
+
+    pub(crate) fn evicted_unread(
+        &self,
+        group: ConsumerGroup,
+        topic: &Topic,
+        cause: EvictionCause,
+        messages: u64,
+    ) {
+        let (consumer_group, topic) = (Name(group), Name(topic.clone()));
+        let labels = GroupLabels { consumer_group, topic, cause: cause.as_str() };
+        self.unread.get_or_create(&labels).inc_by(messages);
+    }
+}
