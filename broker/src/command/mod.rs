@@ -13,6 +13,8 @@ mod codec_test;
 mod give_back;
 pub mod level;
 mod lite;
+#[cfg(test)]
+mod lite_test;
 mod mark;
 mod offsets;
 mod ordered;

@@ -24,6 +24,8 @@ pub(crate) mod exclusive;
 mod file_list;
 pub mod forget;
 pub mod frontier;
+#[cfg(test)]
+mod golden_test;
 pub mod group_standing;
 pub mod half;
 mod ids;
