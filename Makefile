@@ -20,13 +20,16 @@ SHIPPED := broker namesrv mqadmin mqbench
 BUILD_RELEASE := .ci/cargo build --locked --release -p broker -p namesrv -p cli -p tests $(SHIPPED:%=--bin %)
 TEST := MQTEST_BIN_DIR="$(PROGRAMS)" MQTEST_PYTHON="$(TARGET)/clients/python/bin/python" \
 	.ci/cargo test --locked --workspace --all-features --no-fail-fast
+# `--all-targets` leaves out the tests with `test = false`, the API check among them, even beside
+# `--test '*'`. So lint runs it twice; the second run compiles only those.
+CLIPPY := .ci/cargo clippy --locked --workspace --all-features
 # Tests that need root are reported as ignored, with their reason, for any other user.
 TEST_FLAGS := --test-threads $(TEST_THREADS) $(if $(filter 0,$(shell id -u)),--include-ignored)
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help demo cluster install test test-long test-clients lint fix check bench bench-clients \
-	bench-acl bench-long bench-peers jepsen doc dist package release build programs clients packages packages-clients packages-faults
+	bench-acl bench-long bench-peers jepsen api-baseline doc dist package release build programs clients packages packages-clients packages-faults
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 16
@@ -48,7 +51,7 @@ dist: release ## build the release archive, in dist/ of the target directory
 test: programs clients ## unit, property, crash and cluster tests (ONLY=part of a test's name)
 	$(TEST) -- $(TEST_FLAGS) $(ONLY)
 
-test-long: programs clients ## cluster tests at full volume with their time limits, and the upgrade from the release
+test-long: programs clients ## cluster tests at full volume with their time limits, the upgrade from the release, and operator runs
 	MQTEST_RELEASED="$$(.ci/released "$(TARGET)/released")"; export MQTEST_RELEASED; \
 	MQTEST_LONG=1 $(TEST) --test released --test cluster -- $(TEST_FLAGS) $(ONLY)
 
@@ -60,9 +63,10 @@ test-clients: programs ## official clients with large toolchains: Java and Go
 jepsen: programs packages-faults ## five minutes of fault runs
 	@"$(PROGRAMS)/jepsen" ci --store "$(TARGET)/jepsen"
 
-lint: packages ## formatting, linters and type checkers of every language; changes no source
+lint: packages ## formatting, linters and type checkers of every language, and the released Rust API
 	$(CARGO) fmt --all --check
-	.ci/cargo clippy --locked --workspace --all-features --all-targets --test '*' -- -D warnings
+	$(CLIPPY) --all-targets -- -D warnings
+	$(CLIPPY) --test '*' -- -D warnings
 	.ci/lint "$(TARGET)/linters"
 
 fix: ## format the Rust sources
@@ -94,6 +98,10 @@ bench-long: packages ## benchmark large logs; an hour and 45 GiB of disk (SCENAR
 # The protocol crate is not published, and its name is taken on crates.io.
 package: ## package the SDK and its protocol crate, in package/ of the target directory
 	$(CARGO) package -p proto -p raftmq-client --config 'patch.crates-io.proto.path="$(CURDIR)/proto"'
+
+api-baseline: packages ## regenerate tests/api from the release that .ci/released names
+	cd tests/api && python3 -B -m unittest test_generate
+	python3 -B tests/api/generate.py "$$(.ci/released "$(TARGET)/released")/source"
 
 doc: packages ## API documentation of all crates
 	RUSTDOCFLAGS="-D warnings" .ci/cargo doc --workspace --no-deps

@@ -1,0 +1,25 @@
+//! Uses every public item of the latest release, so that a break of its API does not compile.
+//!
+//! An error here means that the change breaks programs written against that release: undo the
+//! break, and leave the generated files as they are. See CONTRIBUTING.md.
+
+#![allow(warnings, clippy::all, reason = "generated code that is never run")]
+
+fn value<T>() -> T {
+    unreachable!()
+}
+
+#[rustfmt::skip]
+mod generated {
+    mod broker;
+    mod cli;
+    mod commitlog;
+    mod gateway;
+    mod jepsen;
+    mod namesrv;
+    mod proto;
+    mod raft;
+    mod raftmq_client;
+    mod raftmq_console;
+    mod tests;
+}
