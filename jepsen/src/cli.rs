@@ -9,6 +9,7 @@ mod floors;
 mod gaps;
 mod index;
 mod ledger;
+mod operator;
 mod run;
 mod run_dir;
 mod selftest;
@@ -48,6 +49,11 @@ enum Command {
     /// The five-minute suite that every change must pass: five composite runs and their
     /// accompanying checks.
     Ci(campaign::Campaign),
+    /// Changes queues and broker groups with mqadmin, and fills or slows one disk, while clients
+    /// of both protocols run. Checks that no acknowledged message is lost or skipped.
+    ///
+    /// Exit code: 0 valid, 1 invalid, 2 unknown, 3 the harness itself failed, 64 usage.
+    Operator(crate::operator::Options),
     /// Runs every workload under every fault package, once each.
     TestAll {
         #[command(flatten)]
@@ -166,6 +172,7 @@ pub fn main() -> ExitCode {
             check::run(&dirs, &checker, json, dry_run)
         }
         Command::Run(options) => run::run(options),
+        Command::Operator(options) => operator::run(&options),
         Command::Ci(campaign) => ci::ci(&campaign),
         Command::TestAll { campaign, matrix } => campaign::test_all(&campaign, &matrix),
         Command::Soak { campaign, time, resume } => soak::soak(&campaign, time, resume),

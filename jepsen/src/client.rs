@@ -15,6 +15,8 @@ mod wire;
 
 pub use listener::{Question, listen};
 pub use outcome::Failure;
+#[cfg(feature = "suite")]
+pub(crate) use remoting::routed;
 pub use remoting::{Remoting, RemotingState};
 pub use rpc::Rpc;
 pub use settings::puller;

@@ -32,6 +32,8 @@ pub mod judge;
 pub mod nemesis;
 pub mod net;
 #[cfg(feature = "suite")]
+mod operator;
+#[cfg(feature = "suite")]
 pub mod report;
 #[allow(clippy::print_stdout, clippy::print_stderr, reason = "a run says how it goes")]
 #[cfg(feature = "suite")]

@@ -16,7 +16,7 @@ use crate::run::{Keep, Options, RUN_ID, enter, keep_disks, programs, run as reco
 
 /// Put on top of a verdict from inside the name spaces: `unshare` and panics have codes of their own,
 /// 1 among them.
-const TOLD: u8 = 10;
+pub(super) const TOLD: u8 = 10;
 
 /// What is written beside the results.
 pub(super) const TIMING: &str = "timing.json";

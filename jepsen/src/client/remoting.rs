@@ -3,6 +3,8 @@
 mod connections;
 mod orderly;
 mod records;
+#[cfg(feature = "suite")]
+pub(crate) mod routed;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

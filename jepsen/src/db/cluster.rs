@@ -66,8 +66,9 @@ pub struct Cluster {
 }
 
 /// What all brokers are started with.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Recipe {
+    broker_name: &'static str,
     secret: PathBuf,
     /// Those that found the group, with their Raft addresses.
     founders: Vec<String>,
@@ -102,8 +103,13 @@ impl Cluster {
             .collect::<Result<_>>()?;
         let founders = (1..=layout.nodes).map(|id| format!("{id}={}:{RAFT}", switch.address(id)));
         let access: Vec<String> = nameservers.iter().map(|n| n.client.to_string()).collect();
-        let recipe =
-            Recipe { secret, founders: founders.collect(), namesrv: access.join(","), settings };
+        let recipe = Recipe {
+            broker_name: BROKER,
+            secret,
+            founders: founders.collect(),
+            namesrv: access.join(","),
+            settings,
+        };
         let mut nodes = Vec::new();
         for id in 1..=layout.nodes {
             switch.plug_in(id)?;
@@ -117,6 +123,22 @@ impl Cluster {
         let last_id = AtomicU64::new(FOUNDERS_MAX.into());
         let credentials = (!auth.is_empty()).then(|| Credentials::new(ADMIN.0, ADMIN.1));
         Ok(Self { switch, nodes, nameservers, recipe, last_id, credentials })
+    }
+
+    /// The only replica of a second broker group, on the next machine. The caller starts it.
+    #[cfg(feature = "suite")]
+    pub(crate) fn second_group(
+        &self,
+        layout: &Layout,
+        broker_name: &'static str,
+    ) -> Result<Member> {
+        let id = layout.nodes + 1;
+        self.switch.plug_in(id)?;
+        let founders = vec![format!("{id}={}:{RAFT}", self.switch.address(id))];
+        let recipe = Recipe { broker_name, founders, ..self.recipe.clone() };
+        let node = broker(layout, self.switch, id, &recipe)?;
+        node.set_prefix(self.switch.on(id));
+        Ok(node)
     }
 
     /// What was on the disk of a node is gone, and a new replica is to come in its place: with an id
@@ -251,7 +273,7 @@ impl Recipe {
     ) -> Vec<OsString> {
         let mut arguments: Vec<OsString> = Vec::new();
         let mut add = |flag: &str, value: OsString| arguments.extend([flag.into(), value]);
-        add("--broker-name", BROKER.into());
+        add("--broker-name", self.broker_name.into());
         add("--node-id", id.to_string().into());
         for (flag, value) in arrival {
             add(flag, value.into());

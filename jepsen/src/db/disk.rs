@@ -113,6 +113,11 @@ impl Disk {
 
     /// Fills it to the last block.
     pub fn fill(&self) -> Result<()> {
+        self.fill_to(100)
+    }
+
+    /// Fills it until this percentage is used.
+    pub(crate) fn fill_to(&self, percent: u64) -> Result<()> {
         ensure!(self.is_own(), "only a file system of its own is filled");
         let filler = self.filler();
         let free = rustix::fs::statvfs(&self.path)?;
@@ -126,6 +131,10 @@ impl Disk {
                 Ok(()) => at += piece,
                 Err(_) => piece /= 2,
             }
+        }
+        let spared = free.f_blocks * free.f_frsize * (100 - percent) / 100;
+        if spared > 0 {
+            file.set_len(at.saturating_sub(spared))?;
         }
         Ok(())
     }

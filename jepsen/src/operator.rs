@@ -1,0 +1,18 @@
+//! The operator run: routine administration and one bad disk must cost no message.
+//!
+//! It needs two broker groups and clients that follow routes, so it has its own history and checker.
+
+mod check;
+mod client;
+mod consumer;
+mod disks;
+mod history;
+mod mqadmin;
+mod options;
+mod producer;
+mod queues;
+mod session;
+mod stage;
+
+pub(crate) use options::{Nemesis, Options};
+pub(crate) use session::run;

@@ -1,0 +1,224 @@
+//! The checker of an operator run.
+//!
+//! An acknowledged message leaves its queue only by a deletion that says what it deletes: the run
+//! is too short for retention, and never has a majority short of disk. From its starting position
+//! on, a consumer group gets every message: the run has no filters and no resets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::Serialize;
+
+use super::history::{Action, Event, Line, Mode, Outcome, Protocol};
+use crate::history::Message;
+use crate::judge::Validity;
+
+/// Acknowledged sends that each protocol needs for the run to count.
+const MIN_SENDS: usize = 50;
+/// Examples that an anomaly lists.
+const MAX_EXAMPLES: usize = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum Kind {
+    /// An acknowledged message is in no queue at the end.
+    Lost,
+    /// A consumer group never got a message.
+    Skipped,
+    /// A send by a route that clients still use was refused.
+    RefusedSend,
+    /// A delivered body was never sent.
+    Corrupt,
+    Panic,
+}
+
+#[derive(Debug, Serialize)]
+struct Anomaly {
+    kind: Kind,
+    /// A topic, consumer group or node.
+    subject: String,
+    count: usize,
+    examples: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Verdict {
+    pub(crate) valid: Validity,
+    anomalies: Vec<Anomaly>,
+    /// Why the run proves too little.
+    doubts: Vec<String>,
+    acknowledged: BTreeMap<Protocol, usize>,
+    actions: BTreeMap<Action, usize>,
+}
+
+/// An acknowledged send.
+struct Sent {
+    id: Message,
+    topic: &'static str,
+    began_ms: u64,
+}
+
+#[derive(Default)]
+struct Progress {
+    started_ms: Option<u64>,
+    delivered: BTreeSet<Message>,
+    corrupt: usize,
+    is_drained: bool,
+}
+
+/// A history, sorted by subject.
+#[derive(Default)]
+struct Facts<'a> {
+    attempted: BTreeSet<Message>,
+    sent: Vec<Sent>,
+    refusals: BTreeMap<&'static str, Vec<String>>,
+    consumers: Vec<(&'a str, &'static str, Mode)>,
+    progress: BTreeMap<&'a str, Progress>,
+    /// The broker groups from which each message was pulled.
+    brokers: BTreeMap<Message, BTreeSet<&'a str>>,
+    /// The topics and broker groups of the deletions that may have been applied.
+    deleted: BTreeSet<(&'a str, &'a str)>,
+}
+
+impl<'a> Facts<'a> {
+    fn read(history: &'a [Line], verdict: &mut Verdict) -> Self {
+        let mut facts = Self::default();
+        for Line { ms, event } in history {
+            match event {
+                &Event::Send { id, topic, protocol, began_ms, ref outcome } => {
+                    facts.attempted.insert(id);
+                    match outcome {
+                        Outcome::Ok => {
+                            facts.sent.push(Sent { id, topic, began_ms });
+                            *verdict.acknowledged.entry(protocol).or_default() += 1;
+                        }
+                        Outcome::Refused(why) => {
+                            let refusals = facts.refusals.entry(topic).or_default();
+                            refusals.push(format!("{id} at {began_ms} ms: {why}"));
+                        }
+                        Outcome::Failed(_) => {}
+                    }
+                }
+                Event::Consumer { group, topic, mode } => {
+                    facts.consumers.push((group, topic, *mode));
+                    facts.of(group);
+                }
+                Event::Started { group } => facts.of(group).started_ms = Some(*ms),
+                Event::Drained { group } => facts.of(group).is_drained = true,
+                Event::Delivered { group, broker, ids, corrupt } => {
+                    facts.of(group).delivered.extend(ids);
+                    facts.of(group).corrupt += corrupt;
+                    for id in ids {
+                        facts.brokers.entry(*id).or_default().extend(broker.as_deref());
+                    }
+                }
+                Event::Nemesis { action, deletes, outcome, .. } => {
+                    if *outcome == Outcome::Ok {
+                        *verdict.actions.entry(*action).or_default() += 1;
+                    }
+                    if !matches!(outcome, Outcome::Refused(_)) {
+                        facts.deleted.extend(deletes.iter().map(|it| (it.topic, it.broker)));
+                    }
+                }
+                Event::Panic { node, line } => verdict.add(Kind::Panic, node, vec![line.clone()]),
+                Event::Incomplete { why } => verdict.doubts.push(why.clone()),
+            }
+        }
+        facts
+    }
+
+    fn of(&mut self, group: &'a str) -> &mut Progress {
+        self.progress.entry(group).or_default()
+    }
+
+    /// Whether every known copy of the message was on a broker group that lost its topic.
+    fn is_deleted(&self, sent: &Sent) -> bool {
+        self.brokers.get(&sent.id).is_some_and(|brokers| {
+            !brokers.is_empty() && brokers.iter().all(|it| self.deleted.contains(&(sent.topic, it)))
+        })
+    }
+
+    /// Whether a consumer must get this message.
+    fn is_owed(&self, sent: &Sent, mode: Mode, progress: &Progress) -> bool {
+        match mode {
+            // A deletion that is not forced waits for these.
+            Mode::Pop | Mode::Clustering => {
+                progress.started_ms.is_some_and(|it| it < sent.began_ms)
+            }
+            // The brokers do not know how far these have read.
+            Mode::Broadcast(_) | Mode::FinalRead => !self.is_deleted(sent),
+        }
+    }
+}
+
+/// `required` are the actions that must have succeeded at least once.
+pub(super) fn check(history: &[Line], required: &[Action]) -> Verdict {
+    let (anomalies, doubts, acknowledged, actions) = Default::default();
+    let mut verdict = Verdict { valid: Validity::Valid, anomalies, doubts, acknowledged, actions };
+    let mut facts = Facts::read(history, &mut verdict);
+    for (topic, refusals) in std::mem::take(&mut facts.refusals) {
+        verdict.add(Kind::RefusedSend, topic, refusals);
+    }
+    for &(group, topic, mode) in &facts.consumers {
+        let progress = &facts.progress[group];
+        let unsent = progress.delivered.difference(&facts.attempted).map(ToString::to_string);
+        let unreadable = std::iter::repeat_n("an unreadable body".to_owned(), progress.corrupt);
+        verdict.add(Kind::Corrupt, group, unsent.chain(unreadable).collect());
+        if progress.started_ms.is_none() || !progress.is_drained {
+            verdict.doubts.push(format!("{group} did not read to the end"));
+            continue;
+        }
+        let missing = facts.sent.iter().filter(|sent| {
+            sent.topic == topic
+                && !progress.delivered.contains(&sent.id)
+                && facts.is_owed(sent, mode, progress)
+        });
+        let missing = missing.map(|sent| format!("{} sent at {} ms", sent.id, sent.began_ms));
+        match mode {
+            Mode::FinalRead => verdict.add(Kind::Lost, topic, missing.collect()),
+            _ => verdict.add(Kind::Skipped, group, missing.collect()),
+        }
+    }
+    for protocol in [Protocol::Grpc, Protocol::Remoting] {
+        if verdict.acknowledged.get(&protocol).is_none_or(|count| *count < MIN_SENDS) {
+            verdict.doubts.push(format!("fewer than {MIN_SENDS} sends over {protocol:?}"));
+        }
+    }
+    for action in required.iter().filter(|action| !verdict.actions.contains_key(action)) {
+        verdict.doubts.push(format!("no {action:?} succeeded"));
+    }
+    if required.contains(&Action::Retire) && !facts.sent.iter().any(|it| facts.is_deleted(it)) {
+        verdict.doubts.push("no message was read from the retired broker group".to_owned());
+    }
+    if !verdict.anomalies.is_empty() {
+        verdict.valid = Validity::Invalid;
+    } else if !verdict.doubts.is_empty() {
+        verdict.valid = Validity::Unknown;
+    }
+    verdict
+}
+
+impl Verdict {
+    /// Adds an anomaly, unless there are no cases.
+    fn add(&mut self, kind: Kind, subject: &str, mut cases: Vec<String>) {
+        let (subject, count) = (subject.to_owned(), cases.len());
+        cases.truncate(MAX_EXAMPLES);
+        if count > 0 {
+            self.anomalies.push(Anomaly { kind, subject, count, examples: cases });
+        }
+    }
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { valid, acknowledged, actions, .. } = self;
+        writeln!(f, "{valid:?}: acknowledged {acknowledged:?}; applied {actions:?}")?;
+        for Anomaly { kind, subject, count, examples } in &self.anomalies {
+            writeln!(f, "  {kind:?}, {subject}: {count}, such as {}", examples[0])?;
+        }
+        self.doubts.iter().try_for_each(|doubt| writeln!(f, "  unknown: {doubt}"))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,215 @@
+//! Consumer groups of one member, which read whatever their route lists.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use proto::v2;
+use tokio::time::sleep;
+
+use super::client::{Client, identify, message_queue};
+use super::history::{Event, History, Mode, Protocol};
+use super::stage::{Stage, Stages};
+use crate::client::Failure;
+use crate::client::routed::Pulled;
+use crate::client::rpc::{duration, resource};
+use crate::history::Queue;
+
+/// Long enough that messages reach a new queue before the consumer does.
+const ROUTE_LIFETIME: Duration = Duration::from_secs(8);
+/// Between two passes over the queues.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The same for broadcasting consumers, which are thereby behind the other groups.
+const BROADCAST_PAUSE: Duration = Duration::from_secs(5);
+const INVISIBLE: Duration = Duration::from_secs(4);
+/// A group is drained after so long without a message or an error. More than [`INVISIBLE`], so
+/// that the messages of a lost response have come again.
+const QUIET: Duration = Duration::from_secs(7);
+const RECEIVE_BATCH: i32 = 32;
+/// Requests for one queue in one pass.
+const MAX_BATCHES: usize = 64;
+
+/// When a group reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Presence {
+    /// From this stage on.
+    From(Stage),
+    /// At the start until it has a position, and again from [`Stage::Returned`] on.
+    Offline,
+}
+
+#[derive(Debug)]
+pub(super) struct Consumer<'a> {
+    group: String,
+    topic: &'static str,
+    mode: Mode,
+    client: Client,
+    history: &'a History,
+    /// The readable queues, and when they were requested.
+    route: Option<(Vec<Queue>, Instant)>,
+    /// Where the next pull of each queue starts.
+    offsets: BTreeMap<Queue, u64>,
+    committed: BTreeMap<Queue, u64>,
+}
+
+impl<'a> Consumer<'a> {
+    pub(super) fn new(
+        group: String,
+        (topic, mode): (&'static str, Mode),
+        nameserver: SocketAddr,
+        history: &'a History,
+    ) -> Self {
+        let protocol = match mode {
+            Mode::Pop => Protocol::Grpc,
+            Mode::Clustering | Mode::FinalRead => Protocol::Remoting,
+            Mode::Broadcast(protocol) => protocol,
+        };
+        history.record(Event::Consumer { group: group.clone(), topic, mode });
+        let client = Client::new(protocol, nameserver, &group);
+        let (route, offsets, committed) = Default::default();
+        Self { group, topic, mode, client, history, route, offsets, committed }
+    }
+
+    /// Reads until the group is drained.
+    pub(super) async fn run(mut self, presence: Presence, stages: &Stages) {
+        if let Presence::From(stage) = presence {
+            stages.reached(stage).await;
+        }
+        let (mut has_started, mut quiet_since) = (false, None);
+        loop {
+            let is_draining = stages.has_reached(Stage::Draining);
+            if is_draining {
+                self.route = None;
+            }
+            let began = Instant::now();
+            let read = self.pass().await;
+            // A pop that finds nothing stores no position.
+            if !has_started && read.is_some_and(|count| count > 0 || self.mode != Mode::Pop) {
+                has_started = true;
+                self.history.record(Event::Started { group: self.group.clone() });
+                if presence == Presence::Offline {
+                    self.disconnect();
+                    stages.reached(Stage::Returned).await;
+                }
+            }
+            if !is_draining || read != Some(0) {
+                quiet_since = None;
+            } else if began - *quiet_since.get_or_insert(began) > QUIET {
+                self.history.record(Event::Drained { group: self.group });
+                return;
+            }
+            let lags = matches!(self.mode, Mode::Broadcast(_)) && !is_draining;
+            sleep(if lags { BROADCAST_PAUSE } else { PAUSE }).await;
+        }
+    }
+
+    /// Loses what a restart of the consumer's process loses.
+    fn disconnect(&mut self) {
+        (self.route, self.offsets, self.committed) = Default::default();
+        if let Client::Remoting(client) = &mut self.client {
+            client.disconnect();
+        }
+    }
+
+    /// Reads each queue once. Returns the number of messages, or `None` if a request failed.
+    async fn pass(&mut self) -> Option<usize> {
+        if self.route.as_ref().is_none_or(|(_, since)| since.elapsed() > ROUTE_LIFETIME) {
+            self.rebalance().await.ok()?;
+        }
+        let mut queues = self.route.as_ref()?.0.clone();
+        if self.mode == Mode::Pop {
+            // A receive covers all queues of its broker group.
+            queues.dedup_by(|a, b| a.broker == b.broker);
+        }
+        let mut total = Some(0);
+        for queue in &queues {
+            let count = self.read(queue).await.ok();
+            total = total.zip(count).map(|(total, count)| total + count);
+        }
+        total
+    }
+
+    async fn rebalance(&mut self) -> Result<(), Failure> {
+        let since = Instant::now();
+        let queues = self.client.route(self.topic).await?.readable;
+        if let Client::Remoting(client) = &mut self.client
+            && self.mode != Mode::FinalRead
+        {
+            client.heartbeat(&self.group, self.topic, self.mode != Mode::Clustering).await?;
+        }
+        if self.mode == Mode::Clustering {
+            self.offsets.retain(|queue, _| queues.contains(queue));
+        }
+        self.route = Some((queues, since));
+        Ok(())
+    }
+
+    async fn read(&mut self, queue: &Queue) -> Result<usize, Failure> {
+        let mut total = 0;
+        for _ in 0..MAX_BATCHES {
+            let count = match self.mode {
+                Mode::Pop => self.pop(queue).await?,
+                _ => self.pull(queue).await?,
+            };
+            total += count;
+            if count == 0 {
+                break;
+            }
+        }
+        Ok(total)
+    }
+
+    async fn pop(&self, queue: &Queue) -> Result<usize, Failure> {
+        let Client::Grpc(rpc) = &self.client else { unreachable!("pops use gRPC") };
+        let request = v2::ReceiveMessageRequest {
+            group: Some(resource(&self.group)),
+            message_queue: Some(message_queue(queue)),
+            batch_size: RECEIVE_BATCH,
+            invisible_duration: Some(duration(INVISIBLE)),
+            ..Default::default()
+        };
+        let received = rpc.receive(request, Duration::ZERO).await?;
+        let count = self.deliver(None, identify(&received));
+        let entries = received.into_iter().filter_map(|it| it.system_properties).map(|it| {
+            let receipt_handle = it.receipt_handle.unwrap_or_default();
+            v2::AckMessageEntry { message_id: it.message_id, receipt_handle, ..Default::default() }
+        });
+        if count > 0 {
+            // A message whose acknowledgement fails comes again.
+            rpc.ack(&self.group, self.topic, entries.collect()).await?;
+        }
+        Ok(count)
+    }
+
+    async fn pull(&mut self, queue: &Queue) -> Result<usize, Failure> {
+        let offset = match (self.offsets.get(queue), &mut self.client) {
+            (Some(offset), _) => *offset,
+            (None, Client::Remoting(client)) if self.mode == Mode::Clustering => {
+                client.initial_offset(&self.group, queue).await?
+            }
+            (None, _) => 0,
+        };
+        self.offsets.insert(queue.clone(), offset);
+        let pulled = self.client.pull(&self.group, queue, offset).await?;
+        let next = pulled.next;
+        let count = self.deliver(Some(queue.broker.clone()), pulled);
+        self.offsets.insert(queue.clone(), next);
+        if let Client::Remoting(client) = &mut self.client
+            && self.mode == Mode::Clustering
+            && self.committed.get(queue) != Some(&next)
+        {
+            client.commit(&self.group, queue, next).await?;
+            self.committed.insert(queue.clone(), next);
+        }
+        Ok(count)
+    }
+
+    fn deliver(&self, broker: Option<String>, Pulled { messages, corrupt, .. }: Pulled) -> usize {
+        let count = messages.len() + corrupt;
+        if count > 0 {
+            let group = self.group.clone();
+            self.history.record(Event::Delivered { group, broker, ids: messages, corrupt });
+        }
+        count
+    }
+}

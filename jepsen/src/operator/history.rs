@@ -1,0 +1,154 @@
+//! The history of an operator run.
+
+use std::fs::File;
+use std::io::{BufWriter, Write};
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard};
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+use serde::Serialize;
+
+use crate::history::Message;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Protocol {
+    Grpc,
+    Remoting,
+}
+
+/// What the nemeses do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Action {
+    Create,
+    Extend,
+    Shrink,
+    Grow,
+    Close,
+    Reopen,
+    Retire,
+    FullDisk,
+    SlowDisk,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Outcome {
+    Ok,
+    /// Not applied, and a client does not retry it.
+    Refused(String),
+    /// Retryable, or of unknown outcome.
+    Failed(String),
+}
+
+/// How a consumer reads, which decides the messages that it must get.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Mode {
+    /// Receives and acknowledges over gRPC.
+    Pop,
+    /// Pulls and commits over remoting, with the default starting position.
+    Clustering,
+    /// Pulls each queue from its beginning, and keeps its offsets to itself.
+    Broadcast(Protocol),
+    /// Reads every queue from its beginning when all else is over.
+    FinalRead,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+pub(super) enum Event {
+    Send {
+        id: Message,
+        topic: &'static str,
+        protocol: Protocol,
+        began_ms: u64,
+        outcome: Outcome,
+    },
+    /// The consumer group is part of the run.
+    Consumer {
+        group: String,
+        topic: &'static str,
+        mode: Mode,
+    },
+    /// The brokers have stored a position for the group.
+    Started {
+        group: String,
+    },
+    /// `broker` is known for pulls, which name their queue.
+    Delivered {
+        group: String,
+        broker: Option<String>,
+        ids: Vec<Message>,
+        corrupt: usize,
+    },
+    /// The group found nothing more to read.
+    Drained {
+        group: String,
+    },
+    /// `deletes` are the topics that the command removes from a broker group if it is applied.
+    Nemesis {
+        action: Action,
+        what: String,
+        deletes: Vec<Placement>,
+        outcome: Outcome,
+    },
+    Panic {
+        node: String,
+        line: String,
+    },
+    /// A step of the run did not finish in time.
+    Incomplete {
+        why: String,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(super) struct Placement {
+    pub(super) topic: &'static str,
+    pub(super) broker: &'static str,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub(super) struct Line {
+    /// Since the start of the run.
+    pub(super) ms: u64,
+    #[serde(flatten)]
+    pub(super) event: Event,
+}
+
+#[derive(Debug)]
+pub(super) struct History {
+    start: Instant,
+    lines: Mutex<Vec<Line>>,
+}
+
+impl History {
+    pub(super) fn new() -> Self {
+        Self { start: Instant::now(), lines: Mutex::default() }
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        proto::clock::millis(self.start.elapsed())
+    }
+
+    pub(super) fn record(&self, event: Event) {
+        self.lines().push(Line { ms: self.now_ms(), event });
+    }
+
+    pub(super) fn lines(&self) -> MutexGuard<'_, Vec<Line>> {
+        self.lines.lock().expect("no holder panics")
+    }
+
+    pub(super) fn write(&self, path: &Path) -> Result<()> {
+        let file = File::create(path).with_context(|| path.display().to_string())?;
+        let mut out = BufWriter::new(file);
+        for line in self.lines().iter() {
+            serde_json::to_writer(&mut out, line)?;
+            writeln!(out)?;
+        }
+        Ok(out.flush()?)
+    }
+}

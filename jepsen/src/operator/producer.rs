@@ -1,0 +1,58 @@
+//! Producers that keep a route as long as the official clients do.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use super::client::Client;
+use super::history::{Event, History, Outcome, Protocol};
+use crate::client::{Failure, body};
+use crate::history::{Message, Queue};
+
+/// The default of `pollNameServerInterval`, and the gRPC clients' refresh interval.
+const ROUTE_LIFETIME: Duration = Duration::from_secs(30);
+
+#[derive(Debug)]
+pub(super) struct Producer {
+    number: u32,
+    topic: &'static str,
+    protocol: Protocol,
+    client: Client,
+    /// The writable queues, and when they were requested.
+    route: Option<(Vec<Queue>, Instant)>,
+    sends: u32,
+}
+
+impl Producer {
+    pub(super) fn new(
+        number: u32,
+        topic: &'static str,
+        protocol: Protocol,
+        nameserver: SocketAddr,
+    ) -> Self {
+        let client = Client::new(protocol, nameserver, &format!("producer-{number}"));
+        Self { number, topic, protocol, client, route: None, sends: 0 }
+    }
+
+    /// Sends one message to the next queue of the route, if there is a route. Returns whether it
+    /// was acknowledged.
+    pub(super) async fn send(&mut self, body_bytes: usize, history: &History) -> bool {
+        if self.route.as_ref().is_none_or(|(_, since)| since.elapsed() > ROUTE_LIFETIME) {
+            let since = Instant::now();
+            let route = self.client.route(self.topic).await.ok();
+            self.route = route.map(|it| (it.writable, since)).filter(|it| !it.0.is_empty());
+        }
+        let Some((queues, _)) = &self.route else { return false };
+        self.sends += 1;
+        let queue = &queues[self.sends as usize % queues.len()];
+        let (id, began_ms) = (Message::new(self.number, self.sends), history.now_ms());
+        let outcome = match self.client.send(queue, id, body::of(id, body_bytes)).await {
+            Ok(()) => Outcome::Ok,
+            Err(refusal @ Failure::Rejected { .. }) => Outcome::Refused(refusal.to_string()),
+            Err(failure) => Outcome::Failed(failure.to_string()),
+        };
+        let is_acknowledged = outcome == Outcome::Ok;
+        let Self { topic, protocol, .. } = *self;
+        history.record(Event::Send { id, topic, protocol, began_ms, outcome });
+        is_acknowledged
+    }
+}

@@ -1,0 +1,221 @@
+//! One operator run, from the start of the cluster to the verdict.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail};
+use futures::future::join_all;
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use tokio::time::{sleep, timeout};
+
+use super::check::{Verdict, check};
+use super::consumer::{Consumer, Presence};
+use super::disks;
+use super::history::{Action, Event, History, Mode, Protocol};
+use super::mqadmin::Mqadmin;
+use super::options::{Nemesis, Options};
+use super::producer::Producer;
+use super::queues::{self, ARCHIVE, ORDERS, PAYMENTS, SECOND, TOPICS};
+use super::stage::{Stage, Stages};
+use crate::db::{Cluster, Layout};
+use crate::net::Switch;
+use crate::run::{programs, scratch};
+
+/// The file with the verdict, in the run's directory.
+const VERDICT: &str = "verdict.json";
+
+/// Visible to this run alone.
+const NETWORK: [u8; 3] = [10, 77, 0];
+const REPLICAS: u8 = 3;
+/// The disk thresholds keep their defaults.
+const SETTINGS: [(&str, &str); 3] =
+    [("workers", "1"), ("log.segment_size", "9MiB"), ("limits.invisible_min", "1s")];
+
+const BODY_BYTES: usize = 64;
+const SEND_PAUSE: Duration = Duration::from_millis(100);
+/// Over three segments of [`ARCHIVE`]: eviction spares the newest two.
+const ARCHIVE_MESSAGES: usize = 120;
+const ARCHIVE_BODY_BYTES: usize = 256 << 10;
+
+/// For the archive's messages and the first positions of the consumer groups.
+const START_TIMEOUT: Duration = Duration::from_secs(90);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(90);
+
+const ONLINE: Presence = Presence::From(Stage::Running);
+const CONSUMERS: [(&str, &str, Mode, Presence); 9] = [
+    ("pop", ORDERS, Mode::Pop, ONLINE),
+    ("classic", ORDERS, Mode::Clustering, ONLINE),
+    ("offline-pop", ORDERS, Mode::Pop, Presence::Offline),
+    ("offline-classic", ORDERS, Mode::Clustering, Presence::Offline),
+    ("pop", PAYMENTS, Mode::Pop, ONLINE),
+    ("classic", PAYMENTS, Mode::Clustering, ONLINE),
+    ("late-classic", PAYMENTS, Mode::Clustering, Presence::From(Stage::Shrunk)),
+    ("broadcast-grpc", PAYMENTS, Mode::Broadcast(Protocol::Grpc), ONLINE),
+    ("broadcast-classic", PAYMENTS, Mode::Broadcast(Protocol::Remoting), ONLINE),
+];
+
+/// Runs in the current namespaces, and writes the history, the logs and the verdict into `dir`.
+pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> Result<Verdict> {
+    let layout = Layout {
+        nodes: REPLICAS,
+        nameservers: 1,
+        programs: programs(options.bin.as_deref())?,
+        scratch: scratch(&options.disks, id),
+        logs: dir.join("nodes"),
+        own_disks: options.has(Nemesis::Disks),
+        torn_disks: false,
+        settings: SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        environment: Vec::new(),
+    };
+    let cluster = Arc::new(Cluster::build(&layout, Switch::build(NETWORK)?)?);
+    let second = cluster.second_group(&layout, SECOND)?;
+    cluster.start();
+    second.start();
+
+    let (history, nameserver) = (&History::new(), cluster.nameservers[0].client);
+    let mqadmin = Mqadmin { program: layout.programs.join("mqadmin"), nameserver, history };
+    let stages = Stages::default();
+    let session =
+        Session { options, seed, cluster: &cluster, nameserver, history, mqadmin, stages };
+    let finished = tokio::select! {
+        finished = session.run() => finished,
+        _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
+    };
+    // A process cannot be killed while it writes to a frozen disk. Most disks are not frozen.
+    cluster.nodes.iter().flat_map(|node| &node.disk).for_each(|disk| drop(disk.thaw()));
+    for node in cluster.members().chain([&second]) {
+        for line in node.panics() {
+            history.record(Event::Panic { node: node.name.clone(), line });
+        }
+    }
+    history.write(&dir.join("history.jsonl"))?;
+    finished?;
+    let verdict = check(&history.lines(), &required_actions(options));
+    let path = dir.join(VERDICT);
+    fs::write(&path, serde_json::to_vec_pretty(&verdict)?)
+        .with_context(|| path.display().to_string())?;
+    Ok(verdict)
+}
+
+fn required_actions(options: &Options) -> Vec<Action> {
+    use Action::{Close, Extend, FullDisk, Grow, Reopen, Retire, Shrink, SlowDisk};
+    let mut actions = Vec::new();
+    if options.has(Nemesis::Queues) {
+        actions.extend([Extend, Shrink, Grow, Close, Reopen, Retire]);
+    }
+    if options.has(Nemesis::Disks) {
+        actions.extend([FullDisk, SlowDisk]);
+    }
+    actions
+}
+
+struct Session<'a> {
+    options: &'a Options,
+    seed: u64,
+    cluster: &'a Arc<Cluster>,
+    nameserver: SocketAddr,
+    history: &'a History,
+    mqadmin: Mqadmin<'a>,
+    stages: Stages,
+}
+
+impl Session<'_> {
+    async fn run(&self) -> Result<()> {
+        queues::create(&self.mqadmin).await?;
+        let producing = async {
+            self.produce().await;
+            self.stages.advance(Stage::Draining);
+        };
+        let disrupting = async {
+            self.note(self.disrupt().await);
+            self.stages.advance(Stage::Ending);
+        };
+        let consuming = async {
+            let deadline = async {
+                self.stages.reached(Stage::Draining).await;
+                sleep(DRAIN_TIMEOUT).await;
+            };
+            // The checker reports the groups that did not drain.
+            tokio::select! {
+                () = self.consume() => {}
+                () = deadline => {}
+            }
+        };
+        tokio::join!(producing, Box::pin(disrupting), consuming);
+        Ok(())
+    }
+
+    /// What happened before a step failed is still checked.
+    fn note(&self, step: Result<()>) {
+        if let Err(error) = step {
+            self.history.record(Event::Incomplete { why: format!("{error:#}") });
+        }
+    }
+
+    async fn produce(&self) {
+        let kinds = [ORDERS, PAYMENTS].map(|it| [(it, Protocol::Grpc), (it, Protocol::Remoting)]);
+        let producers = (1..).zip(kinds.as_flattened()).map(async |(number, (topic, protocol))| {
+            let mut producer = Producer::new(number, topic, *protocol, self.nameserver);
+            while !self.stages.has_reached(Stage::Ending) {
+                producer.send(BODY_BYTES, self.history).await;
+                sleep(SEND_PAUSE).await;
+            }
+        });
+        join_all(producers).await;
+    }
+
+    async fn consume(&self) {
+        let final_reads =
+            TOPICS.map(|topic| ("final", topic, Mode::FinalRead, Presence::From(Stage::Draining)));
+        let consumers =
+            CONSUMERS.into_iter().chain(final_reads).map(|(name, topic, mode, when)| {
+                let group = format!("{topic}-{name}");
+                Consumer::new(group, (topic, mode), self.nameserver, self.history)
+                    .run(when, &self.stages)
+            });
+        join_all(consumers).await;
+    }
+
+    async fn disrupt(&self) -> Result<()> {
+        if timeout(START_TIMEOUT, self.prepare()).await.is_err() {
+            bail!("the clients did not start within {START_TIMEOUT:?}");
+        }
+        let until = Instant::now() + Duration::from_secs(self.options.time);
+        let mut random = StdRng::seed_from_u64(self.seed);
+        let [for_queues, for_disks] = [(); 2].map(|()| StdRng::from_rng(&mut random));
+        let operating = async {
+            if self.options.has(Nemesis::Queues) {
+                self.note(queues::operate(&self.mqadmin, &self.stages, for_queues, until).await);
+            }
+        };
+        let injecting = async {
+            if self.options.has(Nemesis::Disks) {
+                self.note(disks::inject(self.cluster, self.history, for_disks, until).await);
+            }
+        };
+        tokio::join!(operating, injecting);
+        Ok(())
+    }
+
+    /// Waits until the initial consumer groups have their positions, then fills the archive.
+    async fn prepare(&self) {
+        let initial = CONSUMERS.iter().filter(|it| [ONLINE, Presence::Offline].contains(&it.3));
+        let started = || {
+            let lines = self.history.lines();
+            lines.iter().filter(|line| matches!(line.event, Event::Started { .. })).count()
+        };
+        while started() < initial.clone().count() {
+            sleep(SEND_PAUSE).await;
+        }
+        let mut producer = Producer::new(0, ARCHIVE, Protocol::Grpc, self.nameserver);
+        for _ in 0..ARCHIVE_MESSAGES {
+            while !producer.send(ARCHIVE_BODY_BYTES, self.history).await {
+                sleep(SEND_PAUSE).await;
+            }
+        }
+    }
+}
