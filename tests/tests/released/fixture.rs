@@ -3,16 +3,15 @@
 use std::fs;
 use std::path::Path;
 
-use jepsen::client::message::timestamp;
 use prost::Message as _;
 use proto::clock::wall_now;
-use proto::v2::{self, MessageType, TransactionResolution};
-use tests::cluster::CATCH_UP;
-use tests::producer::normal_message;
-use tests::rpc::DEADLINE;
-use tests::{Cluster, eventually};
+use proto::v2::{MessageType, TransactionResolution};
+use tests::Cluster;
 
-use crate::check::{CLIENT_ID, Expected, HOUR, ack, admin, plan, receive};
+use crate::check::level_5::auth_arguments;
+use crate::check::{Expected, ack, plan, receive};
+use crate::level_5;
+use crate::steps::{admin, message, released, send, wait_for};
 
 const LISTINGS: [&str; 14] = [
     "exportMetadata",
@@ -31,38 +30,15 @@ const LISTINGS: [&str; 14] = [
     "txList -t payments",
 ];
 
-fn message(topic: &str, kind: MessageType, body: &'static str) -> v2::Message {
-    let number = jepsen::Message::new(1, crc32fast::hash(body.as_bytes()));
-    let mut message = normal_message(topic, number, body.into());
-    message.user_properties.insert("region".into(), "eu".into());
-    let system = message.system_properties.as_mut().expect("system properties");
-    system.message_type = kind.into();
-    (system.tag, system.keys) = (Some("red".into()), vec![body.into()]);
-    match kind {
-        MessageType::Fifo => system.message_group = Some(body[..1].into()),
-        MessageType::Delay => system.delivery_timestamp = Some(timestamp(wall_now().plus(HOUR).0)),
-        _ => {}
-    }
-    message
-}
-
-async fn send(cluster: &Cluster, message: v2::Message) -> v2::SendResultEntry {
-    cluster.nodes[0]
-        .rpc()
-        .beside(CLIENT_ID)
-        .send(&[message], DEADLINE)
-        .await
-        .expect("a send")
-        .remove(0)
-}
-
-pub(crate) async fn write(broker: &Path, fixture: &Path) {
+pub(crate) async fn write(fixture: &Path) {
     let cluster = plan().lay_out().await;
     let node = &cluster.nodes[0];
-    node.process().set_program(broker.to_owned());
+    node.process().set_program(released("bin/broker"));
+    node.process().set_extra(auth_arguments(&cluster, "audit"));
     node.start();
     cluster.leader().await;
     cluster.topic("orders", 1).await;
+    level_5::key_summary(&cluster).await;
     for line in [
         "updateTopic -t steps -w 1 -a +message.type=FIFO",
         "updateTopic -t reminders -w 1 -a +message.type=DELAY",
@@ -87,11 +63,12 @@ pub(crate) async fn write(broker: &Path, fixture: &Path) {
         expected.handles.insert(body.into(), sent.recall_handle);
     }
     node.rpc().recall("reminders", &expected.handles["recalled"]).await.expect("a recall");
-    // The data directory has the deliveries in its log alone, the backup has them in its state.
+    // The data directory has what follows in its log alone, the backup has it in its state.
     admin(&cluster, "snapshotNow -b broker-a").await;
     deliveries(&cluster, &mut expected).await;
     wait_for(&cluster, "topicStatus -t trimmed", "\"min_offset\":1").await;
-    for line in LISTINGS {
+    expected.level_5 = Some(level_5::write(&cluster).await);
+    for line in LISTINGS.into_iter().chain(level_5::LISTINGS) {
         expected.listings.insert(line.into(), admin(&cluster, line).await);
     }
     node.kill();
@@ -107,15 +84,10 @@ pub(crate) async fn write(broker: &Path, fixture: &Path) {
     expected.written_at_ms = wall_now().0;
     let expected = serde_json::to_vec(&expected).expect("JSON");
     fs::write(fixture.join("expected.json"), expected).expect("expected.json");
+    node.stop().await;
+    level_5::assert_has_key_summary(&cluster);
+    node.start();
     cluster.finish().await;
-}
-
-async fn wait_for(cluster: &Cluster, line: &str, text: &str) {
-    eventually(line, CATCH_UP, async || {
-        let output = admin(cluster, line).await.to_string();
-        if output.contains(text) { Ok(()) } else { Err(output) }
-    })
-    .await;
 }
 
 async fn transactions(cluster: &Cluster, expected: &mut Expected) {

@@ -4,27 +4,27 @@
 #[path = "../cluster/fixture/check.rs"]
 mod check;
 mod fixture;
+mod level_5;
+mod operator;
+mod steps;
 
 use std::fs;
-use std::path::PathBuf;
 use std::process::Command;
 
-use tests::binaries::{program, repository};
+use tests::binaries::{LEVEL, program, repository};
 use tests::cluster::{CATCH_UP, ELECTION};
 use tests::official_load::Load;
 use tests::process::run_to_end;
 use tests::scratch::Scratch;
 use tests::{Cluster, eventually};
 
-fn released(path: &str) -> PathBuf {
-    PathBuf::from(std::env::var_os("MQTEST_RELEASED").expect("run `make test-long`")).join(path)
-}
+use crate::steps::released;
 
 /// `MQTEST_WRITE_FIXTURE=FILE` keeps the result as an archive for `tests/fixtures`.
 #[tokio::test(flavor = "multi_thread")]
 async fn state_written_by_the_release_opens_intact() {
     let scratch = Scratch::new();
-    fixture::write(&released("bin/broker"), scratch.path()).await;
+    fixture::write(scratch.path()).await;
     if let Some(archive) = std::env::var_os("MQTEST_WRITE_FIXTURE") {
         let mut tar = Command::new("tar");
         // RocksDB's text logs hold paths of this machine and no state.
@@ -73,7 +73,7 @@ async fn a_released_cluster_is_upgraded_node_by_node_under_load() {
     }
     eventually("the feature level rises", CATCH_UP, async || {
         match cluster.nodes[0].metric("raftmq_feature_level").await {
-            Ok(level) if level > 1.0 => Ok(()),
+            Ok(level) if level >= f64::from(LEVEL) => Ok(()),
             other => Err(format!("{other:?}")),
         }
     })

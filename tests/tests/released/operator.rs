@@ -1,0 +1,51 @@
+//! The operator run passes on today's binaries, and finds the messages that the release loses.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use jepsen::exit::{INVALID, VALID};
+use serde_json::Value;
+use tests::binaries::program;
+use tests::process::run_to_end;
+use tests::scratch::Scratch;
+
+use crate::steps::released;
+
+const RUN_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The kinds of anomaly of a run with the binaries beside `broker`, which must end with `code`.
+async fn anomalies(broker: &Path, nemesis: &str, code: u8) -> Vec<String> {
+    let _alone = tests::cluster::alone().await;
+    let scratch = Scratch::new();
+    let bin = format!("--bin={}", broker.parent().expect("a directory").display());
+    let store = format!("--store={}", scratch.path().display());
+    let arguments = ["operator", "--nemesis", nemesis, "--seed=1", &bin, &store];
+    let (status, output) =
+        run_to_end(&program("jepsen"), &arguments, scratch.path(), RUN_TIMEOUT).await;
+    assert_eq!(status.code(), Some(code.into()), "{output}");
+    let verdict = fs::read(scratch.path().join("latest/verdict.json")).expect("a verdict");
+    let verdict: Value = serde_json::from_slice(&verdict).expect("JSON");
+    let anomalies = verdict["anomalies"].as_array().expect("anomalies").iter();
+    let kinds = anomalies.map(|anomaly| anomaly["kind"].as_str().expect("a kind").to_owned());
+    kinds.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+#[tokio::test]
+#[ignore = "needs root to mount file systems"]
+async fn no_operation_and_no_single_disk_costs_a_message() {
+    assert_eq!(anomalies(&program("broker"), "queues,disks", VALID).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn the_release_loses_skips_and_refuses_messages_when_queues_change() {
+    let found = anomalies(&released("bin/broker"), "queues", INVALID).await;
+    assert_eq!(found, ["lost", "refused-send", "skipped"]);
+}
+
+#[tokio::test]
+#[ignore = "needs root to mount file systems"]
+async fn the_release_loses_messages_when_one_disk_is_full() {
+    assert_eq!(anomalies(&released("bin/broker"), "disks", INVALID).await, ["lost", "skipped"]);
+}
