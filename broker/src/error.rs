@@ -274,8 +274,8 @@ pub enum Bound {
     /// Commands accepted and not yet applied.
     #[error("the log's proposal queue is full")]
     Proposals,
-    /// The disk of the leader.
-    #[error("the disk of the leader is full")]
+    /// The disk of the leader, or those that a quorum needs.
+    #[error("the disk of the leader is full, or that of a replica which the quorum needs")]
     Disk,
     /// Bytes of sends in progress.
     #[error("limits.send_bytes reached")]
