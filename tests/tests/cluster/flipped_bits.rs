@@ -314,6 +314,9 @@ async fn a_lost_state_is_rebuilt_from_a_peer_which_sends_no_log_that_is_there() 
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     send_and_receive(&cluster, &producer, 700).await;
+    // The snapshot of the last purge may end in the oldest segment, and then holds no sealed one.
+    let through = cluster.nameservers[0].address.to_string();
+    tests::mqadmin::json(&cluster, &through, "snapshotNow -b broker-a").await;
     let node = cluster.followers().await.remove(0);
     node.kill();
     fs::remove_dir_all(node.directory().join("state")).expect("a state");
