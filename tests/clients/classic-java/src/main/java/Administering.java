@@ -15,8 +15,11 @@ final class Administering {
     Tools.mqadmin(stage, "queryMsgById -t direct -i " + sent.getOffsetMsgId() + member, "CR_SUCCESS");
     Stage.check("bodies", Stage.bodies(received), List.of("twice", "twice"));
     Stage.until(
-        "the group has an offset",
-        () -> stage.admin().examineConsumeStats(stage.name).getOffsetTable().containsKey(sent.getMessageQueue()),
+        "the group has committed its offset",
+        () -> {
+          var row = stage.admin().examineConsumeStats(stage.name).getOffsetTable().get(sent.getMessageQueue());
+          return row != null && row.getConsumerOffset() == 1;
+        },
         true);
     // The command works only once in a JVM: it keeps its client after shutting it down.
     String stats = Tools.mqadmin(stage, "brokerConsumeStats -b " + stage.master());
