@@ -5,6 +5,7 @@
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
 pub mod acl;
+pub mod address;
 mod answers;
 pub mod backup;
 pub mod clock;
@@ -29,6 +30,7 @@ pub mod scope;
 mod send_message;
 pub mod text;
 pub mod transaction_id;
+pub mod units;
 pub mod wire;
 
 pub use clock::Timestamp;

@@ -1,0 +1,48 @@
+//! Network addresses written as `HOST:PORT`.
+
+/// Splits `HOST:PORT`; `None` if the host is empty or the port is not a 16-bit number.
+///
+/// The host is returned as written and is not resolved. Port 0 is valid, since a listener uses it
+/// to request any free port.
+pub fn split_address(text: &str) -> Option<(&str, u16)> {
+    let (host, port) = text.rsplit_once(':').filter(|(host, _)| !host.is_empty())?;
+    Some((host, port.parse().ok()?))
+}
+
+/// Checks that `text` is `HOST:PORT`.
+///
+/// # Errors
+/// [`split_address`] rejects the text.
+pub fn check_address(text: &str) -> Result<(), String> {
+    split_address(text).map(drop).ok_or_else(|| format!("{text:?} is not HOST:PORT"))
+}
+
+/// Joins a host and a port, with brackets around an IPv6 host.
+pub fn join_address(host: &str, port: impl std::fmt::Display) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+/// Removes the brackets around an IPv6 host. Any other host is returned unchanged.
+pub fn strip_brackets(host: &str) -> &str {
+    host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_needs_a_host_and_a_port() {
+        assert_eq!(split_address("localhost:0"), Some(("localhost", 0)));
+        assert_eq!(split_address("[::1]:8081"), Some(("[::1]", 8081)));
+        for text in ["", "host", "host:", ":8081", "host:65536", "host:http"] {
+            assert_eq!(check_address(text), Err(format!("{text:?} is not HOST:PORT")));
+        }
+    }
+
+    #[test]
+    fn only_ipv6_hosts_have_brackets() {
+        assert_eq!([join_address("::1", 80), join_address("a", 80)], ["[::1]:80", "a:80"]);
+        assert_eq!(["[::1]", "a", "[a"].map(strip_brackets), ["::1", "a", "[a"]);
+    }
+}
