@@ -40,9 +40,9 @@ pub enum BackupError {
 
 /// What a copy consists of. Files are numbered through: those of the state, then the segments.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Contents {
+pub struct BackupContents {
     pub group: GroupId,
-    /// The state is as of this entry. The log ends with it, or, in a copy of [`Reach::Stored`], after
+    /// The state is as of this entry. The log ends with it, or, in a copy of [`BackupTarget::Stored`], after
     /// it.
     pub last: LogId,
     /// As a state machine keeps it.
@@ -56,7 +56,7 @@ pub struct Contents {
 
 /// A copy that can be read. What it consists of stays as it is until this is dropped.
 pub struct Backup {
-    contents: Contents,
+    contents: BackupContents,
     goods: Arc<Goods>,
     pace: Mutex<Pace>,
     _one: OwnedMutexGuard<()>,
@@ -76,7 +76,7 @@ impl Backup {
         one: OwnedMutexGuard<()>,
     ) -> Backup {
         let manifest = goods.manifest();
-        let contents = Contents {
+        let contents = BackupContents {
             group: manifest.group,
             last: manifest.last,
             membership: manifest.membership.clone(),
@@ -88,7 +88,7 @@ impl Backup {
         Backup { contents, goods: Arc::new(goods), pace, _one: one }
     }
 
-    pub fn contents(&self) -> &Contents {
+    pub fn contents(&self) -> &BackupContents {
         &self.contents
     }
 
@@ -130,7 +130,7 @@ impl Backup {
 
 /// How far a copy has to reach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reach {
+pub enum BackupTarget {
     /// At least up to this entry. Nothing is in it that is not committed.
     AtLeast(LogIndex),
     /// Up to the end of this node's log, whatever it knows to be committed: for a group that has lost
@@ -141,8 +141,8 @@ pub enum Reach {
 
 /// What a backup is asked for.
 #[derive(Debug, Clone, Copy)]
-pub struct Wish {
-    pub reach: Reach,
+pub struct BackupOptions {
+    pub reach: BackupTarget,
     /// Bytes per second; `None`: as snapshots are sent.
     pub rate: Option<u64>,
     /// For coming as far as is wished.

@@ -10,7 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::backup::{Backup, BackupError, Reach, Wish};
+use crate::backup::{Backup, BackupError, BackupOptions, BackupTarget};
 use crate::bootstrap::adoption::Adoption;
 use crate::bootstrap::arrival::Arrival;
 use crate::bootstrap::decision::Holding;
@@ -26,9 +26,9 @@ use crate::purge::make;
 use crate::read_barrier::Failed;
 use crate::snapshot::send::Goods;
 use crate::transfer::TransferError;
-use crate::upkeep::Upkeep;
+use crate::upkeep::MaintenanceStats;
 use crate::{
-    Change, ChangeError, Changed, Config, DiskSpace, DrainError, Error, Member, NodeId, Port,
+    Change, ChangeError, ChangeOutcome, Config, DiskSpace, DrainError, Error, Member, NodeId, Port,
     ProposeError, Reader, Replication, Role, StateMachine, Status, contacts, membership,
 };
 
@@ -200,7 +200,7 @@ impl<O: Send + 'static> Group<O> {
     }
 
     /// What this node did to stay whole.
-    pub fn upkeep(&self) -> Upkeep {
+    pub fn maintenance_stats(&self) -> MaintenanceStats {
         self.inner.parts.upkeep.read()
     }
 
@@ -256,8 +256,8 @@ impl<O: Send + 'static> Group<O> {
     ///
     /// # Errors
     /// See [`BackupError`].
-    pub async fn backup(&self, wish: Wish) -> Result<Backup, BackupError> {
-        self.inner.backup(wish).await
+    pub async fn backup(&self, options: BackupOptions) -> Result<Backup, BackupError> {
+        self.inner.backup(options).await
     }
 
     /// Makes a snapshot of what is applied here now, whatever the last one holds. Returns the last
@@ -279,7 +279,11 @@ impl<O: Send + 'static> Group<O> {
     ///
     /// # Errors
     /// See [`ChangeError`], whose variants say what became of the change.
-    pub async fn change(&self, change: Change, deadline: Instant) -> Result<Changed, ChangeError> {
+    pub async fn change(
+        &self,
+        change: Change,
+        deadline: Instant,
+    ) -> Result<ChangeOutcome, ChangeError> {
         self.inner.change(change, deadline).await
     }
 
@@ -438,14 +442,14 @@ impl<O: Send + 'static> Inner<O> {
         }
     }
 
-    async fn backup(&self, wish: Wish) -> Result<Backup, BackupError> {
+    async fn backup(&self, options: BackupOptions) -> Result<Backup, BackupError> {
         let consensus = self.parts.consensus.get().ok_or(BackupError::NoGroup)?;
         let one = self.parts.backups.clone().try_lock_owned();
         let one = one.map_err(|_taken| BackupError::Busy)?;
-        while let Reach::AtLeast(wanted) = wish.reach
+        while let BackupTarget::AtLeast(wanted) = options.reach
             && self.parts.local.marks().applied < Some(wanted)
         {
-            if Instant::now() >= wish.deadline {
+            if Instant::now() >= options.deadline {
                 let applied = self.parts.local.marks().applied;
                 return Err(BackupError::Behind { wanted, applied });
             }
@@ -453,15 +457,15 @@ impl<O: Send + 'static> Inner<O> {
         }
         let receiver = &consensus.receiver;
         let stored = make(&consensus.raft, &receiver.store, &self.parts.upkeep, None).await?;
-        let upto = match wish.reach {
-            Reach::AtLeast(_) => stored.manifest.last,
-            Reach::Stored => receiver.log.state().last.unwrap_or(stored.manifest.last),
+        let upto = match options.reach {
+            BackupTarget::AtLeast(_) => stored.manifest.last,
+            BackupTarget::Stored => receiver.log.state().last.unwrap_or(stored.manifest.last),
         };
         let goods = Goods::collect(stored, receiver.log.clone(), upto).await?;
         if !receiver.remover.is_whole() {
             return Err(BackupError::NotWhole);
         }
-        let rate = wish.rate.unwrap_or(self.parts.config.snapshot_rate).max(SNAPSHOT_RATE_MIN);
+        let rate = options.rate.unwrap_or(self.parts.config.snapshot_rate).max(SNAPSHOT_RATE_MIN);
         Ok(Backup::new(goods, receiver.segment_size, rate, one))
     }
 
@@ -477,7 +481,11 @@ impl<O: Send + 'static> Inner<O> {
         consensus.changer.transfer.hand_over(to).await
     }
 
-    async fn change(&self, change: Change, deadline: Instant) -> Result<Changed, ChangeError> {
+    async fn change(
+        &self,
+        change: Change,
+        deadline: Instant,
+    ) -> Result<ChangeOutcome, ChangeError> {
         let consensus = self.parts.consensus.get().ok_or(ChangeError::NotLeader)?;
         if !self.parts.role.borrow().is_leader() {
             return Err(ChangeError::NotLeader);

@@ -38,7 +38,7 @@ impl Part {
     }
 
     #[must_use]
-    pub fn wrong(mut self, problem: impl Display) -> Part {
+    pub fn with_problem(mut self, problem: impl Display) -> Part {
         self.problem = Some(problem.to_string());
         self
     }
@@ -108,7 +108,7 @@ fn identities(data_dir: &Path) -> Vec<Part> {
             .fact("node", identity.node)
             .fact("group", identity.group)
             .fact("synced", identity.synced.word()),
-        Err(problem) => Part::new(name).wrong(problem),
+        Err(problem) => Part::new(name).with_problem(problem),
     };
     copies.map(part).collect()
 }
@@ -116,11 +116,11 @@ fn identities(data_dir: &Path) -> Vec<Part> {
 fn hard_states(disk: &dyn Disk) -> Vec<Part> {
     let slots = match inspect::hard_state(disk) {
         Ok(slots) => slots,
-        Err(error) => return vec![Part::new("log/hardstate").wrong(Chain(&error))],
+        Err(error) => return vec![Part::new("log/hardstate").with_problem(Chain(&error))],
     };
     let part = |(number, slot): (usize, &Option<inspect::Slot>)| {
         let part = Part::new(format!("log/hardstate, slot {number}"));
-        let Some(slot) = slot else { return part.wrong("corrupt or never written") };
+        let Some(slot) = slot else { return part.with_problem("corrupt or never written") };
         let voted = slot.vote.and_then(|bytes| vote::decode(&bytes));
         part.fact("seq", slot.seq)
             .fact("node", slot.node_id)
@@ -145,7 +145,7 @@ fn segments(disk: &Arc<dyn Disk>, check: bool) -> Result<Vec<Part>, commitlog::E
         let found = match inspect::segment(disk, base, check, &mut |_| true) {
             Ok(found) => found,
             Err(error) => {
-                parts.push(part.wrong(Chain(&error)));
+                parts.push(part.with_problem(Chain(&error)));
                 before = None;
                 continue;
             }
@@ -162,13 +162,17 @@ fn segments(disk: &Arc<dyn Disk>, check: bool) -> Result<Vec<Part>, commitlog::E
             && before.last.is_some()
             && found.prev != before.last
         {
-            part = part.wrong(format!("follows {}, not {}", shown(found.prev), shown(before.last)));
+            part = part.with_problem(format!(
+                "follows {}, not {}",
+                shown(found.prev),
+                shown(before.last)
+            ));
         }
         // Behind what was synced a torn end is no damage.
         if let Some((at, problem)) = &found.problem
             && (!is_last || *at < synced)
         {
-            part = part.wrong(Chain(problem));
+            part = part.with_problem(Chain(problem));
         }
         parts.push(part);
         before = Some(found);
@@ -189,7 +193,7 @@ fn snapshots(data_dir: &Path, check: bool) -> Vec<Part> {
             {
                 return part.fact("state", "unfinished");
             }
-            Err(error) => return part.wrong(Chain(&error)),
+            Err(error) => return part.with_problem(Chain(&error)),
         };
         let bytes: u64 = manifest.files.iter().map(|file| file.len).sum();
         let part = part
@@ -207,7 +211,7 @@ fn snapshots(data_dir: &Path, check: bool) -> Vec<Part> {
         });
         match damaged {
             None => part,
-            Some(damage) => part.wrong(damage),
+            Some(damage) => part.with_problem(damage),
         }
     };
     found.into_iter().map(part).collect()

@@ -27,6 +27,7 @@ mod catch_up;
 mod change;
 mod clock;
 mod clock_monitor;
+mod compat;
 mod config;
 pub mod connections;
 mod consensus;
@@ -74,11 +75,13 @@ mod watermarks;
 pub use commitlog::position::{LogId, LogIndex, LogOffset, Term};
 pub use commitlog::{BootId, DiskFault, GroupId};
 
-pub use backup::{Backup, BackupError, Contents, Reach, Wish};
+pub use backup::{Backup, BackupContents, BackupError, BackupOptions, BackupTarget};
 pub use change::{
-    Change, ChangeError, ChangeRefusal, Changed, Lag, MemberProgress, Replication, Waiting,
+    Change, ChangeError, ChangeOutcome, ChangeRefusal, Lag, MemberProgress, Replication,
+    WaitingNode,
 };
 pub use clock::LogClock;
+pub use compat::*;
 pub use config::{Config, Flush, Limits, Secret, Timing};
 pub use drain::DrainError;
 pub use error::{ApplyError, CheckpointError, Error, ProposeError, Refusal};
@@ -87,11 +90,13 @@ pub use health::Health;
 pub use node::{DiskSpace, Member, NodeId, Role, RoleKind};
 pub use platform::{Platform, Port};
 pub use reader::{ReadError, Reader};
-pub use restore::{RestoreError, RestoreStep, Restored, restore};
+pub use restore::{RestoreError, RestoreStep, RestoreSummary, restore};
 pub use snapshot::Error as SnapshotError;
 pub use snapshot::under_way::SnapshotProgress;
 pub use startup::Startup;
-pub use state_machine::{Applied, Checkpoint, Command, Entry, Payload, Room, Scrub, StateMachine};
+pub use state_machine::{
+    Applied, Checkpoint, Command, DiskSpaceCheck, Entry, Payload, Scrub, StateMachine,
+};
 pub use status::Status;
 pub use transfer::TransferError;
-pub use upkeep::Upkeep;
+pub use upkeep::MaintenanceStats;

@@ -77,7 +77,7 @@ pub enum RestoreStep {
 
 /// A new replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Restored {
+pub struct RestoreSummary {
     pub group: GroupId,
     /// The last entry of the backup.
     pub last: LogId,
@@ -95,7 +95,7 @@ pub fn restore(
     backup: &Path,
     config: &Config,
     tell: &mut dyn FnMut(RestoreStep),
-) -> Result<Restored, RestoreError> {
+) -> Result<RestoreSummary, RestoreError> {
     config.validate()?;
     refuse_occupied(&config.data_dir)?;
     let source = Source::open(backup)?;
@@ -244,7 +244,7 @@ struct Target<'a> {
 }
 
 impl Target<'_> {
-    fn make(&self, tell: &mut dyn FnMut(RestoreStep)) -> Result<Restored, RestoreError> {
+    fn make(&self, tell: &mut dyn FnMut(RestoreStep)) -> Result<RestoreSummary, RestoreError> {
         let manifest = &self.source.manifest;
         let data_dir = &self.config.data_dir;
         fs::create_dir_all(data_dir).map_err(failed("create", data_dir))?;
@@ -265,7 +265,7 @@ impl Target<'_> {
             synced: Synced::Doubtful,
         };
         identity.store(data_dir)?;
-        Ok(Restored {
+        Ok(RestoreSummary {
             group: self.group,
             last: self.log_last(),
             segment_size: manifest.segment_size,

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 
 use commitlog::{CommitLog, FRAME_HEADER};
 
-use crate::Room;
+use crate::DiskSpaceCheck;
 
 /// Kept for what cannot be turned away: blanks of new leaders and changes of membership.
 const KEPT: u64 = 64 << 10;
@@ -27,7 +27,7 @@ pub(crate) struct Full;
 pub(crate) struct Space {
     log: Arc<CommitLog>,
     /// For the state.
-    room: Room,
+    room: DiskSpaceCheck,
     claimed: Mutex<Claimed>,
 }
 
@@ -54,7 +54,7 @@ impl std::fmt::Debug for Space {
 }
 
 impl Space {
-    pub(crate) fn new(log: Arc<CommitLog>, room: Room) -> Space {
+    pub(crate) fn new(log: Arc<CommitLog>, room: DiskSpaceCheck) -> Space {
         Space { log, room, claimed: Mutex::default() }
     }
 
@@ -116,7 +116,7 @@ mod tests {
     use commitlog::{Config, GroupId, Identity, SimDisk};
 
     /// A log whose disk has space for this many segments of 1 MiB.
-    fn log(disk: &SimDisk, room: Room) -> Arc<Space> {
+    fn log(disk: &SimDisk, room: DiskSpaceCheck) -> Arc<Space> {
         let identity = Identity { node_id: 1, group_id: Some(GroupId(1)), boot_id: None };
         let config = Config { max_body: 256 << 10, ..Config::with_segment_size(1 << 20) };
         let (log, _) = CommitLog::open(config, disk.clone(), identity).unwrap();

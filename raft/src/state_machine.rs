@@ -40,7 +40,7 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// How to find out whether the state could be written out now. While it could not, this node puts
     /// nothing into its log: what is committed has to be applied. Quick; asked for every entry.
-    fn room(&self) -> Room {
+    fn room(&self) -> DiskSpaceCheck {
         Box::new(|| true)
     }
 
@@ -65,7 +65,7 @@ pub trait StateMachine: Send + Sync + 'static {
 pub type Checkpoint = Box<dyn FnOnce(&Path) -> Result<Applied, CheckpointError> + Send + Sync>;
 
 /// Whether there is space on the disk for a state.
-pub type Room = Box<dyn Fn() -> bool + Send + Sync>;
+pub type DiskSpaceCheck = Box<dyn Fn() -> bool + Send + Sync>;
 
 /// Reads about so many bytes; returns how many they were, 0 when everything has been read. An error
 /// is damage: the node stops.

@@ -7,7 +7,7 @@ use crate::snapshot::under_way::Transfers;
 
 /// Sums since the process started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Upkeep {
+pub struct MaintenanceStats {
     /// Snapshots of the own state that were made, and the ms that the last one took.
     pub snapshots_made: u64,
     pub snapshot_made_ms: u64,
@@ -51,9 +51,9 @@ fn ms(took: Duration) -> u64 {
 }
 
 impl Counters {
-    pub(crate) fn read(&self) -> Upkeep {
+    pub(crate) fn read(&self) -> MaintenanceStats {
         let of = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        Upkeep {
+        MaintenanceStats {
             snapshots_made: of(&self.snapshots_made),
             snapshot_made_ms: of(&self.snapshot_made_ms),
             snapshots_sent: of(&self.snapshots_sent),

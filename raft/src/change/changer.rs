@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::progress::Tracker;
 use super::rules::{Scene, Standing, Step, steps, survives};
 use super::turn::Turn;
-use super::{Change, ChangeError, ChangeRefusal, Changed};
+use super::{Change, ChangeError, ChangeOutcome, ChangeRefusal};
 use crate::bootstrap::decision::Holding;
 use crate::local::{self, Local};
 use crate::membership::{self, Node};
@@ -52,7 +52,7 @@ impl Changer {
         self,
         change: Change,
         deadline: Instant,
-    ) -> Result<Changed, ChangeError> {
+    ) -> Result<ChangeOutcome, ChangeError> {
         let guard = self.turn.take(&change.to_string())?;
         let text = change.to_string();
         let making = tokio::spawn(async move {
@@ -68,7 +68,7 @@ impl Changer {
         }
     }
 
-    async fn make_alone(&self, change: &Change) -> Result<Changed, ChangeError> {
+    async fn make_alone(&self, change: &Change) -> Result<ChangeOutcome, ChangeError> {
         let steps = self.allowed_steps(change).await?;
         if !steps.is_empty() {
             tracing::info!(%change, "changing the membership");
@@ -82,7 +82,7 @@ impl Changer {
         self.tracker.look(false);
         let survives = self.tolerance(membership.voter_ids());
         tracing::info!(%change, %survives, "membership change completed");
-        Ok(Changed { members, survives })
+        Ok(ChangeOutcome { members, survives })
     }
 
     /// How many more failures these voters tolerate, as of the tracker's last look.

@@ -15,7 +15,7 @@ pub(crate) mod turn;
 
 use std::fmt;
 
-pub use self::progress::{MemberProgress, Replication, Waiting};
+pub use self::progress::{MemberProgress, Replication, WaitingNode};
 pub use self::rules::Lag;
 
 use crate::transfer::TransferError;
@@ -57,7 +57,7 @@ impl fmt::Display for Change {
 
 /// How a change that was made, or had been made before, has left the group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Changed {
+pub struct ChangeOutcome {
     pub members: Vec<Member>,
     /// What the group survives now.
     pub survives: String,

@@ -29,7 +29,7 @@ pub struct Replication {
     /// By ascending id.
     pub members: Vec<MemberProgress>,
     /// Nodes that wait to be added, by ascending id.
-    pub waiting: Vec<Waiting>,
+    pub waiting: Vec<WaitingNode>,
     /// The change of the membership that is being made, if one is.
     pub change: Option<String>,
     /// How many more failures the group tolerates now.
@@ -58,7 +58,7 @@ pub struct MemberProgress {
 
 /// A node that waits to be added.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Waiting {
+pub struct WaitingNode {
     pub node_id: NodeId,
     pub raft_addr: String,
     pub client_addr: String,

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::progress::Waiting;
+use super::progress::WaitingNode;
 use crate::bootstrap::decision::{Answer, Holding};
 use crate::local::{self, Local};
 use crate::read_barrier::ReadBarrier;
@@ -33,7 +33,7 @@ pub(crate) struct Reception {
 
 /// Somebody who asked to be added and was not refused.
 struct Guest {
-    who: Waiting,
+    who: WaitingNode,
     asked: Instant,
     /// It has noted down whose group it waits in. Before that it could not be added, and its id is
     /// only kept for it.
@@ -51,11 +51,11 @@ impl Reception {
     }
 
     /// Who can be added now, by ascending id.
-    pub(crate) fn waiting(&self) -> Vec<Waiting> {
+    pub(crate) fn waiting(&self) -> Vec<WaitingNode> {
         self.guests(|guest| guest.ready)
     }
 
-    fn guests(&self, wanted: impl Fn(&Guest) -> bool) -> Vec<Waiting> {
+    fn guests(&self, wanted: impl Fn(&Guest) -> bool) -> Vec<WaitingNode> {
         let now = Instant::now();
         let members = self.local.members().borrow().clone();
         let mut guests = self.guests.lock().expect("no holder panics");
@@ -103,7 +103,7 @@ impl Reception {
         if let Err(reason) = may_wait(&known, &asking) {
             return Ok(refused(reason));
         }
-        let who = Waiting {
+        let who = WaitingNode {
             node_id: answer.node,
             raft_addr: from.raft_addr.clone(),
             client_addr: from.client_addr.clone(),
@@ -150,7 +150,7 @@ struct Known<'a> {
     members: &'a BTreeMap<NodeId, String>,
     /// The highest id that a member ever had.
     highest: u64,
-    waiting: &'a [Waiting],
+    waiting: &'a [WaitingNode],
 }
 
 /// The members, with those that were applied a moment ago and are not among them yet: to a node that
@@ -218,7 +218,7 @@ mod tests {
     fn asks(node: u64, holding: Holding, addr: &str) -> Result<(), String> {
         let members = (1..=3).map(|id| (NodeId(id), format!("r{id}"))).collect();
         let (raft_addr, client_addr) = ("r6".into(), String::new());
-        let waiting = [Waiting { node_id: NodeId(6), raft_addr, client_addr }];
+        let waiting = [WaitingNode { node_id: NodeId(6), raft_addr, client_addr }];
         let known = Known { members: &members, highest: 5, waiting: &waiting };
         may_wait(&known, &Asking { answer: &answer(node, holding), addr, group: OURS })
     }

@@ -17,9 +17,9 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use raft::{
-    Applied, ApplyError, Change, ChangeError, ChangeRefusal, Changed, Checkpoint, CheckpointError,
-    Config, Entry, Error, Group, LogId, LogOffset, NodeId, Payload, ProposeError, Refusal, Room,
-    Secret, StateMachine, Status, Term,
+    Applied, ApplyError, Change, ChangeError, ChangeOutcome, ChangeRefusal, Checkpoint,
+    CheckpointError, Config, DiskSpaceCheck, Entry, Error, Group, LogId, LogOffset, NodeId,
+    Payload, ProposeError, Refusal, Secret, StateMachine, Status, Term,
 };
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -164,7 +164,7 @@ impl StateMachine for Toy {
         self.state.lock().unwrap().floor
     }
 
-    fn room(&self) -> Room {
+    fn room(&self) -> DiskSpaceCheck {
         let unflushed = self.unflushed.clone();
         Box::new(move || !unflushed.load(Ordering::Relaxed))
     }
@@ -312,7 +312,7 @@ impl Node {
         self.runtime().block_on(self.group().propose(parts, deadline))
     }
 
-    pub fn change(&self, change: &Change) -> Result<Changed, ChangeError> {
+    pub fn change(&self, change: &Change) -> Result<ChangeOutcome, ChangeError> {
         let deadline = Instant::now() + Duration::from_secs(5);
         self.runtime().block_on(self.group().change(change.clone(), deadline))
     }
@@ -407,7 +407,7 @@ impl Cluster {
     }
 
     /// A change made by whoever leads, tried again as long as it is not done or not known to be.
-    pub fn change(&self, change: &Change) -> Result<Changed, ChangeRefusal> {
+    pub fn change(&self, change: &Change) -> Result<ChangeOutcome, ChangeRefusal> {
         eventually(&format!("{change} ends"), || match self.nodes[&self.leader()].change(change) {
             Ok(changed) => Some(Ok(changed)),
             Err(ChangeError::Refused(refusal)) => Some(Err(refusal)),
