@@ -107,25 +107,25 @@ bugs! {
 /// Whether this build contains injected bugs and fault hooks. The shipped build does not.
 pub const FAULT_INJECTION: bool = cfg!(feature = "fault-injection");
 
-static SOWN: AtomicU8 = AtomicU8::new(0);
+static INJECTED: AtomicU8 = AtomicU8::new(0);
 
 impl Bug {
     /// Whether this process has it. Never without [`FAULT_INJECTION`].
     #[inline]
     #[must_use]
-    pub fn is_sown(self) -> bool {
-        FAULT_INJECTION && SOWN.load(Ordering::Relaxed) == self as u8
+    pub fn is_injected(self) -> bool {
+        FAULT_INJECTION && INJECTED.load(Ordering::Relaxed) == self as u8
     }
 
     /// For tests, before anything starts: this process has the bug from now on, and no other one.
-    pub fn sow(self) {
+    pub fn inject(self) {
         tracing::warn!(bug = self.name(), "sown as asked for");
-        SOWN.store(self as u8, Ordering::Relaxed);
+        INJECTED.store(self as u8, Ordering::Relaxed);
     }
 
     /// For tests within one process: none is sown any more.
-    pub fn weed() {
-        SOWN.store(0, Ordering::Relaxed);
+    pub fn clear() {
+        INJECTED.store(0, Ordering::Relaxed);
     }
 }
 
@@ -146,7 +146,7 @@ mod tests {
     fn bugs_have_their_names_and_none_is_there_unless_sown() {
         for bug in Bug::ALL {
             assert_eq!(bug.name().parse(), Ok(*bug));
-            assert!(!bug.is_sown());
+            assert!(!bug.is_injected());
         }
         assert!("B99".parse::<Bug>().is_err());
     }

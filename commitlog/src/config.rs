@@ -74,7 +74,7 @@ impl Default for Config {
 
 /// A configuration that contradicts itself.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Invalid {
+pub enum InvalidConfig {
     #[error(
         "segment_size {0} is not a multiple of {SEGMENT_UNIT}, or not between two units and {SEGMENT_SIZE_MAX}"
     )]
@@ -101,15 +101,19 @@ impl Config {
 
     /// # Errors
     /// The first relation between fields that does not hold.
-    pub fn validate(&self) -> Result<(), Invalid> {
+    pub fn validate(&self) -> Result<(), InvalidConfig> {
         let size = self.segment_size;
         let sizes = 2 * SEGMENT_UNIT..=SEGMENT_SIZE_MAX;
         if !size.is_multiple_of(SEGMENT_UNIT) || !sizes.contains(&size) {
-            return Err(Invalid::SegmentSize(size));
+            return Err(InvalidConfig::SegmentSize(size));
         }
         let most = Self::largest_body(size);
         if u64::from(self.max_body) > most {
-            return Err(Invalid::MaxBody { max_body: self.max_body, segment_size: size, most });
+            return Err(InvalidConfig::MaxBody {
+                max_body: self.max_body,
+                segment_size: size,
+                most,
+            });
         }
         let nonzero = [
             ("sync_group_bytes", self.sync_group_bytes),
@@ -117,7 +121,7 @@ impl Config {
             ("spare_segments", u64::from(self.spare_segments)),
         ];
         match nonzero.iter().find(|(_, value)| *value == 0) {
-            Some((name, _)) => Err(Invalid::Zero(name)),
+            Some((name, _)) => Err(InvalidConfig::Zero(name)),
             None => Ok(()),
         }
     }

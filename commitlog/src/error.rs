@@ -94,7 +94,7 @@ pub enum Error {
     UnknownEntry { wanted: LogId, found: Option<LogId> },
     /// The configuration contradicts itself.
     #[error("configuration: {0}")]
-    Config(#[from] crate::config::Invalid),
+    Config(#[from] crate::config::InvalidConfig),
 }
 
 /// What was compared when damage was found.

@@ -219,7 +219,7 @@ impl HardStateFile {
         let bytes = state.encode();
         for at in SLOTS {
             self.file.write_at(&mut [IoSlice::new(&bytes)], at).map_err(failed("write"))?;
-            if !Bug::B04.is_sown() {
+            if !Bug::B04.is_injected() {
                 self.file.sync_data().map_err(failed("sync"))?;
             }
         }

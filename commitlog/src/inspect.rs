@@ -13,6 +13,9 @@ use crate::position::{LogId, LogIndex, LogOffset};
 use crate::record::Kind;
 use crate::tail::Tail;
 
+#[doc(hidden)]
+pub use self::{EntryInfo as Listed, SegmentInfo as Found};
+
 /// One copy of the hard state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slot {
@@ -31,7 +34,7 @@ pub struct Slot {
 
 /// One segment.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct SegmentInfo {
     pub base: LogOffset,
     /// The entry before its first one.
     pub prev: Option<LogId>,
@@ -46,7 +49,7 @@ pub struct Found {
 
 /// An entry without its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Listed {
+pub struct EntryInfo {
     pub log_id: LogId,
     pub kind: Kind,
     pub stamp: u64,
@@ -103,8 +106,8 @@ pub fn segment(
     disk: &Arc<dyn Disk>,
     base: LogOffset,
     check: bool,
-    visit: &mut dyn FnMut(Listed) -> bool,
-) -> Result<Found, Error> {
+    visit: &mut dyn FnMut(EntryInfo) -> bool,
+) -> Result<SegmentInfo, Error> {
     let name = segment_name(base);
     let io = |action| move |source| Error::io(action, &segment_name(base), source);
     let file = disk.open(&name).map_err(io("open"))?;
@@ -128,7 +131,7 @@ pub fn segment(
         };
         let checked = if check { entry.check() } else { Ok(()) };
         let FrameKind::Entry(kind) = entry.header.kind else { break };
-        let listed = Listed {
+        let listed = EntryInfo {
             log_id: entry.header.log_id,
             kind,
             stamp: entry.header.stamp,
@@ -148,5 +151,5 @@ pub fn segment(
     }
     let last = tail.last.filter(|_| entries > 0);
     let (prev, first, end) = (header.prev, header.first_index, tail.end);
-    Ok(Found { base, prev, first, last, end, entries, problem })
+    Ok(SegmentInfo { base, prev, first, last, end, entries, problem })
 }

@@ -23,6 +23,7 @@
 mod adopt;
 mod bug;
 mod cache;
+mod compat;
 mod config;
 mod cursor;
 mod cut;
@@ -57,8 +58,9 @@ mod writer;
 
 pub use adopt::adopt_segment;
 pub use bug::{Bug, FAULT_INJECTION};
+pub use compat::*;
 pub use config::{
-    BootId, Config, Flush, GroupId, Identity, Invalid, SEGMENT_SIZE_MAX, SEGMENT_UNIT,
+    BootId, Config, Flush, GroupId, Identity, InvalidConfig, SEGMENT_SIZE_MAX, SEGMENT_UNIT,
 };
 pub use disk::{DirLock, Disk, DiskFile};
 pub use error::{Check, Error};
@@ -68,14 +70,14 @@ pub use frame::{FRAME_ALIGN, FRAME_HEADER};
 pub use hard_state::VOTE_LEN;
 pub use header::{FORMAT_VERSION, SEGMENT_HEADER, incoming_name, segment_name};
 pub use log::{CommitLog, Removable, State};
-pub use mend::{Mended, Mending, mend_closed};
-pub use open::{Cut, Recovered};
+pub use mend::{RepairCopy, VerifiedCopy, repair_closed};
+pub use open::{Recovered, TornTail};
 pub use pin::Pin;
 pub use reader::Reader;
 pub use record::{Frame, Kind, Record};
 pub use replace::Replacement;
 pub use scrub::{Checksum, Scrub};
-pub use shared::{Done, Syncs};
-pub use ship::{Checked, Extent, check_segment};
+pub use shared::{Done, SyncStats};
+pub use ship::{Extent, SegmentLinks, check_segment};
 pub use sim::{Fault, Loss, SimDisk};
-pub use writer::{Hand, Writer};
+pub use writer::{ManualWriter, Writer};

@@ -17,10 +17,10 @@ use crate::reader::Reader;
 use crate::record::{Frame, Kind, Record};
 use crate::replace::Replacement;
 use crate::segment::Segment;
-use crate::shared::{Append, Done, Inner, Job, Shared, Syncs};
+use crate::shared::{Append, Done, Inner, Job, Shared, SyncStats};
 use crate::spares::{Spare, Spares};
 use crate::tail::{Geometry, Op};
-use crate::writer::{Hand, Writer};
+use crate::writer::{ManualWriter, Writer};
 
 /// What is known of the log at a moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ pub struct CommitLog {
     pub(crate) shared: Arc<Shared>,
     thread: Mutex<Option<JoinHandle<()>>>,
     /// Works in the place of a thread.
-    hand: Option<Hand>,
+    manual: Option<ManualWriter>,
     _lock: Box<dyn DirLock>,
 }
 
@@ -123,7 +123,7 @@ impl CommitLog {
         let mut writer = Writer::new(shared.clone(), hard, active);
         writer.take_back_empty()?;
         recovered.segments = shared.inner().segments.len();
-        let log = Self { shared, thread: Mutex::new(None), hand: None, _lock: lock };
+        let log = Self { shared, thread: Mutex::new(None), manual: None, _lock: lock };
         Ok((log, writer, recovered))
     }
 
@@ -132,22 +132,22 @@ impl CommitLog {
     ///
     /// # Errors
     /// As [`CommitLog::open`].
-    pub fn open_by_hand(
+    pub fn open_manual(
         config: Config,
         disk: impl Disk + 'static,
         identity: Identity,
-    ) -> Result<(Self, Hand, Recovered), Error> {
+    ) -> Result<(Self, ManualWriter, Recovered), Error> {
         let (mut log, writer, recovered) = Self::open_without_thread(config, disk, identity)?;
-        let hand = Hand::new(writer);
-        log.hand = Some(hand.clone());
-        Ok((log, hand, recovered))
+        let manual = ManualWriter::new(writer);
+        log.manual = Some(manual.clone());
+        Ok((log, manual, recovered))
     }
 
     /// To be called before a thread waits for something that it queued: where the log has no thread,
     /// nobody else would do it.
     pub fn before_waiting(&self) {
-        if let Some(hand) = &self.hand {
-            hand.work();
+        if let Some(manual) = &self.manual {
+            manual.work();
         }
     }
 
@@ -296,7 +296,7 @@ impl CommitLog {
 
     /// What the disk takes to keep what it is given.
     #[must_use]
-    pub fn syncs(&self) -> Syncs {
+    pub fn syncs(&self) -> SyncStats {
         self.shared.inner().syncs
     }
 
@@ -351,7 +351,7 @@ impl CommitLog {
     /// What kept the last writes from becoming durable.
     pub fn close(&self) -> Result<(), Error> {
         let thread = self.thread.lock().expect("nobody panics holding it").take();
-        if thread.is_none() && (self.hand.is_none() || self.shared.inner().closed) {
+        if thread.is_none() && (self.manual.is_none() || self.shared.inner().closed) {
             return Ok(());
         }
         let (sender, closed) = std::sync::mpsc::channel();
@@ -526,7 +526,7 @@ pub(crate) fn inner_at(
         replacing: false,
         pins: Pins::default(),
         changes: 0,
-        syncs: Syncs::default(),
+        syncs: SyncStats::default(),
         poisoned: None,
         closed: false,
     }

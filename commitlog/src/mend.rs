@@ -30,7 +30,7 @@ const PATCHES: usize = 8;
 
 /// A copy that arrives piece by piece.
 #[derive(Debug)]
-pub struct Mending {
+pub struct RepairCopy {
     disk: Arc<dyn Disk>,
     group: GroupId,
     segment_size: u64,
@@ -41,11 +41,11 @@ pub struct Mending {
 
 /// A copy that is whole, checked and durable.
 #[derive(Debug)]
-pub struct Mended {
+pub struct VerifiedCopy {
     extent: Extent,
 }
 
-impl Mending {
+impl RepairCopy {
     /// Begins a copy of `extent` in `disk`.
     ///
     /// # Errors
@@ -98,7 +98,7 @@ impl Mending {
     ///
     /// # Errors
     /// What is wrong with it, as [`check_segment`](crate::check_segment) says it; `Io`.
-    pub fn finish(self) -> Result<Mended, Error> {
+    pub fn finish(self) -> Result<VerifiedCopy, Error> {
         let io = |action| {
             let name = &self.name;
             move |source| Error::io(action, name, source)
@@ -123,11 +123,11 @@ impl Mending {
         }
         self.file.sync_data().map_err(io("sync"))?;
         self.disk.sync_dir().map_err(io("sync the directory of"))?;
-        Ok(Mended { extent: self.extent })
+        Ok(VerifiedCopy { extent: self.extent })
     }
 }
 
-impl Mending {
+impl RepairCopy {
     /// Takes what stands at `offset` from the segment itself; false if it is no better there.
     fn patch(&self, offset: LogOffset) -> Result<bool, Error> {
         let base = self.extent.base;
@@ -162,7 +162,11 @@ impl Mending {
 ///
 /// # Errors
 /// `Io`, and then either file may be the segment's: both are valid as far as the copy goes.
-pub fn mend_closed(disk: &Arc<dyn Disk>, segment_size: u64, mended: &Mended) -> Result<(), Error> {
+pub fn repair_closed(
+    disk: &Arc<dyn Disk>,
+    segment_size: u64,
+    mended: &VerifiedCopy,
+) -> Result<(), Error> {
     let Extent { base, len, .. } = mended.extent;
     let (copy, name) = (mending_name(base), segment_name(base));
     let io = |action| move |source| Error::io(action, &segment_name(base), source);
@@ -197,10 +201,10 @@ impl CommitLog {
     ///
     /// # Errors
     /// `NoGroup`; as [`Mending::begin`].
-    pub fn mending(&self, extent: Extent) -> Result<Mending, Error> {
+    pub fn begin_repair(&self, extent: Extent) -> Result<RepairCopy, Error> {
         let shared = &self.shared;
         let group = shared.group_id.ok_or(Error::NoGroup)?;
-        Mending::begin(shared.disk.clone(), group, shared.config.segment_size, extent)
+        RepairCopy::begin(shared.disk.clone(), group, shared.config.segment_size, extent)
     }
 
     /// Puts a copy in the place of this log's own segment. This log must hold its last entry, and then
@@ -210,7 +214,7 @@ impl CommitLog {
     /// `Poisoned`, `Closed`. `done` gets `Missing` if the segment has gone meanwhile, `Corrupt` if
     /// the copy does not join its neighbours, `UnknownEntry` if it has entries that are not known
     /// to be this log's; the segment is then as it was.
-    pub fn mend(&self, mended: Mended, done: Done) -> Result<(), Error> {
+    pub fn repair(&self, mended: VerifiedCopy, done: Done) -> Result<(), Error> {
         let mut inner = self.shared.inner();
         inner.check_open()?;
         self.shared.enqueue(&mut inner, Job::Mend { mended, done });
@@ -219,7 +223,7 @@ impl CommitLog {
 }
 
 impl Writer {
-    pub(crate) fn mend(&mut self, mended: &Mended, done: Done) {
+    pub(crate) fn repair(&mut self, mended: &VerifiedCopy, done: Done) {
         let sound = match self.look_at_copy(mended) {
             Ok(sound) => sound,
             // Nothing was touched: what is wrong is wrong with the copy.
@@ -240,7 +244,7 @@ impl Writer {
     }
 
     /// The copy, if it is one of this log's segment.
-    fn look_at_copy(&self, mended: &Mended) -> Result<Sound, Error> {
+    fn look_at_copy(&self, mended: &VerifiedCopy) -> Result<Sound, Error> {
         let shared = &self.shared;
         let extent = mended.extent;
         let group = shared.group_id.ok_or(Error::NoGroup)?;

@@ -34,7 +34,7 @@ pub struct Recovered {
     /// process had died, not the machine.
     pub clean: bool,
     /// A tail that was torn, never acknowledged, and cut.
-    pub cut: Option<Cut>,
+    pub cut: Option<TornTail>,
     pub segments: usize,
     /// Bytes whose checksums were compared.
     pub checked_bytes: u64,
@@ -45,7 +45,7 @@ pub struct Recovered {
 
 /// A torn tail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cut {
+pub struct TornTail {
     pub at: LogOffset,
     /// Up to the last byte that was not zero.
     pub bytes: u64,
@@ -321,7 +321,7 @@ fn settle(
     disk: &dyn Disk,
     last: Option<&SegmentHeader>,
     kept: &Kept,
-) -> Result<(Option<Active>, Option<Cut>), Error> {
+) -> Result<(Option<Active>, Option<TornTail>), Error> {
     let &Kept { tail, synced, reach } = kept;
     let Some(header) = last else { return Ok((None, None)) };
     let base = header.base;
@@ -337,7 +337,7 @@ fn settle(
         if let Some(dirty) = buf.iter().rposition(|&byte| byte != 0) {
             let dirty = dirty as u64 + 1;
             write_zeros(&*file, at - base, dirty).map_err(io("clear"))?;
-            cut = Some(Cut { at: tail.end, bytes: at + dirty - tail.end });
+            cut = Some(TornTail { at: tail.end, bytes: at + dirty - tail.end });
         }
         at = at + len;
     }

@@ -69,7 +69,7 @@ pub(crate) fn scan(
             Err(Stop::Io(source)) => return Err(Error::io("read", &segment_name(base), source)),
             Err(Stop::Damage(mismatch)) => {
                 let damage = corrupt(base, at, mismatch);
-                if is_last && (known.cut_damage || Bug::B21.is_sown()) {
+                if is_last && (known.cut_damage || Bug::B21.is_injected()) {
                     return Ok(tail);
                 }
                 if !is_last || at < known.synced {

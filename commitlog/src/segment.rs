@@ -236,7 +236,7 @@ impl Segment {
             return Err(self.outside(offset, len));
         }
         let just_done = mark.verified.is_some_and(|at| at.elapsed() < VERIFIED_FOR);
-        if just_done || Bug::B20.is_sown() {
+        if just_done || Bug::B20.is_injected() {
             return Ok(());
         }
         let mut cursor = self.cursor_at(mark.offset, until)?;

@@ -10,7 +10,7 @@ use crate::config::{Config, GroupId};
 use crate::disk::Disk;
 use crate::error::Error;
 use crate::hard_state::VOTE_LEN;
-use crate::mend::Mended;
+use crate::mend::VerifiedCopy;
 use crate::open_segments::OpenSegments;
 use crate::pin::Pins;
 use crate::position::{LogId, LogIndex, LogOffset};
@@ -30,7 +30,7 @@ pub(crate) enum Job {
     Purge { upto: LogId, done: Done },
     Remove { below: LogOffset, done: Done },
     Replace { with: Replacement, done: Done },
-    Mend { mended: Mended, done: Done },
+    Mend { mended: VerifiedCopy, done: Done },
     Close { done: Done },
 }
 
@@ -77,7 +77,7 @@ pub(crate) struct Append {
 
 /// How often the log was made durable since it was opened, and what that took in all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Syncs {
+pub struct SyncStats {
     pub count: u64,
     pub took: Duration,
 }
@@ -110,7 +110,7 @@ pub(crate) struct Inner {
     /// Grows when something is cut, or a segment goes or is repaired: what was read meanwhile is
     /// read again.
     pub(crate) changes: u64,
-    pub(crate) syncs: Syncs,
+    pub(crate) syncs: SyncStats,
     pub(crate) poisoned: Option<Error>,
     pub(crate) closed: bool,
 }

@@ -34,7 +34,7 @@ pub struct Extent {
 
 /// How a segment joins those around it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Checked {
+pub struct SegmentLinks {
     /// The entry before the first, and the checksum that the first carries of it.
     pub before: (Option<LogId>, u32),
     /// The last entry, and its checksum.
@@ -142,11 +142,14 @@ pub fn check_segment(
     group: GroupId,
     segment_size: u64,
     extent: Extent,
-) -> Result<Checked, Error> {
+) -> Result<SegmentLinks, Error> {
     let name = segment_name(extent.base);
     let found = look_through(disk, &name, group, segment_size, extent)?;
     let header = found.segment.header;
-    Ok(Checked { before: (header.prev, header.chain), after: (found.tail.last, found.tail.chain) })
+    Ok(SegmentLinks {
+        before: (header.prev, header.chain),
+        after: (found.tail.last, found.tail.chain),
+    })
 }
 
 /// A segment that was checked, and where it ends.

@@ -142,7 +142,7 @@ impl Spare {
         self.file.sync_data().map_err(io("sync"))?;
         disk.rename(&self.name, &name).map_err(io("rename"))?;
         // The directory must be synced too, or a crash forgets that the segment exists.
-        if !Bug::B03.is_sown() {
+        if !Bug::B03.is_injected() {
             disk.sync_dir().map_err(io("sync the directory of"))?;
         }
         Ok(Active { base: header.base, file: self.file, recycled: self.used })

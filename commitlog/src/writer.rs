@@ -45,9 +45,9 @@ pub struct Writer {
 
 /// Does a log's writing when it is told to. Clones are the same one.
 #[derive(Clone, Debug)]
-pub struct Hand(Arc<Mutex<Writer>>);
+pub struct ManualWriter(Arc<Mutex<Writer>>);
 
-impl Hand {
+impl ManualWriter {
     pub(crate) fn new(writer: Writer) -> Self {
         Self(Arc::new(Mutex::new(writer)))
     }
@@ -172,7 +172,7 @@ impl Writer {
             Job::Replace { with, done } => {
                 self.replace(with, done);
             }
-            Job::Mend { mended, done } => self.mend(&mended, done),
+            Job::Mend { mended, done } => self.repair(&mended, done),
             Job::Close { done } => {
                 let result = self.close();
                 self.answer(result, done);
@@ -261,7 +261,7 @@ impl Writer {
             group_bytes += op_len(&op);
             match op {
                 Op::Segment(header) => {
-                    run = if Bug::B25.is_sown() { Run::default() } else { run };
+                    run = if Bug::B25.is_injected() { Run::default() } else { run };
                     run.flush(self.active.as_ref())?;
                     self.roll(&header)?;
                 }
@@ -275,7 +275,7 @@ impl Writer {
             inner.assert_marks();
         }
         let now = match self.shared.config.flush {
-            Flush::Sync if Bug::B02.is_sown() => {
+            Flush::Sync if Bug::B02.is_injected() => {
                 force || self.unsynced_since.is_some_and(|since| since.elapsed() >= HALF_A_SECOND)
             }
             Flush::Sync => true,
@@ -321,7 +321,7 @@ impl Writer {
             syncs.took += begun.elapsed();
         }
         match synced {
-            Err(_) if Bug::B22.is_sown() => Ok(()),
+            Err(_) if Bug::B22.is_injected() => Ok(()),
             synced => synced.map_err(|e| Error::io("sync", &segment_name(active.base), e)),
         }
     }

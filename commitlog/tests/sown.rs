@@ -116,10 +116,10 @@ fn every_bug_that_is_sown_in_the_log_breaks_a_promise() {
         (Bug::B25, rolled),
     ];
     for (bug, life) in lives {
-        Bug::weed();
+        Bug::clear();
         assert!(life(), "without {}", bug.name());
-        bug.sow();
+        bug.inject();
         assert!(!life(), "{} was not caught", bug.name());
     }
-    Bug::weed();
+    Bug::clear();
 }

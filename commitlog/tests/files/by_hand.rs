@@ -6,11 +6,11 @@ use commitlog::{CommitLog, Disk, FileDisk, SimDisk};
 #[test]
 fn a_log_without_a_thread_works_when_it_is_told_to() {
     let disk = SimDisk::new();
-    let (log, hand, _) = CommitLog::open_by_hand(config(), disk.clone(), identity()).unwrap();
+    let (log, manual, _) = CommitLog::open_manual(config(), disk.clone(), identity()).unwrap();
     let outcomes = Outcomes::default();
     log.append(records(1, 0..3, 100), outcomes.named(1)).unwrap();
     assert_eq!(outcomes.done(), []);
-    hand.work();
+    manual.work();
     assert_eq!(outcomes.done(), [1]);
     // Who is about to wait for it does the work.
     log.append(records(1, 3..5, 100), outcomes.named(2)).unwrap();
@@ -22,7 +22,7 @@ fn a_log_without_a_thread_works_when_it_is_told_to() {
     assert_eq!(outcomes.done(), [1, 2, 3]);
     log.close().unwrap();
     drop(log);
-    let (log, _, recovered) = CommitLog::open_by_hand(config(), disk, identity()).unwrap();
+    let (log, _, recovered) = CommitLog::open_manual(config(), disk, identity()).unwrap();
     assert!(recovered.clean);
     assert_eq!(log.state().last.unwrap().index.0, 5);
     assert_eq!(log.reader().state(), log.state());

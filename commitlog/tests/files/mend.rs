@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crate::common::{self, GROUP, Node, body, config, records};
 use commitlog::position::{LogId, LogIndex, LogOffset};
 use commitlog::{
-    CommitLog, Config, Disk, Error, Extent, Fault, FileDisk, Loss, Mending, Reader, SimDisk,
-    mend_closed, segment_name,
+    CommitLog, Config, Disk, Error, Extent, Fault, FileDisk, Loss, Reader, RepairCopy, SimDisk,
+    repair_closed, segment_name,
 };
 
 const SEGMENT: u64 = 8192;
@@ -39,7 +39,11 @@ fn extent_of(from: &Node, base: LogOffset) -> Extent {
     all.into_iter().find(|extent| extent.base == base).unwrap()
 }
 
-fn copied(from: &Node, mending: Mending, extent: Extent) -> Result<commitlog::Mended, Error> {
+fn copied(
+    from: &Node,
+    mending: RepairCopy,
+    extent: Extent,
+) -> Result<commitlog::VerifiedCopy, Error> {
     for at in (0..extent.len).step_by(1000) {
         let len = 1000.min(extent.len - at);
         mending.write(at, &from.log.reader().raw(extent.base, at, len).unwrap()).unwrap();
@@ -87,8 +91,8 @@ fn every_flipped_bit_of_a_sealed_segment_is_found_and_repaired() {
         let error = scrubbed(&node, LogOffset(SEGMENT)).unwrap_err();
         assert!(is_damage(&error, SEGMENT), "byte {at}: {error}");
         let extent = extent_of(&whole, LogOffset(SEGMENT));
-        let mended = copied(&whole, node.log.mending(extent).unwrap(), extent).unwrap();
-        node.log.mend(mended, node.outcomes.named(at as u64)).unwrap();
+        let mended = copied(&whole, node.log.begin_repair(extent).unwrap(), extent).unwrap();
+        node.log.repair(mended, node.outcomes.named(at as u64)).unwrap();
         node.settle();
         assert_eq!(node.outcomes.done().last(), Some(&(at as u64)), "{:?}", node.outcomes.failed());
         assert_eq!(disk.contents(&name).unwrap(), good, "byte {at}");
@@ -155,8 +159,8 @@ fn the_segment_that_is_being_written_is_repaired_where_it_stands() {
     disk.flip(&segment_name(last.base), HEADERS + 3, 1);
     assert!(is_damage(&scrubbed(&node, last.base).unwrap_err(), last.base.0));
     node.append(records(1, 40..41, 100)).unwrap();
-    let mended = copied(&whole, node.log.mending(last).unwrap(), last).unwrap();
-    node.log.mend(mended, node.outcomes.named(7)).unwrap();
+    let mended = copied(&whole, node.log.begin_repair(last).unwrap(), last).unwrap();
+    node.log.repair(mended, node.outcomes.named(7)).unwrap();
     node.settle();
     assert_eq!(node.outcomes.done().last(), Some(&7), "{:?}", node.outcomes.failed());
     scrubbed(&node, last.base).unwrap();
@@ -182,13 +186,13 @@ fn a_log_that_does_not_know_what_is_committed_takes_copies_of_what_it_holds() {
         disk.flip(&segment_name(extent.base), HEADERS + 3, 1);
         let foreign = elsewhere.log.reader().extents(LogId::new(2, 39)).unwrap();
         let foreign = foreign.into_iter().find(|found| found.base == extent.base).unwrap();
-        let mended = copied(&elsewhere, node.log.mending(foreign).unwrap(), foreign).unwrap();
-        node.log.mend(mended, node.outcomes.named(6)).unwrap();
+        let mended = copied(&elsewhere, node.log.begin_repair(foreign).unwrap(), foreign).unwrap();
+        node.log.repair(mended, node.outcomes.named(6)).unwrap();
         node.settle();
         let refused = node.outcomes.failed().pop();
         assert!(matches!(refused, Some(Error::UnknownEntry { .. })), "{refused:?}");
-        let mended = copied(&whole, node.log.mending(extent).unwrap(), extent).unwrap();
-        node.log.mend(mended, node.outcomes.named(extent.base.0)).unwrap();
+        let mended = copied(&whole, node.log.begin_repair(extent).unwrap(), extent).unwrap();
+        node.log.repair(mended, node.outcomes.named(extent.base.0)).unwrap();
         node.settle();
         let failed = node.outcomes.failed();
         assert_eq!(node.outcomes.done().last(), Some(&extent.base.0), "{failed:?}");
@@ -205,12 +209,12 @@ fn a_copy_that_is_damaged_or_another_groups_changes_nothing() {
     let before = disk.contents(&segment_name(extent.base)).unwrap();
     // In the same place as the original.
     disk.flip(&segment_name(extent.base), HEADERS + 9, 2);
-    let mending = node.log.mending(extent).unwrap();
+    let mending = node.log.begin_repair(extent).unwrap();
     let mut bytes = whole.log.reader().raw(extent.base, 0, extent.len).unwrap().to_vec();
     bytes[HEADERS + 9] ^= 1;
     mending.write(0, &bytes).unwrap();
     assert!(mending.finish().is_err());
-    let mending = node.log.mending(extent).unwrap();
+    let mending = node.log.begin_repair(extent).unwrap();
     assert!(mending.write(extent.len, b"x").is_err(), "nothing stands there");
     assert!(mending.finish().is_err(), "empty");
     disk.flip(&segment_name(extent.base), HEADERS + 9, 2);
@@ -229,13 +233,13 @@ fn two_replicas_with_damage_in_different_places_have_all_of_it_together() {
     // The second frame here; the header, the first and the third there.
     disk.flip(&name, HEADERS + 464 + 3, 1);
     [60, HEADERS + 3, HEADERS + 2 * 464 + 3].iter().for_each(|at| other.flip(&name, *at, 1));
-    let mended = copied(&from, node.log.mending(extent).unwrap(), extent).unwrap();
-    node.log.mend(mended, node.outcomes.named(7)).unwrap();
+    let mended = copied(&from, node.log.begin_repair(extent).unwrap(), extent).unwrap();
+    node.log.repair(mended, node.outcomes.named(7)).unwrap();
     node.settle();
     assert_eq!(disk.contents(&name).unwrap(), good);
     // In the same place there is no help.
     [&disk, &other].iter().for_each(|disk| disk.flip(&name, HEADERS + 9, 1));
-    let refused = copied(&from, node.log.mending(extent).unwrap(), extent).unwrap_err();
+    let refused = copied(&from, node.log.begin_repair(extent).unwrap(), extent).unwrap_err();
     assert!(is_damage(&refused, SEGMENT), "{refused}");
 }
 
@@ -250,9 +254,9 @@ fn a_crash_at_any_call_of_a_repair_leaves_a_log_that_opens() {
         disk.flip(&segment_name(extent.base), HEADERS + 3, 1);
         disk.fail_at(disk.calls() + call, Fault::Crash);
         let mended =
-            node.log.mending(extent).and_then(|mending| copied_or(&whole, mending, extent));
+            node.log.begin_repair(extent).and_then(|mending| copied_or(&whole, mending, extent));
         if let Ok(mended) = mended
-            && node.log.mend(mended, node.outcomes.named(7)).is_ok()
+            && node.log.repair(mended, node.outcomes.named(7)).is_ok()
         {
             node.settle();
         }
@@ -275,7 +279,11 @@ fn a_crash_at_any_call_of_a_repair_leaves_a_log_that_opens() {
     assert!(crashes > 5, "{crashes} calls");
 }
 
-fn copied_or(from: &Node, mending: Mending, extent: Extent) -> Result<commitlog::Mended, Error> {
+fn copied_or(
+    from: &Node,
+    mending: RepairCopy,
+    extent: Extent,
+) -> Result<commitlog::VerifiedCopy, Error> {
     mending.write(0, &from.log.reader().raw(extent.base, 0, extent.len).unwrap())?;
     mending.finish()
 }
@@ -294,9 +302,9 @@ fn a_log_that_does_not_open_is_repaired_and_opens() {
             Err(error) => assert!(is_damage(&error, extent.base.0), "{error}"),
         }
         let closed: Arc<dyn Disk> = Arc::new(disk.clone());
-        let mending = Mending::begin(closed.clone(), GROUP, SEGMENT, *extent).unwrap();
+        let mending = RepairCopy::begin(closed.clone(), GROUP, SEGMENT, *extent).unwrap();
         let mended = copied(&whole, mending, *extent).unwrap();
-        mend_closed(&closed, SEGMENT, &mended).unwrap();
+        repair_closed(&closed, SEGMENT, &mended).unwrap();
         let node = Node::open(&disk).unwrap();
         assert_eq!(node.all().unwrap(), records(1, 0..40, 400));
     }
