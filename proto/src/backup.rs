@@ -7,7 +7,7 @@
 //! ```
 
 use crate::backup_rpc::{File, Manifest, Segment};
-use crate::framed::{Kind, Unreadable};
+use crate::framed::{InvalidFile, Kind};
 
 /// The file that says what the directory holds. What it does not name does not count.
 pub const MANIFEST: &str = "MANIFEST";
@@ -29,7 +29,7 @@ pub fn encode_manifest(manifest: &Manifest) -> Vec<u8> {
 ///
 /// # Errors
 /// It is damaged, or of a newer release.
-pub fn decode_manifest(bytes: &[u8]) -> Result<Manifest, Unreadable> {
+pub fn decode_manifest(bytes: &[u8]) -> Result<Manifest, InvalidFile> {
     let manifest: Manifest = KIND.decode(bytes)?;
     check(&manifest)?;
     Ok(manifest)
@@ -39,24 +39,24 @@ pub fn decode_manifest(bytes: &[u8]) -> Result<Manifest, Unreadable> {
 ///
 /// # Errors
 /// What is not.
-pub fn check(manifest: &Manifest) -> Result<(), Unreadable> {
+pub fn check(manifest: &Manifest) -> Result<(), InvalidFile> {
     if manifest.group_id.len() != 16 {
-        return Err(Unreadable::Damaged("it has no group id"));
+        return Err(InvalidFile::Damaged("it has no group id"));
     }
     if !manifest.state.iter().all(|file| is_plain(&file.name)) {
-        return Err(Unreadable::Damaged("a file name is not a plain name"));
+        return Err(InvalidFile::Damaged("a file name is not a plain name"));
     }
     let size = manifest.segment_size;
     let Some((last, whole)) = manifest.segments.split_last() else {
-        return Err(Unreadable::Damaged("it has no log"));
+        return Err(InvalidFile::Damaged("it has no log"));
     };
     let follow = |pair: &[Segment]| pair[0].base.checked_add(size) == Some(pair[1].base);
     let joined = manifest.segments.windows(2).all(follow);
     if size == 0 || !joined || whole.iter().any(|segment| segment.len != size) || last.len > size {
-        return Err(Unreadable::Damaged("its segments are not contiguous"));
+        return Err(InvalidFile::Damaged("its segments are not contiguous"));
     }
     if end(manifest) < (manifest.term, manifest.index) {
-        return Err(Unreadable::Damaged("its log ends before its state"));
+        return Err(InvalidFile::Damaged("its log ends before its state"));
     }
     Ok(())
 }

@@ -9,22 +9,25 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+#[doc(hidden)]
+pub use self::override_clock as ask_instead;
+
 /// Milliseconds since 1970-01-01T00:00:00Z.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(pub u64);
 
 /// Who is asked instead of the machine, if anybody is.
-static STAND_IN: OnceLock<fn() -> Timestamp> = OnceLock::new();
+static CLOCK_OVERRIDE: OnceLock<fn() -> Timestamp> = OnceLock::new();
 
 /// For simulations, in which the nodes of one process have a clock each. Counts from the first call
 /// on, for good.
-pub fn ask_instead(clock: fn() -> Timestamp) {
-    STAND_IN.get_or_init(|| clock);
+pub fn override_clock(clock: fn() -> Timestamp) {
+    CLOCK_OVERRIDE.get_or_init(|| clock);
 }
 
 /// What the machine's clock shows. It may jump either way.
 pub fn wall_now() -> Timestamp {
-    STAND_IN.get().map_or_else(machine_now, |clock| clock())
+    CLOCK_OVERRIDE.get().map_or_else(machine_now, |clock| clock())
 }
 
 #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the wall clock")]

@@ -6,6 +6,9 @@
 
 use prost::Message;
 
+#[doc(hidden)]
+pub use self::InvalidFile as Unreadable;
+
 const HEADER: usize = 16;
 
 /// What kind of file it is.
@@ -19,7 +22,7 @@ pub struct Kind {
 
 /// Bytes that are no such file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Unreadable {
+pub enum InvalidFile {
     /// It ends early, is of another kind, is damaged, or holds something else.
     #[error("{0}")]
     Damaged(&'static str),
@@ -60,26 +63,27 @@ impl Kind {
     ///
     /// # Errors
     /// See [`Unreadable`].
-    pub fn decode<M: Message + Default>(self, bytes: &[u8]) -> Result<M, Unreadable> {
+    pub fn decode<M: Message + Default>(self, bytes: &[u8]) -> Result<M, InvalidFile> {
         let word = |at: usize| {
-            let word = bytes.get(at..at + 4).ok_or(Unreadable::Damaged("it is truncated"))?;
-            Ok::<[u8; 4], Unreadable>(word.try_into().expect("four bytes"))
+            let word = bytes.get(at..at + 4).ok_or(InvalidFile::Damaged("it is truncated"))?;
+            Ok::<[u8; 4], InvalidFile>(word.try_into().expect("four bytes"))
         };
         if word(0)? != self.magic {
-            return Err(Unreadable::Damaged("it has a wrong magic number"));
+            return Err(InvalidFile::Damaged("it has a wrong magic number"));
         }
         let (version, len) = (u32::from_le_bytes(word(8)?), u32::from_le_bytes(word(12)?));
         if u32::from_le_bytes(word(4)?) != crc32fast::hash(&bytes[8..]) {
-            return Err(Unreadable::Damaged("its checksum does not match"));
+            return Err(InvalidFile::Damaged("its checksum does not match"));
         }
         if version > self.version {
-            return Err(Unreadable::Newer { found: version, supported: self.version });
+            return Err(InvalidFile::Newer { found: version, supported: self.version });
         }
         let body = &bytes[HEADER..];
         if body.len() as u64 != u64::from(len) {
-            return Err(Unreadable::Damaged("it has a wrong length"));
+            return Err(InvalidFile::Damaged("it has a wrong length"));
         }
-        M::decode(body).map_err(|_undecodable| Unreadable::Damaged("its content cannot be decoded"))
+        M::decode(body)
+            .map_err(|_undecodable| InvalidFile::Damaged("its content cannot be decoded"))
     }
 }
 
@@ -110,7 +114,7 @@ mod tests {
     fn a_newer_file_is_refused_with_both_versions() {
         let newer = Kind { version: 3, ..KIND }.encode(&file());
         let error = KIND.decode::<File>(&newer).unwrap_err();
-        assert_eq!(error, Unreadable::Newer { found: 3, supported: 2 });
+        assert_eq!(error, InvalidFile::Newer { found: 3, supported: 2 });
         let text = error.to_string();
         assert!(text.contains('3') && text.contains('2') && text.contains("newer"), "{text}");
         let older = Kind { version: 1, ..KIND }.encode(&file());

@@ -10,6 +10,7 @@ mod answers;
 pub mod backup;
 pub mod clock;
 mod codec;
+mod compat;
 mod credentials;
 pub mod encoded_message;
 pub mod filter;
@@ -34,12 +35,13 @@ pub mod units;
 pub mod wire;
 
 pub use clock::Timestamp;
+pub use compat::*;
 pub use credentials::Credentials;
 pub use encoded_message::EncodedMessage;
 pub use filter::{Filter, InvalidFilter, TagFilter, tag_hash};
 pub use message::InvalidMessage;
 pub use name::{
-    BrokerName, ClientId, ConsumerGroup, InvalidName, MessageGroup, MessageId, Topic, Word,
+    BrokerName, ClientId, ConsumerGroup, InvalidName, MessageGroup, MessageId, NameKind, Topic,
 };
 pub use position::{Queue, QueueId, QueueOffset};
 pub use recall_handle::{InvalidRecallHandle, RecallHandle};

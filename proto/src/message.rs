@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use crate::{
     InvalidName, MessageGroup, MessageId, SendMessageRequest, Timestamp, Topic, clock, limits,
-    text::{self, Flaw},
+    text::{self, InvalidText},
     v2,
 };
 
@@ -62,16 +62,16 @@ pub enum InvalidMessage {
     ReservedKey { key: String },
     /// ILLEGAL_MESSAGE_PROPERTY_KEY
     #[error("the user property {key:?} has a key that {flaw}")]
-    PropertyKey { key: String, flaw: Flaw },
+    PropertyKey { key: String, flaw: InvalidText },
     /// ILLEGAL_MESSAGE_PROPERTY_KEY: there is no code for values.
     #[error("the user property {key:?} has a value that {flaw}")]
-    PropertyValue { key: String, flaw: Flaw },
+    PropertyValue { key: String, flaw: InvalidText },
     /// ILLEGAL_MESSAGE_TAG
     #[error("the tag {0}")]
-    Tag(Flaw),
+    Tag(InvalidText),
     /// ILLEGAL_MESSAGE_KEY
     #[error("a message key {0}")]
-    Key(Flaw),
+    Key(InvalidText),
     /// ILLEGAL_MESSAGE_GROUP
     #[error("{0}")]
     MessageGroup(InvalidName),
@@ -80,7 +80,7 @@ pub enum InvalidMessage {
     MessageId(InvalidName),
     /// ILLEGAL_LITE_TOPIC
     #[error("the lite topic {0}")]
-    LiteTopic(Flaw),
+    LiteTopic(InvalidText),
     /// ILLEGAL_DELIVERY_TIME
     #[error("the delivery time is {} s ahead, over the limit of {} s", ahead.as_secs(), max.as_secs())]
     DeliveryTime { ahead: Duration, max: Duration },
@@ -326,7 +326,7 @@ fn check_tag_and_keys(system: &v2::SystemProperties) -> Result<(), InvalidMessag
     Ok(())
 }
 
-pub(crate) fn check_lite_topic(lite_topic: &str) -> Result<(), Flaw> {
+pub(crate) fn check_lite_topic(lite_topic: &str) -> Result<(), InvalidText> {
     text::not_blank(lite_topic)?;
     text::no_control(lite_topic)?;
     text::at_most_bytes(lite_topic, limits::LITE_TOPIC_BYTES)

@@ -8,21 +8,24 @@ use thiserror::Error;
 
 use crate::{
     limits,
-    text::{self, Flaw},
+    text::{self, InvalidText},
     v2,
 };
+
+#[doc(hidden)]
+pub use self::NameKind as Word;
 
 /// A text that is not the name it was meant to be.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("the {word} {flaw}")]
 pub struct InvalidName {
-    pub word: Word,
-    pub flaw: Flaw,
+    pub word: NameKind,
+    pub flaw: InvalidText,
 }
 
 /// The kinds of names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Word {
+pub enum NameKind {
     Topic,
     ConsumerGroup,
     BrokerName,
@@ -31,7 +34,7 @@ pub enum Word {
     MessageId,
 }
 
-impl fmt::Display for Word {
+impl fmt::Display for NameKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Topic => "topic",
@@ -57,7 +60,7 @@ macro_rules! name {
 
             /// Whether the text is such a name; makes none.
             pub fn check(text: &str) -> Result<(), InvalidName> {
-                $check(text).map_err(|flaw| InvalidName { word: Word::$name, flaw })
+                $check(text).map_err(|flaw| InvalidName { word: NameKind::$name, flaw })
             }
         }
 
@@ -170,49 +173,49 @@ pub fn owning_group(topic: &str) -> Option<&str> {
     GROUP_TOPIC_PREFIXES.iter().find_map(|prefix| topic.strip_prefix(prefix))
 }
 
-fn check_topic(text: &str) -> Result<(), Flaw> {
+fn check_topic(text: &str) -> Result<(), InvalidText> {
     let of_a_group = GROUP_TOPIC_PREFIXES.iter().any(|prefix| text.starts_with(prefix));
     let max = if of_a_group { limits::GROUP_TOPIC_CHARS } else { limits::TOPIC_CHARS };
     check_resource(text, max)?;
     if SYSTEM_TOPICS.contains(&text) || text.starts_with(SYSTEM_TOPIC_PREFIX) {
-        return Err(Flaw::Reserved);
+        return Err(InvalidText::Reserved);
     }
     Ok(())
 }
 
-fn check_consumer_group(text: &str) -> Result<(), Flaw> {
+fn check_consumer_group(text: &str) -> Result<(), InvalidText> {
     check_resource(text, limits::CONSUMER_GROUP_CHARS)?;
     if text.starts_with(SYSTEM_GROUP_PREFIX) {
-        return Err(Flaw::Reserved);
+        return Err(InvalidText::Reserved);
     }
     Ok(())
 }
 
-fn check_resource(text: &str, max: usize) -> Result<(), Flaw> {
+fn check_resource(text: &str, max: usize) -> Result<(), InvalidText> {
     text::not_blank(text)?;
     text::only(text, |c| c.is_ascii_alphanumeric() || matches!(c, '%' | '|' | '_' | '-'))?;
     text::at_most_bytes(text, max)
 }
 
-fn check_broker_name(text: &str) -> Result<(), Flaw> {
+fn check_broker_name(text: &str) -> Result<(), InvalidText> {
     text::not_blank(text)?;
     text::only(text, |c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))?;
     text::at_most_bytes(text, limits::BROKER_NAME_CHARS)
 }
 
-fn check_client_id(text: &str) -> Result<(), Flaw> {
+fn check_client_id(text: &str) -> Result<(), InvalidText> {
     text::not_blank(text)?;
     text::no_control(text)?;
     text::at_most_bytes(text, limits::CLIENT_ID_BYTES)
 }
 
-fn check_message_group(text: &str) -> Result<(), Flaw> {
+fn check_message_group(text: &str) -> Result<(), InvalidText> {
     text::not_blank(text)?;
     text::no_control(text)?;
     text::at_most_bytes(text, limits::MESSAGE_GROUP_BYTES)
 }
 
-fn check_message_id(text: &str) -> Result<(), Flaw> {
+fn check_message_id(text: &str) -> Result<(), InvalidText> {
     text::not_blank(text)?;
     text::at_most_bytes(text, limits::MESSAGE_ID_BYTES)
 }
@@ -220,7 +223,7 @@ fn check_message_id(text: &str) -> Result<(), Flaw> {
 impl Topic {
     /// The topic that the wire names. A missing resource is an empty name.
     pub fn from_resource(resource: Option<&v2::Resource>) -> Result<Self, InvalidName> {
-        full_name(resource, Word::Topic)?.parse()
+        full_name(resource, NameKind::Topic)?.parse()
     }
 
     /// The same on the wire, with the namespace apart.
@@ -237,7 +240,7 @@ impl Topic {
 impl ConsumerGroup {
     /// The group that the wire names. A missing resource is an empty name.
     pub fn from_resource(resource: Option<&v2::Resource>) -> Result<Self, InvalidName> {
-        full_name(resource, Word::ConsumerGroup)?.parse()
+        full_name(resource, NameKind::ConsumerGroup)?.parse()
     }
 
     /// The same on the wire, with the namespace apart.
@@ -247,16 +250,16 @@ impl ConsumerGroup {
 }
 
 /// `namespace%name`; before names like `%DLQ%name` the namespace goes behind their prefix.
-fn full_name(resource: Option<&v2::Resource>, word: Word) -> Result<String, InvalidName> {
+fn full_name(resource: Option<&v2::Resource>, word: NameKind) -> Result<String, InvalidName> {
     let Some(v2::Resource { resource_namespace: namespace, name }) = resource else {
-        return Err(InvalidName { word, flaw: Flaw::Empty });
+        return Err(InvalidName { word, flaw: InvalidText::Empty });
     };
     if namespace.is_empty() || name.is_empty() {
         return Ok(name.clone());
     }
     // Otherwise two pairs could make one name.
     if let Some(at) = namespace.find('%') {
-        return Err(InvalidName { word, flaw: Flaw::Character { character: '%', at } });
+        return Err(InvalidName { word, flaw: InvalidText::Character { character: '%', at } });
     }
     let (prefix, name) = split_prefix(name);
     Ok(format!("{prefix}{namespace}%{name}"))
@@ -291,7 +294,7 @@ mod tests {
         v2::Resource { resource_namespace: namespace.into(), name: name.into() }
     }
 
-    fn flaw<T: FromStr<Err = InvalidName> + fmt::Debug>(text: &str) -> Flaw {
+    fn flaw<T: FromStr<Err = InvalidName> + fmt::Debug>(text: &str) -> InvalidText {
         text.parse::<T>().unwrap_err().flaw
     }
 
@@ -300,12 +303,12 @@ mod tests {
         for good in ["a", "Orders_2-x|y", "ns%orders", &"t".repeat(127)] {
             assert_eq!(good.parse::<Topic>().unwrap().as_str(), good);
         }
-        assert_eq!(flaw::<Topic>(""), Flaw::Empty);
-        assert_eq!(flaw::<Topic>("  "), Flaw::Blank);
-        assert_eq!(flaw::<Topic>(&"t".repeat(128)), Flaw::TooLong { found: 128, max: 127 });
-        assert_eq!(flaw::<Topic>("a.b"), Flaw::Character { character: '.', at: 1 });
-        assert_eq!(flaw::<Topic>("日"), Flaw::Character { character: '日', at: 0 });
-        assert_eq!(flaw::<Topic>("a\0"), Flaw::Character { character: '\0', at: 1 });
+        assert_eq!(flaw::<Topic>(""), InvalidText::Empty);
+        assert_eq!(flaw::<Topic>("  "), InvalidText::Blank);
+        assert_eq!(flaw::<Topic>(&"t".repeat(128)), InvalidText::TooLong { found: 128, max: 127 });
+        assert_eq!(flaw::<Topic>("a.b"), InvalidText::Character { character: '.', at: 1 });
+        assert_eq!(flaw::<Topic>("日"), InvalidText::Character { character: '日', at: 0 });
+        assert_eq!(flaw::<Topic>("a\0"), InvalidText::Character { character: '\0', at: 1 });
     }
 
     #[test]
@@ -313,50 +316,68 @@ mod tests {
         let longest = format!("%RETRY%{}", "g".repeat(248));
         assert_eq!(longest.len(), 255);
         assert!(longest.parse::<Topic>().is_ok());
-        assert_eq!(flaw::<Topic>(&format!("{longest}g")), Flaw::TooLong { found: 256, max: 255 });
+        assert_eq!(
+            flaw::<Topic>(&format!("{longest}g")),
+            InvalidText::TooLong { found: 256, max: 255 }
+        );
         assert!(format!("%DLQ%{}", "g".repeat(200)).parse::<Topic>().is_ok());
     }
 
     #[test]
     fn topics_of_rocketmq_itself_are_refused() {
         for system in SYSTEM_TOPICS {
-            assert_eq!(flaw::<Topic>(system), Flaw::Reserved, "{system}");
+            assert_eq!(flaw::<Topic>(system), InvalidText::Reserved, "{system}");
         }
-        assert_eq!(flaw::<Topic>("rmq_sys_anything"), Flaw::Reserved);
+        assert_eq!(flaw::<Topic>("rmq_sys_anything"), InvalidText::Reserved);
         assert!("TBW1022".parse::<Topic>().is_ok());
     }
 
     #[test]
     fn a_consumer_group_has_1_to_120_characters() {
         assert!("g".repeat(120).parse::<ConsumerGroup>().is_ok());
-        assert_eq!(flaw::<ConsumerGroup>(&"g".repeat(121)), Flaw::TooLong { found: 121, max: 120 });
-        assert_eq!(flaw::<ConsumerGroup>("CID_RMQ_SYS_TRANS"), Flaw::Reserved);
-        assert_eq!(flaw::<ConsumerGroup>("a b"), Flaw::Character { character: ' ', at: 1 });
+        assert_eq!(
+            flaw::<ConsumerGroup>(&"g".repeat(121)),
+            InvalidText::TooLong { found: 121, max: 120 }
+        );
+        assert_eq!(flaw::<ConsumerGroup>("CID_RMQ_SYS_TRANS"), InvalidText::Reserved);
+        assert_eq!(flaw::<ConsumerGroup>("a b"), InvalidText::Character { character: ' ', at: 1 });
     }
 
     #[test]
     fn a_message_group_is_under_64_bytes_and_may_be_in_any_script() {
         assert!("g".repeat(63).parse::<MessageGroup>().is_ok());
-        assert_eq!(flaw::<MessageGroup>(&"g".repeat(64)), Flaw::TooLong { found: 64, max: 63 });
+        assert_eq!(
+            flaw::<MessageGroup>(&"g".repeat(64)),
+            InvalidText::TooLong { found: 64, max: 63 }
+        );
         assert!("顺序".parse::<MessageGroup>().is_ok());
         // Bytes count, not characters.
         assert!("序".repeat(21).parse::<MessageGroup>().is_ok());
         assert!("序".repeat(22).parse::<MessageGroup>().is_err());
-        assert_eq!(flaw::<MessageGroup>(" "), Flaw::Blank);
-        assert_eq!(flaw::<MessageGroup>("a\u{7f}"), Flaw::Character { character: '\u{7f}', at: 1 });
+        assert_eq!(flaw::<MessageGroup>(" "), InvalidText::Blank);
+        assert_eq!(
+            flaw::<MessageGroup>("a\u{7f}"),
+            InvalidText::Character { character: '\u{7f}', at: 1 }
+        );
     }
 
     #[test]
     fn ids_and_broker_names_are_bounded() {
         assert!("i".repeat(255).parse::<MessageId>().is_ok());
-        assert_eq!(flaw::<MessageId>(&"i".repeat(256)), Flaw::TooLong { found: 256, max: 255 });
+        assert_eq!(
+            flaw::<MessageId>(&"i".repeat(256)),
+            InvalidText::TooLong { found: 256, max: 255 }
+        );
         assert!("host@1@2@abc".parse::<ClientId>().is_ok());
         assert!("c".repeat(512).parse::<ClientId>().is_ok());
-        assert_eq!(flaw::<ClientId>(&"c".repeat(513)), Flaw::TooLong { found: 513, max: 512 });
+        assert_eq!(
+            flaw::<ClientId>(&"c".repeat(513)),
+            InvalidText::TooLong { found: 513, max: 512 }
+        );
         assert!("broker-a.1".parse::<BrokerName>().is_ok());
         assert!("b".repeat(127).parse::<BrokerName>().is_ok());
         assert!("b".repeat(128).parse::<BrokerName>().is_err());
-        assert_eq!(flaw::<BrokerName>("a/b"), Flaw::Character { character: '/', at: 1 });
+        assert_eq!(flaw::<BrokerName>("a/b"), InvalidText::Character { character: '/', at: 1 });
     }
 
     #[test]
@@ -376,7 +397,7 @@ mod tests {
     #[test]
     fn a_missing_or_ambiguous_resource_is_refused() {
         let missing = Topic::from_resource(None).unwrap_err();
-        assert_eq!(missing, InvalidName { word: Word::Topic, flaw: Flaw::Empty });
+        assert_eq!(missing, InvalidName { word: NameKind::Topic, flaw: InvalidText::Empty });
         assert_eq!(missing.to_string(), "the topic is empty");
         assert!(Topic::from_resource(Some(&named("shop", ""))).is_err());
         assert!(Topic::from_resource(Some(&named("a%b", "c"))).is_err());

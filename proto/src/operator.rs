@@ -11,10 +11,15 @@ use sha2::Sha256;
 
 use crate::{Timestamp, clock};
 
+#[doc(hidden)]
+pub use self::{
+    OperatorAuthError as NotAnOperator, TOKEN_HEADER as PROOF, TOKEN_VALIDITY as VALID,
+};
+
 /// On an administrative call: the proof.
-pub const PROOF: &str = "x-raftmq-operator";
+pub const TOKEN_HEADER: &str = "x-raftmq-operator";
 /// A proof is good for so long before and after its time, because clocks differ.
-pub const VALID: Duration = Duration::from_secs(60);
+pub const TOKEN_VALIDITY: Duration = Duration::from_secs(60);
 /// Fewer bytes could be guessed.
 const SHORTEST: usize = 16;
 
@@ -47,7 +52,7 @@ pub fn byte_order_mark_warning(path: &Path) -> Option<String> {
 
 /// Why a call is not an operator's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum NotAnOperator {
+pub enum OperatorAuthError {
     /// There is no proof.
     #[error("this request needs the operators' secret: give --secret-file")]
     NoProof,
@@ -55,7 +60,7 @@ pub enum NotAnOperator {
     #[error("the operators' secret does not match")]
     OtherSecret,
     /// It was made too long ago, or is yet to be made.
-    #[error("the HMAC token's time is {} s off this node's clock; the limit is {} s", off.as_secs(), VALID.as_secs())]
+    #[error("the HMAC token's time is {} s off this node's clock; the limit is {} s", off.as_secs(), TOKEN_VALIDITY.as_secs())]
     OutOfTime {
         /// By how much the clocks differ.
         off: Duration,
@@ -82,34 +87,35 @@ impl OperatorSecret {
     }
 
     /// A proof as of this time.
-    pub fn proof(&self, now: Timestamp) -> String {
+    pub fn token(&self, now: Timestamp) -> String {
         let time = now.0.to_string();
         let code = self.code(&time).finalize().into_bytes();
-        let mut proof = time + ".";
+        let mut token = time + ".";
         for byte in code {
-            write!(proof, "{byte:02x}").expect("a String takes any text");
+            write!(token, "{byte:02x}").expect("a String takes any text");
         }
-        proof
+        token
     }
 
     /// # Errors
     /// The proof is missing, made with another secret, or of another time.
-    pub fn check(&self, proof: Option<&str>, now: Timestamp) -> Result<(), NotAnOperator> {
-        let (time, code) = proof.ok_or(NotAnOperator::NoProof)?.split_once('.').unwrap_or_default();
-        let code = bytes_of(code).ok_or(NotAnOperator::OtherSecret)?;
+    pub fn check(&self, token: Option<&str>, now: Timestamp) -> Result<(), OperatorAuthError> {
+        let (time, code) =
+            token.ok_or(OperatorAuthError::NoProof)?.split_once('.').unwrap_or_default();
+        let code = bytes_of(code).ok_or(OperatorAuthError::OtherSecret)?;
         // In constant time, and before the time is believed.
-        self.code(time).verify_slice(&code).map_err(|_other| NotAnOperator::OtherSecret)?;
-        let made: u64 = time.parse().map_err(|_no_number| NotAnOperator::OtherSecret)?;
+        self.code(time).verify_slice(&code).map_err(|_other| OperatorAuthError::OtherSecret)?;
+        let made: u64 = time.parse().map_err(|_no_number| OperatorAuthError::OtherSecret)?;
         let off = Duration::from_millis(now.0.abs_diff(made));
-        if off > VALID { Err(NotAnOperator::OutOfTime { off }) } else { Ok(()) }
+        if off > TOKEN_VALIDITY { Err(OperatorAuthError::OutOfTime { off }) } else { Ok(()) }
     }
 
     /// [`Self::check`] now.
     ///
     /// # Errors
     /// As there.
-    pub fn check_now(&self, proof: Option<&str>) -> Result<(), NotAnOperator> {
-        self.check(proof, clock::wall_now())
+    pub fn check_now(&self, token: Option<&str>) -> Result<(), OperatorAuthError> {
+        self.check(token, clock::wall_now())
     }
 
     fn code(&self, time: &str) -> Hmac<Sha256> {
@@ -147,26 +153,26 @@ mod tests {
     #[test]
     fn a_proof_holds_for_its_secret_and_its_time() {
         let (ours, theirs) = (secret("sixteen bytes or more"), secret("sixteen other bytes"));
-        let proof = ours.proof(NOW);
-        let check = |secret: &OperatorSecret, ms: u64| secret.check(Some(&proof), Timestamp(ms));
+        let token = ours.token(NOW);
+        let check = |secret: &OperatorSecret, ms: u64| secret.check(Some(&token), Timestamp(ms));
         assert_eq!(check(&ours, NOW.0), Ok(()));
         assert_eq!(check(&ours, NOW.0 + 60_000), Ok(()));
-        assert_eq!(check(&theirs, NOW.0), Err(NotAnOperator::OtherSecret));
+        assert_eq!(check(&theirs, NOW.0), Err(OperatorAuthError::OtherSecret));
         let off = Duration::from_millis(60_001);
-        assert_eq!(check(&ours, NOW.0 + 60_001), Err(NotAnOperator::OutOfTime { off }));
-        assert_eq!(check(&ours, NOW.0 - 60_001), Err(NotAnOperator::OutOfTime { off }));
-        assert_eq!(ours.check(None, NOW), Err(NotAnOperator::NoProof));
+        assert_eq!(check(&ours, NOW.0 + 60_001), Err(OperatorAuthError::OutOfTime { off }));
+        assert_eq!(check(&ours, NOW.0 - 60_001), Err(OperatorAuthError::OutOfTime { off }));
+        assert_eq!(ours.check(None, NOW), Err(OperatorAuthError::NoProof));
     }
 
     #[test]
     fn what_is_no_proof_is_refused() {
         let ours = secret("sixteen bytes or more");
-        let proof = ours.proof(NOW);
-        let later = proof.replacen("17", "18", 1);
-        let cut = &proof[..proof.len() - 1];
-        let long = format!("{proof}00");
+        let token = ours.token(NOW);
+        let later = token.replacen("17", "18", 1);
+        let cut = &token[..token.len() - 1];
+        let long = format!("{token}00");
         for bad in ["", ".", "1700000000000.", "x.00", "1.é", later.as_str(), cut, long.as_str()] {
-            assert_eq!(ours.check(Some(bad), NOW), Err(NotAnOperator::OtherSecret), "{bad}");
+            assert_eq!(ours.check(Some(bad), NOW), Err(OperatorAuthError::OtherSecret), "{bad}");
         }
     }
 

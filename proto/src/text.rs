@@ -4,9 +4,12 @@ use std::fmt::Write as _;
 
 use thiserror::Error;
 
+#[doc(hidden)]
+pub use self::InvalidText as Flaw;
+
 /// Why a text was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Flaw {
+pub enum InvalidText {
     #[error("is empty")]
     Empty,
     #[error("is blank")]
@@ -41,28 +44,28 @@ pub fn escaped(text: &str) -> String {
 }
 
 /// Neither empty nor only white space.
-pub(crate) fn not_blank(text: &str) -> Result<(), Flaw> {
+pub(crate) fn not_blank(text: &str) -> Result<(), InvalidText> {
     if text.is_empty() {
-        Err(Flaw::Empty)
+        Err(InvalidText::Empty)
     } else if text.trim().is_empty() {
-        Err(Flaw::Blank)
+        Err(InvalidText::Blank)
     } else {
         Ok(())
     }
 }
 
-pub(crate) fn at_most_bytes(text: &str, max: usize) -> Result<(), Flaw> {
-    if text.len() <= max { Ok(()) } else { Err(Flaw::TooLong { found: text.len(), max }) }
+pub(crate) fn at_most_bytes(text: &str, max: usize) -> Result<(), InvalidText> {
+    if text.len() <= max { Ok(()) } else { Err(InvalidText::TooLong { found: text.len(), max }) }
 }
 
 /// No character that controls a terminal or a line: those of U+0000..U+001F and U+007F..U+009F.
-pub(crate) fn no_control(text: &str) -> Result<(), Flaw> {
+pub(crate) fn no_control(text: &str) -> Result<(), InvalidText> {
     only(text, |c| !c.is_control())
 }
 
-pub(crate) fn only(text: &str, allowed: impl Fn(char) -> bool) -> Result<(), Flaw> {
+pub(crate) fn only(text: &str, allowed: impl Fn(char) -> bool) -> Result<(), InvalidText> {
     match text.char_indices().find(|&(_, c)| !allowed(c)) {
-        Some((at, character)) => Err(Flaw::Character { character, at }),
+        Some((at, character)) => Err(InvalidText::Character { character, at }),
         None => Ok(()),
     }
 }

@@ -8,6 +8,9 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
+#[doc(hidden)]
+pub use self::{override_version as pretend, supported as ours};
+
 /// Versions that a process speaks, the oldest and the newest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Versions {
@@ -16,22 +19,22 @@ pub struct Versions {
 }
 
 /// What this release speaks.
-const OURS: Versions = Versions { oldest: 1, newest: 1 };
+const RELEASE_VERSIONS: Versions = Versions { oldest: 1, newest: 1 };
 /// A property of the build, as the code is; tests pretend to be another build. 0: they do not.
-static PRETENDED: AtomicU32 = AtomicU32::new(0);
+static VERSION_OVERRIDE: AtomicU32 = AtomicU32::new(0);
 
 /// What this process speaks.
 #[must_use]
-pub fn ours() -> Versions {
-    match PRETENDED.load(Ordering::Relaxed) {
-        0 => OURS,
+pub fn supported() -> Versions {
+    match VERSION_OVERRIDE.load(Ordering::Relaxed) {
+        0 => RELEASE_VERSIONS,
         version => Versions { oldest: version, newest: version },
     }
 }
 
 /// For tests, before anything starts: this process is of a release that speaks this version alone.
-pub fn pretend(version: u32) {
-    PRETENDED.store(version, Ordering::Relaxed);
+pub fn override_version(version: u32) {
+    VERSION_OVERRIDE.store(version, Ordering::Relaxed);
 }
 
 /// Two processes have no version in common.
@@ -50,7 +53,7 @@ pub struct Mismatch {
 impl Versions {
     /// As another process told them; 0 stands for the first.
     #[must_use]
-    pub fn told(oldest: u32, newest: u32) -> Versions {
+    pub fn advertised(oldest: u32, newest: u32) -> Versions {
         let oldest = oldest.max(1);
         Versions { oldest, newest: newest.max(oldest) }
     }
@@ -71,7 +74,7 @@ impl Versions {
     ///
     /// # Errors
     /// There is none.
-    pub fn meet(self, theirs: Versions) -> Result<u32, Mismatch> {
+    pub fn negotiate(self, theirs: Versions) -> Result<u32, Mismatch> {
         let common = self.newest.min(theirs.newest);
         if common < self.oldest.max(theirs.oldest) {
             return Err(Mismatch { theirs, ours: self });
@@ -96,16 +99,16 @@ mod tests {
     #[test]
     fn the_newest_common_version_is_spoken() {
         let ours = Versions { oldest: 2, newest: 3 };
-        assert_eq!(ours.meet(Versions::told(1, 2)), Ok(2));
-        assert_eq!(ours.meet(Versions::told(3, 4)), Ok(3));
-        assert_eq!(OURS.meet(Versions::told(0, 0)), Ok(1));
+        assert_eq!(ours.negotiate(Versions::advertised(1, 2)), Ok(2));
+        assert_eq!(ours.negotiate(Versions::advertised(3, 4)), Ok(3));
+        assert_eq!(RELEASE_VERSIONS.negotiate(Versions::advertised(0, 0)), Ok(1));
     }
 
     #[test]
     fn without_a_common_version_both_are_named() {
         let ours = Versions { oldest: 2, newest: 3 };
-        for theirs in [Versions::told(4, 5), Versions::told(0, 0)] {
-            let text = ours.meet(theirs).unwrap_err().to_string();
+        for theirs in [Versions::advertised(4, 5), Versions::advertised(0, 0)] {
+            let text = ours.negotiate(theirs).unwrap_err().to_string();
             assert!(text.contains("2 to 3") && text.contains(&theirs.to_string()), "{text}");
             assert!(text.contains("upgrade"), "{text}");
         }

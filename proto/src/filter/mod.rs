@@ -68,7 +68,10 @@ impl Filter {
     ///
     /// # Errors
     /// It is no message.
-    pub fn sift<'a>(&self, message: &'a Bytes) -> Result<Option<EncodedMessage<'a>>, Malformed> {
+    pub fn read_matching<'a>(
+        &self,
+        message: &'a Bytes,
+    ) -> Result<Option<EncodedMessage<'a>>, Malformed> {
         let read = EncodedMessage::read(message)?;
         let wanted = match self {
             Self::Tags(tags) => tags.matches(read.tag()),

@@ -8,7 +8,7 @@ pub use attributes::{
     AttributeMap, GroupAttributes, InvalidAttribute, MAX_CLIENT_QUOTA, TopicAttributes, edit,
 };
 
-use crate::{QueueId, message, text::Flaw};
+use crate::{QueueId, message, text::InvalidText};
 
 /// Each lite topic is a queue of its parent, with an id from this one up to `i32::MAX`.
 pub const FIRST_QUEUE: QueueId = QueueId(1 << 30);
@@ -31,9 +31,9 @@ impl LiteTopic {
 }
 
 impl FromStr for LiteTopic {
-    type Err = Flaw;
+    type Err = InvalidText;
 
-    fn from_str(text: &str) -> Result<Self, Flaw> {
+    fn from_str(text: &str) -> Result<Self, InvalidText> {
         message::check_lite_topic(text).map(|()| Self(text.into()))
     }
 }

@@ -120,7 +120,7 @@ fn reserved_property_keys_are_refused() {
 
 #[test]
 fn property_keys_and_values_have_no_control_characters() {
-    let at = |c: char, at: usize| Flaw::Character { character: c, at };
+    let at = |c: char, at: usize| InvalidText::Character { character: c, at };
     for c in ['\0', '\n', '\u{1f}', '\u{7f}', '\u{9f}'] {
         let key = format!("a{c}");
         let bad_key = InvalidMessage::PropertyKey { key: key.clone(), flaw: at(c, 1) };
@@ -139,8 +139,8 @@ fn a_tag_is_not_blank_and_has_no_bar_or_control_character() {
     for fine in ["", "*", "标签", "🙂", "a b", "@@@"] {
         assert_eq!(tagged(fine), Ok(()), "{fine:?}");
     }
-    assert_eq!(tagged("  "), Err(InvalidMessage::Tag(Flaw::Blank)));
-    let at = |character, at| Err(InvalidMessage::Tag(Flaw::Character { character, at }));
+    assert_eq!(tagged("  "), Err(InvalidMessage::Tag(InvalidText::Blank)));
+    let at = |character, at| Err(InvalidMessage::Tag(InvalidText::Character { character, at }));
     assert_eq!(tagged("@||@"), at('|', 1));
     assert_eq!(tagged("a|"), at('|', 1));
     assert_eq!(tagged("\0"), at('\0', 0));
@@ -152,9 +152,9 @@ fn a_key_is_not_blank_and_has_no_control_character() {
     for fine in ["键", "🙂", "a b", "a|b"] {
         assert_eq!(keyed(fine), Ok(()), "{fine:?}");
     }
-    assert_eq!(keyed(""), Err(InvalidMessage::Key(Flaw::Empty)));
-    assert_eq!(keyed("\t "), Err(InvalidMessage::Key(Flaw::Blank)));
-    assert!(matches!(keyed("a\0"), Err(InvalidMessage::Key(Flaw::Character { .. }))));
+    assert_eq!(keyed(""), Err(InvalidMessage::Key(InvalidText::Empty)));
+    assert_eq!(keyed("\t "), Err(InvalidMessage::Key(InvalidText::Blank)));
+    assert!(matches!(keyed("a\0"), Err(InvalidMessage::Key(InvalidText::Character { .. }))));
 }
 
 #[test]
@@ -182,9 +182,9 @@ fn a_lite_topic_has_at_most_64_bytes() {
     assert_eq!(lite(&"l".repeat(64)), Ok(()));
     assert_eq!(
         lite(&"l".repeat(65)),
-        Err(InvalidMessage::LiteTopic(Flaw::TooLong { found: 65, max: 64 }))
+        Err(InvalidMessage::LiteTopic(InvalidText::TooLong { found: 65, max: 64 }))
     );
-    assert_eq!(lite(" "), Err(InvalidMessage::LiteTopic(Flaw::Blank)));
+    assert_eq!(lite(" "), Err(InvalidMessage::LiteTopic(InvalidText::Blank)));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! From text to tokens.
 
-use super::{Flaw, InvalidSql};
+use super::{InvalidSql, SqlErrorKind};
 
 /// A token and where it begins.
 #[derive(Clone, Debug, PartialEq)]
@@ -83,7 +83,8 @@ fn skip_blank(mut rest: &str, whole: usize, last_line: usize) -> Result<&str, In
         rest = rest.trim_start_matches([' ', '\t', '\n', '\r', '\x0c']);
         if let Some(comment) = rest.strip_prefix("/*") {
             let at = whole - rest.len();
-            let end = comment.find("*/").ok_or(InvalidSql { at, what: Flaw::OpenComment })?;
+            let end =
+                comment.find("*/").ok_or(InvalidSql { at, what: SqlErrorKind::OpenComment })?;
             rest = &comment[end + 2..];
         } else if let Some(end) = line_comment(rest, last_line) {
             rest = &rest[end..];
@@ -100,7 +101,7 @@ fn line_comment(rest: &str, last_line: usize) -> Option<usize> {
     (rest.len() > last_line && rest.starts_with("--")).then(|| rest.find(['\n', '\r'])).flatten()
 }
 
-fn token(first: char, rest: &str) -> Result<(Token, &str), Flaw> {
+fn token(first: char, rest: &str) -> Result<(Token, &str), SqlErrorKind> {
     let symbol = |token, len: usize| Ok((token, &rest[len..]));
     match first {
         '\'' => quoted(&rest[1..]),
@@ -118,15 +119,15 @@ fn token(first: char, rest: &str) -> Result<(Token, &str), Flaw> {
         '(' => symbol(Token::Open, 1),
         ')' => symbol(Token::Close, 1),
         ',' => symbol(Token::Comma, 1),
-        other => Err(Flaw::Character(other)),
+        other => Err(SqlErrorKind::Character(other)),
     }
 }
 
 /// A text, whose opening quote is taken already.
-fn quoted(mut rest: &str) -> Result<(Token, &str), Flaw> {
+fn quoted(mut rest: &str) -> Result<(Token, &str), SqlErrorKind> {
     let mut text = String::new();
     loop {
-        let end = rest.find('\'').ok_or(Flaw::OpenText)?;
+        let end = rest.find('\'').ok_or(SqlErrorKind::OpenText)?;
         text.push_str(&rest[..end]);
         rest = &rest[end + 1..];
         match rest.strip_prefix('\'') {
@@ -152,19 +153,23 @@ fn word(rest: &str) -> (Token, &str) {
 
 /// A whole number without needless zeros in front, `L` behind it if one likes; or one with a point
 /// or an exponent, which must not be zero.
-fn number(rest: &str) -> Result<(Token, &str), Flaw> {
+fn number(rest: &str) -> Result<(Token, &str), SqlErrorKind> {
     let whole = digits(rest);
     let point = rest[whole..].starts_with('.');
     let mantissa = whole + if point { 1 + digits(&rest[whole + 1..]) } else { 0 };
     let end = mantissa + exponent(&rest[mantissa..]);
     if end > whole {
-        let value: f64 = rest[..end].parse().map_err(|_| Flaw::Number)?;
+        let value: f64 = rest[..end].parse().map_err(|_| SqlErrorKind::Number)?;
         let usable = value.is_finite() && value > 0.0;
-        return if usable { Ok((Token::Float(value), &rest[end..])) } else { Err(Flaw::Number) };
+        return if usable {
+            Ok((Token::Float(value), &rest[end..]))
+        } else {
+            Err(SqlErrorKind::Number)
+        };
     }
     // A zero is a number by itself: what follows it does not belong to it.
     let end = if rest.starts_with('0') { 1 } else { whole };
-    let value = rest[..end].parse().map_err(|_| Flaw::Number)?;
+    let value = rest[..end].parse().map_err(|_| SqlErrorKind::Number)?;
     let long = end == whole && !rest.starts_with('0') && rest[end..].starts_with(['l', 'L']);
     Ok((Token::Int(value), &rest[end + usize::from(long)..]))
 }

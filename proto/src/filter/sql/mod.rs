@@ -19,6 +19,9 @@ use thiserror::Error;
 use super::InvalidFilter;
 use crate::limits;
 
+#[doc(hidden)]
+pub use self::SqlErrorKind as Flaw;
+
 /// A parsed expression, ready to be applied to any number of messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expression(Node);
@@ -29,12 +32,12 @@ pub struct Expression(Node);
 pub struct InvalidSql {
     /// Where the part at fault begins.
     pub at: usize,
-    pub what: Flaw,
+    pub what: SqlErrorKind,
 }
 
 /// What is wrong with an expression.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Flaw {
+pub enum SqlErrorKind {
     #[error("expected {0}")]
     Expected(&'static str),
     #[error("unexpected character {0:?}")]

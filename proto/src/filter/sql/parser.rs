@@ -13,7 +13,7 @@
 //! ```
 
 use super::lexer::{Keyword, Placed, Token};
-use super::{Comparison, Flaw, InvalidSql, Match, Node};
+use super::{Comparison, InvalidSql, Match, Node, SqlErrorKind};
 use crate::limits;
 
 /// The expression that `tokens` are, all of them. `end` is where the text ends.
@@ -147,7 +147,7 @@ impl Parser<'_> {
             check_ordered(part)?;
         }
         if !not && is_above(&low.node, &high.node) {
-            return Err(InvalidSql { at: low.at, what: Flaw::Bounds });
+            return Err(InvalidSql { at: low.at, what: SqlErrorKind::Bounds });
         }
         let levels = value.levels.max(low.levels).max(high.levels);
         let parts = Box::new([value.node, low.node, high.node]);
@@ -181,7 +181,7 @@ impl Parser<'_> {
         let at = self.at();
         let text = self.text()?;
         if text.is_empty() {
-            return Err(InvalidSql { at, what: Flaw::EmptyText });
+            return Err(InvalidSql { at, what: SqlErrorKind::EmptyText });
         }
         tree(Node::Match { property, how, text, not }, left.at, left.levels)
     }
@@ -274,7 +274,7 @@ impl Parser<'_> {
     }
 
     fn expected(&self, what: &'static str) -> InvalidSql {
-        InvalidSql { at: self.at(), what: Flaw::Expected(what) }
+        InvalidSql { at: self.at(), what: SqlErrorKind::Expected(what) }
     }
 }
 
@@ -282,7 +282,7 @@ impl Parser<'_> {
 fn boolean(tree: Tree) -> Parsed {
     match tree.node {
         Node::Text(_) | Node::Int(_) | Node::Float(_) | Node::Negate(_) => {
-            Err(InvalidSql { at: tree.at, what: Flaw::NotBoolean })
+            Err(InvalidSql { at: tree.at, what: SqlErrorKind::NotBoolean })
         }
         _ => Ok(tree),
     }
@@ -297,19 +297,19 @@ fn tree(node: Node, at: usize, levels: usize) -> Parsed {
     Ok(Tree { node, at, levels })
 }
 
-fn too_deep() -> Flaw {
-    Flaw::TooDeep { max: limits::FILTER_DEPTH }
+fn too_deep() -> SqlErrorKind {
+    SqlErrorKind::TooDeep { max: limits::FILTER_DEPTH }
 }
 
 fn equal(comparison: Comparison, left: Tree, right: Tree) -> Parsed {
     for part in [&left, &right] {
         if part.node == Node::Null {
-            return Err(InvalidSql { at: part.at, what: Flaw::NullCompared });
+            return Err(InvalidSql { at: part.at, what: SqlErrorKind::NullCompared });
         }
     }
     let constant = matches!(right.node, Node::Text(_) | Node::Int(_) | Node::Float(_));
     if matches!(left.node, Node::Bool(_)) && constant {
-        return Err(InvalidSql { at: left.at, what: Flaw::Incompatible });
+        return Err(InvalidSql { at: left.at, what: SqlErrorKind::Incompatible });
     }
     compare(comparison, left, right)
 }
@@ -329,7 +329,7 @@ fn compare(comparison: Comparison, left: Tree, right: Tree) -> Parsed {
 fn check_ordered(part: &Tree) -> Result<(), InvalidSql> {
     match part.node {
         Node::Int(_) | Node::Float(_) | Node::Property(_) | Node::Negate(_) => Ok(()),
-        _ => Err(InvalidSql { at: part.at, what: Flaw::NotOrdered }),
+        _ => Err(InvalidSql { at: part.at, what: SqlErrorKind::NotOrdered }),
     }
 }
 
@@ -348,6 +348,6 @@ fn is_above(low: &Node, high: &Node) -> bool {
 fn property(node: Node, at: usize) -> Result<Box<str>, InvalidSql> {
     match node {
         Node::Property(name) => Ok(name),
-        _ => Err(InvalidSql { at, what: Flaw::NotProperty }),
+        _ => Err(InvalidSql { at, what: SqlErrorKind::NotProperty }),
     }
 }

@@ -9,7 +9,7 @@ fn parse(text: &str) -> Expression {
     text.parse().unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
-fn flaw(text: &str) -> (usize, Flaw) {
+fn flaw(text: &str) -> (usize, SqlErrorKind) {
     match text.parse::<Expression>() {
         Err(InvalidFilter::Sql(InvalidSql { at, what })) => (at, what),
         other => panic!("{text}: {other:?}"),
@@ -178,7 +178,7 @@ fn words_blanks_and_comments_are_read_as_sql_reads_them() {
 
 #[test]
 fn what_is_no_expression_is_refused_with_its_place() {
-    let expected = Flaw::Expected;
+    let expected = SqlErrorKind::Expected;
     let max = limits::FILTER_DEPTH;
     for (text, at, what) in [
         ("", 0, expected("a value, a property or (")),
@@ -193,32 +193,32 @@ fn what_is_no_expression_is_refused_with_its_place() {
         ("a IS 1", 5, expected("NULL")),
         ("a LIKE 'x'", 2, expected("an operator or the end")),
         ("a + 1 > 2", 2, expected("an operator or the end")),
-        ("a # 1", 2, Flaw::Character('#')),
-        ("ä = 1", 0, Flaw::Character('ä')),
-        ("a = 'x", 4, Flaw::OpenText),
-        ("a = 'x''", 4, Flaw::OpenText),
-        ("a /* = 1", 2, Flaw::OpenComment),
-        ("a = 9223372036854775808", 4, Flaw::Number),
-        ("a = 1E999", 4, Flaw::Number),
-        ("a = 0.0", 4, Flaw::Number),
-        ("'a'", 0, Flaw::NotBoolean),
-        ("a = 1 AND 5", 10, Flaw::NotBoolean),
-        ("NOT 5", 4, Flaw::NotBoolean),
-        ("- a", 0, Flaw::NotBoolean),
-        ("a > 'x'", 4, Flaw::NotOrdered),
-        ("a > TRUE", 4, Flaw::NotOrdered),
-        ("a > 1 > 2", 0, Flaw::NotOrdered),
-        ("a BETWEEN 'a' AND 'b'", 10, Flaw::NotOrdered),
-        ("a = NULL", 4, Flaw::NullCompared),
-        ("TRUE = 1", 0, Flaw::Incompatible),
-        ("a BETWEEN 2 AND 1", 10, Flaw::Bounds),
-        ("'a' IN ('a')", 0, Flaw::NotProperty),
-        ("1 CONTAINS 'a'", 0, Flaw::NotProperty),
-        ("a CONTAINS ''", 11, Flaw::EmptyText),
+        ("a # 1", 2, SqlErrorKind::Character('#')),
+        ("ä = 1", 0, SqlErrorKind::Character('ä')),
+        ("a = 'x", 4, SqlErrorKind::OpenText),
+        ("a = 'x''", 4, SqlErrorKind::OpenText),
+        ("a /* = 1", 2, SqlErrorKind::OpenComment),
+        ("a = 9223372036854775808", 4, SqlErrorKind::Number),
+        ("a = 1E999", 4, SqlErrorKind::Number),
+        ("a = 0.0", 4, SqlErrorKind::Number),
+        ("'a'", 0, SqlErrorKind::NotBoolean),
+        ("a = 1 AND 5", 10, SqlErrorKind::NotBoolean),
+        ("NOT 5", 4, SqlErrorKind::NotBoolean),
+        ("- a", 0, SqlErrorKind::NotBoolean),
+        ("a > 'x'", 4, SqlErrorKind::NotOrdered),
+        ("a > TRUE", 4, SqlErrorKind::NotOrdered),
+        ("a > 1 > 2", 0, SqlErrorKind::NotOrdered),
+        ("a BETWEEN 'a' AND 'b'", 10, SqlErrorKind::NotOrdered),
+        ("a = NULL", 4, SqlErrorKind::NullCompared),
+        ("TRUE = 1", 0, SqlErrorKind::Incompatible),
+        ("a BETWEEN 2 AND 1", 10, SqlErrorKind::Bounds),
+        ("'a' IN ('a')", 0, SqlErrorKind::NotProperty),
+        ("1 CONTAINS 'a'", 0, SqlErrorKind::NotProperty),
+        ("a CONTAINS ''", 11, SqlErrorKind::EmptyText),
     ] {
         assert_eq!(flaw(text), (at, what), "{text:?}");
     }
-    assert_eq!(flaw(&"(".repeat(max + 1)).1, Flaw::TooDeep { max });
+    assert_eq!(flaw(&"(".repeat(max + 1)).1, SqlErrorKind::TooDeep { max });
 }
 
 #[test]
@@ -236,7 +236,7 @@ fn depth_is_bounded_and_breadth_only_by_length() {
             assert_eq!(matches!(error, InvalidFilter::TooLong { .. }), too_long);
         }
     }
-    assert_eq!(flaw(&format!("a{}", " = a".repeat(max))).1, Flaw::TooDeep { max });
+    assert_eq!(flaw(&format!("a{}", " = a".repeat(max))).1, SqlErrorKind::TooDeep { max });
     let wide = format!("a = 1{}", " OR a = 2".repeat(7000));
     assert!(wants(&wide, &properties(&[("a", "2")])));
     let long = format!("a = '{}'", "x".repeat(limits::FILTER_BYTES));
@@ -494,7 +494,7 @@ proptest! {
         match text.parse::<Expression>() {
             Ok(parsed) => prop_assert_eq!(parsed, Expression(node), "{}", text),
             // Nothing else that was made here is refused.
-            Err(InvalidFilter::Sql(InvalidSql { what: Flaw::Bounds, .. })) => {}
+            Err(InvalidFilter::Sql(InvalidSql { what: SqlErrorKind::Bounds, .. })) => {}
             Err(error) => prop_assert!(false, "{}: {}", text, error),
         }
     }
