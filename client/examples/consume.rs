@@ -22,7 +22,7 @@ async fn main() -> anyhow::Result<()> {
             let tell = tell.clone();
             async move {
                 println!("push: {:?}, attempt {}", message.body(), message.delivery_attempt());
-                // A failure comes again later, and goes to the dead-letter queue in the end.
+                // A failed message is redelivered, and finally goes to the dead-letter queue.
                 match tell.send(()).await {
                     Ok(()) => ConsumeResult::Success,
                     Err(_) => ConsumeResult::Failure,

@@ -1,7 +1,7 @@
-//! Messages for later, and one that is taken back.
+//! Delayed messages, and the recall of one.
 //!
-//! `cargo run -p raftmq-client --example delayed -- 127.0.0.1:9876`, or with `NAMESRV_ADDR` set. The
-//! topic `reminders` must take delayed messages.
+//! `cargo run -p raftmq-client --example delayed -- 127.0.0.1:9876`, or with `NAMESRV_ADDR` set.
+//! The topic `reminders` must accept delayed messages.
 #![allow(clippy::print_stdout, reason = "an example talks to its reader")]
 
 use std::time::Duration;

@@ -1,10 +1,10 @@
-//! A story: the steps of each order in their order, whatever happens in between.
+//! Scenario: ordered processing of the steps of each order.
 //!
 //! Orders are created, paid and shipped. The steps of one order share a message group, so they are
-//! handled one after the other, while orders do not wait for each other.
+//! processed in sequence, while different orders do not wait for each other.
 //!
 //! `cargo run -p raftmq-client --example order_flow -- 127.0.0.1:9876`, or with `NAMESRV_ADDR` set.
-//! The topic `order-steps` must take FIFO messages, and the group `warehouse` keep order
+//! The topic `order-steps` must accept FIFO messages, and the group `warehouse` must be ordered
 //! (`mqadmin updateSubGroup -g warehouse -o true`).
 #![allow(clippy::print_stdout, reason = "an example talks to its reader")]
 
@@ -33,7 +33,7 @@ async fn main() -> anyhow::Result<()> {
             let mut book = book.lock().unwrap_or_else(PoisonError::into_inner);
             let next = book.entry(order.clone()).or_default();
             let in_order = step == Some(*next);
-            // A step that was done before is delivered again when its acknowledgement got lost.
+            // A completed step is redelivered if its acknowledgement was lost.
             if in_order {
                 *next += 1;
                 println!("{order} {}", STEPS[*next - 1]);
@@ -50,7 +50,7 @@ async fn main() -> anyhow::Result<()> {
         })
         .await?;
 
-    // A name of its own for each run, so that the book begins empty for it.
+    // Order names are unique to this run, so that each starts at its first step.
     let run = std::process::id();
     let shop = Producer::builder(config).topic("order-steps").build().await?;
     let mut sendings = Vec::new();

@@ -1,10 +1,10 @@
-//! A story: a peak that the queue shaves.
+//! Scenario: peak shaving.
 //!
-//! Requests come much faster than the service behind can work. The producer is never slowed down by
-//! that; the consumer works at its own pace, a bounded number at a time, until it has caught up.
+//! Requests arrive much faster than the service can process them. The producer is not slowed down;
+//! the consumer works at its own pace, with bounded concurrency, until it has caught up.
 //!
 //! `cargo run -p raftmq-client --example peak -- 127.0.0.1:9876`, or with `NAMESRV_ADDR` set. The
-//! topic `orders` must take normal messages.
+//! topic `orders` must accept normal messages.
 #![allow(clippy::print_stdout, reason = "an example talks to its reader")]
 
 use std::{
@@ -17,7 +17,7 @@ use anyhow::ensure;
 use raftmq_client::{ClientConfig, ConsumeResult, Message, Producer, PushConsumer};
 
 const REQUESTS: usize = 500;
-/// The service does so many at a time, each in this time.
+/// The service's concurrency, and its time per request.
 const WORKERS: usize = 10;
 const WORK: Duration = Duration::from_millis(10);
 

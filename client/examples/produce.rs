@@ -4,7 +4,7 @@
 //! topic `orders` must take normal messages.
 #![allow(clippy::print_stdout, reason = "an example talks to its reader")]
 
-use raftmq_client::{ClientConfig, Fate, Message, Producer, QueueSelector};
+use raftmq_client::{ClientConfig, Message, Outcome, Producer, QueueSelector};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -14,21 +14,21 @@ async fn main() -> anyhow::Result<()> {
     let apples = Message::new("orders", "two apples").tag("fruit").key("order-1");
     match producer.send(apples).await {
         Ok(receipt) => println!("stored at {}", receipt.offset()),
-        Err(error) => match error.fate() {
-            Fate::Rejected => println!("will never be stored: {error}"),
-            Fate::NotDone => println!("not stored, try again later: {error}"),
-            Fate::Unknown => println!("may be stored: {error}"),
+        Err(error) => match error.outcome() {
+            Outcome::Rejected => println!("will never be stored: {error}"),
+            Outcome::NotDone => println!("not stored, try again later: {error}"),
+            Outcome::Unknown => println!("may be stored: {error}"),
         },
     }
 
-    // The same queue for everything about one customer.
+    // All messages of one customer go to the same queue.
     let selector = QueueSelector::hash("customer-7");
     producer.send_to(Message::new("orders", "one pear"), &selector).await?;
 
     let batch = (0..10).map(|n| Message::new("orders", format!("plum {n}"))).collect();
     println!("{} stored in one request", producer.send_batch(batch).await?.len());
 
-    // Submitted messages share requests by themselves; this is the fast way.
+    // Submitted messages are batched automatically; this is the fastest way to send.
     let mut sendings = Vec::new();
     for n in 0..1000 {
         sendings.push(producer.submit(Message::new("orders", format!("grape {n}"))).await?);

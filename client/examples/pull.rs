@@ -1,12 +1,12 @@
-//! Reads a queue from a place of its own choice, and broadcasts.
+//! Reads a queue from a chosen offset, and in broadcast mode.
 //!
 //! `cargo run -p raftmq-client --example pull -- 127.0.0.1:9876`, or with `NAMESRV_ADDR` set. The
-//! topic `orders` must take normal messages.
+//! topic `orders` must accept normal messages.
 #![allow(clippy::print_stdout, reason = "an example talks to its reader")]
 
 use std::time::Duration;
 
-use raftmq_client::{Begin, ClientConfig, MemoryOffsets, Message, Producer, PullConsumer};
+use raftmq_client::{ClientConfig, InitialOffset, MemoryOffsets, Message, Producer, PullConsumer};
 
 const WAIT: Duration = Duration::from_secs(10);
 
@@ -24,14 +24,17 @@ async fn main() -> anyhow::Result<()> {
     consumer.commit().await?;
 
     if let Some(message) = messages.first() {
-        // Once more from the second of them.
+        // Read again from the second message.
         consumer.seek(message.queue(), message.offset() + 1)?;
         println!("{} messages again", consumer.poll(WAIT).await?.len());
-        println!("the queue ends at {}", consumer.seek_to(message.queue(), Begin::Last).await?);
+        println!(
+            "the queue ends at {}",
+            consumer.seek_to(message.queue(), InitialOffset::Last).await?
+        );
     }
     consumer.close().await;
 
-    // Every process reads everything, and keeps how far it has come by itself.
+    // Every process reads every message, and keeps its own offsets.
     let all = PullConsumer::builder(config, "cache")
         .subscribe("orders", "*")
         .broadcast(MemoryOffsets::default())

@@ -1,11 +1,11 @@
-//! A story: money moves between two services, and is neither lost nor doubled.
+//! Scenario: a money transfer between two services that is neither lost nor duplicated.
 //!
-//! The bank books the withdrawal and sends the message about it as one transaction: the message is
-//! seen if and only if the booking was made. The savings service books the deposit once for each
-//! transfer, however often it hears of it.
+//! The bank books the withdrawal and sends its message as one transaction: the message is delivered
+//! if and only if the booking was made. The savings service books the deposit once per transfer,
+//! however often the message is delivered.
 //!
-//! `cargo run -p raftmq-client --example transfer -- 127.0.0.1:9876`, or with `NAMESRV_ADDR` set. The
-//! topic `transfers` must take transactional messages.
+//! `cargo run -p raftmq-client --example transfer -- 127.0.0.1:9876`, or with `NAMESRV_ADDR` set.
+//! The topic `transfers` must accept transactional messages.
 #![allow(clippy::print_stdout, reason = "an example talks to its reader")]
 
 use std::{
@@ -19,7 +19,7 @@ use std::{
 
 use anyhow::ensure;
 use raftmq_client::{
-    ClientConfig, ConsumeResult, Idempotent, MemoryDone, Message, Producer, PushConsumer,
+    ClientConfig, ConsumeResult, Idempotent, MemoryDedupStore, Message, Producer, PushConsumer,
     Resolution,
 };
 use tokio::sync::mpsc;
@@ -32,7 +32,7 @@ struct Bank {
 }
 
 impl Bank {
-    /// One local transaction: both, or neither when there is too little.
+    /// One local transaction: debits and records the transfer, unless the balance is too low.
     fn withdraw(&self, transfer: &str, amount: i64) -> bool {
         let mut booked = self.booked.lock().unwrap_or_else(PoisonError::into_inner);
         if self.balance.load(Ordering::SeqCst) < amount {
@@ -54,7 +54,7 @@ async fn main() -> anyhow::Result<()> {
     let bank = Bank::default();
     bank.balance.store(100, Ordering::SeqCst);
 
-    // Asked when the bank died between the booking and the commit.
+    // The checker is called if the bank crashed between the booking and the commit.
     let books = bank.clone();
     let producer = Producer::builder(config.clone())
         .topic("transfers")
@@ -69,7 +69,7 @@ async fn main() -> anyhow::Result<()> {
     let savings = Arc::new(AtomicI64::new(0));
     let deposits = Arc::clone(&savings);
     let once = Arc::new(
-        Idempotent::new(MemoryDone::new(10_000, Duration::from_secs(60)))
+        Idempotent::new(MemoryDedupStore::new(10_000, Duration::from_secs(60)))
             .by(|message| message.property("transfer").map(str::to_owned)),
     );
     let (tell, mut told) = mpsc::channel(16);

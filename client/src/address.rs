@@ -1,4 +1,4 @@
-//! `host:port`, as text and on the wire.
+//! `host:port` addresses, as text and on the wire.
 
 use std::{fmt, net::IpAddr, str::FromStr, sync::Arc};
 
@@ -6,7 +6,7 @@ use proto::v2;
 
 use crate::ConfigError;
 
-/// Where a server is reached. Cheap to clone.
+/// A server's `host:port`. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Address(Arc<str>);
 
@@ -15,7 +15,7 @@ impl Address {
         &self.0
     }
 
-    /// Without the port and without brackets.
+    /// The host, without IPv6 brackets.
     pub(crate) fn host(&self) -> &str {
         let host = self.0.rsplit_once(':').map_or(&*self.0, |(host, _)| host);
         host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
@@ -25,7 +25,7 @@ impl Address {
         self.0.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or_default()
     }
 
-    /// The first usable one of several.
+    /// The first valid address of `endpoints`.
     pub(crate) fn from_wire(endpoints: Option<&v2::Endpoints>) -> Option<Self> {
         endpoints?.addresses.iter().find_map(|address| {
             let host = &address.host;
@@ -67,7 +67,7 @@ impl FromStr for Address {
     }
 }
 
-/// The addresses of a list; RocketMQ separates them by `;`, `,` works as well.
+/// Parses a list of addresses separated by `;`, as in RocketMQ, or by `,`.
 pub(crate) fn list(text: &str) -> Result<Vec<Address>, ConfigError> {
     let mut found = Vec::new();
     for one in text.split([';', ',']).map(str::trim).filter(|one| !one.is_empty()) {

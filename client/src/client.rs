@@ -1,5 +1,4 @@
-//! What producers and consumers share: connections, routes, sessions, and the tasks that keep them
-//! fresh.
+//! State that producers and consumers share: connections, routes, sessions and health.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -17,7 +16,7 @@ use tonic::{Request, Response, Status, metadata::MetadataValue};
 use tracing::{debug, warn};
 
 use crate::{
-    ClientConfig, Error, Fate, FilterExpression,
+    ClientConfig, Error, FilterExpression, Outcome,
     address::Address,
     error::check,
     health::Health,
@@ -29,35 +28,35 @@ use crate::{
     topology::Topology,
 };
 
-/// Topics whose routes are kept and refreshed. A client that uses more asks again for the others.
+/// Maximum number of cached routes. Beyond it, routes are fetched again on use.
 const TOPICS: usize = 4096;
-/// Questions about transactions that wait for the checker.
+/// Maximum number of transaction checks queued for the checker.
 const ORPHANS: usize = 256;
-/// How much longer than its server a client waits: the answer has to travel.
+/// How much longer than the server's deadline the client waits, for the response to arrive.
 const TRAVEL: Duration = Duration::from_millis(500);
-/// Between warnings about denied background calls.
+/// Minimum interval between warnings about denied background calls.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
-/// One member of the cluster, as the cluster sees it.
+/// One client, as the cluster identifies it.
 pub(crate) struct Client {
     pub(crate) config: ClientConfig,
     pub(crate) id: ClientId,
     pub(crate) pool: Pool,
     pub(crate) role: watch::Sender<Role>,
-    /// What the server decided; `None` until it has.
+    /// The server's settings; `None` until they have arrived.
     pub(crate) told: watch::Sender<Option<ServerSettings>>,
-    /// Why a Telemetry stream failed last.
+    /// The last error of a Telemetry stream.
     pub(crate) session_error: watch::Sender<Option<Error>>,
     pub(crate) orphans: mpsc::Sender<Orphan>,
-    /// Asks for routes to be refreshed now.
+    /// Triggers an immediate route refresh.
     pub(crate) refresh: Notify,
     pub(crate) topology: RwLock<Topology>,
-    /// Those that a lite consumer subscribes to.
+    /// The subscriptions of a lite consumer.
     lite_topics: Mutex<BTreeSet<String>>,
     mind_latency: bool,
     access: Mutex<Vec<Address>>,
     health: Mutex<Health>,
-    /// Of broker groups, whichever address leads to them.
+    /// Health of broker groups, regardless of the address used to reach them.
     groups: Mutex<Health>,
     routes: Mutex<HashMap<String, Arc<Route>>>,
     sessions: Mutex<HashMap<Address, watch::Sender<bool>>>,
@@ -66,13 +65,13 @@ pub(crate) struct Client {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // What is locked here is never half changed.
+    // No critical section leaves the data partly updated.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Client {
-    /// Finds the access points, asks for the routes of the role's topics, introduces itself, and
-    /// waits until the server has answered that.
+    /// Discovers the access points, fetches the routes of the role's topics, opens the sessions,
+    /// and waits for the server's settings.
     pub(crate) async fn start(
         config: ClientConfig,
         role: Role,
@@ -117,13 +116,13 @@ impl Client {
         Ok((client, questions))
     }
 
-    /// Waits for the first answer to the settings.
+    /// Waits for the first response to the client's settings.
     async fn introduced(&self) -> Result<(), Error> {
         let wait = self.config.request_timeout * 2;
         let mut told = self.told.subscribe();
         let mut failed = self.session_error.subscribe();
         let rejected = |error: &Option<Error>| {
-            error.as_ref().is_some_and(|error| error.fate() == Fate::Rejected)
+            error.as_ref().is_some_and(|error| error.outcome() == Outcome::Rejected)
         };
         tokio::select! {
             biased;
@@ -135,15 +134,15 @@ impl Client {
             }
             () = sleep(wait) => {}
         }
-        // Such as a certificate that is not trusted.
+        // For example, an untrusted certificate.
         let broken = self.session_error.borrow().clone();
-        Err(broken.filter(|error| error.fate() == Fate::NotDone).unwrap_or_else(|| {
+        Err(broken.filter(|error| error.outcome() == Outcome::NotDone).unwrap_or_else(|| {
             let address = self.access_points().first().map(ToString::to_string);
             Error::Timeout { address: address.unwrap_or_default(), waited: wait }
         }))
     }
 
-    /// For a background call, whose error reaches no caller.
+    /// Logs an access denial of a background call, whose error reaches no caller.
     pub(crate) fn warn_if_denied(&self, error: &Error) {
         if !error.is_access_denied() {
             return;
@@ -159,7 +158,7 @@ impl Client {
         self.told.borrow().clone().unwrap_or_default()
     }
 
-    /// Turns true when the client is closed.
+    /// Becomes true when the client is closed.
     pub(crate) fn stopped(&self) -> watch::Receiver<bool> {
         self.stop.subscribe()
     }
@@ -168,7 +167,7 @@ impl Client {
         *self.stop.borrow()
     }
 
-    /// Ends every task of the client. Calls under way go on.
+    /// Stops all background tasks. In-flight calls continue.
     pub(crate) fn stop(&self) {
         self.stop.send_replace(true);
         for session in lock(&self.sessions).values() {
@@ -176,7 +175,8 @@ impl Client {
         }
     }
 
-    /// Says good-bye, so that the cluster need not wait for silence, and ends every task.
+    /// Deregisters, so that the cluster need not wait for a timeout, and stops all background
+    /// tasks.
     pub(crate) async fn close(&self) {
         if self.is_closed() {
             return;
@@ -203,7 +203,7 @@ impl Client {
 
     // Calls.
 
-    /// A request with the headers that every server wants.
+    /// Builds a request with the headers that every server requires.
     pub(crate) fn request<T>(&self, message: T, deadline: Duration) -> Request<T> {
         let mut request = Request::new(message);
         let headers = request.metadata_mut();
@@ -228,7 +228,7 @@ impl Client {
         request
     }
 
-    /// One call to one address. `wait` is how long the server may take.
+    /// Makes one call to one address. `wait` is the server's deadline.
     pub(crate) async fn unary<Q, A, F>(
         &self,
         address: &Address,
@@ -254,8 +254,8 @@ impl Client {
         result
     }
 
-    /// Makes a call at one access point after the other until one of them answers it. Only for
-    /// calls that may be made twice. `rpc` judges the payload.
+    /// Tries the addresses in order of health until one responds. Only for idempotent calls. `rpc`
+    /// must check the status in the response.
     pub(crate) async fn anywhere<A, F>(
         &self,
         mut addresses: Vec<Address>,
@@ -268,7 +268,7 @@ impl Client {
         let mut end = Error::NoAccessPoint;
         for address in addresses {
             match rpc(address).await {
-                Err(error) if error.blames_address() || error.fate() == Fate::NotDone => {
+                Err(error) if error.blames_address() || error.outcome() == Outcome::NotDone => {
                     end = error;
                 }
                 answer => return answer,
@@ -295,18 +295,19 @@ impl Client {
         lock(&self.health).order(addresses, Instant::now());
     }
 
-    /// A broker group took what it was sent.
+    /// Records a successful send to a broker group.
     pub(crate) fn group_answered(&self, queue: &Placed, took: Duration) {
         let name = queue.queue.broker_name();
         lock(&self.groups).answered(name, took, self.mind_latency, Instant::now());
     }
 
-    /// A broker group has nobody who leads it, or answers nowhere.
+    /// Records that a broker group has no leader or is unreachable.
     pub(crate) fn group_failed(&self, queue: &Placed) {
         lock(&self.groups).failed(queue.queue.broker_name(), Instant::now());
     }
 
-    /// The first queue from `picked` on whose broker group is well; `picked` if none is.
+    /// The first queue from `picked` on whose broker group is healthy, or `picked` if there is
+    /// none.
     pub(crate) fn well_from(&self, queues: &[Placed], picked: usize) -> usize {
         let (groups, now) = (lock(&self.groups), Instant::now());
         let mut in_turn = (0..queues.len()).map(|step| (picked + step) % queues.len());
@@ -316,20 +317,20 @@ impl Client {
 
     // Addresses.
 
-    /// Where anything can be asked, in the user's order.
+    /// The access points, in the configured order.
     pub(crate) fn access_points(&self) -> Vec<Address> {
         lock(&self.access).clone()
     }
 
-    /// An empty list changes nothing: somewhere the client must go on.
+    /// Ignores an empty list, which would leave the client with no address.
     pub(crate) fn set_access_points(&self, found: Vec<Address>) {
         if !found.is_empty() {
             *lock(&self.access) = found;
         }
     }
 
-    /// Every way to a queue, best first: its leader, the address in its route, and, when that is an
-    /// access point, the other access points, which can do what it can.
+    /// The addresses that reach a queue, best first: its leader, the address in its route and, if
+    /// that is an access point, the other access points, which are interchangeable.
     pub(crate) fn ways_to(&self, placed: &Placed) -> Vec<Address> {
         let access = lock(&self.access);
         let mut ways = Vec::with_capacity(access.len() + 2);
@@ -354,7 +355,7 @@ impl Client {
 
     // Routes.
 
-    /// The route of a topic, asked for if it is not known.
+    /// The route of a topic, fetched if it is not cached.
     pub(crate) async fn route(&self, topic: &str) -> Result<Arc<Route>, Error> {
         if let Some(known) = lock(&self.routes).get(topic) {
             return Ok(Arc::clone(known));
@@ -362,8 +363,7 @@ impl Client {
         self.fetch(topic).await
     }
 
-    /// Adds a topic that exists to what a consumer receives, or changes its filter; false if it was
-    /// so already.
+    /// Subscribes to an existing topic, or changes its filter. Returns whether anything changed.
     pub(crate) async fn subscribe(
         &self,
         topic: &str,
@@ -374,7 +374,7 @@ impl Client {
         Ok(self.role.send_if_modified(|role| role.subscribe(topic, filter)))
     }
 
-    /// Asks for a route. What was known stays when nobody answers.
+    /// Fetches a route. On failure the cached one is kept.
     pub(crate) async fn fetch(&self, topic: &str) -> Result<Arc<Route>, Error> {
         let wait = self.config.request_timeout;
         let route = self
@@ -400,20 +400,20 @@ impl Client {
         Ok(route)
     }
 
-    /// Topics whose routes are kept.
+    /// The topics whose routes are cached.
     pub(crate) fn known_topics(&self) -> Vec<String> {
         lock(&self.routes).keys().cloned().collect()
     }
 
     // Sessions.
 
-    /// The addresses that sessions are kept with.
+    /// The addresses that have a session.
     pub(crate) fn sessions(&self) -> Vec<Address> {
         lock(&self.sessions).keys().cloned().collect()
     }
 
-    /// Opens a session with every address that a route names, or with the best access point while
-    /// there is no route, and ends those with others.
+    /// Opens a session with every address in a route, or with the best access point while there is
+    /// no route, and closes all other sessions.
     pub(crate) fn meet(self: &Arc<Self>) {
         let mut wanted: Vec<Address> = Vec::new();
         for route in lock(&self.routes).values() {
@@ -452,7 +452,7 @@ impl std::fmt::Debug for Client {
     }
 }
 
-/// Ends the tasks of a client whose start does not come to its end.
+/// Stops the tasks of a client whose startup fails or is cancelled.
 struct Closer(Option<Arc<Client>>);
 
 impl Drop for Closer {

@@ -1,11 +1,11 @@
-//! Bodies made smaller: gzip, which every official client can read.
+//! Body compression with gzip.
 
 use std::io::Write;
 
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 
-/// Speed before size, as with RocketMQ's own level 5 and less: the network is rarely the bottleneck.
+/// Favours speed over size (RocketMQ uses level 5): the network is rarely the bottleneck.
 const LEVEL: u32 = 3;
 
 pub(crate) fn compress(body: &[u8]) -> Bytes {

@@ -1,4 +1,4 @@
-//! How a client reaches the cluster, and how patient it is.
+//! Connection settings and timeouts.
 
 use std::time::Duration;
 
@@ -10,14 +10,13 @@ use crate::{
     ids,
 };
 
-/// How long one attempt of a call may take, long polls aside: what the official clients use.
+/// Timeout of one attempt, except for long polls. The official clients use the same.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a connection may take to be made.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const HEARTBEAT: Duration = Duration::from_secs(10);
 const ROUTE_REFRESH: Duration = Duration::from_secs(30);
 
-/// Set-up that producers and consumers share. Clones can be given to several of them.
+/// Settings common to producers and consumers. Clone it to build several of them.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
     pub(crate) discovery: Discovery,
@@ -34,26 +33,26 @@ pub struct ClientConfig {
 }
 
 impl ClientConfig {
-    /// A client of these access points (NameServers, brokers or proxies), for instance
-    /// `10.0.0.1:9876;10.0.0.2:9876`. When one fails the next is asked.
+    /// Connects through these access points (NameServers, brokers or proxies), for example
+    /// `10.0.0.1:9876;10.0.0.2:9876`. When one fails, the next is tried.
     ///
     /// # Errors
-    /// When one of them is not `host:port`.
+    /// An address is not `host:port`.
     pub fn new(access_points: &str) -> Result<Self, Error> {
         Ok(Self::discovered_by(Discovery::fixed(access_points)?))
     }
 
-    /// A client that finds its access points as RocketMQ's do: in `option` if the user gave one,
-    /// else in the environment variable `NAMESRV_ADDR`, else at the HTTP endpoint that
-    /// `ROCKETMQ_NAMESRV_DOMAIN` names.
+    /// Discovers the access points as RocketMQ's clients do: from `option` if it is given, else
+    /// from the environment variable `NAMESRV_ADDR`, else from the HTTP endpoint in
+    /// `ROCKETMQ_NAMESRV_DOMAIN`.
     ///
     /// # Errors
-    /// When none of them is there, or what is there cannot be read.
+    /// None of them is set, or the value is invalid.
     pub fn discover(option: Option<&str>) -> Result<Self, Error> {
         Ok(Self::discovered_by(Discovery::of_user(option)?))
     }
 
-    /// A client that finds its access points this way.
+    /// Gets the access points from `discovery`.
     #[must_use]
     pub fn discovered_by(discovery: Discovery) -> Self {
         Self {
@@ -71,73 +70,73 @@ impl ClientConfig {
         }
     }
 
-    /// Topics and consumer groups are those of this namespace. Default: none.
+    /// Sets the namespace of topics and consumer groups. Default: none.
     #[must_use]
     pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
         self.namespace = namespace.into();
         self
     }
 
-    /// Signs every request. Default: anonymous.
+    /// Signs every request with these credentials. Default: anonymous.
     #[must_use]
     pub fn credentials(mut self, credentials: Credentials) -> Self {
         self.credentials = Some(credentials);
         self
     }
 
-    /// Default: plaintext.
+    /// Sets the TLS mode. Default: plaintext.
     #[must_use]
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = tls;
         self
     }
 
-    /// For servers that require mutual TLS. Needs [`Self::tls`]. Default: none.
+    /// Sets the certificate for mutual TLS. Requires [`Self::tls`]. Default: none.
     #[must_use]
     pub fn client_certificate(mut self, certificate: ClientCertificate) -> Self {
         self.client_certificate = Some(certificate);
         self
     }
 
-    /// How long one attempt of a call may take, long polls aside. Default: 3 s.
+    /// Sets the timeout of one attempt of a call, except for long polls. Default: 3 s.
     #[must_use]
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.request_timeout = timeout;
         self
     }
 
-    /// How long a connection may take to be made. Default: 2 s.
+    /// Sets the timeout for establishing a connection. Default: 2 s.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
     }
 
-    /// Default: 10 s.
+    /// Sets the interval between heartbeats. Default: 10 s.
     #[must_use]
     pub fn heartbeat_interval(mut self, interval: Duration) -> Self {
         self.heartbeat = interval;
         self
     }
 
-    /// How often routes are asked for anew. They are also asked for when a call fails. Default: 30 s.
+    /// Sets the interval between route refreshes. A failed call also triggers one. Default: 30 s.
     #[must_use]
     pub fn route_refresh_interval(mut self, interval: Duration) -> Self {
         self.route_refresh = interval;
         self
     }
 
-    /// What the client calls itself. It must differ from that of every other client. Default: the
-    /// machine, the process and a random number.
+    /// Sets the client id, which must be unique among all clients. Default: the host name, the
+    /// process id and a random number.
     #[must_use]
     pub fn client_id(mut self, id: impl Into<String>) -> Self {
         self.client_id = Some(id.into());
         self
     }
 
-    /// Whether to ask for the cluster's topology and talk to leaders directly, where the access
-    /// point tells it; one that does not is used as it is. Turn it off when brokers' own addresses
-    /// cannot be reached from here. Default: on.
+    /// Whether to watch the cluster's topology and connect to leaders directly. An access point
+    /// that does not serve the topology is used for all calls. Disable this if the brokers' own
+    /// addresses are unreachable from the client. Default: on.
     #[must_use]
     pub fn direct(mut self, direct: bool) -> Self {
         self.direct = direct;
@@ -158,17 +157,17 @@ impl ClientConfig {
         Ok(id.parse()?)
     }
 
-    /// A name within the client's namespace, as it is on the wire.
+    /// The wire form of a name in the client's namespace.
     pub(crate) fn resource(&self, name: &str) -> v2::Resource {
         v2::Resource { resource_namespace: self.namespace.clone(), name: name.to_owned() }
     }
 }
 
 impl Discovery {
-    /// These access points, for as long as the client lives.
+    /// A fixed list of access points.
     ///
     /// # Errors
-    /// When one of them is not `host:port`.
+    /// An address is not `host:port`.
     pub fn fixed(access_points: &str) -> Result<Self, Error> {
         let addresses: Vec<Address> = address::list(access_points)?;
         Ok(Self::of_list(addresses))

@@ -1,4 +1,4 @@
-//! Where access points come from: the four ways that users know.
+//! Discovery of access points: from code, an option, the environment or an HTTP endpoint.
 
 use std::{env, fmt, sync::Arc, time::Duration};
 
@@ -13,21 +13,20 @@ use crate::{
     address::{self, Address},
 };
 
-/// Names access points, as for RocketMQ's own tools.
+/// Lists the access points, as for RocketMQ's tools.
 const VARIABLE: &str = "NAMESRV_ADDR";
-/// Names the host of an HTTP endpoint that lists them.
+/// Holds the host of an HTTP endpoint that lists the access points.
 const DOMAIN_VARIABLE: &str = "ROCKETMQ_NAMESRV_DOMAIN";
-/// The rest of that endpoint's URL, where the host has no path of its own.
+/// Port and path of that endpoint, unless the variable includes them.
 const DEFAULT_PORT: u16 = 8080;
 const DEFAULT_PATH: &str = "/rocketmq/nsaddr";
-/// How long the endpoint may take.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often it is asked again.
+/// Default interval between requests to the endpoint.
 const HTTP_REFRESH: Duration = Duration::from_secs(120);
-/// An answer is a line of addresses. What is longer is none.
+/// Maximum size of a response, which should be one line of addresses.
 const HTTP_BYTES: u64 = 64 << 10;
 
-/// How a client finds its access points.
+/// The source of a client's access points.
 #[derive(Clone)]
 pub struct Discovery(Arc<Source>);
 
@@ -47,27 +46,28 @@ impl Discovery {
         Self(Arc::new(Source::Fixed(addresses)))
     }
 
-    /// Those in the environment variable `NAMESRV_ADDR`.
+    /// Reads the access points from the environment variable `NAMESRV_ADDR`.
     ///
     /// # Errors
-    /// When it is not set, or holds something else.
+    /// The variable is unset or invalid.
     pub fn environment() -> Result<Self, Error> {
         Self::of_user_with(None, &|name| (name == VARIABLE).then(|| env::var(name).ok()).flatten())
     }
 
-    /// Those that an HTTP endpoint lists in one line, such as `10.0.0.1:9876;10.0.0.2:9876`. It is
-    /// asked again every two minutes, and what it said last holds while it does not answer.
+    /// Fetches the access points from an HTTP endpoint that lists them in one line, such as
+    /// `10.0.0.1:9876;10.0.0.2:9876`. The list is refreshed every two minutes; if that fails, the
+    /// last one stays in use.
     ///
     /// # Errors
-    /// When the URL is not `http://host[:port]/path`.
+    /// The URL is not `http://host[:port]/path`.
     pub fn http(url: &str) -> Result<Self, Error> {
         Ok(Self(Arc::new(Source::Http { url: parse(url)?, refresh: HTTP_REFRESH })))
     }
 
-    /// The same, asked again this often.
+    /// Like [`Self::http`], with a custom refresh interval.
     ///
     /// # Errors
-    /// When the URL is not `http://host[:port]/path`, or the interval is zero.
+    /// The URL is not `http://host[:port]/path`, or the interval is zero.
     pub fn http_every(url: &str, refresh: Duration) -> Result<Self, Error> {
         if refresh.is_zero() {
             return Err(ConfigError::Zero { setting: "the discovery interval" }.into());
@@ -75,7 +75,7 @@ impl Discovery {
         Ok(Self(Arc::new(Source::Http { url: parse(url)?, refresh })))
     }
 
-    /// RocketMQ's order: what the user gave, the environment, the HTTP endpoint.
+    /// Uses RocketMQ's precedence: the option, the environment, the HTTP endpoint.
     pub(crate) fn of_user(option: Option<&str>) -> Result<Self, Error> {
         Self::of_user_with(option, &|name| env::var(name).ok())
     }
@@ -97,7 +97,7 @@ impl Discovery {
         }
     }
 
-    /// How often to look again; `None` when that is of no use.
+    /// The refresh interval; `None` for a fixed list.
     pub(crate) fn refresh(&self) -> Option<Duration> {
         match &*self.0 {
             Source::Fixed(_) => None,
@@ -105,7 +105,7 @@ impl Discovery {
         }
     }
 
-    /// The access points as they are now; never an empty list.
+    /// The current access points; never an empty list.
     pub(crate) async fn find(&self) -> Result<Vec<Address>, Error> {
         match &*self.0 {
             Source::Fixed(addresses) => Ok(addresses.clone()),
@@ -114,7 +114,7 @@ impl Discovery {
     }
 }
 
-/// `host`, `host:port`, or a whole URL.
+/// Expands `host` or `host:port` to a URL. A URL is returned unchanged.
 fn domain_url(domain: &str) -> String {
     if domain.starts_with("http://") {
         return domain.to_owned();
@@ -133,7 +133,7 @@ fn parse(url: &str) -> Result<Url, ConfigError> {
         Some((host, port)) => (host, port.parse().map_err(|_| wrong())?),
         None => (authority, 80),
     };
-    // These would make another request of it.
+    // These would allow request injection.
     let odd = |c: char| c.is_whitespace() || c.is_control();
     if host.is_empty() || host.contains(odd) || path.contains(odd) {
         return Err(wrong());
@@ -153,7 +153,7 @@ async fn fetch(url: &Url) -> Result<Vec<Address>, Error> {
     Ok(address::list(line.lines().next().unwrap_or_default())?)
 }
 
-/// A request of HTTP/1.0, which is answered whole and without chunks.
+/// Uses HTTP/1.0, so that the response is not chunked.
 async fn get(url: &Url) -> std::io::Result<String> {
     let mut stream = TcpStream::connect((url.host.as_str(), url.port)).await?;
     let request = format!(
@@ -166,7 +166,7 @@ async fn get(url: &Url) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
-/// The body of a good answer.
+/// The body of a response with status 200.
 fn body(answer: &str) -> Option<&str> {
     let (head, body) = answer.split_once("\r\n\r\n")?;
     let status = head.split_ascii_whitespace().nth(1)?;

@@ -1,4 +1,4 @@
-//! How calls end when they do not end well. Every error knows its fate.
+//! Errors, and the outcome that each implies.
 
 use std::time::Duration;
 
@@ -7,82 +7,83 @@ use thiserror::Error;
 
 pub use proto::v2::Code;
 
-/// What became of a call that failed.
+/// Whether a failed call was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
-    /// It did not happen, and asking again will not help.
+pub enum Outcome {
+    /// Not applied, and not retryable.
     Rejected,
-    /// It did not happen; asking again may help.
+    /// Not applied; retryable.
     NotDone,
-    /// It may have happened, or may yet happen.
+    /// It may have been applied, or may still be.
     Unknown,
 }
 
-/// Why a call failed. [`Error::fate`] says what became of it.
+/// The error of a failed call. [`Error::outcome`] tells whether the call was applied.
 #[derive(Clone, Debug, Error)]
 pub enum Error {
-    /// A setting of the client does not make sense.
+    /// A client setting is invalid.
     #[error("{0}")]
     Config(#[from] ConfigError),
-    /// A topic, consumer group or client id is not one.
+    /// A topic name, consumer group name or client id is invalid.
     #[error("{0}")]
     Name(#[from] InvalidName),
-    /// The message breaks a rule that the client knows. Nothing was sent.
+    /// The message failed validation in the client. Nothing was sent.
     #[error("{0}")]
     Message(#[from] InvalidMessage),
-    /// The filter expression cannot be read.
+    /// The filter expression is invalid.
     #[error("{0}")]
     Filter(#[from] InvalidFilter),
-    /// The server answered with this code.
+    /// The server responded with an error code.
     #[error("{message} ({}, {})", code.as_str_name(), *code as i32)]
     Refused {
-        /// RocketMQ's code.
+        /// RocketMQ's status code.
         code: Code,
-        /// The server's words.
+        /// The server's error message.
         message: String,
     },
-    /// The server answered with a code that this client does not know.
+    /// The server responded with a code that this client does not know.
     #[error("{message} (unknown code {code})")]
     UnknownCode {
-        /// The number.
+        /// The numeric code.
         code: i32,
-        /// The server's words.
+        /// The server's error message.
         message: String,
     },
-    /// The connection could not be made, or broke.
+    /// The connection could not be established, or was lost.
     #[error("{address}: {}", status.message())]
     Transport {
-        /// Who was called.
+        /// The server's address.
         address: String,
-        /// What gRPC says.
+        /// The gRPC status.
         status: Box<tonic::Status>,
     },
-    /// No answer in time.
+    /// The call timed out.
     #[error("no response from {address} within {} ms", waited.as_millis())]
     Timeout {
-        /// Who was called.
+        /// The server's address.
         address: String,
-        /// How long was waited.
+        /// The timeout that elapsed.
         waited: Duration,
     },
-    /// An answer that breaks the protocol.
+    /// The response violates the protocol.
     #[error("the response of {address} lacks {missing}")]
     Malformed {
-        /// Who was called.
+        /// The server's address.
         address: String,
-        /// What should have been there.
+        /// The missing part.
         missing: &'static str,
     },
-    /// The server does not keep produce streams. Only for the client itself: it falls back.
+    /// The server does not support produce streams. Used internally: the client falls back to
+    /// `SendMessage`.
     #[error("{address} has no produce streams")]
     NoStreams {
-        /// Who was asked.
+        /// The server's address.
         address: String,
     },
-    /// There is no address to call.
+    /// No access point is known.
     #[error("no access point is known")]
     NoAccessPoint,
-    /// The topic has no queue for this.
+    /// The topic has no suitable queue.
     #[error("topic {topic} has no {what} queue")]
     NoQueue {
         /// The topic.
@@ -90,82 +91,82 @@ pub enum Error {
         /// `readable` or `writable`.
         what: &'static str,
     },
-    /// The user's selector chose a queue that is not in its list.
+    /// The queue selector returned an index out of range.
     #[error("the queue selector chose queue {chosen} of {count}")]
     Selector {
-        /// What it returned.
+        /// The index that it returned.
         chosen: usize,
-        /// How many queues it was shown.
+        /// The number of queues.
         count: usize,
     },
-    /// Too much is under way in this client, and it was told not to wait.
+    /// The producer's in-flight limit is reached, and it is set to fail fast.
     #[error("{in_flight} messages are in flight, which is this client's limit")]
     Overloaded {
-        /// The bound.
+        /// The limit on in-flight messages.
         in_flight: usize,
     },
     /// The client was closed.
     #[error("the client is closed")]
     Closed,
-    /// The listener, checker or store that the application gave panicked or ended early.
+    /// The application's listener, checker or store panicked or failed.
     #[error("{what} of the application ended without a result")]
     Application {
-        /// Which part.
+        /// The component that failed.
         what: &'static str,
     },
-    /// A body is not what its checksum says, or says that it is compressed and is not.
+    /// A body does not match its checksum, or cannot be decompressed.
     #[error("the body of message {message_id} is corrupt")]
     Corrupt {
-        /// The message.
+        /// The id of the message.
         message_id: String,
     },
-    /// The last of several attempts ended so; an earlier one may have succeeded.
+    /// The last attempt failed, but an earlier one may have succeeded.
     #[error("{last}; the outcome of an earlier attempt is unknown")]
     AfterUnknown {
-        /// How the last attempt ended.
+        /// The error of the last attempt.
         last: Box<Self>,
     },
 }
 
-/// A setting that does not make sense.
+/// An invalid client setting.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConfigError {
-    /// An address that is not `host:port`.
+    /// An address is not `host:port`.
     #[error("{text:?} is not an address such as 127.0.0.1:9876")]
     Address {
-        /// What was given.
+        /// The invalid value.
         text: String,
     },
-    /// None of the places where addresses are looked for has one.
+    /// No access point is configured.
     #[error("no access point: give one, or set NAMESRV_ADDR")]
     NoAccessPoint,
     /// The URL of a discovery endpoint is not `http://host[:port]/path`.
     #[error("{url:?} is not a URL such as http://host:8080/rocketmq/nsaddr")]
     Url {
-        /// What was given.
+        /// The invalid value.
         url: String,
     },
-    /// A duration or number that must not be zero.
+    /// A duration or limit is zero.
     #[error("{setting} must not be zero")]
     Zero {
-        /// Which one.
+        /// The name of the setting.
         setting: &'static str,
     },
-    /// A consumer without a subscription.
+    /// The consumer has no subscription.
     #[error("the consumer has no subscription")]
     NoSubscription,
-    /// The TLS set-up was refused.
+    /// The TLS configuration is invalid.
     #[error("TLS cannot be set up: {reason}")]
     Tls {
-        /// By whom and why.
+        /// The cause.
         reason: String,
     },
 }
 
 impl Error {
-    /// What became of the call.
+    /// Whether the failed call was applied, and whether a retry can help.
     #[must_use]
-    pub fn fate(&self) -> Fate {
+    pub fn outcome(&self) -> Outcome {
         match self {
             Self::Config(_)
             | Self::Name(_)
@@ -173,22 +174,22 @@ impl Error {
             | Self::Filter(_)
             | Self::NoQueue { .. }
             | Self::Selector { .. }
-            | Self::Corrupt { .. } => Fate::Rejected,
+            | Self::Corrupt { .. } => Outcome::Rejected,
             Self::NoStreams { .. }
             | Self::NoAccessPoint
             | Self::Overloaded { .. }
-            | Self::Closed => Fate::NotDone,
+            | Self::Closed => Outcome::NotDone,
             Self::Refused { code, .. } => fate_of_code(*code),
             Self::Transport { status, .. } => fate_of_status(status),
             Self::UnknownCode { .. }
             | Self::Timeout { .. }
             | Self::Malformed { .. }
             | Self::Application { .. }
-            | Self::AfterUnknown { .. } => Fate::Unknown,
+            | Self::AfterUnknown { .. } => Outcome::Unknown,
         }
     }
 
-    /// The server's code, if it gave one.
+    /// The server's status code, if it sent one.
     #[must_use]
     pub fn code(&self) -> Option<Code> {
         match self {
@@ -202,7 +203,7 @@ impl Error {
     #[must_use]
     pub fn is_access_denied(&self) -> bool {
         match self {
-            // Not `Forbidden`: that is a topic or group that is closed to everybody.
+            // Not `Forbidden`, which means that a topic or group is closed to all users.
             Self::Refused { code, .. } => *code == Code::Unauthorized,
             Self::Transport { status, .. } => matches!(
                 status.code(),
@@ -213,8 +214,8 @@ impl Error {
         }
     }
 
-    /// Whether the trouble is with the address and not with the request, so that another address
-    /// may do better.
+    /// Whether the fault lies with the address rather than the request, so that another address may
+    /// succeed.
     pub(crate) fn blames_address(&self) -> bool {
         match self {
             Self::Transport { .. } => !self.is_access_denied(),
@@ -232,7 +233,7 @@ impl Error {
     }
 }
 
-/// OK, or the error that a payload status stands for. None at all has an unknown outcome.
+/// Converts a response's status to a result. A missing status has an unknown outcome.
 pub(crate) fn check(address: &str, status: Option<&v2::Status>) -> Result<(), Error> {
     let Some(status) = status else {
         return Err(Error::Malformed { address: address.to_owned(), missing: "a status" });
@@ -245,10 +246,10 @@ pub(crate) fn check(address: &str, status: Option<&v2::Status>) -> Result<(), Er
     }
 }
 
-/// The fates of RocketMQ's codes, as servers mean them.
-fn fate_of_code(code: Code) -> Fate {
+/// The outcome that a RocketMQ status code implies.
+fn fate_of_code(code: Code) -> Outcome {
     match code {
-        Code::HaNotAvailable | Code::TooManyRequests => Fate::NotDone,
+        Code::HaNotAvailable | Code::TooManyRequests => Outcome::NotDone,
         Code::Unspecified
         | Code::Ok
         | Code::MultipleResults
@@ -258,33 +259,33 @@ fn fate_of_code(code: Code) -> Fate {
         | Code::ProxyTimeout
         | Code::MasterPersistenceTimeout
         | Code::SlavePersistenceTimeout
-        | Code::FailedToConsumeMessage => Fate::Unknown,
-        _ => Fate::Rejected,
+        | Code::FailedToConsumeMessage => Outcome::Unknown,
+        _ => Outcome::Rejected,
     }
 }
 
-/// What a gRPC error says. Without a word from the server, only a connection that was never made is
-/// certain not to have carried the call.
-fn fate_of_status(status: &tonic::Status) -> Fate {
+/// The outcome that a gRPC error implies. Unless the server reports one, the call is certainly not
+/// applied only if the connection was never established.
+fn fate_of_status(status: &tonic::Status) -> Outcome {
     match hop::fate(status) {
-        Some(hop::Fate::NotDone) => return Fate::NotDone,
-        Some(hop::Fate::Unknown) => return Fate::Unknown,
+        Some(hop::Fate::NotDone) => return Outcome::NotDone,
+        Some(hop::Fate::Unknown) => return Outcome::Unknown,
         None => {}
     }
     if never_connected(status) {
-        return Fate::NotDone;
+        return Outcome::NotDone;
     }
     if std::error::Error::source(status).is_some() {
-        return Fate::Unknown;
+        return Outcome::Unknown;
     }
     match status.code() {
         tonic::Code::InvalidArgument
         | tonic::Code::Unimplemented
         | tonic::Code::Unauthenticated
         | tonic::Code::PermissionDenied
-        | tonic::Code::OutOfRange => Fate::Rejected,
-        tonic::Code::ResourceExhausted => Fate::NotDone,
-        _ => Fate::Unknown,
+        | tonic::Code::OutOfRange => Outcome::Rejected,
+        tonic::Code::ResourceExhausted => Outcome::NotDone,
+        _ => Outcome::Unknown,
     }
 }
 
@@ -309,32 +310,32 @@ mod tests {
 
     #[test]
     fn codes_have_the_fates_that_the_server_means() {
-        assert_eq!(refused(Code::HaNotAvailable).fate(), Fate::NotDone);
-        assert_eq!(refused(Code::TooManyRequests).fate(), Fate::NotDone);
-        assert_eq!(refused(Code::InternalServerError).fate(), Fate::Unknown);
-        assert_eq!(refused(Code::ProxyTimeout).fate(), Fate::Unknown);
-        assert_eq!(refused(Code::TopicNotFound).fate(), Fate::Rejected);
-        assert_eq!(refused(Code::NotImplemented).fate(), Fate::Rejected);
+        assert_eq!(refused(Code::HaNotAvailable).outcome(), Outcome::NotDone);
+        assert_eq!(refused(Code::TooManyRequests).outcome(), Outcome::NotDone);
+        assert_eq!(refused(Code::InternalServerError).outcome(), Outcome::Unknown);
+        assert_eq!(refused(Code::ProxyTimeout).outcome(), Outcome::Unknown);
+        assert_eq!(refused(Code::TopicNotFound).outcome(), Outcome::Rejected);
+        assert_eq!(refused(Code::NotImplemented).outcome(), Outcome::Rejected);
     }
 
     #[test]
     fn a_connection_that_broke_leaves_the_outcome_open() {
         let broken = Error::transport("a:1", tonic::Status::unavailable("reset"));
-        assert_eq!(broken.fate(), Fate::Unknown);
+        assert_eq!(broken.outcome(), Outcome::Unknown);
         let told = Error::transport("a:1", hop::not_done("not the leader", None));
-        assert_eq!(told.fate(), Fate::NotDone);
+        assert_eq!(told.outcome(), Outcome::NotDone);
     }
 
     #[test]
     fn a_missing_or_odd_status_is_no_success() {
-        assert_eq!(check("a:1", None).unwrap_err().fate(), Fate::Unknown);
+        assert_eq!(check("a:1", None).unwrap_err().outcome(), Outcome::Unknown);
         let odd = v2::Status { code: 12345, message: String::new() };
-        assert_eq!(check("a:1", Some(&odd)).unwrap_err().fate(), Fate::Unknown);
+        assert_eq!(check("a:1", Some(&odd)).unwrap_err().outcome(), Outcome::Unknown);
     }
 
     #[test]
     fn an_earlier_unknown_attempt_outlives_a_later_definite_one() {
         let last = Box::new(refused(Code::TopicNotFound));
-        assert_eq!(Error::AfterUnknown { last }.fate(), Fate::Unknown);
+        assert_eq!(Error::AfterUnknown { last }.outcome(), Outcome::Unknown);
     }
 }

@@ -1,31 +1,32 @@
-//! Which messages of a topic a consumer wants.
+//! Subscription filters.
 
 use proto::{Filter, v2};
 
 use crate::Error;
 
-/// A subscription's filter. All members of a consumer group should use the same.
+/// The filter of a subscription. All members of a consumer group should use the same one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FilterExpression {
-    /// Messages with one of these tags, `a || b`; `*` means all.
+    /// Matches messages with one of these tags, such as `a || b`. `*` matches all.
     Tag(String),
-    /// Messages whose properties make this SQL92 expression true, `price > 20 AND TAGS = 'a'`.
+    /// Matches messages whose properties satisfy a SQL92 expression, such as `price > 20 AND TAGS =
+    /// 'a'`.
     Sql(String),
 }
 
 impl FilterExpression {
-    /// Every message.
+    /// Matches every message.
     #[must_use]
     pub fn all() -> Self {
         Self::Tag("*".to_owned())
     }
 
-    /// By tag: `a || b`.
+    /// Filters by tags, such as `a || b`.
     pub fn tag(expression: impl Into<String>) -> Self {
         Self::Tag(expression.into())
     }
 
-    /// By property: SQL92.
+    /// Filters by a SQL92 expression over properties.
     pub fn sql(expression: impl Into<String>) -> Self {
         Self::Sql(expression.into())
     }
@@ -51,7 +52,7 @@ impl Default for FilterExpression {
 }
 
 impl From<&str> for FilterExpression {
-    /// Tags.
+    /// Creates a tag filter.
     fn from(expression: &str) -> Self {
         Self::tag(expression)
     }

@@ -1,5 +1,5 @@
-//! Which addresses and broker groups to leave alone for a while: RocketMQ's latency fault tolerance.
-//! No IO.
+//! Tracks which addresses and broker groups to avoid for a while: RocketMQ's latency fault
+//! tolerance. No I/O.
 
 use std::{
     collections::HashMap,
@@ -8,7 +8,7 @@ use std::{
 
 use crate::address::Address;
 
-/// From this latency on a place is avoided this long.
+/// Pairs of a latency threshold and how long a target that reaches it is avoided.
 const LATENCIES: [(Duration, Duration); 5] = [
     (Duration::from_millis(550), Duration::from_secs(2)),
     (Duration::from_millis(1800), Duration::from_secs(5)),
@@ -16,10 +16,10 @@ const LATENCIES: [(Duration, Duration); 5] = [
     (Duration::from_secs(5), Duration::from_secs(10)),
     (Duration::from_secs(15), Duration::from_secs(30)),
 ];
-/// After a failure a place is avoided this long, or until it answers.
+/// How long a failed target is avoided, unless it responds earlier.
 const AFTER_FAILURE: Duration = Duration::from_secs(10);
 
-/// What is known of places in trouble, by their names. Those without an entry are well.
+/// Unhealthy targets by name. A target without an entry is healthy.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     avoid_until: HashMap<String, Instant>,
@@ -30,7 +30,7 @@ impl Health {
         self.avoid(place, AFTER_FAILURE, now);
     }
 
-    /// It answered, after this long. Slowness is only held against it when the caller minds.
+    /// Records a response. Its latency counts only with `avoid_slow`.
     pub(crate) fn answered(
         &mut self,
         place: &str,
@@ -50,7 +50,7 @@ impl Health {
     }
 
     fn avoid(&mut self, place: &str, pause: Duration, now: Instant) {
-        // Expired entries go here, so that the map holds no more than what is in trouble.
+        // Drop expired entries, so that the map holds only unhealthy targets.
         self.avoid_until.retain(|_, until| *until > now);
         self.avoid_until.insert(place.to_owned(), now + pause);
     }
@@ -59,8 +59,8 @@ impl Health {
         self.avoid_until.get(place).is_none_or(|until| *until <= now)
     }
 
-    /// Those that are well first, otherwise in the order given; of the others, the one that is to
-    /// be tried again soonest first.
+    /// Sorts healthy addresses first, in their given order, then the others by the end of their
+    /// avoidance.
     pub(crate) fn order(&self, addresses: &mut [Address], now: Instant) {
         addresses.sort_by_key(|address| {
             self.avoid_until.get(address.as_str()).copied().filter(|until| *until > now)

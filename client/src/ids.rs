@@ -1,4 +1,4 @@
-//! Names that this process makes up: of clients and of messages.
+//! Generation of client ids and message ids.
 
 use std::{
     fmt::Write as _,
@@ -11,10 +11,10 @@ use std::{
 
 use proto::{Timestamp, clock};
 
-/// 2021-01-01T00:00:00Z, from which message ids count their seconds.
+/// The epoch of the time in message ids: 2021-01-01T00:00:00Z.
 const EPOCH_SECONDS: u64 = 1_609_459_200;
 
-/// `host@process@count@random`: differs from that of every other client.
+/// A unique client id: `host@process@count@random`.
 pub(crate) fn client_id() -> String {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let count = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -22,22 +22,22 @@ pub(crate) fn client_id() -> String {
     format!("{}@{}@{count}@{random:08x}", host(), process::id())
 }
 
-/// The machine's name as far as it can be a part of a header.
+/// The host name, reduced to characters that are valid in a header.
 pub(crate) fn host() -> String {
     let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let name: String = name.trim().chars().filter(char::is_ascii_graphic).take(64).collect();
     if name.is_empty() { "localhost".to_owned() } else { name }
 }
 
-/// The same, looked up once.
+/// [`host`], cached.
 pub(crate) fn host_once() -> &'static str {
     static HOST: OnceLock<String> = OnceLock::new();
     HOST.get_or_init(host)
 }
 
-/// A message id of version 1, 34 hexadecimal digits: version, 6 bytes of the machine, 2 of the
-/// process, 4 of time, 4 of a counter. The machine's are drawn, because containers share their
-/// network addresses and process numbers.
+/// A version 1 message id of 34 hex digits: the version, 6 bytes for the machine, 2 for the
+/// process, 4 for the time and 4 for a counter. The machine's bytes are random, because containers
+/// share network addresses and process ids.
 pub(crate) fn message_id() -> String {
     static PREFIX: OnceLock<String> = OnceLock::new();
     static START: OnceLock<u32> = OnceLock::new();
@@ -51,7 +51,7 @@ pub(crate) fn message_id() -> String {
     let start = START.get_or_init(|| seconds(clock::wall_now()));
     let count = COUNT.fetch_add(1, Ordering::Relaxed);
     let mut id = String::with_capacity(34);
-    // The counter wraps after 2^32 messages; the start of the process and the draw stay.
+    // The counter wraps after 2^32 messages; the start time and the random bytes do not change.
     let _ = write!(id, "{prefix}{start:08X}{count:08X}");
     id
 }

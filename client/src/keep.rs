@@ -1,4 +1,4 @@
-//! Keeps a client fresh: heartbeats, routes, access points, the topology.
+//! A client's background tasks: heartbeats, and the refresh of routes, access points and topology.
 
 use std::{future::pending, sync::Arc, time::Duration};
 
@@ -11,18 +11,18 @@ use proto::{
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 use tracing::{debug, info};
 
-use crate::{Error, Fate, address::Address, client::Client, error::check, session::FOR_EVER};
+use crate::{Error, Outcome, address::Address, client::Client, error::check, session::FOR_EVER};
 
-/// Refreshes that failing calls ask for are this far apart.
+/// Minimum interval between route refreshes, which failing calls trigger.
 const BETWEEN_REFRESHES: Duration = Duration::from_millis(300);
-/// Before somebody else is asked for the topology.
+/// Delay before the topology is watched again.
 const TOPOLOGY_PAUSE: Duration = Duration::from_secs(1);
-/// A NameServer says something at least every 5 s.
+/// A NameServer sends an update at least every 5 s.
 const TOPOLOGY_SILENCE: Duration = Duration::from_secs(15);
-/// Topics whose routes are asked for at a time.
+/// Maximum number of concurrent route requests.
 const AT_ONCE: usize = 16;
 
-/// Starts what lives as long as the client.
+/// Spawns the tasks that run until the client stops.
 pub(crate) fn start(client: &Arc<Client>) {
     tokio::spawn(until_stopped(Arc::clone(client), heartbeats));
     tokio::spawn(until_stopped(Arc::clone(client), routes));
@@ -53,7 +53,7 @@ async fn heartbeats(client: Arc<Client>) {
     }
 }
 
-/// Also clears the suspicion against an address that failed: a call that is answered does.
+/// Like any call that gets a response, this also marks a failed address healthy again.
 async fn heartbeat(client: &Client, address: &Address) {
     let request = {
         let role = client.role.borrow();
@@ -106,26 +106,26 @@ async fn access_points(client: Arc<Client>) {
     }
 }
 
-/// Watches who leads, at whichever access point tells it.
+/// Watches the leaders at any access point that serves the topology.
 async fn topology(client: Arc<Client>) {
     loop {
         let (mut deaf, mut access) = (0, client.access_points());
         client.by_health(&mut access);
         for address in &access {
             match watch(&client, address).await {
-                // It does not know the question: a broker, or somebody else's proxy.
-                Err(error) if error.fate() == Fate::Rejected => deaf += 1,
+                // It does not serve the topology: a broker, or a third-party proxy.
+                Err(error) if error.outcome() == Outcome::Rejected => deaf += 1,
                 Err(error) => debug!(%address, %error, "topology not watched"),
                 Ok(()) => {}
             }
         }
-        // Where nobody tells it, nobody will soon.
+        // If no access point serves it, that is unlikely to change soon.
         let pause = if deaf == access.len() { client.config.route_refresh } else { TOPOLOGY_PAUSE };
         sleep(pause).await;
     }
 }
 
-/// Learns from one NameServer until it falls silent.
+/// Applies one NameServer's updates until the stream ends or times out.
 async fn watch(client: &Client, address: &Address) -> Result<(), Error> {
     let failed = |status| Error::transport(address.as_str(), status);
     let silent = |_| Error::Timeout { address: address.to_string(), waited: TOPOLOGY_SILENCE };

@@ -1,23 +1,24 @@
-//! A client of RocketMQ 5's gRPC protocol, for RaftMQ and any RocketMQ 5 proxy.
+//! A client for RocketMQ 5's gRPC protocol. It works with RaftMQ and with any RocketMQ 5 proxy.
 //!
-//! - [`Producer`]: awaited sends, batches, submitted sends with back-pressure, ordered, delayed and
-//!   transactional messages.
-//! - [`PushConsumer`]: a listener is called with each message.
-//! - [`SimpleConsumer`]: messages when they are asked for.
-//! - [`PullConsumer`]: queues from offsets of one's own choice; also broadcast, where every client
-//!   reads everything.
-//! - [`LiteSubscriptions`]: the lite topics that a push or simple consumer receives.
-//! - [`Idempotent`]: each message once in effect.
+//! - [`Producer`] sends messages one by one, in batches or asynchronously with back-pressure,
+//!   including ordered, delayed and transactional messages.
+//! - [`PushConsumer`] calls a listener with each message.
+//! - [`SimpleConsumer`] receives and acknowledges messages on request.
+//! - [`PullConsumer`] reads queues from chosen offsets. In broadcast mode every client reads every
+//!   message.
+//! - [`LiteSubscriptions`] manages the lite topics of a push or simple consumer.
+//! - [`Idempotent`] deduplicates deliveries.
 //!
-//! Every call that fails says what became of it: [`Error::fate`].
+//! [`Error::outcome`] tells whether a failed call was applied.
 //!
-//! What only RaftMQ has is asked for and done without where it is not there: produce streams,
-//! and the topology, by which clients talk to leaders directly.
+//! Two RaftMQ extensions are used if the server has them: produce streams, and the topology, which
+//! lets clients connect to leaders directly.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 #![warn(missing_docs)]
 
 mod address;
 mod client;
+mod compat;
 mod compression;
 mod config;
 mod consumer;
@@ -39,19 +40,21 @@ mod settings;
 mod tls;
 mod topology;
 
+pub use compat::*;
 pub use config::ClientConfig;
 pub use consumer::{
-    Begin, ConsumeResult, DoneStore, FileOffsets, Idempotent, LiteOffset, LiteSubscriptions,
-    MemoryDone, MemoryOffsets, OffsetStore, PullConsumer, PullConsumerBuilder, PushConsumer,
-    PushConsumerBuilder, SimpleConsumer, SimpleConsumerBuilder, Standing, StartFrom,
+    ConsumeResult, DedupStatus, DedupStore, FileOffsets, Idempotent, InitialOffset, LiteOffset,
+    LiteSubscriptions, MemoryDedupStore, MemoryOffsets, OffsetStore, PullConsumer,
+    PullConsumerBuilder, PushConsumer, PushConsumerBuilder, SimpleConsumer, SimpleConsumerBuilder,
+    StartFrom,
 };
 pub use discovery::Discovery;
-pub use error::{Code, ConfigError, Error, Fate};
+pub use error::{Code, ConfigError, Error, Outcome};
 pub use filter::FilterExpression;
 pub use message::Message;
 pub use message_view::MessageView;
 pub use producer::{
-    Producer, ProducerBuilder, QueueSelector, Resolution, SendReceipt, Sending, Transaction,
+    Producer, ProducerBuilder, QueueSelector, Resolution, SendFuture, SendReceipt, Transaction,
 };
 pub use propagation::Propagation;
 pub use proto::Credentials;

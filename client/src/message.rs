@@ -1,11 +1,11 @@
-//! A message on its way out.
+//! Messages to send.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use proto::{Timestamp, clock, v2};
 
-/// A message to be sent. It is checked when it is sent.
+/// A message to send. It is validated when it is sent.
 ///
 /// ```
 /// use raftmq_client::Message;
@@ -29,7 +29,7 @@ pub struct Message {
     pub(crate) trace_context: Option<String>,
 }
 
-/// RocketMQ's delay levels, from 1 on, in seconds.
+/// RocketMQ's delay levels 1 to 18, in seconds.
 const DELAY_LEVELS_S: [u64; 18] =
     [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200];
 
@@ -41,7 +41,7 @@ pub(crate) enum Deliver {
 }
 
 impl Message {
-    /// A message with this body, which must not be empty.
+    /// Creates a message. The body must not be empty.
     pub fn new(topic: impl Into<String>, body: impl Into<Bytes>) -> Self {
         Self {
             topic: topic.into(),
@@ -58,61 +58,61 @@ impl Message {
         }
     }
 
-    /// What consumers filter by most cheaply.
+    /// Sets the tag, which is the cheapest way for consumers to filter.
     pub fn tag(mut self, tag: impl Into<String>) -> Self {
         self.tag = Some(tag.into());
         self
     }
 
-    /// Something to look the message up by later, such as the number of an order. A message can
-    /// have several.
+    /// Adds a key by which the message can be queried, such as an order number. A message can have
+    /// several.
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.keys.push(key.into());
         self
     }
 
-    /// A property, seen by consumers and SQL filters. The last of one name counts.
+    /// Sets a property, which consumers and SQL filters can read. The last value of a name wins.
     pub fn property(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.properties.push((name.into(), value.into()));
         self
     }
 
-    /// Makes it an ordered (FIFO) message: those of one group keep the order in which they were
-    /// sent, one after the other.
+    /// Makes this an ordered (FIFO) message. Messages of one group are delivered one at a time, in
+    /// the order in which they were sent.
     pub fn message_group(mut self, group: impl Into<String>) -> Self {
         self.message_group = Some(group.into());
         self
     }
 
-    /// Sends it to this lite topic of a LITE topic, which is created on its first message.
+    /// Sends the message to this lite topic of a LITE topic. A lite topic is created by its first
+    /// message.
     pub fn lite_topic(mut self, name: impl Into<String>) -> Self {
         self.lite_topic = Some(name.into());
         self
     }
 
-    /// Its priority in a PRIORITY topic: higher ones are delivered first. A topic has as many
-    /// priorities as queues, from 0 on; a larger number means the highest.
+    /// Sets the priority in a PRIORITY topic; higher priorities are delivered first. A topic has
+    /// one priority per queue, starting at 0. Larger values mean the highest.
     pub fn priority(mut self, priority: u32) -> Self {
         self.priority = Some(priority);
         self
     }
 
-    /// Makes it a delayed message, which nobody sees before this time. One that has passed means
-    /// now.
+    /// Delays delivery until `time`. A time in the past means no delay.
     pub fn deliver_at(mut self, time: std::time::SystemTime) -> Self {
         let since = time.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
         self.deliver = Some(Deliver::At(Timestamp(clock::millis(since))));
         self
     }
 
-    /// Makes it a delayed message, which nobody sees for this long after it is sent.
+    /// Delays delivery by `delay`, counted from the send.
     pub fn deliver_after(mut self, delay: Duration) -> Self {
         self.deliver = Some(Deliver::After(delay));
         self
     }
 
-    /// Makes it a delayed message by one of RocketMQ's 18 levels: 1 s, 5 s, 10 s, 30 s, 1 to 10 min,
-    /// 20 min, 30 min, 1 h, 2 h. As there, 0 is no delay, and a higher number means the last level.
+    /// Delays delivery by one of RocketMQ's 18 levels: 1 s, 5 s, 10 s, 30 s, 1 to 10 min, 20 min,
+    /// 30 min, 1 h, 2 h. As in RocketMQ, 0 means no delay, and values above 18 mean 18.
     pub fn delay_level(mut self, level: usize) -> Self {
         let last = DELAY_LEVELS_S.len();
         let seconds = level.min(last).checked_sub(1).map(|index| DELAY_LEVELS_S[index]);
@@ -120,33 +120,33 @@ impl Message {
         self
     }
 
-    /// How long the cluster waits before it asks about a transaction that was left open, if this is
-    /// its message. Default: what the cluster is set to, 6 s.
+    /// Sets how long the broker waits before the first transaction check of this half message.
+    /// Default: the broker's setting, 6 s.
     pub fn transaction_recovery(mut self, wait: Duration) -> Self {
         self.recovery = Some(wait);
         self
     }
 
-    /// The W3C `traceparent` that consumers continue. Without it the producer takes that of its
-    /// [`Propagation`](crate::Propagation), if there is one.
+    /// Sets the W3C `traceparent` that consumers continue. Default: the one from the producer's
+    /// [`Propagation`](crate::Propagation), if any.
     pub fn trace_context(mut self, traceparent: impl Into<String>) -> Self {
         self.trace_context = Some(traceparent.into());
         self
     }
 
-    /// Where it goes.
+    /// The topic.
     #[must_use]
     pub fn topic(&self) -> &str {
         &self.topic
     }
 
-    /// What it carries.
+    /// The body.
     #[must_use]
     pub fn body(&self) -> &Bytes {
         &self.body
     }
 
-    /// What it is by its content.
+    /// The message type that its fields imply.
     pub(crate) fn kind(&self) -> v2::MessageType {
         if self.deliver.is_some() {
             v2::MessageType::Delay

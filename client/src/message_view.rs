@@ -1,4 +1,4 @@
-//! A message as a consumer receives it.
+//! Received messages.
 
 use std::{
     collections::HashMap,
@@ -14,22 +14,22 @@ use proto::{Timestamp, limits, v2};
 
 use crate::{Error, MessageQueue, address::Address};
 
-/// Bytes of a body when it is uncompressed: what a small body may blow up to.
+/// Maximum size of a decompressed body, against decompression bombs.
 const UNCOMPRESSED_BYTES: u64 = 16 * limits::BODY_BYTES as u64;
 
-/// A received message. Cheap to clone where its body is concerned.
+/// A received message. Cloning it does not copy the body.
 #[derive(Clone, PartialEq)]
 pub struct MessageView {
     body: Bytes,
     properties: HashMap<String, String>,
     system: Box<v2::SystemProperties>,
     queue: MessageQueue,
-    /// Where it was received: who acknowledges it first.
+    /// The address that delivered it, which is tried first for its acknowledgement.
     pub(crate) address: Address,
 }
 
 impl MessageView {
-    /// The same from a message that is still encoded.
+    /// Like [`Self::from_wire`], for an encoded message.
     pub(crate) fn decode(wire: Bytes, broker_name: &str, address: &Address) -> Result<Self, Error> {
         let malformed =
             |_| Error::Malformed { address: address.to_string(), missing: "a whole message" };
@@ -37,7 +37,7 @@ impl MessageView {
         Self::from_wire(wire, broker_name, address)
     }
 
-    /// A body that is compressed is uncompressed here.
+    /// Verifies the checksum and decompresses the body.
     pub(crate) fn from_wire(
         wire: v2::Message,
         broker_name: &str,
@@ -56,7 +56,7 @@ impl MessageView {
             v2::Encoding::Gzip => uncompress(&wire.body).ok_or_else(corrupt)?,
             v2::Encoding::Identity | v2::Encoding::Unspecified => wire.body,
         };
-        // RaftMQ may serve a receive from another broker group than the one that was asked.
+        // RaftMQ may serve a receive from a broker group other than the requested one.
         let handle = system
             .receipt_handle
             .as_ref()
@@ -67,49 +67,49 @@ impl MessageView {
         Ok(Self { body, properties, system, queue, address })
     }
 
-    /// Where it was sent to, without a namespace.
+    /// The topic, without the namespace.
     #[must_use]
     pub fn topic(&self) -> &str {
         self.queue.topic()
     }
 
-    /// Made by its producer; the same for every delivery.
+    /// The id that the producer assigned. It is the same in every delivery.
     #[must_use]
     pub fn message_id(&self) -> &str {
         &self.system.message_id
     }
 
-    /// What it carries, uncompressed.
+    /// The body, decompressed.
     #[must_use]
     pub fn body(&self) -> &Bytes {
         &self.body
     }
 
-    /// Its tag.
+    /// The tag.
     #[must_use]
     pub fn tag(&self) -> Option<&str> {
         self.system.tag.as_deref()
     }
 
-    /// Its keys.
+    /// The keys.
     #[must_use]
     pub fn keys(&self) -> &[String] {
         &self.system.keys
     }
 
-    /// One of its properties.
+    /// The value of a property.
     #[must_use]
     pub fn property(&self, name: &str) -> Option<&str> {
         self.properties.get(name).map(String::as_str)
     }
 
-    /// All of its properties.
+    /// All properties.
     #[must_use]
     pub fn properties(&self) -> &HashMap<String, String> {
         &self.properties
     }
 
-    /// Its message group, if it is an ordered message.
+    /// The message group of an ordered message.
     #[must_use]
     pub fn message_group(&self) -> Option<&str> {
         self.system.message_group.as_deref().filter(|group| !group.is_empty())
@@ -127,43 +127,43 @@ impl MessageView {
         self.system.priority.and_then(|priority| u32::try_from(priority).ok())
     }
 
-    /// How often it was delivered to this consumer group, this time included: 1 for the first.
+    /// The number of deliveries to this consumer group, including this one: 1 for the first.
     #[must_use]
     pub fn delivery_attempt(&self) -> u32 {
         u32::try_from(self.system.delivery_attempt()).unwrap_or(1).max(1)
     }
 
-    /// When its producer made it, by the producer's clock.
+    /// When the producer sent the message, by the producer's clock.
     #[must_use]
     pub fn born_at(&self) -> Option<SystemTime> {
         self.system.born_timestamp.as_ref().map(system_time)
     }
 
-    /// When it was due, if it is a delayed message.
+    /// The delivery time of a delayed message.
     #[must_use]
     pub fn deliver_at(&self) -> Option<SystemTime> {
         self.system.delivery_timestamp.as_ref().map(system_time)
     }
 
-    /// The queue that it was in.
+    /// The queue that holds the message.
     #[must_use]
     pub fn queue(&self) -> &MessageQueue {
         &self.queue
     }
 
-    /// Its offset there.
+    /// The offset in its queue.
     #[must_use]
     pub fn offset(&self) -> i64 {
         self.system.queue_offset()
     }
 
-    /// What its producer wants traces continued from, a W3C `traceparent`.
+    /// The W3C `traceparent` that the producer attached.
     #[must_use]
     pub fn trace_context(&self) -> Option<&str> {
         self.system.trace_context.as_deref().filter(|context| !context.is_empty())
     }
 
-    /// The topic and the message id that it had before it became a dead letter.
+    /// The original topic and message id of a dead letter.
     #[must_use]
     pub fn dead_letter_of(&self) -> Option<(&str, &str)> {
         let origin = self.system.dead_letter_queue.as_ref()?;
@@ -184,8 +184,7 @@ fn system_time(wire: &prost_types::Timestamp) -> SystemTime {
     time.unwrap_or(UNIX_EPOCH)
 }
 
-/// `None` when it is not compressed, or blows up beyond the bound.
-/// Looks at CRC-32 alone, which costs next to nothing: servers that pulls are made for give it.
+/// Verifies only CRC-32 digests, which are cheap and which servers that support pulls send.
 fn is_whole(body: &[u8], digest: Option<&v2::Digest>) -> bool {
     match digest {
         Some(digest) if digest.r#type() == v2::DigestType::Crc32 => {
@@ -202,7 +201,7 @@ fn uncompress(body: &[u8]) -> Option<Bytes> {
 }
 
 impl fmt::Debug for MessageView {
-    /// Without the body.
+    /// Omits the body.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MessageView")
             .field("message_id", &self.system.message_id)

@@ -1,4 +1,4 @@
-//! Connections by address: made on first use, kept, re-made by themselves when they break.
+//! A connection pool by address. Connections open on first use and reconnect automatically.
 
 use std::{collections::HashMap, sync::Mutex, time::Duration};
 
@@ -7,18 +7,18 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::{ClientConfig, ConfigError, Error, Transport, address::Address};
 
-/// Enough that a batch of large messages is not held up by flow control.
+/// Large enough that flow control does not stall a batch of large messages.
 const WINDOW_BYTES: u32 = 8 << 20;
-/// Bytes of one frame of an answer, each of which costs the server a system call.
+/// Maximum size of a response frame. Each frame costs the server a system call.
 const FRAME_BYTES: u32 = 64 << 10;
-/// A server that is silent is asked whether it lives this often...
+/// Interval between HTTP/2 keep-alive pings.
 const PING: Duration = Duration::from_secs(5);
-/// ...and given up when it does not say so in time. A frozen machine resets no connection.
+/// Timeout of a ping. It detects a frozen machine, which resets no connections.
 const PONG: Duration = Duration::from_secs(3);
-/// Addresses that are kept. A cluster has fewer; one that has more loses the idle ones.
+/// Maximum number of pooled addresses, more than a cluster has. Beyond it, idle connections close.
 const ADDRESSES: usize = 1024;
 
-/// The service of the official protocol at one address.
+/// A `MessagingService` client for one address.
 pub(crate) type Messaging = MessagingServiceClient<Channel>;
 
 #[derive(Debug)]
@@ -40,7 +40,7 @@ impl Pool {
             .max_encoding_message_size(limits::GRPC_BYTES))
     }
 
-    /// Calls over it fail as long as the address does not answer, and dial it again each time.
+    /// While the address is unreachable, each call on the channel fails and reconnects.
     pub(crate) fn channel(&self, address: &Address) -> Result<Channel, Error> {
         let mut channels = self.channels.lock().expect("no holder panics");
         if let Some(channel) = channels.get(address) {

@@ -1,4 +1,4 @@
-//! Traces that go on beyond a message: a W3C `traceparent` travels with it.
+//! Trace propagation: a message carries a W3C `traceparent` from producer to consumer.
 
 use std::{fmt, sync::Arc};
 
@@ -9,11 +9,12 @@ use crate::MessageView;
 type Current = dyn Fn() -> Option<String> + Send + Sync;
 type Continue = dyn Fn(&Span, &str) + Send + Sync;
 
-/// How this process names the trace it is in, and continues the one that a message names.
+/// Hooks that inject the current trace context into sent messages and extract it from received
+/// ones.
 ///
-/// The client itself only makes `tracing` spans and carries the text. With OpenTelemetry, `current`
-/// injects the current context by its `TraceContextPropagator`, and `resume` extracts it and calls
-/// `span.set_parent`.
+/// The client only creates `tracing` spans and carries the `traceparent`. With OpenTelemetry,
+/// `current` injects the current context with a `TraceContextPropagator`, and `resume` extracts it
+/// and calls `span.set_parent`.
 ///
 /// ```
 /// use raftmq_client::Propagation;
@@ -33,8 +34,8 @@ pub struct Propagation {
 }
 
 impl Propagation {
-    /// `current` gives the `traceparent` that sent messages carry; `resume` is called with the span
-    /// in which a received message is processed and the `traceparent` that it carries.
+    /// `current` returns the `traceparent` for a sent message. `resume` is called with the span in
+    /// which a received message is processed, and that message's `traceparent`.
     pub fn new(
         current: impl Fn() -> Option<String> + Send + Sync + 'static,
         resume: impl Fn(&Span, &str) + Send + Sync + 'static,

@@ -1,19 +1,19 @@
-//! When to try again, where, and after what pause. No IO.
+//! The retry policy: whether to retry, at which target, and after what delay. No I/O.
 
 use std::time::Duration;
 
 use proto::v2;
 use proto::v2::retry_policy::Strategy;
 
-use crate::{Code, Error, Fate, address::Address, route::Placed};
+use crate::{Code, Error, Outcome, address::Address, route::Placed};
 
-/// The pauses of a producer until the server says otherwise.
+/// A producer's backoff until the server sends its own.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LAST_PAUSE: Duration = Duration::from_secs(1);
-/// Factors are kept below this, so that nothing overflows.
+/// Caps the exponent, to prevent an overflow.
 const MOST_DOUBLINGS: u32 = 30;
 
-/// Pauses between attempts.
+/// Delays between attempts.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Backoff {
     Exponential {
@@ -32,7 +32,7 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// What the server said; `None` when it said nothing that makes sense.
+    /// The server's policy; `None` if it is missing or invalid.
     pub(crate) fn from_wire(policy: Option<&v2::RetryPolicy>) -> Option<Self> {
         let wait = |wire: &prost_types::Duration| proto::clock::duration(wire);
         match policy?.strategy.as_ref()? {
@@ -53,7 +53,7 @@ impl Backoff {
         }
     }
 
-    /// The pause after the attempt of this number, the first being 1.
+    /// The delay after an attempt. Attempts count from 1.
     pub(crate) fn after(&self, attempt: u32) -> Duration {
         let done = attempt.max(1) - 1;
         match self {
@@ -70,19 +70,19 @@ impl Backoff {
     }
 }
 
-/// What to do after a failed attempt.
+/// The decision after a failed attempt.
 #[derive(Debug)]
 pub(crate) enum Next {
     Again { pause: Duration },
     GiveUp(Error),
 }
 
-/// The attempts of one call.
+/// The retry state of one call.
 #[derive(Debug)]
 pub(crate) struct Attempts {
     max: u32,
     made: u32,
-    /// Whether a call of unknown outcome may be repeated.
+    /// Whether a call with an unknown outcome may be retried.
     repeatable: bool,
     unknown: bool,
 }
@@ -92,31 +92,31 @@ impl Attempts {
         Self { max: max.max(1), made: 0, repeatable, unknown: false }
     }
 
-    /// How many have failed.
+    /// The number of failed attempts.
     pub(crate) fn made(&self) -> u32 {
         self.made
     }
 
     pub(crate) fn failed(&mut self, error: Error, backoff: &Backoff) -> Next {
         self.made += 1;
-        let fate = error.fate();
+        let outcome = error.outcome();
         let again = self.made < self.max
-            && match fate {
-                Fate::Rejected => false,
-                Fate::NotDone => !matches!(error, Error::Closed | Error::Overloaded { .. }),
-                Fate::Unknown => self.repeatable,
+            && match outcome {
+                Outcome::Rejected => false,
+                Outcome::NotDone => !matches!(error, Error::Closed | Error::Overloaded { .. }),
+                Outcome::Unknown => self.repeatable,
             };
         if !again {
-            let hides = self.unknown && fate != Fate::Unknown;
+            let hides = self.unknown && outcome != Outcome::Unknown;
             let error = if hides { Error::AfterUnknown { last: Box::new(error) } } else { error };
             return Next::GiveUp(error);
         }
-        self.unknown |= fate == Fate::Unknown;
+        self.unknown |= outcome == Outcome::Unknown;
         Next::Again { pause: self.pause(&error, backoff) }
     }
 
-    /// An overloaded server is given time. Another address is tried at once, because it may know
-    /// better; after the first time with a pause, because they may all be in the same trouble.
+    /// Backs off from an overloaded server. Otherwise the first retry is immediate, because another
+    /// address may succeed; later ones back off, because all addresses may share the fault.
     fn pause(&self, error: &Error, backoff: &Backoff) -> Duration {
         if error.code() == Some(Code::TooManyRequests) {
             return backoff.after(self.made);
@@ -125,11 +125,11 @@ impl Attempts {
     }
 }
 
-/// Where the next attempt of a send goes: the queue, and the address among those that lead to it.
+/// Chooses the queue and the address for the next attempt of a send.
 ///
-/// `addresses` gives the addresses of a queue, best first. The first attempt goes to the queue that
-/// was picked. A later one prefers another broker, then another address of the picked queue, and
-/// only then what was tried before; a queue that was picked for a reason (`fixed`) is kept.
+/// `addresses` returns the addresses of a queue, best first. The first attempt goes to the `picked`
+/// queue. A retry prefers another broker, then another address of that queue, and only then a
+/// target that was already tried. With `fixed`, the queue never changes.
 pub(crate) fn next_place(
     queues: &[Placed],
     picked: usize,
@@ -151,7 +151,7 @@ pub(crate) fn next_place(
             return (*at, address);
         }
     }
-    // Everything was tried: the next queue, by the way that was tried longest ago.
+    // Every target was tried: use the next queue and its least recently tried address.
     let at = in_turn[tried.len() % in_turn.len()];
     let last_tried = |address: &Address| tried.iter().rposition(|(_, tried)| tried == address);
     let oldest = addresses(&queues[at]).into_iter().min_by_key(last_tried);
@@ -176,7 +176,7 @@ mod tests {
     fn a_rejected_call_is_not_repeated() {
         let mut attempts = Attempts::new(3, true);
         let next = attempts.failed(refused(Code::TopicNotFound), &Backoff::default());
-        assert!(matches!(next, Next::GiveUp(error) if error.fate() == Fate::Rejected));
+        assert!(matches!(next, Next::GiveUp(error) if error.outcome() == Outcome::Rejected));
     }
 
     #[test]
@@ -186,7 +186,7 @@ mod tests {
         assert_eq!(pause(attempts.failed(error(), &backoff)), Some(Duration::ZERO));
         assert_eq!(pause(attempts.failed(error(), &backoff)), Some(FIRST_PAUSE));
         let Next::GiveUp(end) = attempts.failed(error(), &backoff) else { panic!("a fourth") };
-        assert_eq!(end.fate(), Fate::NotDone);
+        assert_eq!(end.outcome(), Outcome::NotDone);
     }
 
     #[test]
@@ -203,7 +203,7 @@ mod tests {
         assert!(pause(attempts.failed(refused(Code::ProxyTimeout), &backoff)).is_some());
         let next = attempts.failed(refused(Code::TopicNotFound), &backoff);
         let Next::GiveUp(end) = next else { panic!("repeated") };
-        assert_eq!(end.fate(), Fate::Unknown);
+        assert_eq!(end.outcome(), Outcome::Unknown);
         assert_eq!(end.code(), Some(Code::TopicNotFound));
     }
 

@@ -1,4 +1,4 @@
-//! Where the queues of a topic are, as the server says.
+//! Topic routes: the queues of a topic and their addresses.
 
 use std::{fmt, sync::Arc};
 
@@ -19,19 +19,19 @@ impl MessageQueue {
         Self { topic: topic.into(), broker_name: broker_name.into(), id }
     }
 
-    /// The topic, without a namespace.
+    /// The topic, without the namespace.
     #[must_use]
     pub fn topic(&self) -> &str {
         &self.topic
     }
 
-    /// The broker group that holds it.
+    /// The broker group that holds the queue.
     #[must_use]
     pub fn broker_name(&self) -> &str {
         &self.broker_name
     }
 
-    /// Its number at that broker, from 0.
+    /// The queue id within its broker group, from 0.
     #[must_use]
     pub fn id(&self) -> i32 {
         self.id
@@ -44,24 +44,24 @@ impl fmt::Display for MessageQueue {
     }
 }
 
-/// A queue and how to reach it.
+/// A queue and its address in the route.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Placed {
     pub(crate) queue: MessageQueue,
     pub(crate) address: Address,
 }
 
-/// The queues of one topic. Lists may be empty.
+/// The queues of one topic. The lists may be empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Route {
     pub(crate) writable: Vec<Placed>,
     pub(crate) readable: Vec<Placed>,
-    /// What the topic takes; empty when the server does not say.
+    /// The accepted message types; empty if the server does not report them.
     pub(crate) accepts: Vec<v2::MessageType>,
 }
 
 impl Route {
-    /// Only queues of leaders (broker id 0) count. One without a usable address is left out.
+    /// Keeps only the queues of leaders (broker id 0) that have a valid address.
     pub(crate) fn from_wire(topic: &str, queues: &[v2::MessageQueue]) -> Self {
         let mut route = Self::default();
         for wire in queues {
@@ -80,7 +80,7 @@ impl Route {
         route
     }
 
-    /// Every address that it names, once.
+    /// The distinct addresses in the route.
     pub(crate) fn addresses(&self) -> Vec<Address> {
         let mut all: Vec<Address> = Vec::new();
         for placed in self.writable.iter().chain(&self.readable) {
@@ -107,7 +107,7 @@ fn some<'a>(queues: &'a [Placed], topic: &str, what: &'static str) -> Result<&'a
     }
 }
 
-/// A queue of a leader with its address.
+/// Converts a queue; `None` unless it is a leader's and has a valid address.
 pub(crate) fn placed(topic: &str, wire: &v2::MessageQueue) -> Option<Placed> {
     let broker = wire.broker.as_ref().filter(|broker| broker.id == 0)?;
     let address = Address::from_wire(broker.endpoints.as_ref())?;

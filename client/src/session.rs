@@ -1,4 +1,5 @@
-//! One Telemetry stream: settings up, settings and commands down, opened again when it breaks.
+//! Sessions: Telemetry streams that send the client's settings and receive the server's settings
+//! and commands. A broken stream is reopened.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,25 +14,25 @@ use tracing::debug;
 
 use crate::{Error, address::Address, client::Client, error::check, settings::ServerSettings};
 
-/// Telemetry has no deadline of its own; the protocol wants one all the same.
+/// The deadline of a long-lived stream: the protocol requires one.
 pub(crate) const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Before a stream that broke is opened again.
+/// Delay before a broken stream is reopened.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Settings are told again this often, as official clients do.
+/// Interval at which the settings are resent, as in the official clients.
 const REPEAT: Duration = Duration::from_secs(300);
-/// Commands that wait for the connection.
+/// Maximum number of commands queued for the connection.
 const WAITING: usize = 4;
 
-/// A question about a transaction that its producer has left open.
+/// A broker's check of a transaction that its producer left open.
 #[derive(Debug)]
 pub(crate) struct Orphan {
     pub(crate) message: v2::Message,
     pub(crate) transaction_id: String,
-    /// Who asked, and is to be answered.
+    /// The address that sent the check, and that gets the resolution.
     pub(crate) address: Address,
 }
 
-/// Keeps the stream to one address open until `stop` turns true.
+/// Keeps a stream to one address open until `stop` becomes true.
 pub(crate) async fn keep(client: Arc<Client>, address: Address, mut stop: watch::Receiver<bool>) {
     loop {
         let end = tokio::select! {
@@ -50,7 +51,7 @@ pub(crate) async fn keep(client: Arc<Client>, address: Address, mut stop: watch:
     }
 }
 
-/// One stream, until it ends.
+/// Runs one stream until it ends.
 async fn converse(client: &Arc<Client>, address: &Address) -> Result<(), Error> {
     let mut role = client.role.subscribe();
     let (up, outgoing) = mpsc::channel(WAITING);
@@ -60,7 +61,7 @@ async fn converse(client: &Arc<Client>, address: &Address) -> Result<(), Error> 
         v2::TelemetryCommand { status: None, command: Some(Command::Settings(settings)) }
     };
     role.mark_unchanged();
-    // The channel is empty, and its other end is below.
+    // Cannot fail or block: the channel is empty, and its receiver is alive.
     let _ = up.send(settings()).await;
     let request = client.request(ReceiverStream::new(outgoing), FOR_EVER);
     let wait = client.config.request_timeout;
@@ -81,7 +82,8 @@ async fn converse(client: &Arc<Client>, address: &Address) -> Result<(), Error> 
                             return Err(denied);
                         }
                         if let Some(answer) = heard(client, address, command) {
-                            // Answers are not worth waiting for: the server asks again.
+                            // Drop the response if the queue is full: the server repeats the
+                            // command.
                             let _ = up.try_send(answer);
                         }
                     }
@@ -103,7 +105,7 @@ async fn converse(client: &Arc<Client>, address: &Address) -> Result<(), Error> 
     }
 }
 
-/// Acts on what the server said; what to answer over the stream.
+/// Handles a command from the server. Returns the response to send, if any.
 fn heard(
     client: &Arc<Client>,
     address: &Address,
@@ -123,7 +125,7 @@ fn heard(
             let message = command.message?;
             let transaction_id = command.transaction_id;
             let orphan = Orphan { message, transaction_id, address: address.clone() };
-            // A question that finds no room is asked again later.
+            // Drop the check if the queue is full: the broker repeats it later.
             let _ = client.orphans.try_send(orphan);
             None
         }

@@ -1,4 +1,4 @@
-//! What a client tells of itself over Telemetry, and what it is told. No IO.
+//! The settings that client and server exchange over Telemetry. No I/O.
 
 use std::time::Duration;
 
@@ -6,11 +6,10 @@ use proto::{clock, limits, v2};
 
 use crate::{ClientConfig, FilterExpression, ids, retry::Backoff};
 
-/// Topics that a producer announces. One that sends to more is not asked about the others'
-/// transactions.
+/// Maximum number of topics that a producer announces. It gets no transaction checks for others.
 const ANNOUNCED: usize = 1024;
 
-/// What kind of client it is. Topics and subscriptions may grow while it lives.
+/// The kind of client, with its topics or subscriptions. These may change while it runs.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Role {
     Producer { topics: Vec<String>, attempts: u32 },
@@ -50,8 +49,7 @@ impl Role {
         }
     }
 
-    /// A topic that a producer sends to; whether that is news. Producers announce
-    /// [`ANNOUNCED`] topics at most.
+    /// Adds a producer's topic, up to [`ANNOUNCED`] of them. Returns whether it was added.
     pub(crate) fn add_topic(&mut self, topic: &str) -> bool {
         match self {
             Self::Producer { topics, .. }
@@ -64,7 +62,7 @@ impl Role {
         }
     }
 
-    /// Subscribes, or changes the filter; whether that is news.
+    /// Subscribes, or changes the filter. Returns whether anything changed.
     pub(crate) fn subscribe(&mut self, topic: &str, filter: &FilterExpression) -> bool {
         let Self::Consumer { subscriptions, .. } = self else { return false };
         match subscriptions.iter_mut().find(|(known, _)| known == topic) {
@@ -80,7 +78,7 @@ impl Role {
         }
     }
 
-    /// Whether there was a subscription to end.
+    /// Returns whether the subscription existed.
     pub(crate) fn unsubscribe(&mut self, topic: &str) -> bool {
         let Self::Consumer { subscriptions, .. } = self else { return false };
         let before = subscriptions.len();
@@ -128,17 +126,17 @@ fn user_agent() -> v2::Ua {
     }
 }
 
-/// What the server decided. The defaults hold until it has.
+/// Settings chosen by the server. The defaults apply until they arrive.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ServerSettings {
-    /// Bytes of a body.
+    /// Maximum body size in bytes.
     pub(crate) max_body: usize,
-    /// Whether to check a message's type against what the topic accepts.
+    /// Whether to check a message's type against the types that the topic accepts.
     pub(crate) validate_type: bool,
     pub(crate) backoff: Backoff,
-    /// Deliveries of one message; consumers only.
+    /// Maximum number of deliveries of a message; consumers only.
     pub(crate) attempts: u32,
-    /// Whether the consumer group keeps order.
+    /// Whether the consumer group is ordered.
     pub(crate) fifo: bool,
     pub(crate) receive_batch: usize,
     pub(crate) long_poll: Duration,
@@ -159,7 +157,7 @@ impl Default for ServerSettings {
 }
 
 impl ServerSettings {
-    /// What of it makes sense; the defaults for the rest.
+    /// Missing and invalid values keep their defaults.
     pub(crate) fn from_wire(wire: &v2::Settings) -> Self {
         let mut settings = Self::default();
         if let Some(backoff) = Backoff::from_wire(wire.backoff_policy.as_ref()) {

@@ -1,4 +1,4 @@
-//! Connections under TLS.
+//! TLS configuration and connections.
 
 use std::{fmt, io, sync::Arc};
 
@@ -17,26 +17,27 @@ use tower::service_fn;
 
 use crate::{ConfigError, Error, address::Address};
 
-/// Whether connections are under TLS, and whom they trust.
+/// Whether connections use TLS, and how the server is verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Tls {
     /// Plaintext.
     Off,
-    /// Encrypted, without a look at the server's certificate: protects against those who listen,
-    /// not against those who stand in between. What the Java, Go, C++ and C# clients do.
+    /// Encrypted, without verifying the server's certificate. This protects against eavesdropping
+    /// but not against a man in the middle. The Java, Go, C++ and C# clients do the same.
     Unverified,
-    /// The server must show a certificate that one of these signed, for the name that was dialled.
+    /// The server must present a certificate for the dialled host name, signed by one of these
+    /// roots.
     Roots {
-        /// Certificates in PEM.
+        /// The root certificates in PEM.
         pem: Vec<u8>,
     },
 }
 
 impl Tls {
-    /// The set-up for rustls, for HTTP/2; `None` for plaintext.
+    /// The rustls configuration for HTTP/2; `None` for plaintext.
     ///
     /// # Errors
-    /// The roots hold no certificate, or one that is none.
+    /// The roots contain no certificate, or an invalid one.
     pub fn config(&self) -> Result<Option<Arc<ClientConfig>>, Error> {
         self.config_with(None)
     }
@@ -78,10 +79,10 @@ pub struct ClientCertificate {
 }
 
 impl ClientCertificate {
-    /// From a chain, the leaf first, and its unencrypted private key.
+    /// Parses a certificate chain, leaf first, and its unencrypted private key.
     ///
     /// # Errors
-    /// The chain holds no certificate, or the key no private key.
+    /// `chain` contains no certificate, or `key` no private key.
     pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, Error> {
         // The parser's error may quote a line of the key.
         let key = PrivateKeyDer::from_pem_slice(without_byte_order_mark(key))
@@ -96,19 +97,23 @@ impl fmt::Debug for ClientCertificate {
     }
 }
 
-/// Opens gRPC channels with the SDK's TLS set-up, for calls that the SDK does not make itself.
-/// Endpoints are `http://host:port` with and without TLS. The default is plaintext.
+/// Opens gRPC channels with the SDK's TLS configuration, for calls that the SDK does not make
+/// itself. Endpoints are `http://host:port`, with or without TLS. The default is plaintext.
 #[derive(Clone, Debug, Default)]
 pub struct Transport(Option<Arc<ClientConfig>>);
 
 impl Transport {
+    /// Creates a transport, with a client certificate for mutual TLS.
+    ///
     /// # Errors
-    /// The roots are invalid, the key is not the certificate's, or there is a certificate without
-    /// TLS.
+    /// The roots are invalid, the key does not match the certificate, or a certificate is given
+    /// while TLS is off.
     pub fn new(tls: &Tls, certificate: Option<&ClientCertificate>) -> Result<Self, Error> {
         tls.config_with(certificate).map(Self)
     }
 
+    /// Connects to `endpoint`.
+    ///
     /// # Errors
     /// The connection or the TLS handshake fails.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
@@ -157,7 +162,7 @@ fn refused(reason: &dyn fmt::Display) -> Error {
     ConfigError::Tls { reason: reason.to_string() }.into()
 }
 
-/// Accepts whatever the server shows, as long as it holds the key to it.
+/// Accepts any certificate for which the server holds the private key.
 #[derive(Debug)]
 struct Anything(Arc<CryptoProvider>);
 

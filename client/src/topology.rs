@@ -1,4 +1,4 @@
-//! Who leads which broker group, where the access point tells it. No IO.
+//! The leader of each broker group, as reported by a NameServer. No I/O.
 
 use std::collections::HashMap;
 
@@ -10,7 +10,7 @@ use crate::address::Address;
 #[derive(Debug, Default)]
 pub(crate) struct Topology {
     leaders: HashMap<String, Leader>,
-    /// Which NameServer process told it; another one may know less for a while.
+    /// The NameServer process that reported it. Another one may lag behind.
     boot_id: u64,
     version: u64,
 }
@@ -26,8 +26,8 @@ impl Topology {
         self.leaders.get(broker_name).map(|leader| &leader.address)
     }
 
-    /// Takes over what a NameServer says; whether a leader changed. The highest term wins, since
-    /// NameServers hear of a change at different times.
+    /// Applies a NameServer's snapshot, and returns whether a leader changed. The highest term
+    /// wins, because NameServers learn of a change at different times.
     pub(crate) fn learn(&mut self, said: &registry::SnapshotResponse) -> bool {
         if said.boot_id == self.boot_id && said.version == self.version {
             return false;
@@ -50,10 +50,10 @@ impl Topology {
         changed
     }
 
-    /// Somebody who should lead does not answer: it is not named again before a NameServer says so.
+    /// Forgets an unresponsive leader until a NameServer reports it again.
     pub(crate) fn doubt(&mut self, address: &Address) {
         self.leaders.retain(|_, leader| leader.address != *address);
-        // What was said last may be said again and must count.
+        // The last snapshot may be repeated, and must then be applied.
         self.version = u64::MAX;
     }
 }

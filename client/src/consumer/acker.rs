@@ -1,4 +1,4 @@
-//! Acknowledgements: many share a request, and each is repeated until its fate is known.
+//! Batches acknowledgements, and retries each until its outcome is known.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -12,18 +12,19 @@ use tokio::{
 use tracing::{debug, warn};
 
 use super::rpc;
-use crate::{Error, Fate, MessageView, client::Client};
+use crate::{Error, MessageView, Outcome, client::Client};
 
-/// Acknowledgements that wait for the acker.
+/// Maximum number of queued acknowledgements.
 const WAITING: usize = 4096;
-/// Of those that wait, how many share a request at most.
+/// Maximum number of acknowledgements in one batch.
 const TOGETHER: usize = 256;
-/// Requests under way.
+/// Maximum number of batches in flight.
 const UNDER_WAY: usize = 8;
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LAST_PAUSE: Duration = Duration::from_secs(1);
 
-/// Acknowledges messages of any topics and brokers once; one result for each, in their order.
+/// Acknowledges messages of any topics and brokers, without retries. Returns one result for each,
+/// in order.
 pub(super) async fn ack_many(
     client: &Client,
     group: &str,
@@ -52,7 +53,8 @@ pub(super) async fn ack_many(
 
 type Waiting = (MessageView, oneshot::Sender<bool>);
 
-/// Acknowledges in the background. Ends with its last clone, after everything is acknowledged.
+/// Acknowledges in the background. The task ends when the last clone is dropped and its queue is
+/// drained.
 #[derive(Clone, Debug)]
 pub(super) struct Acker(mpsc::Sender<Waiting>);
 
@@ -63,8 +65,8 @@ impl Acker {
         Self(submit)
     }
 
-    /// Whether the message is acknowledged: `false` when its time was over before. Waits until that
-    /// is known, which takes as long as the cluster has no leader.
+    /// Returns whether the message was acknowledged: `false` if its invisible duration had expired.
+    /// Waits for a definite outcome, even while the cluster has no leader.
     pub(super) async fn ack(&self, message: MessageView) -> bool {
         let (tell, told) = oneshot::channel();
         if self.0.send((message, tell)).await.is_err() {
@@ -103,9 +105,9 @@ async fn ack_all(client: Arc<Client>, group: Arc<str>, mut waiting: Vec<Waiting>
         let mut left = Vec::new();
         for ((message, tell), result) in waiting.into_iter().zip(results) {
             match result {
-                // Whoever waited has been told to stop waiting.
+                // The waiter may have been cancelled.
                 Ok(()) => drop(tell.send(true)),
-                Err(error) if error.fate() == Fate::Rejected => {
+                Err(error) if error.outcome() == Outcome::Rejected => {
                     warn!(%error, message_id = message.message_id(), "failed to acknowledge a message");
                     let _ = tell.send(false);
                 }
@@ -115,7 +117,7 @@ async fn ack_all(client: Arc<Client>, group: Arc<str>, mut waiting: Vec<Waiting>
                 }
             }
         }
-        // After the client was stopped there is nobody to acknowledge for.
+        // Stop retrying once the client is closed.
         if left.is_empty() || client.is_closed() {
             return;
         }

@@ -1,4 +1,4 @@
-//! Each message once in effect, although it is delivered at least once.
+//! Deduplication: at-least-once delivery with each message processed once.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -13,42 +13,42 @@ use tracing::{debug, error};
 
 use crate::{ConsumeResult, MessageView};
 
-/// What a store knows of a key.
+/// The status of a key in a [`DedupStore`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
-    /// Nobody has worked on it; it is the caller's now.
+pub enum DedupStatus {
+    /// The key was free, and the caller has now claimed it.
     New,
-    /// Somebody is working on it, or died over it.
+    /// Another consumer holds the claim. It is processing the message, or crashed while doing so.
     UnderWay,
-    /// It is done.
+    /// The key has been processed.
     Done,
 }
 
-/// Remembers which keys are done: a table with a unique key in the database that the work changes,
-/// for instance.
-pub trait DoneStore: Send + Sync + 'static {
-    /// Claims a key, atomically: of two callers at once, one gets [`Standing::New`]. A claim must
-    /// end by itself after a while, or nobody takes over from a process that died.
-    fn begin(&self, key: &str) -> impl Future<Output = io::Result<Standing>> + Send;
+/// Records which keys have been processed: for example, a table with a unique key in the
+/// application's database.
+pub trait DedupStore: Send + Sync + 'static {
+    /// Claims a key atomically: of two concurrent callers, one gets [`DedupStatus::New`]. A claim
+    /// must expire, so that another process can take over after a crash.
+    fn begin(&self, key: &str) -> impl Future<Output = io::Result<DedupStatus>> + Send;
 
-    /// The work is done. When this returns it is safe. If the work is a transaction of the same
-    /// database, do this within it, and nothing here: then it happens exactly once.
+    /// Marks a key as processed, durably. If the work is a transaction in the same database, write
+    /// the mark in that transaction and do nothing here: the work then happens exactly once.
     fn done(&self, key: &str) -> impl Future<Output = io::Result<()>> + Send;
 
-    /// The work failed; the next one may claim the key.
+    /// Releases the claim after the work failed.
     fn forget(&self, key: &str) -> impl Future<Output = io::Result<()>> + Send;
 }
 
 type Key = dyn Fn(&MessageView) -> Option<String> + Send + Sync;
 
-/// Lets work be done once for each key, whoever gets the message however often.
+/// Runs a handler once per key, however often and to whichever consumer a message is delivered.
 ///
 /// ```
 /// use std::{sync::Arc, time::Duration};
-/// use raftmq_client::{ConsumeResult, Idempotent, MemoryDone, MessageView};
+/// use raftmq_client::{ConsumeResult, Idempotent, MemoryDedupStore, MessageView};
 ///
 /// let once = Arc::new(
-///     Idempotent::new(MemoryDone::new(100_000, Duration::from_secs(60)))
+///     Idempotent::new(MemoryDedupStore::new(100_000, Duration::from_secs(60)))
 ///         .by(|message| message.property("order").map(str::to_owned)),
 /// );
 /// let listener = move |message: MessageView| {
@@ -62,15 +62,14 @@ pub struct Idempotent<S> {
     key: Box<Key>,
 }
 
-impl<S: DoneStore> Idempotent<S> {
-    /// By message id: the same for every delivery of one message, and different for two messages
-    /// that a producer sent for one business event.
+impl<S: DedupStore> Idempotent<S> {
+    /// Deduplicates by message id. This catches redeliveries, but not two messages that a producer
+    /// sent for one business event.
     pub fn new(store: S) -> Self {
         Self { store, key: Box::new(|_| None) }
     }
 
-    /// By a key of the business, such as the number of a payment. Messages without one go by their
-    /// id.
+    /// Deduplicates by a business key, such as a payment number. Messages without one use their id.
     #[must_use]
     pub fn by(
         mut self,
@@ -80,8 +79,8 @@ impl<S: DoneStore> Idempotent<S> {
         self
     }
 
-    /// Does the work, unless it is done: then the message is a success without it. While somebody
-    /// else works on it, or the store does not answer, the message is to come again.
+    /// Runs `work`, or returns success at once if the key has been processed. Returns failure, so
+    /// that the message is redelivered, if another consumer holds the claim or the store fails.
     pub async fn consume<F>(
         &self,
         message: MessageView,
@@ -92,9 +91,9 @@ impl<S: DoneStore> Idempotent<S> {
     {
         let key = (self.key)(&message).unwrap_or_else(|| message.message_id().to_owned());
         match self.store.begin(&key).await {
-            Ok(Standing::New) => {}
-            Ok(Standing::Done) => return ConsumeResult::Success,
-            Ok(Standing::UnderWay) => {
+            Ok(DedupStatus::New) => {}
+            Ok(DedupStatus::Done) => return ConsumeResult::Success,
+            Ok(DedupStatus::UnderWay) => {
                 debug!(%key, "somebody else is at it");
                 return ConsumeResult::Failure;
             }
@@ -110,7 +109,7 @@ impl<S: DoneStore> Idempotent<S> {
         };
         match kept {
             Ok(()) => result,
-            // Not a success: the message must come again until the store knows.
+            // The message must be redelivered until the store has recorded it.
             Err(error) => {
                 error!(%key, %error, "failed to update the dedup store; the message will be redelivered");
                 ConsumeResult::Failure
@@ -125,10 +124,10 @@ impl<S: fmt::Debug> fmt::Debug for Idempotent<S> {
     }
 }
 
-/// Remembers the latest keys for as long as the process lives: protects against repeated deliveries
-/// to one process, not against its death.
+/// An in-memory [`DedupStore`] of the most recent keys. It catches redeliveries to one process, and
+/// is lost when the process exits.
 #[derive(Debug)]
-pub struct MemoryDone {
+pub struct MemoryDedupStore {
     known: Mutex<Known>,
     capacity: usize,
     claim: Duration,
@@ -136,14 +135,14 @@ pub struct MemoryDone {
 
 #[derive(Debug, Default)]
 struct Known {
-    /// `None` when it is done, else when it was claimed.
+    /// The time of the claim; `None` once the key is processed.
     keys: HashMap<String, Option<Instant>>,
-    /// As they became done.
+    /// Processed keys, oldest first.
     done: VecDeque<String>,
 }
 
-impl MemoryDone {
-    /// Remembers so many keys that are done; a claim ends after `claim`.
+impl MemoryDedupStore {
+    /// Keeps up to `capacity` processed keys. A claim expires after `claim`.
     #[must_use]
     pub fn new(capacity: usize, claim: Duration) -> Self {
         Self { known: Mutex::default(), capacity: capacity.max(1), claim }
@@ -154,15 +153,15 @@ impl MemoryDone {
     }
 }
 
-impl DoneStore for MemoryDone {
-    async fn begin(&self, key: &str) -> io::Result<Standing> {
+impl DedupStore for MemoryDedupStore {
+    async fn begin(&self, key: &str) -> io::Result<DedupStatus> {
         let now = Instant::now();
         Ok(self.with(|known| match known.keys.get(key) {
-            Some(None) => Standing::Done,
-            Some(Some(since)) if now.duration_since(*since) < self.claim => Standing::UnderWay,
+            Some(None) => DedupStatus::Done,
+            Some(Some(since)) if now.duration_since(*since) < self.claim => DedupStatus::UnderWay,
             Some(Some(_)) | None => {
                 known.keys.insert(key.to_owned(), Some(now));
-                Standing::New
+                DedupStatus::New
             }
         }))
     }
@@ -207,7 +206,7 @@ mod tests {
     }
 
     async fn consume(
-        once: &Idempotent<MemoryDone>,
+        once: &Idempotent<MemoryDedupStore>,
         message: MessageView,
         result: ConsumeResult,
     ) -> (ConsumeResult, bool) {
@@ -221,8 +220,8 @@ mod tests {
         (end, worked)
     }
 
-    fn once() -> Idempotent<MemoryDone> {
-        Idempotent::new(MemoryDone::new(2, Duration::from_secs(60)))
+    fn once() -> Idempotent<MemoryDedupStore> {
+        Idempotent::new(MemoryDedupStore::new(2, Duration::from_secs(60)))
     }
 
     #[tokio::test]
@@ -252,21 +251,21 @@ mod tests {
 
     #[tokio::test]
     async fn a_claim_is_one_callers_until_it_ends() {
-        let store = MemoryDone::new(2, Duration::from_millis(30));
-        assert_eq!(store.begin("k").await.unwrap(), Standing::New);
-        assert_eq!(store.begin("k").await.unwrap(), Standing::UnderWay);
+        let store = MemoryDedupStore::new(2, Duration::from_millis(30));
+        assert_eq!(store.begin("k").await.unwrap(), DedupStatus::New);
+        assert_eq!(store.begin("k").await.unwrap(), DedupStatus::UnderWay);
         tokio::time::sleep(Duration::from_millis(40)).await;
-        assert_eq!(store.begin("k").await.unwrap(), Standing::New);
+        assert_eq!(store.begin("k").await.unwrap(), DedupStatus::New);
     }
 
     #[tokio::test]
     async fn the_oldest_are_forgotten() {
-        let store = MemoryDone::new(2, Duration::from_secs(60));
+        let store = MemoryDedupStore::new(2, Duration::from_secs(60));
         for key in ["a", "b", "c"] {
             store.begin(key).await.unwrap();
             store.done(key).await.unwrap();
         }
-        assert_eq!(store.begin("a").await.unwrap(), Standing::New);
-        assert_eq!(store.begin("c").await.unwrap(), Standing::Done);
+        assert_eq!(store.begin("a").await.unwrap(), DedupStatus::New);
+        assert_eq!(store.begin("c").await.unwrap(), DedupStatus::Done);
     }
 }

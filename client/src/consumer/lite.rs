@@ -1,4 +1,4 @@
-//! The lite topics that a consumer subscribes to.
+//! Lite topic subscriptions.
 
 use std::{
     sync::Arc,
@@ -17,10 +17,10 @@ use tracing::warn;
 
 use crate::{Error, address::Address, client::Client, error::check};
 
-/// The whole set is sent this often. That repairs calls with an unknown outcome.
+/// Interval at which the full set is sent, which repairs calls with an unknown outcome.
 const SYNC_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Where the consumer group continues in a lite topic that a consumer subscribes to.
+/// The offset at which the consumer group starts in a newly subscribed lite topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LiteOffset {
@@ -76,7 +76,7 @@ struct Inner {
     client: Arc<Client>,
     group: String,
     topic: String,
-    /// Held during a call, so that a whole set does not overtake a later change.
+    /// Held during a call, so that a full sync cannot overwrite a later change.
     calling: tokio::sync::Mutex<()>,
 }
 
@@ -106,11 +106,11 @@ impl LiteSubscriptions {
         Ok(lite)
     }
 
-    /// Subscribes to a lite topic, which need not exist yet. `from` moves the whole consumer group,
-    /// unless this consumer subscribes to the lite topic already.
+    /// Subscribes to a lite topic, which need not exist yet. `from` moves the offset of the entire
+    /// consumer group, unless this consumer is already subscribed to the lite topic.
     ///
     /// # Errors
-    /// When the name is invalid, a quota is reached, or no access point responds.
+    /// The name is invalid, a quota is reached, or no access point responds.
     pub async fn subscribe(&self, lite_topic: &str, from: LiteOffset) -> Result<(), Error> {
         lite_topic.parse::<LiteTopic>().map_err(InvalidMessage::LiteTopic)?;
         let _calling = self.0.calling.lock().await;
@@ -119,10 +119,10 @@ impl LiteSubscriptions {
         Ok(())
     }
 
-    /// Ends a subscription. Messages that were received can still be acknowledged.
+    /// Unsubscribes. Messages that were already received can still be acknowledged.
     ///
     /// # Errors
-    /// When no access point responds.
+    /// No access point responds.
     pub async fn unsubscribe(&self, lite_topic: &str) -> Result<(), Error> {
         let _calling = self.0.calling.lock().await;
         self.call(Action::PartialRemove, vec![lite_topic.to_owned()], None).await?;

@@ -1,6 +1,6 @@
-//! Receiving.
+//! Push, simple and pull consumers.
 
-/// What the builders of all consumers have alike: it adds a subscription.
+/// Defines the `subscribe` method of a consumer builder.
 macro_rules! subscribe {
     ($doc:literal) => {
         #[doc = $doc]
@@ -29,10 +29,10 @@ mod rpc;
 mod simple;
 mod start_from;
 
-pub use idempotent::{DoneStore, Idempotent, MemoryDone, Standing};
+pub use idempotent::{DedupStatus, DedupStore, Idempotent, MemoryDedupStore};
 pub use lite::{LiteOffset, LiteSubscriptions};
 pub use offset_store::{FileOffsets, MemoryOffsets, OffsetStore};
-pub use pull::{Begin, PullConsumer, PullConsumerBuilder};
+pub use pull::{InitialOffset, PullConsumer, PullConsumerBuilder};
 pub use push::{ConsumeResult, PushConsumer, PushConsumerBuilder};
 pub use simple::{SimpleConsumer, SimpleConsumerBuilder};
 pub use start_from::StartFrom;

@@ -1,4 +1,4 @@
-//! Where a broadcasting client keeps how far it has read.
+//! Offset storage for broadcast consumers.
 
 use std::{
     collections::BTreeMap,
@@ -10,23 +10,23 @@ use std::{
 
 use crate::MessageQueue;
 
-/// Offsets that belong to one client and not to its group. Calls are short and must not block for
-/// long.
+/// Stores the offsets of one broadcast consumer, separately from its group's. The methods must not
+/// block for long.
 pub trait OffsetStore: Send + Sync + 'static {
-    /// The offset to go on with, if this client has read of the queue before.
+    /// Returns the next offset to read, or `None` if none is saved for the queue.
     ///
     /// # Errors
-    /// When that cannot be told: nothing is read then, because it might be read twice.
+    /// The store cannot be read. The consumer then does not read the queue, to avoid duplicates.
     fn load(&self, queue: &MessageQueue) -> io::Result<Option<i64>>;
 
-    /// Everything below the offset has been read. When this returns it is safe.
+    /// Durably records that all messages below `offset` are consumed.
     ///
     /// # Errors
-    /// When it could not be kept: it is tried again with the next commit.
+    /// The store cannot be written. The next commit retries.
     fn save(&self, queue: &MessageQueue, offset: i64) -> io::Result<()>;
 }
 
-/// Offsets that last as long as the process.
+/// An in-memory [`OffsetStore`], which is lost when the process exits.
 #[derive(Debug, Default)]
 pub struct MemoryOffsets(Mutex<BTreeMap<String, i64>>);
 
@@ -43,7 +43,7 @@ impl OffsetStore for MemoryOffsets {
     }
 }
 
-/// Offsets in a file, a line for each queue. One process uses it at a time.
+/// An [`OffsetStore`] in a text file, one line per queue. Only one process may use it at a time.
 #[derive(Debug)]
 pub struct FileOffsets {
     path: PathBuf,
@@ -51,10 +51,10 @@ pub struct FileOffsets {
 }
 
 impl FileOffsets {
-    /// Reads the file, which need not exist yet.
+    /// Loads the file, which need not exist yet.
     ///
     /// # Errors
-    /// When it cannot be read, or holds something else.
+    /// The file is unreadable, or is not an offset file.
     pub fn open(path: impl Into<PathBuf>) -> io::Result<Self> {
         let path = path.into();
         let text = match fs::read_to_string(&path) {
@@ -68,7 +68,7 @@ impl FileOffsets {
     }
 }
 
-/// `queue offset`
+/// Parses `queue offset`.
 fn line(line: &str) -> Option<(String, i64)> {
     let (queue, offset) = line.rsplit_once(' ')?;
     Some((queue.to_owned(), offset.parse().ok()?))
@@ -89,7 +89,7 @@ impl OffsetStore for FileOffsets {
     }
 }
 
-/// Either the old file or the new one is there, whole, after a crash.
+/// Replaces a file atomically: a crash leaves either the old or the new content.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut name = path.as_os_str().to_owned();
     name.push(".new");

@@ -1,11 +1,11 @@
-//! The calls about offsets. All can be repeated: reads change nothing, commits never go back.
+//! The offset RPCs. All are idempotent: commits never decrease an offset.
 
 use proto::{Timestamp, v2};
 
 use super::rpc::queue_to_wire;
 use crate::{Error, client::Client, error::check, route::Placed};
 
-/// The group's committed offset; code OFFSET_NOT_FOUND when it has none.
+/// The group's committed offset. Fails with OFFSET_NOT_FOUND if there is none.
 pub(super) async fn get(client: &Client, group: &str, placed: &Placed) -> Result<i64, Error> {
     let wait = client.config.request_timeout;
     client
@@ -50,7 +50,7 @@ pub(super) async fn update(
         .await
 }
 
-/// The first or last offset of a queue, or that of a time.
+/// Resolves an [`InitialOffset`] in a queue.
 pub(super) async fn query(
     client: &Client,
     placed: &Placed,

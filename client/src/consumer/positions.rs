@@ -1,37 +1,36 @@
-//! How far a consumer that pulls has read, and what it may commit. No IO.
+//! A pull consumer's read and commit positions. No I/O.
 
 use std::collections::{BTreeMap, HashSet};
 
 use crate::{FilterExpression, MessageQueue, route::Placed};
 
-/// One queue of the consumer.
+/// The state of one assigned queue.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Reading {
     pub(super) placed: Placed,
     pub(super) filter: FilterExpression,
-    /// Where the next pull begins; `None` until it was looked up.
+    /// The offset of the next pull; `None` until it has been looked up.
     pub(super) next: Option<i64>,
-    /// Everything below it was handed to the application.
+    /// Messages below this offset were delivered to the application.
     handed: Option<i64>,
     committed: Option<i64>,
-    /// [`Positions::seeks`] as of the last one here: an answer to a pull that began before is thrown
-    /// away.
+    /// [`Positions::seeks`] at this queue's last seek. Responses to earlier pulls are discarded.
     pub(super) seeks: u64,
 }
 
-/// The queues of one consumer, in turn.
+/// The queues of one consumer, read round-robin.
 #[derive(Debug, Default)]
 pub(super) struct Positions {
     queues: BTreeMap<MessageQueue, Reading>,
     paused: HashSet<MessageQueue>,
     last: Option<MessageQueue>,
-    /// Counts whatever moves a place otherwise than by reading, and queues that went: who comes back
-    /// to a queue is not taken for who left it.
+    /// Incremented by seeks, resets and unassignments, so that a pull from before a queue was
+    /// unassigned is stale when the queue is assigned again.
     seeks: u64,
 }
 
 impl Positions {
-    /// Takes over which queues of a topic are this consumer's; those that stay keep their place.
+    /// Sets the assigned queues of a topic. Those that remain assigned keep their position.
     pub(super) fn assign(&mut self, topic: &str, placed: &[Placed], filter: &FilterExpression) {
         self.retain(|queue| {
             queue.topic() != topic || placed.iter().any(|placed| placed.queue == *queue)
@@ -78,7 +77,7 @@ impl Positions {
         self.paused.remove(queue);
     }
 
-    /// Queues that may be pulled, the one after the last that gave messages first.
+    /// The queues that are not paused, starting after the one that last returned messages.
     pub(super) fn in_turn(&self) -> Vec<Reading> {
         let wanted = |queue: &&MessageQueue| !self.paused.contains(*queue);
         let mut all: Vec<&MessageQueue> = self.queues.keys().filter(wanted).collect();
@@ -87,7 +86,7 @@ impl Positions {
         all.into_iter().filter_map(|queue| self.queues.get(queue).cloned()).collect()
     }
 
-    /// Where to begin, as it was looked up; a seek meanwhile counts more.
+    /// Sets the initial offset after its lookup, unless a seek happened meanwhile.
     pub(super) fn begin(&mut self, queue: &MessageQueue, seeks: u64, offset: i64) {
         if let Some(reading) = self.queues.get_mut(queue)
             && reading.seeks == seeks
@@ -96,8 +95,8 @@ impl Positions {
         }
     }
 
-    /// Whether messages up to `next` may be handed to the application: not when it has sought
-    /// elsewhere or lost the queue since the pull began.
+    /// Advances to `next`, and returns whether the messages may be delivered: not if a seek or an
+    /// unassignment happened since the pull began.
     pub(super) fn advance(&mut self, queue: &MessageQueue, seeks: u64, next: i64) -> bool {
         let Some(reading) = self.queues.get_mut(queue) else { return false };
         if reading.seeks != seeks {
@@ -109,7 +108,7 @@ impl Positions {
         true
     }
 
-    /// Goes on elsewhere; what was handed out counts no more. Whether the queue is this consumer's.
+    /// Moves the position and discards uncommitted progress. Returns whether the queue is assigned.
     pub(super) fn seek(&mut self, queue: &MessageQueue, offset: Option<i64>) -> bool {
         let Some(reading) = self.queues.get_mut(queue) else { return false };
         reading.next = offset;
@@ -120,8 +119,8 @@ impl Positions {
         true
     }
 
-    /// Goes on where the server says, because the offset does not exist there; what was handed out
-    /// counts no more. A seek meanwhile counts more.
+    /// Moves to the offset that the server gave for an out-of-range pull, and discards uncommitted
+    /// progress. Does nothing if a seek happened meanwhile.
     pub(super) fn reset(&mut self, queue: &MessageQueue, seeks: u64, offset: i64) {
         if let Some(reading) = self.queues.get_mut(queue)
             && reading.seeks == seeks
@@ -132,7 +131,7 @@ impl Positions {
         }
     }
 
-    /// What was handed out and not committed.
+    /// The offsets that were delivered but not committed.
     pub(super) fn uncommitted(&self) -> Vec<(Placed, i64)> {
         let news = |reading: &Reading| {
             let handed = reading.handed?;

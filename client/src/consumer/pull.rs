@@ -1,4 +1,4 @@
-//! A consumer that reads queues from offsets of its own choice.
+//! The pull consumer, which reads queues from chosen offsets.
 
 use std::{
     fmt,
@@ -19,32 +19,31 @@ use crate::{
     route::Placed, settings::Role,
 };
 
-/// How often the share of the queues is asked for, and what is settled is committed where that is
-/// not left to the application.
+/// Interval of assignment refreshes and automatic commits.
 const TURN: Duration = Duration::from_secs(5);
-/// Messages that one poll returns at most, unless the builder is told otherwise.
+/// Default maximum number of messages per poll.
 const BATCH: usize = 512;
 
-/// Where reading begins that has no committed offset.
+/// The position at which to start reading a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Begin {
-    /// With the first message that is kept.
+pub enum InitialOffset {
+    /// The first retained message.
     #[default]
     First,
-    /// With messages that arrive from now on.
+    /// The end of the queue: only new messages are read.
     Last,
-    /// With the first message that arrived at this time or later.
+    /// The first message stored at or after this time.
     Time(SystemTime),
 }
 
-/// Makes a [`PullConsumer`].
+/// Builds a [`PullConsumer`].
 #[derive(Clone)]
 #[must_use = "nothing happens before `build`"]
 pub struct PullConsumerBuilder {
     config: ClientConfig,
     group: String,
     subscriptions: Vec<(String, FilterExpression)>,
-    begin: Begin,
+    initial_offset: InitialOffset,
     batch: usize,
     auto_commit: bool,
     broadcast: Option<Arc<dyn OffsetStore>>,
@@ -53,39 +52,38 @@ pub struct PullConsumerBuilder {
 impl PullConsumerBuilder {
     subscribe!("A topic whose queues are shared among the members of the group that pull it.");
 
-    /// Where reading begins in queues of which the group has committed nothing. Default: the first
-    /// message that is kept.
-    pub fn begin(mut self, begin: Begin) -> Self {
-        self.begin = begin;
+    /// Sets where to start in queues without a committed offset. Default: the first retained
+    /// message.
+    pub fn initial_offset(mut self, initial_offset: InitialOffset) -> Self {
+        self.initial_offset = initial_offset;
         self
     }
 
-    /// How many messages one poll returns at most: 1 to 1024, 512 unless it is set. As many of each
-    /// queue, and at most 4 MiB, are held in advance. Small batches cost more for each message.
+    /// Sets the maximum number of messages per poll, from 1 to 1024. Up to that many, and at most 4
+    /// MiB, are prefetched per queue. Small batches cost more per message. Default: 512.
     pub fn batch(mut self, messages: usize) -> Self {
         self.batch = messages.clamp(1, limits::PULL_BATCH);
         self
     }
 
-    /// Commits every 5 s, and when it is closed, what was polled *before the latest poll*: polling
-    /// again says that the messages of the poll before are done with. Default: off, the application
-    /// calls [`PullConsumer::commit`].
+    /// Commits every 5 s and on close. Only messages returned *before the latest poll* are
+    /// committed: polling again marks the previous batch as processed. Default: off, and the
+    /// application calls [`PullConsumer::commit`].
     pub fn auto_commit(mut self, auto_commit: bool) -> Self {
         self.auto_commit = auto_commit;
         self
     }
 
-    /// Every client reads everything: all queues, from offsets that the client keeps in `store`.
-    /// Commits go there.
+    /// Enables broadcast mode: this client reads all queues, and commits its offsets to `store`.
     pub fn broadcast(mut self, store: impl OffsetStore) -> Self {
         self.broadcast = Some(Arc::new(store));
         self
     }
 
-    /// Connects.
+    /// Connects to the cluster.
     ///
     /// # Errors
-    /// When a setting makes no sense, a topic does not exist, or no access point answers.
+    /// A setting is invalid, a topic does not exist, or no access point responds.
     pub async fn build(self) -> Result<PullConsumer, Error> {
         self.subscriptions.iter().try_for_each(|(_, filter)| filter.check())?;
         let role = Role::Consumer {
@@ -98,7 +96,7 @@ impl PullConsumerBuilder {
             reader: Arc::new(Reader {
                 client,
                 group: self.group,
-                begin: self.begin,
+                initial_offset: self.initial_offset,
                 batch: self.batch,
                 broadcast: self.broadcast,
                 positions: Mutex::default(),
@@ -117,7 +115,7 @@ impl PullConsumerBuilder {
                     () = sleep(TURN) => {}
                     _ = stopped.wait_for(|stopped| *stopped) => return,
                 }
-                // The consumer itself must be able to go.
+                // A weak reference, so that this task does not keep the consumer alive.
                 let Some(inner) = keep.upgrade() else { return };
                 inner.scan().await;
                 inner.commit_settled().await;
@@ -132,12 +130,13 @@ impl fmt::Debug for PullConsumerBuilder {
         f.debug_struct("PullConsumerBuilder")
             .field("group", &self.group)
             .field("subscriptions", &self.subscriptions)
-            .field("begin", &self.begin)
+            .field("begin", &self.initial_offset)
             .finish_non_exhaustive()
     }
 }
 
-/// Reads queues. Clones share everything; the last one that is dropped ends the background tasks.
+/// Reads queues by offset. Clones share their state; dropping the last one stops the background
+/// tasks.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), raftmq_client::Error> {
@@ -160,11 +159,11 @@ pub struct PullConsumer(Arc<Inner>);
 struct Inner {
     reader: Arc<Reader>,
     auto_commit: bool,
-    /// The queues changed, or the places in them.
+    /// Notified when the assigned queues or their positions change.
     changed: Notify,
-    /// What the application is done with, where it does not commit itself.
+    /// Offsets that the next automatic commit stores.
     settled: Mutex<Vec<(Placed, i64)>>,
-    /// One poll at a time.
+    /// The lock serializes polls.
     polls: tokio::sync::Mutex<ReadAhead>,
 }
 
@@ -175,39 +174,39 @@ impl Drop for Inner {
 }
 
 impl PullConsumer {
-    /// A member of this consumer group.
+    /// Creates a builder for a member of this consumer group.
     pub fn builder(config: ClientConfig, group: impl Into<String>) -> PullConsumerBuilder {
         PullConsumerBuilder {
             config,
             group: group.into(),
             subscriptions: Vec::new(),
-            begin: Begin::First,
+            initial_offset: InitialOffset::First,
             batch: BATCH,
             auto_commit: false,
             broadcast: None,
         }
     }
 
-    /// The queues of a topic that can be read.
+    /// Returns the readable queues of a topic.
     ///
     /// # Errors
-    /// When the topic does not exist.
+    /// The topic does not exist.
     pub async fn message_queues(&self, topic: &str) -> Result<Vec<MessageQueue>, Error> {
         let route = self.0.reader.client.fetch(topic).await?;
         Ok(route.readable(topic)?.iter().map(|placed| placed.queue.clone()).collect())
     }
 
-    /// The queues that are this consumer's at the moment.
+    /// The queues currently assigned to this consumer.
     #[must_use]
     pub fn assigned(&self) -> Vec<MessageQueue> {
         self.0.reader.positions().queues()
     }
 
-    /// Reads these queues of a topic, and no others of it, whatever other members read. Not together
-    /// with a subscription to the same topic.
+    /// Reads exactly these queues of a topic, regardless of the group's other members. Do not
+    /// combine it with a subscription to the same topic.
     ///
     /// # Errors
-    /// When the topic does not exist, or has no such queue.
+    /// The topic or one of the queues does not exist.
     pub async fn assign(
         &self,
         topic: &str,
@@ -229,10 +228,10 @@ impl PullConsumer {
         Ok(())
     }
 
-    /// Adds a topic whose queues are shared, or changes its filter.
+    /// Subscribes to a topic, whose queues are shared among the group, or changes its filter.
     ///
     /// # Errors
-    /// When the filter cannot be read, or the topic does not exist.
+    /// The filter is invalid, or the topic does not exist.
     pub async fn subscribe(
         &self,
         topic: &str,
@@ -246,22 +245,22 @@ impl PullConsumer {
         Ok(())
     }
 
-    /// Leaves a topic out from now on.
+    /// Unsubscribes from a topic.
     pub fn unsubscribe(&self, topic: &str) {
         self.0.reader.client.role.send_if_modified(|role| role.unsubscribe(topic));
         self.0.reader.positions().forget_topic(topic);
     }
 
-    /// The next messages of one of the queues, as many as [`PullConsumerBuilder::batch`] allows; none
-    /// when none arrived in time. Queues take turns. Nothing is consumed by this: other members that
-    /// read the queue get the messages too.
+    /// Returns up to [`PullConsumerBuilder::batch`] messages of one queue, or none if `wait`
+    /// elapses. Queues are read round-robin. Polling consumes nothing: other members that read the
+    /// same queue get the messages too.
     ///
-    /// What follows is read while the application is at work, so the first poll after the group was
-    /// reset may still return messages of before.
+    /// Messages are prefetched between polls, so the first poll after an offset reset may still
+    /// return messages from the old position.
     ///
     /// # Errors
-    /// When the client is closed, or offsets cannot be looked up because of what the store says.
-    /// While the cluster cannot be reached it waits, and returns none in the end.
+    /// The client is closed, access is denied, or the offset store fails. An unreachable cluster is
+    /// not an error: the poll waits, and returns no messages.
     pub async fn poll(&self, wait: Duration) -> Result<Vec<MessageView>, Error> {
         let Inner { reader, .. } = &*self.0;
         let deadline = Instant::now() + wait;
@@ -290,10 +289,10 @@ impl PullConsumer {
         }
     }
 
-    /// Goes on from this offset of a queue.
+    /// Moves the read position of a queue to `offset`.
     ///
     /// # Errors
-    /// When the queue is not this consumer's.
+    /// The queue is not assigned to this consumer.
     pub fn seek(&self, queue: &MessageQueue, offset: i64) -> Result<(), Error> {
         match self.0.reader.positions().seek(queue, Some(offset)) {
             true => {
@@ -304,50 +303,54 @@ impl PullConsumer {
         }
     }
 
-    /// Goes on from the first message that is kept, from the end, or from a time; the offset.
+    /// Moves the read position of a queue to its start, its end or a time. Returns the new offset.
     ///
     /// # Errors
-    /// When the queue is not this consumer's, or the offset cannot be looked up.
-    pub async fn seek_to(&self, queue: &MessageQueue, begin: Begin) -> Result<i64, Error> {
+    /// The queue is not assigned to this consumer, or the offset lookup fails.
+    pub async fn seek_to(
+        &self,
+        queue: &MessageQueue,
+        initial_offset: InitialOffset,
+    ) -> Result<i64, Error> {
         let missing = || Error::NoQueue { topic: queue.to_string(), what: "assigned" };
         let placed = self.0.reader.positions().get(queue).map(|reading| reading.placed.clone());
-        let offset = self.0.reader.query(&placed.ok_or_else(missing)?, begin).await?;
+        let offset = self.0.reader.query(&placed.ok_or_else(missing)?, initial_offset).await?;
         self.seek(queue, offset)?;
         Ok(offset)
     }
 
-    /// Gets nothing more of a queue until it is resumed.
+    /// Stops reading a queue until [`Self::resume`].
     pub fn pause(&self, queue: &MessageQueue) {
         self.0.reader.positions().pause(queue);
     }
 
-    /// Goes on with a queue.
+    /// Resumes a paused queue.
     pub fn resume(&self, queue: &MessageQueue) {
         self.0.reader.positions().resume(queue);
         self.0.changed.notify_waiters();
     }
 
-    /// Says that everything that was polled is done with. A commit never takes the group back.
+    /// Commits all messages polled so far. A commit never decreases the group's offset.
     ///
     /// # Errors
-    /// When some queue could not be committed; the others were. It can be repeated.
+    /// The commit of some queue failed; the other queues were committed. It is safe to retry.
     pub async fn commit(&self) -> Result<(), Error> {
         let all = self.0.reader.positions().uncommitted();
         self.0.commit(all).await
     }
 
-    /// What the group, or this client if it broadcasts, has committed of a queue.
+    /// Returns the committed offset of a queue: the group's, or this client's in broadcast mode.
     ///
     /// # Errors
-    /// When the queue is not this consumer's, or it cannot be looked up.
+    /// The queue is not assigned to this consumer, or the lookup fails.
     pub async fn committed(&self, queue: &MessageQueue) -> Result<Option<i64>, Error> {
         let missing = || Error::NoQueue { topic: queue.to_string(), what: "assigned" };
         let placed = self.0.reader.positions().get(queue).map(|reading| reading.placed.clone());
         self.0.reader.committed(&placed.ok_or_else(missing)?).await
     }
 
-    /// Commits what is settled, if that is not left to the application, says good-bye, so that
-    /// others get the queues at once, and ends the background tasks.
+    /// Runs a last automatic commit if enabled, deregisters so that the queues are reassigned at
+    /// once, and stops the background tasks.
     pub async fn close(&self) {
         self.0.commit_settled().await;
         self.0.reader.client.close().await;
@@ -359,7 +362,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Inner {
-    /// Asks which queues are this consumer's. Where nobody answers, everything stays as it is.
+    /// Refreshes the queue assignment. On failure the current one is kept.
     async fn scan(&self) {
         let Reader { client, group, broadcast, .. } = &*self.reader;
         let subscriptions = match &*client.role.borrow() {
@@ -396,7 +399,7 @@ impl Inner {
         }
     }
 
-    /// All of them are tried; the last error counts.
+    /// Tries every queue, and returns the last error.
     async fn commit(&self, all: Vec<(Placed, i64)>) -> Result<(), Error> {
         let Reader { client, group, broadcast, .. } = &*self.reader;
         let mut end = Ok(());

@@ -1,5 +1,5 @@
-//! The pulls of a consumer that are under way. They go on between two polls, so that the next
-//! messages travel while the application is at work on the last ones.
+//! A pull consumer's in-flight pulls. They continue between polls, to prefetch messages while the
+//! application processes the previous batch.
 
 use std::{collections::HashMap, future::pending, sync::Arc, time::Duration};
 
@@ -15,12 +15,12 @@ use super::{
 };
 use crate::{Error, FilterExpression, MessageQueue, MessageView};
 
-/// Queues that are pulled at a time.
+/// Maximum number of queues pulled concurrently.
 const AT_ONCE: usize = 64;
-/// After a pull that failed.
+/// Delay after a failed pull.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// One pull at most for each queue.
+/// At most one pull per queue.
 #[derive(Default)]
 pub(super) struct ReadAhead {
     pulls: JoinSet<(Reading, Result<Pulled, Error>)>,
@@ -28,7 +28,7 @@ pub(super) struct ReadAhead {
 }
 
 struct UnderWay {
-    /// Of the place that the pull began at: another one means another pull.
+    /// The seek counter when the pull began. If it changes, the pull is stale.
     seeks: u64,
     filter: FilterExpression,
     task: AbortHandle,
@@ -41,8 +41,7 @@ impl UnderWay {
 }
 
 impl ReadAhead {
-    /// Begins to pull the queues that are read and not under way, in their turn, and gives up what
-    /// is not wanted any more.
+    /// Aborts stale pulls, and starts one, round-robin, for each active queue without one.
     pub(super) fn go_on(&mut self, reader: &Arc<Reader>) {
         let readings = reader.positions().in_turn();
         let wanted: HashMap<_, _> =
@@ -67,17 +66,17 @@ impl ReadAhead {
         }
     }
 
-    /// Messages of the pull that ends next, if it found some. Waits for ever while none is under
-    /// way; can be dropped and called again.
+    /// Returns the messages of the next pull to complete, which may be none. Never returns while no
+    /// pull is in flight. Cancel safe.
     ///
     /// # Errors
-    /// When the application's own store fails, or access is denied. Other failures are waited out.
+    /// The application's offset store fails, or access is denied. Other failures are retried.
     pub(super) async fn next(&mut self, reader: &Reader) -> Result<Vec<MessageView>, Error> {
         let (reading, pulled) = match self.pulls.join_next_with_id().await {
             None => pending().await,
             Some(Ok((id, ended))) => {
                 let queue = &ended.0.placed.queue;
-                // It may have been given up when it had already ended.
+                // It may have been aborted after it had completed.
                 if self.queues.get(queue).is_none_or(|under_way| under_way.task.id() != id) {
                     return Ok(Vec::new());
                 }

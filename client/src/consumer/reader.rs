@@ -1,4 +1,4 @@
-//! One pull of one queue, and where it begins.
+//! A single pull of one queue, with the lookup of its initial offset.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -13,7 +13,7 @@ use super::{
     offset_store::OffsetStore,
     offsets,
     positions::{Positions, Reading},
-    pull::Begin,
+    pull::InitialOffset,
     rpc::queue_to_wire,
 };
 use crate::{
@@ -21,26 +21,26 @@ use crate::{
     route::Placed,
 };
 
-/// How long one pull waits, so that turns change and assignments are noticed.
+/// Long-poll timeout of a pull: short, so that queues rotate and new assignments take effect.
 const PULL: Duration = Duration::from_secs(5);
 
-/// What every pull of a consumer needs.
+/// State shared by all pulls of a consumer.
 pub(super) struct Reader {
     pub(super) client: Arc<Client>,
     pub(super) group: String,
-    pub(super) begin: Begin,
-    /// Messages of one pull at most.
+    pub(super) initial_offset: InitialOffset,
+    /// Maximum number of messages per pull.
     pub(super) batch: usize,
     pub(super) broadcast: Option<Arc<dyn OffsetStore>>,
     pub(super) positions: Mutex<Positions>,
 }
 
-/// What a pull found.
+/// The result of a pull.
 pub(super) struct Pulled {
     pub(super) messages: Vec<MessageView>,
-    /// Where the next one begins.
+    /// The offset of the next pull.
     pub(super) next: i64,
-    /// The offset asked for does not exist, or the group was reset.
+    /// The requested offset is out of range, or the group's offset was reset.
     pub(super) moved: bool,
 }
 
@@ -49,7 +49,7 @@ impl Reader {
         self.positions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The next messages of a queue. Nothing is consumed by it, whoever wants may drop it.
+    /// Pulls the next messages of a queue. Cancel safe, because a pull consumes nothing.
     pub(super) async fn pull(&self, reading: &Reading) -> Result<Pulled, Error> {
         let Reading { placed, filter, next, seeks, .. } = reading;
         let offset = match next {
@@ -57,7 +57,7 @@ impl Reader {
             None => {
                 let offset = match self.committed(placed).await? {
                     Some(offset) => offset,
-                    None => self.query(placed, self.begin).await?,
+                    None => self.query(placed, self.initial_offset).await?,
                 };
                 self.positions().begin(&placed.queue, *seeks, offset);
                 offset
@@ -113,7 +113,7 @@ impl Reader {
         Ok(Pulled { messages, next, moved })
     }
 
-    /// What the group, or this client if it broadcasts, has committed of a queue.
+    /// The committed offset of a queue: the group's, or this client's in broadcast mode.
     pub(super) async fn committed(&self, placed: &Placed) -> Result<Option<i64>, Error> {
         if let Some(store) = &self.broadcast {
             return store.load(&placed.queue).map_err(|error| {
@@ -128,11 +128,15 @@ impl Reader {
         }
     }
 
-    pub(super) async fn query(&self, placed: &Placed, begin: Begin) -> Result<i64, Error> {
-        let (policy, time) = match begin {
-            Begin::First => (v2::QueryOffsetPolicy::Beginning, None),
-            Begin::Last => (v2::QueryOffsetPolicy::End, None),
-            Begin::Time(time) => {
+    pub(super) async fn query(
+        &self,
+        placed: &Placed,
+        initial_offset: InitialOffset,
+    ) -> Result<i64, Error> {
+        let (policy, time) = match initial_offset {
+            InitialOffset::First => (v2::QueryOffsetPolicy::Beginning, None),
+            InitialOffset::Last => (v2::QueryOffsetPolicy::End, None),
+            InitialOffset::Time(time) => {
                 let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
                 (v2::QueryOffsetPolicy::Timestamp, Some(Timestamp(clock::millis(since))))
             }
@@ -141,7 +145,7 @@ impl Reader {
     }
 }
 
-/// An answer as it came.
+/// The collected parts of a streamed pull response.
 #[derive(Default)]
 struct Parts {
     status: Option<v2::Status>,

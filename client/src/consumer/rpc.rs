@@ -1,4 +1,4 @@
-//! The calls that consumers make, each with its payload judged.
+//! The consumer RPCs, with their response statuses checked.
 
 use std::time::Duration;
 
@@ -15,21 +15,21 @@ use crate::{
     route::{Placed, placed},
 };
 
-/// What a receive asks for.
+/// The parameters of a receive.
 #[derive(Clone, Debug)]
 pub(super) struct Receive<'a> {
     pub(super) group: &'a str,
     pub(super) placed: &'a Placed,
     pub(super) filter: &'a FilterExpression,
     pub(super) batch: usize,
-    /// `None`: the server renews for as long as the client lives.
+    /// With `None`, the server renews the invisible duration while the client is alive.
     pub(super) invisible: Option<Duration>,
     pub(super) poll: Duration,
-    /// The same in a repetition: ordered deliveries whose answer was lost come again by it.
+    /// Unchanged in a retry, so that ordered messages whose response was lost are returned again.
     pub(super) attempt_id: &'a str,
 }
 
-/// A queue as requests name it.
+/// The wire form of a queue.
 pub(super) fn queue_to_wire(client: &Client, placed: &Placed) -> v2::MessageQueue {
     v2::MessageQueue {
         topic: Some(client.config.resource(placed.queue.topic())),
@@ -44,8 +44,8 @@ pub(super) fn queue_to_wire(client: &Client, placed: &Placed) -> v2::MessageQueu
     }
 }
 
-/// Messages of one queue or broker, none when there was none in time. Another way is taken when an
-/// address fails.
+/// Receives messages of one queue or broker; none if the poll times out. Fails over to other
+/// addresses.
 pub(super) async fn receive(
     client: &Client,
     receive: &Receive<'_>,
@@ -93,7 +93,7 @@ async fn receive_at(
                 Some(Content::Message(wire)) => {
                     match MessageView::decode(wire, broker, &address) {
                         Ok(message) => messages.push(message),
-                        // It comes again until it is a dead letter, where it can be looked at.
+                        // It is redelivered until it is a dead letter, which can be inspected.
                         Err(error) => warn!(%error, "failed to decode a message"),
                     }
                 }
@@ -104,7 +104,7 @@ async fn receive_at(
     };
     match timeout(wait, collect).await {
         Ok(Ok(())) => {}
-        // What has arrived is here, whatever became of the rest.
+        // Keep the messages that arrived before the stream failed.
         Ok(Err(_)) | Err(_) if !messages.is_empty() => return Ok(messages),
         Ok(Err(status)) => return Err(failed(status)),
         Err(elapsed) => return Err(late(elapsed)),
@@ -116,13 +116,13 @@ async fn receive_at(
     Ok(messages)
 }
 
-/// Where to say something about a delivery: where it came from first.
+/// The addresses for calls about a delivered message, based on the one that delivered it.
 fn ways_back(client: &Client, message: &MessageView) -> Vec<Address> {
     let placed = Placed { queue: message.queue().clone(), address: message.address.clone() };
     client.ways_to(&placed)
 }
 
-/// Acknowledges messages of one topic, delivered by one broker; one result for each.
+/// Acknowledges messages of one topic and one broker. Returns one result for each.
 pub(super) async fn ack(
     client: &Client,
     group: &str,
@@ -163,7 +163,7 @@ fn entry(message: &MessageView) -> v2::AckMessageEntry {
     }
 }
 
-/// Makes a message visible again after this long, counted from now; its new handle.
+/// Makes a message visible again `invisible` from now. Returns its new receipt handle.
 pub(super) async fn change_invisible(
     client: &Client,
     group: &str,
@@ -192,7 +192,7 @@ pub(super) async fn change_invisible(
         .await
 }
 
-/// Gives a message up: it goes to the dead-letter queue.
+/// Moves a message to the dead-letter queue.
 pub(super) async fn give_up(
     client: &Client,
     group: &str,
@@ -223,15 +223,15 @@ pub(super) async fn give_up(
         .await
 }
 
-/// The queues that this client is to consume; those of a group that keeps no order stand for all
-/// queues of a broker.
+/// The queues assigned to this client. In an unordered group, one entry represents all queues of a
+/// broker.
 pub(super) async fn assignments(
     client: &Client,
     group: &str,
     topic: &str,
 ) -> Result<Vec<Placed>, Error> {
     let wait = client.config.request_timeout;
-    // Those first that know this client: sharing queues takes a session.
+    // Prefer addresses that know this client: queue assignment requires a session.
     let mut addresses = client.sessions();
     for address in client.access_points() {
         if !addresses.contains(&address) {

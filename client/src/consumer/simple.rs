@@ -1,4 +1,4 @@
-//! A consumer that asks for messages when it wants some, and acknowledges them one by one.
+//! The simple consumer, which receives and acknowledges messages on request.
 
 use std::{
     sync::{
@@ -21,10 +21,10 @@ use crate::{
     settings::Role,
 };
 
-/// How long a receive waits for messages.
+/// Default long-poll timeout of a receive.
 const AWAIT: Duration = Duration::from_secs(15);
 
-/// Makes a [`SimpleConsumer`].
+/// Builds a [`SimpleConsumer`].
 #[derive(Clone, Debug)]
 #[must_use = "nothing happens before `build`"]
 pub struct SimpleConsumerBuilder {
@@ -40,8 +40,8 @@ pub struct SimpleConsumerBuilder {
 impl SimpleConsumerBuilder {
     subscribe!("A topic, and which of its messages.");
 
-    /// Makes it a lite consumer of this parent topic, in place of any subscription. It receives the
-    /// lite topics that are added through [`SimpleConsumer::lite`], each in order.
+    /// Makes this a lite consumer of a parent topic, replacing any subscription. It receives the
+    /// lite topics added through [`SimpleConsumer::lite`], each in order.
     pub fn bind_topic(mut self, topic: impl Into<String>) -> Self {
         let topic = topic.into();
         self.subscriptions = vec![(topic.clone(), "*".into())];
@@ -49,29 +49,29 @@ impl SimpleConsumerBuilder {
         self
     }
 
-    /// How long a receive waits for messages, 20 s at most. Default: 15 s.
+    /// Sets how long a receive waits for messages, at most 20 s. Default: 15 s.
     pub fn await_duration(mut self, wait: Duration) -> Self {
         self.wait = wait;
         self
     }
 
-    /// The most messages that one receive returns: 1 to 1024. Large batches drain a backlog several
-    /// times as fast. Apache RocketMQ returns 32 at most. Default: 32.
+    /// Sets the maximum number of messages per receive, from 1 to 1024. Large batches drain a
+    /// backlog several times as fast. Apache RocketMQ returns at most 32. Default: 32.
     pub fn max_batch(mut self, messages: usize) -> Self {
         self.max_batch = messages.clamp(1, limits::BULK_RECEIVE_BATCH);
         self
     }
 
-    /// Where a consumer group begins that has consumed nothing yet. Default: where the server says.
+    /// Sets where a consumer group without committed offsets starts. Default: the server decides.
     pub fn start_from(mut self, start_from: StartFrom) -> Self {
         self.start_from = start_from;
         self
     }
 
-    /// Connects.
+    /// Connects to the cluster.
     ///
     /// # Errors
-    /// When a setting makes no sense, a topic does not exist, or no access point answers.
+    /// A setting is invalid, a topic does not exist, or no access point responds.
     pub async fn build(self) -> Result<SimpleConsumer, Error> {
         if self.subscriptions.is_empty() {
             return Err(ConfigError::NoSubscription.into());
@@ -106,8 +106,8 @@ impl SimpleConsumerBuilder {
     }
 }
 
-/// Receives when asked. Clones share everything; the last one that is dropped ends the background
-/// tasks.
+/// Receives messages on request. Clones share their state; dropping the last one stops the
+/// background tasks.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), raftmq_client::Error> {
@@ -150,7 +150,7 @@ impl Drop for Inner {
 }
 
 impl SimpleConsumer {
-    /// A member of this consumer group.
+    /// Creates a builder for a member of this consumer group.
     pub fn builder(config: ClientConfig, group: impl Into<String>) -> SimpleConsumerBuilder {
         SimpleConsumerBuilder {
             config,
@@ -163,20 +163,20 @@ impl SimpleConsumer {
         }
     }
 
-    /// Its lite topics; `None` unless it was built with [`SimpleConsumerBuilder::bind_topic`].
+    /// The lite subscriptions; `None` unless built with [`SimpleConsumerBuilder::bind_topic`].
     #[must_use]
     pub fn lite(&self) -> Option<&LiteSubscriptions> {
         self.0.lite.as_ref()
     }
 
-    /// Up to `max` messages (see [`SimpleConsumerBuilder::max_batch`]), of the subscribed topics in
-    /// turn; none when none arrived in time.
+    /// Receives up to `max` messages (see [`SimpleConsumerBuilder::max_batch`]), or none if the
+    /// poll times out. Subscribed topics are polled round-robin.
     ///
-    /// Nobody else of the group is given them for `invisible` (10 s to 12 h): acknowledge
-    /// them before it ends.
+    /// The messages are invisible to the rest of the group for `invisible` (10 s to 12 h).
+    /// Acknowledge them within that time.
     ///
     /// # Errors
-    /// With an unknown outcome, messages may have been handed out that come again later.
+    /// If the outcome is unknown, messages may have been delivered; they are redelivered later.
     pub async fn receive(
         &self,
         max: usize,
@@ -207,8 +207,8 @@ impl SimpleConsumer {
         rpc::receive(&inner.client, &receive).await
     }
 
-    /// Messages one after the other, for ever. An error ends nothing: the next item is the next try,
-    /// a second later.
+    /// Returns a stream of messages that ends when the consumer is closed. After an error it
+    /// retries a second later.
     pub fn messages(
         &self,
         invisible: Duration,
@@ -233,26 +233,26 @@ impl SimpleConsumer {
         Box::pin(batches.flatten())
     }
 
-    /// Says that a message is done with: the group does not see it again.
+    /// Acknowledges a message, so that it is not redelivered to the group.
     ///
     /// # Errors
-    /// With the code INVALID_RECEIPT_HANDLE when its time was over; it may be delivered again then.
+    /// INVALID_RECEIPT_HANDLE if its invisible duration has expired; it may then be redelivered.
     pub async fn ack(&self, message: &MessageView) -> Result<(), Error> {
         let results = rpc::ack(&self.0.client, &self.0.group, &[message]).await;
         results.into_iter().next().unwrap_or(Ok(()))
     }
 
-    /// The same for several, in as few requests as there are topics and brokers. One result for
-    /// each, in their order.
+    /// Acknowledges several messages, batched by topic and broker. Returns one result for each, in
+    /// order.
     pub async fn ack_all(&self, messages: &[MessageView]) -> Vec<Result<(), Error>> {
         super::acker::ack_many(&self.0.client, &self.0.group, messages).await
     }
 
-    /// Makes a message visible to the group again after this long, counted from now; zero gives it
-    /// back at once. The message carries on with the new handle.
+    /// Makes a message visible to the group again `invisible` from now; zero releases it at once.
+    /// Updates the receipt handle in `message`.
     ///
     /// # Errors
-    /// With the code INVALID_RECEIPT_HANDLE when its time was over.
+    /// INVALID_RECEIPT_HANDLE if its invisible duration has expired.
     pub async fn change_invisible_duration(
         &self,
         message: &mut MessageView,
@@ -266,10 +266,10 @@ impl SimpleConsumer {
         Ok(())
     }
 
-    /// Adds a topic, or changes its filter.
+    /// Subscribes to a topic, or changes its filter.
     ///
     /// # Errors
-    /// When the filter cannot be read, or the topic does not exist.
+    /// The filter is invalid, or the topic does not exist.
     pub async fn subscribe(
         &self,
         topic: &str,
@@ -285,15 +285,15 @@ impl SimpleConsumer {
         Ok(())
     }
 
-    /// Leaves a topic out from now on.
+    /// Unsubscribes from a topic.
     pub fn unsubscribe(&self, topic: &str) {
         self.0.client.role.send_if_modified(|role| role.unsubscribe(topic));
         let mut all = self.0.subscriptions.write().unwrap_or_else(PoisonError::into_inner);
         all.retain(|(known, _)| known != topic);
     }
 
-    /// Says good-bye and ends the background tasks. What was received and not acknowledged comes
-    /// again when its time is over.
+    /// Deregisters and stops the background tasks. Unacknowledged messages are redelivered when
+    /// their invisible duration expires.
     pub async fn close(&self) {
         self.0.client.close().await;
     }

@@ -1,4 +1,4 @@
-//! Where a consumer group begins that has consumed nothing yet.
+//! The start position of a new consumer group.
 
 use std::time::SystemTime;
 
@@ -7,24 +7,24 @@ use proto::{Timestamp, clock, v2};
 use super::offsets;
 use crate::{Code, Error, client::Client};
 
-/// Where a new consumer group begins. A group that has consumed anything goes on where it was.
+/// Where a new consumer group starts. A group that has consumed before resumes at its offsets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StartFrom {
-    /// Where the server lets new groups begin: RaftMQ with the first message that is kept.
+    /// The server's default. In RaftMQ that is the first retained message.
     #[default]
     Server,
-    /// With the first message that is kept.
+    /// The first retained message.
     First,
-    /// With messages that arrive from now on.
+    /// The end of the queue: only new messages are read.
     Last,
-    /// With the first message that arrived at this time or later.
+    /// The first message stored at or after this time.
     Time(SystemTime),
 }
 
-/// Puts the group where it is to begin, in every queue of the topic where it has no place. Members
-/// that start at the same time may all do so: a commit never takes a group back.
+/// Commits the start position in every queue of the topic where the group has no offset. Members
+/// may do so concurrently, because a commit never decreases an offset.
 ///
-/// Fails where the server has no offset calls, as RocketMQ's proxy does.
+/// Fails if the server lacks the offset RPCs, as RocketMQ's proxy does.
 pub(super) async fn apply(
     client: &Client,
     group: &str,

@@ -20,15 +20,14 @@ use super::{
 };
 use crate::Error;
 
-/// Messages and bytes of one batch: large enough to make the call around it cheap, small enough for
-/// one command of the log.
+/// Large enough to amortize the call, and small enough for one command of the log.
 const BATCH: Bounds = Bounds { messages: 256, bytes: 512 << 10, under_way: 16 };
-/// Submitted messages that the batcher has not looked at.
+/// Capacity of the channel to the batching task.
 const SUBMITTED: usize = 4096;
-/// Bytes are counted in units of this many, because a semaphore counts to 2^29 or so.
+/// Bytes per semaphore permit, because a semaphore holds only about 2^29 permits.
 const UNIT: usize = 64;
 
-/// What to do with a result.
+/// The destination of a send's result.
 pub(super) enum Done {
     Tell(oneshot::Sender<Result<SendReceipt, Error>>),
     Call(Box<dyn FnOnce(Result<SendReceipt, Error>) + Send>),
@@ -37,7 +36,7 @@ pub(super) enum Done {
 impl Done {
     fn tell(self, result: Result<SendReceipt, Error>) {
         match self {
-            // Whoever dropped the future does not want to know.
+            // The caller may have dropped the future.
             Self::Tell(sender) => drop(sender.send(result)),
             Self::Call(call) => call(result),
         }
@@ -49,14 +48,14 @@ struct Item {
     sender: Sender,
 }
 
-/// Who wants to know what becomes of a message.
+/// A submitted message that awaits its result.
 struct Sender {
     message_id: String,
     done: Done,
     _room: Room,
 }
 
-/// What a message takes of the producer's bounds until its result is known.
+/// A message's share of the in-flight limits, held until its result is known.
 struct Room {
     _message: OwnedSemaphorePermit,
     _bytes: OwnedSemaphorePermit,
@@ -67,30 +66,32 @@ struct Submitted {
     item: Item,
 }
 
-/// A submitted message. Resolves when its fate is known; dropping it does not take the message back.
+/// The result of [`Producer::submit`](crate::Producer::submit). Dropping it does not cancel the
+/// send.
 #[must_use = "the message is on its way, but only this tells whether it was stored"]
 #[derive(Debug)]
-pub struct Sending(oneshot::Receiver<Result<SendReceipt, Error>>);
+pub struct SendFuture(oneshot::Receiver<Result<SendReceipt, Error>>);
 
-impl Future for Sending {
+impl Future for SendFuture {
     type Output = Result<SendReceipt, Error>;
 
     fn poll(mut self: std::pin::Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         self.0.poll_unpin(context).map(|told| {
-            // The batcher went away with the runtime.
+            // The batching task was dropped with the runtime.
             told.unwrap_or_else(|_| Err(Error::AfterUnknown { last: Box::new(Error::Closed) }))
         })
     }
 }
 
-impl Sending {
+impl SendFuture {
     pub(super) fn new() -> (Done, Self) {
         let (tell, told) = oneshot::channel();
         (Done::Tell(tell), Self(told))
     }
 }
 
-/// The door to the batcher. It ends, after everything submitted has ended, when this is dropped.
+/// A handle to the batching task. When it is dropped, the task finishes the submitted messages and
+/// ends.
 pub(super) struct Batcher {
     submit: mpsc::Sender<Submitted>,
     messages: Arc<Semaphore>,
@@ -120,7 +121,7 @@ impl Batcher {
         }
     }
 
-    /// Waits for room, or refuses when there is none.
+    /// Queues a message. At the in-flight limit it waits, or fails if `wait` is false.
     pub(super) async fn submit(
         &self,
         lane: Lane,
@@ -144,10 +145,10 @@ impl Batcher {
         self.submit.send(Submitted { lane, item }).await.map_err(|_| Error::Closed)
     }
 
-    /// Waits until the fate of everything that was submitted before is known.
+    /// Waits until all messages submitted so far have a result.
     pub(super) async fn flush(&self) {
         let all = u32::try_from(self.max_messages).unwrap_or(u32::MAX);
-        // Held by nobody for longer than a batch takes; it is never closed.
+        // A permit is held only until its batch completes, and the semaphore is never closed.
         drop(self.messages.acquire_many(all).await);
     }
 }
@@ -180,7 +181,7 @@ async fn run(
             }
             Some(ended) = under_way.join_next() => match ended {
                 Ok(lane) => lanes.done(&lane),
-               // Cannot happen: nothing in a batch panics or is cancelled.
+               // Unreachable: a batch task neither panics nor is cancelled.
                 Err(error) => tracing::error!(%error, "a batch ended early"),
             },
         }
@@ -219,7 +220,7 @@ async fn send(courier: &Courier, lane: &Lane, items: Vec<Item>, max_attempts: u3
     }
 }
 
-/// A callback that panics must not take the other messages of its batch with it.
+/// Catches a panic of the callback, so that the rest of the batch still gets its results.
 fn tell(sender: Sender, result: Result<SendReceipt, Error>) {
     let done = std::panic::AssertUnwindSafe(|| sender.done.tell(result));
     if std::panic::catch_unwind(done).is_err() {

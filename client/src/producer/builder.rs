@@ -1,4 +1,4 @@
-//! How a producer is made.
+//! The producer's builder.
 
 use std::{future::Future, sync::Arc};
 
@@ -13,12 +13,12 @@ use crate::{
     ClientConfig, ConfigError, Error, MessageView, Propagation, client::Client, settings::Role,
 };
 
-/// Three in all: the first attempt and two retries.
+/// The first attempt and two retries.
 const ATTEMPTS: u32 = 3;
 const MAX_MESSAGES: usize = 10_000;
 const MAX_BYTES: usize = 64 << 20;
 
-/// Makes a [`Producer`].
+/// Builds a [`Producer`].
 #[derive(Clone)]
 #[must_use = "nothing happens before `build`"]
 pub struct ProducerBuilder {
@@ -62,74 +62,74 @@ impl ProducerBuilder {
         }
     }
 
-    /// A topic that will be sent to. Its route is there from the start, `build` fails if it does not
-    /// exist, and questions about its transactions come to this producer.
+    /// Declares a topic. `build` fetches its route and fails if it does not exist, and the producer
+    /// receives its transaction checks.
     pub fn topic(mut self, topic: impl Into<String>) -> Self {
         self.topics.push(topic.into());
         self
     }
 
-    /// How often a send is tried again. A retry prefers another broker; but a message that may be
-    /// stored already goes to the same broker group first, which recognises it. Default: 2.
+    /// Sets how many times a send is retried. A retry prefers another broker, but a message with an
+    /// unknown outcome first goes to the same broker group, which deduplicates it. Default: 2.
     pub fn retries(mut self, retries: u32) -> Self {
         self.options.attempts = retries.saturating_add(1);
         self
     }
 
-    /// Refuses a message at once when too much is under way, instead of waiting for room. Default:
-    /// off.
+    /// At the in-flight limit, fails with [`Error::Overloaded`] instead of waiting. Default: off.
     pub fn fail_fast(mut self, fail_fast: bool) -> Self {
         self.options.fail_fast = fail_fast;
         self
     }
 
-    /// Messages that may be under way by [`Producer::submit`]. Default: 10,000.
+    /// Sets the maximum number of in-flight messages from [`Producer::submit`]. Default: 10,000.
     pub fn max_in_flight(mut self, messages: usize) -> Self {
         self.max_messages = messages;
         self
     }
 
-    /// Their bytes. Default: 64 MiB.
+    /// Sets the maximum total size of in-flight messages from [`Producer::submit`]. Default: 64
+    /// MiB.
     pub fn max_in_flight_bytes(mut self, bytes: usize) -> Self {
         self.max_bytes = bytes;
         self
     }
 
-    /// Compresses bodies of this size and more by gzip. The official Rust client cannot read such
+    /// Compresses bodies of at least this size with gzip. The official Rust client cannot read such
     /// messages; all others can. Default: off.
     pub fn compress_from(mut self, bytes: usize) -> Self {
         self.options.compress_from = Some(bytes);
         self
     }
 
-    /// Which queue messages go to. Default: one after the other.
+    /// Sets the queue selector. Default: round-robin.
     pub fn selector(mut self, selector: QueueSelector) -> Self {
         self.options.selector = selector;
         self
     }
 
-    /// Avoids broker groups and addresses for a while that answer slowly (RocketMQ's
-    /// `sendLatencyFaultEnable`); those that fail are always avoided. What has its queue by a key, a
-    /// function or a message group still goes there. Default: off.
+    /// Temporarily avoids slow broker groups and addresses (RocketMQ's `sendLatencyFaultEnable`);
+    /// failed ones are always avoided. A queue chosen by a key, a function or a message group is
+    /// still used. Default: off.
     pub fn latency_fault_tolerance(mut self, enable: bool) -> Self {
         self.mind_latency = enable;
         self
     }
 
-    /// Whether messages may go over produce streams, where the server has them. Default: on.
+    /// Whether to use produce streams if the server supports them. Default: on.
     pub fn streamed(mut self, streamed: bool) -> Self {
         self.options.streamed = streamed;
         self
     }
 
-    /// What messages carry for those who trace them on.
+    /// Attaches the current trace context to sent messages.
     pub fn propagation(mut self, propagation: Propagation) -> Self {
         self.options.propagation = Some(propagation);
         self
     }
 
-    /// Says how the transaction of a message ended, when the cluster asks because it was left open.
-    /// It may be asked about one message several times, and by a process that did not send it.
+    /// Sets the transaction checker, which resolves transactions that were left open. It may be
+    /// called several times for one message, and in a process that did not send it.
     pub fn checker<F>(mut self, checker: impl Fn(MessageView) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Resolution> + Send + 'static,
@@ -138,10 +138,10 @@ impl ProducerBuilder {
         self
     }
 
-    /// Connects.
+    /// Connects to the cluster.
     ///
     /// # Errors
-    /// When a setting makes no sense, a topic does not exist, or no access point answers.
+    /// A setting is invalid, a topic does not exist, or no access point responds.
     pub async fn build(self) -> Result<Producer, Error> {
         if self.max_messages == 0 || self.max_bytes == 0 {
             return Err(ConfigError::Zero { setting: "a bound of the producer" }.into());

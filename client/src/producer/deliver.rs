@@ -1,4 +1,4 @@
-//! Gets a request to a broker that takes it: attempts, other brokers, other addresses.
+//! Sends one request, with retries and failover to other brokers and addresses.
 
 use std::{sync::Arc, time::Instant};
 
@@ -9,31 +9,31 @@ use tracing::debug;
 
 use super::{proxy_batch, streams::Streams};
 use crate::{
-    Code, Error, Fate,
+    Code, Error, Outcome,
     address::Address,
     client::Client,
     error::check,
     retry::{Attempts, Next, next_place},
 };
 
-/// Messages of one topic that go together.
+/// Messages of one topic that are sent in one request.
 #[derive(Clone, Debug)]
 pub(super) struct Shipment {
     pub(super) topic: String,
-    /// Encoded.
+    /// The encoded messages.
     pub(super) messages: Vec<Bytes>,
-    /// The queue's place in the route.
+    /// The index of the queue in the route.
     pub(super) picked: usize,
-    /// Whether a retry must keep to it.
+    /// Whether retries must use the same queue.
     pub(super) fixed: bool,
     pub(super) max_attempts: u32,
-    /// Whether it may be sent again when it is not known what became of it.
+    /// Whether to retry after an unknown outcome.
     pub(super) repeatable: bool,
-    /// Over a produce stream where there is one.
+    /// Whether to use a produce stream if the server supports it.
     pub(super) streamed: bool,
 }
 
-/// One entry per message, and who answered.
+/// One result per message, and the address that responded.
 pub(super) type Delivered = (Vec<v2::SendResultEntry>, Address);
 
 #[derive(Debug)]
@@ -75,8 +75,8 @@ impl Courier {
         (delivered, None)
     }
 
-    /// Sends until it is stored, refused, or was tried often enough. The messages keep their ids,
-    /// so that a server that knows them already says so.
+    /// Sends until the batch is stored or rejected, or the attempts are used up. Retries keep the
+    /// message ids, so that the server can deduplicate them.
     pub(super) async fn deliver(&self, shipment: &Shipment) -> Result<Delivered, Error> {
         let mut attempts = Attempts::new(shipment.max_attempts, shipment.repeatable);
         let mut tried: Vec<(usize, Address)> = Vec::new();
@@ -87,9 +87,9 @@ impl Courier {
                 Ok(delivered) => return Ok(delivered),
                 Err(error) => error,
             };
-            // Only the broker group that may have stored it knows it again: that one is asked once more,
-            // and the others after that.
-            let may_be_there = error.fate() == Fate::Unknown && attempts.made() == 0;
+            // Only the broker group that may have stored it can deduplicate it: retry there once,
+            // then at the others.
+            let may_be_there = error.outcome() == Outcome::Unknown && attempts.made() == 0;
             let asked = tried.last().filter(|_| may_be_there);
             place = asked.map_or(chosen, |(at, _)| (*at, true));
             let error = if self.client.is_closed() { closed(error) } else { error };
@@ -112,7 +112,7 @@ impl Courier {
     ) -> Result<Delivered, Error> {
         let route = self.client.route(&shipment.topic).await?;
         let queues = route.writable(&shipment.topic)?;
-        // The route may have become shorter since.
+        // The route may have shrunk meanwhile.
         tried.retain(|(at, _)| *at < queues.len());
         let mut picked = picked % queues.len();
         if !fixed {
@@ -165,15 +165,15 @@ impl Courier {
     }
 }
 
-/// What was under way when the client was closed is not tried again.
+/// Prevents the retry of a send that was in flight when the client closed.
 fn closed(error: Error) -> Error {
-    match error.fate() {
-        Fate::NotDone => Error::Closed,
-        Fate::Rejected | Fate::Unknown => error,
+    match error.outcome() {
+        Outcome::NotDone => Error::Closed,
+        Outcome::Rejected | Outcome::Unknown => error,
     }
 }
 
-/// The entries of a good answer, and of one that is good for a part of the messages.
+/// Returns the entries of a response that reports full or partial success.
 fn judge(
     address: &Address,
     answer: v2::SendMessageResponse,

@@ -1,33 +1,33 @@
-//! Batching by back-pressure: what arrives while enough batches are under way shares the next one.
-//! No IO.
+//! Batching by back-pressure: messages that arrive while the in-flight limit is reached share the
+//! next batch. No I/O.
 //!
-//! Messages that may share a request wait in one lane. A lane that keeps order has one batch under
-//! way at a time; others have as many as there is room for.
+//! Messages that may share a request wait in one lane. An ordered lane has one batch in flight at a
+//! time; other lanes have as many as the limit allows.
 
 use std::collections::{HashMap, VecDeque};
 
-/// Messages that may share a request.
+/// The key of messages that may share a request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Lane {
     pub(super) topic: String,
-    /// The queue's place in the route.
+    /// The index of the queue in the route.
     pub(super) picked: usize,
-    /// Whether a retry must keep to it.
+    /// Whether retries must use the same queue.
     pub(super) fixed: bool,
-    /// Of ordered messages.
+    /// Set for ordered messages.
     pub(super) message_group: Option<String>,
     /// A request has one priority.
     pub(super) priority: Option<u32>,
 }
 
-/// How large things get.
+/// Limits on batches.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    /// Messages in one batch.
+    /// Maximum number of messages per batch.
     pub(super) messages: usize,
-    /// Bytes of one batch, unless its first message is larger.
+    /// Maximum bytes per batch, unless its first message is larger.
     pub(super) bytes: usize,
-    /// Batches under way.
+    /// Maximum number of batches in flight.
     pub(super) under_way: usize,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct Bounds {
 struct Waiting<T> {
     items: VecDeque<(T, usize)>,
     under_way: usize,
-    /// In the queue of lanes that have something to send.
+    /// Whether the lane is in [`Lanes::ready`].
     listed: bool,
 }
 
@@ -52,7 +52,7 @@ impl<T> Lanes<T> {
         Self { bounds, lanes: HashMap::new(), ready: VecDeque::new(), under_way: 0 }
     }
 
-    /// An item of this many bytes.
+    /// Queues an item of size `bytes`.
     pub(super) fn push(&mut self, lane: Lane, item: T, bytes: usize) {
         if let Some(waiting) = self.lanes.get_mut(&lane) {
             waiting.items.push_back((item, bytes));
@@ -72,7 +72,7 @@ impl<T> Lanes<T> {
         }
     }
 
-    /// The next batch, if there is room for one. [`Self::done`] tells when it has ended.
+    /// Takes the next batch, if the in-flight limit allows. Call [`Self::done`] when it completes.
     pub(super) fn next(&mut self) -> Option<(Lane, Vec<T>)> {
         if self.under_way >= self.bounds.under_way {
             return None;
@@ -95,7 +95,7 @@ impl<T> Lanes<T> {
         Some((lane, batch))
     }
 
-    /// A batch of this lane has ended, one way or the other.
+    /// Records that a batch of this lane has succeeded or failed.
     pub(super) fn done(&mut self, lane: &Lane) {
         let Some(waiting) = self.lanes.get_mut(lane) else { return };
         waiting.under_way = waiting.under_way.saturating_sub(1);

@@ -1,4 +1,4 @@
-//! Sending.
+//! The producer.
 
 use std::{
     fmt,
@@ -33,16 +33,16 @@ use lanes::Lane;
 use outgoing::{Outgoing, Packing};
 use receipt::receipt;
 
-pub use batcher::Sending;
+pub use batcher::SendFuture;
 pub use builder::ProducerBuilder;
 pub use receipt::SendReceipt;
 pub use selector::QueueSelector;
 pub use transaction::{Resolution, Transaction};
 
-/// How long a producer that is closed waits for what is under way: all attempts of a send.
+/// How long `close` waits for in-flight messages: enough for all attempts of a send.
 const CLOSE: Duration = Duration::from_secs(15);
 
-/// Sends messages. Clones share everything; the last one that is dropped ends the background tasks.
+/// Sends messages. Clones share their state; dropping the last one stops the background tasks.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), raftmq_client::Error> {
@@ -70,7 +70,7 @@ struct Inner {
 
 impl Inner {
     fn new(courier: Arc<Courier>, batcher: Batcher, options: Options) -> Self {
-        // Producers that start together do not all begin with the first queue.
+        // A random start, so that producers that start together use different queues.
         let turn = AtomicUsize::new(usize::from(rand::random::<u16>()));
         Self {
             courier,
@@ -89,7 +89,7 @@ impl Drop for Inner {
     }
 }
 
-/// A message with its way.
+/// An encoded message and its selected queue.
 struct Packed {
     outgoing: Outgoing,
     picked: usize,
@@ -97,7 +97,7 @@ struct Packed {
 }
 
 impl Producer {
-    /// How to make one.
+    /// Creates a builder.
     pub fn builder(config: crate::ClientConfig) -> ProducerBuilder {
         ProducerBuilder::new(config)
     }
@@ -113,12 +113,12 @@ impl Producer {
     /// Sends a message and waits until it is stored.
     ///
     /// # Errors
-    /// [`Error::fate`] tells whether the message is certainly not stored or may be.
+    /// [`Error::outcome`] tells whether the message may have been stored.
     pub async fn send(&self, message: Message) -> Result<SendReceipt, Error> {
         self.send_to(message, &self.0.options.selector).await
     }
 
-    /// Sends a message to a queue of this choice and waits until it is stored.
+    /// Like [`Self::send`], with the queue chosen by `selector`.
     ///
     /// # Errors
     /// As [`Self::send`].
@@ -138,10 +138,11 @@ impl Producer {
         send.instrument(span).await
     }
 
-    /// Sends messages of one topic, all stored or none; in one queue, in this order.
+    /// Sends messages of one topic to one queue, in order. Either all are stored or none.
     ///
     /// # Errors
-    /// As [`Self::send`], for all of them. Also when they are of several topics or message groups.
+    /// As [`Self::send`], for the entire batch. Also if the messages differ in topic or message
+    /// group.
     pub async fn send_batch(&self, messages: Vec<Message>) -> Result<Vec<SendReceipt>, Error> {
         let turn = self.0.turn.fetch_add(1, Ordering::Relaxed);
         let (mut encoded, mut ids, mut way) = (Vec::new(), Vec::new(), None);
@@ -173,26 +174,25 @@ impl Producer {
         Ok(receipts)
     }
 
-    /// Hands a message over to be sent together with others, and returns at once while there is
-    /// room. The future tells what became of it. Messages of one message group keep the order in
-    /// which they were submitted.
+    /// Queues a message for an asynchronous send, and returns a future of its result. Waits only at
+    /// the in-flight limit. Messages of one message group keep their submission order.
     ///
-    /// This is the fast way: what is submitted while others are under way shares a request.
+    /// This is the fastest way to send: messages submitted while others are in flight are batched.
     ///
     /// # Errors
-    /// When the message is refused before anything is sent, or there is no room and the producer
-    /// fails fast.
-    pub async fn submit(&self, message: Message) -> Result<Sending, Error> {
-        let (done, sending) = Sending::new();
+    /// The message is rejected before it is sent, or the in-flight limit is reached and the
+    /// producer is set to fail fast.
+    pub async fn submit(&self, message: Message) -> Result<SendFuture, Error> {
+        let (done, sending) = SendFuture::new();
         self.enqueue(message, done).await?;
         Ok(sending)
     }
 
-    /// The same, with a function that is told what became of the message. It is called on a task of
-    /// the runtime and must not block.
+    /// Like [`Self::submit`], with a callback for the result. The callback runs on a task of the
+    /// runtime and must not block.
     ///
     /// # Errors
-    /// As [`Self::submit`]; the function is not called then.
+    /// As [`Self::submit`]; the callback is then not called.
     pub async fn submit_with(
         &self,
         message: Message,
@@ -201,7 +201,7 @@ impl Producer {
         self.enqueue(message, Done::Call(Box::new(done))).await
     }
 
-    /// Hands a message over and does not say what became of it. For what may be lost.
+    /// Like [`Self::submit`], but discards the result. Use it for messages that may be lost.
     ///
     /// # Errors
     /// As [`Self::submit`].
@@ -214,7 +214,7 @@ impl Producer {
         self.enqueue(message, Done::Call(Box::new(told))).await
     }
 
-    /// Sends a message that nobody sees until the transaction is committed.
+    /// Sends a half message, which consumers do not see until its transaction is committed.
     ///
     /// # Errors
     /// As [`Self::send`].
@@ -226,12 +226,12 @@ impl Producer {
         Ok(Transaction::new(Arc::clone(&self.0.courier), topic, receipt, address))
     }
 
-    /// Sends a message that is seen if `local`, which runs after it was stored, says so: a local
-    /// transaction and a message that both happen or both do not.
+    /// Sends a half message, runs the local transaction `local`, and commits or rolls back
+    /// according to its result: either both take effect or neither does.
     ///
     /// # Errors
-    /// As [`Self::send`], or as [`Transaction::commit`] after the local transaction; the cluster asks
-    /// the checker then.
+    /// As [`Self::send`], or as [`Transaction::commit`] after the local transaction. In that case
+    /// the broker calls the checker.
     pub async fn send_in_transaction<F>(
         &self,
         message: Message,
@@ -246,11 +246,11 @@ impl Producer {
         Ok((transaction.receipt().clone(), resolution))
     }
 
-    /// Takes a delayed message back that is not due yet, by the handle of its receipt. Returns its
-    /// id: it was not delivered and never will be. Can be repeated.
+    /// Cancels a delayed message that is not yet due, by its [`SendReceipt::recall_handle`].
+    /// Returns the message id; the message is then never delivered. It is safe to retry.
     ///
     /// # Errors
-    /// With the code PRECONDITION_FAILED when it was delivered before.
+    /// PRECONDITION_FAILED if the message was already delivered.
     pub async fn recall(&self, topic: &str, recall_handle: &str) -> Result<String, Error> {
         let client = self.client();
         let wait = client.config.request_timeout;
@@ -271,13 +271,13 @@ impl Producer {
             .await
     }
 
-    /// Waits until the fate of everything that was submitted before is known.
+    /// Waits until all messages submitted so far have a result.
     pub async fn flush(&self) {
         self.0.batcher.flush().await;
     }
 
-    /// Waits for what is under way, 15 s at most, says good-bye and ends the background tasks. Sends
-    /// that begin later fail.
+    /// Waits up to 15 s for in-flight messages, deregisters, and stops the background tasks. Later
+    /// sends fail.
     pub async fn close(&self) {
         self.0.closed.store(true, Ordering::Relaxed);
         if timeout(CLOSE, self.flush()).await.is_err() {
@@ -286,7 +286,7 @@ impl Producer {
         self.client().close().await;
     }
 
-    /// Who this producer is to the cluster.
+    /// The producer's client id.
     #[must_use]
     pub fn client_id(&self) -> &str {
         self.client().id.as_str()
@@ -298,7 +298,7 @@ impl Producer {
         let packed = self.pack(message, &self.0.options.selector, turn, false).await?;
         let Packed { outgoing, picked, fixed } = packed;
         let Outgoing { topic, message_group, priority, message_id, encoded } = outgoing;
-        // A group has one lane, however many queues the topic has by then.
+        // A message group keeps its lane even if the topic's queue count changes.
         let group = message_group.as_deref();
         let picked = group.map_or(picked, |group| selector::hash(group, usize::MAX));
         let lane = Lane { topic, picked, fixed, message_group, priority };
@@ -339,8 +339,8 @@ impl Producer {
         Ok(Packed { outgoing, picked, fixed })
     }
 
-    /// Tells the cluster of a topic that was not announced: it asks those about transactions who
-    /// announced their topic.
+    /// Announces a new topic, because brokers send transaction checks only to producers that
+    /// announced it.
     fn announce(&self, topic: &str) {
         let known = |role: &Role| role.has_topic(topic);
         let client = self.client();

@@ -1,4 +1,4 @@
-//! A message as it goes over the wire: checked, named, encoded once.
+//! Validates and encodes an outgoing message, and assigns its id.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -9,31 +9,31 @@ use crate::{
     settings::ServerSettings,
 };
 
-/// Ready to be sent, as often as it takes, with the same id each time.
+/// An encoded message. Every attempt sends it with the same id.
 #[derive(Clone, Debug)]
 pub(crate) struct Outgoing {
     pub(crate) topic: String,
-    /// Or its lite topic, which keeps order in the same way.
+    /// The message group, or the lite topic, which is ordered in the same way.
     pub(crate) message_group: Option<String>,
     pub(crate) priority: Option<u32>,
     pub(crate) message_id: String,
     pub(crate) encoded: Bytes,
 }
 
-/// What the producer adds to each message.
+/// The producer's context for encoding a message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Packing<'a> {
     pub(crate) config: &'a ClientConfig,
     pub(crate) settings: &'a ServerSettings,
     pub(crate) route: &'a Route,
-    /// Bodies from this size on are compressed.
+    /// Bodies of at least this size are compressed.
     pub(crate) compress_from: Option<usize>,
     pub(crate) transactional: bool,
     pub(crate) queue_id: i32,
 }
 
 impl Outgoing {
-    /// Checks a message by the server's rules, so that what is refused costs no round trip.
+    /// Validates by the server's rules, so that an invalid message costs no round trip.
     pub(crate) fn pack(
         message: Message,
         packing: Packing<'_>,
@@ -71,7 +71,7 @@ impl Outgoing {
             system_properties: Some(Box::new(system)),
             body,
         };
-        // How far ahead is too far only the server knows.
+        // Only the server knows the maximum delay.
         let max_delay = std::time::Duration::MAX;
         let max_body = packing.settings.max_body.min(limits::GRPC_BYTES);
         rules::check(&wire, &rules::Rules { max_body, max_delay }, now)?;
@@ -85,7 +85,7 @@ impl Outgoing {
     }
 }
 
-/// Compressed, if that was asked for and makes it smaller.
+/// Compresses the body if that is enabled and makes it smaller.
 fn pack_body(body: Bytes, compress_from: Option<usize>) -> (Bytes, v2::Encoding) {
     if compress_from.is_some_and(|from| body.len() >= from) {
         let packed = compress(&body);
@@ -99,7 +99,7 @@ fn pack_body(body: Bytes, compress_from: Option<usize>) -> (Bytes, v2::Encoding)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Fate;
+    use crate::Outcome;
 
     fn pack_with(
         message: Message,
@@ -148,7 +148,7 @@ mod tests {
         ];
         for message in wrong {
             let end = pack_with(message.clone(), |_| {}).unwrap_err();
-            assert_eq!(end.fate(), Fate::Rejected, "{message:?}");
+            assert_eq!(end.outcome(), Outcome::Rejected, "{message:?}");
         }
     }
 

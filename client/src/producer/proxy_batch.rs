@@ -1,6 +1,5 @@
-//! Batches at Apache RocketMQ's proxy, which takes less than the protocol allows: it returns one result
-//! for a whole batch, ignores message groups and delivery times in it, and applies the first message's
-//! encoding to all.
+//! Batch limitations of Apache RocketMQ's proxy: it returns one result for an entire batch, ignores
+//! message groups and delivery times in it, and applies the first message's encoding to all.
 
 use bytes::Bytes;
 use prost::Message as _;

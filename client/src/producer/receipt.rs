@@ -1,10 +1,10 @@
-//! What a producer holds in hand after a send.
+//! Send receipts.
 
 use proto::v2;
 
 use crate::{Error, error::check};
 
-/// The message is stored, on whatever the cluster calls safe.
+/// Confirms that a message is stored, with the durability that the cluster is configured for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SendReceipt {
     message_id: String,
@@ -14,19 +14,20 @@ pub struct SendReceipt {
 }
 
 impl SendReceipt {
-    /// The id that consumers see.
+    /// The message id, which consumers also see.
     #[must_use]
     pub fn message_id(&self) -> &str {
         &self.message_id
     }
 
-    /// Its offset in its queue; 0 for delayed and transactional messages, which are in none yet.
+    /// The offset in its queue; 0 for delayed and transactional messages, which are not in a queue
+    /// yet.
     #[must_use]
     pub fn offset(&self) -> i64 {
         self.offset
     }
 
-    /// With what a delayed message is taken back.
+    /// The handle of a delayed message for [`Producer::recall`](crate::Producer::recall).
     #[must_use]
     pub fn recall_handle(&self) -> Option<&str> {
         self.recall_handle.as_deref()
@@ -37,7 +38,7 @@ impl SendReceipt {
     }
 }
 
-/// What a server says of one message of a request.
+/// Converts the server's result for one message.
 pub(crate) fn receipt(
     address: &str,
     message_id: String,

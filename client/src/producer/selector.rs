@@ -1,4 +1,4 @@
-//! Which queue a message goes to.
+//! Queue selection.
 
 use std::{fmt, sync::Arc};
 
@@ -8,9 +8,9 @@ type Choose = dyn Fn(&[MessageQueue], &Message) -> usize + Send + Sync;
 
 /// Chooses a queue for each message.
 ///
-/// The choice is a wish: a message group overrules it, because servers place ordered messages
-/// themselves, and a server that has no such queue takes another. A retry keeps to a queue that was
-/// chosen by key or by function, and prefers another broker otherwise.
+/// The choice is a hint. A message group overrides it, because servers place ordered messages
+/// themselves, and a server that lacks the queue uses another. A retry keeps a queue that was
+/// chosen by key or by function, and otherwise prefers another broker.
 #[derive(Clone)]
 pub struct QueueSelector(Kind);
 
@@ -22,33 +22,33 @@ enum Kind {
     Function(Arc<Choose>),
 }
 
-/// Messages that share a queue in a row when they are batched: they share a request then.
+/// Number of consecutive submitted messages that go to one queue, so that they can share a request.
 pub(super) const RUN: usize = 64;
 
 impl QueueSelector {
-    /// One queue after the other. The default.
+    /// Uses the queues in turn. This is the default.
     #[must_use]
     pub fn round_robin() -> Self {
         Self(Kind::RoundRobin)
     }
 
-    /// Any.
+    /// Chooses a random queue.
     #[must_use]
     pub fn random() -> Self {
         Self(Kind::Random)
     }
 
-    /// The same queue for the same key, as long as the topic's queues stay the same.
+    /// Chooses the same queue for the same key, as long as the topic's queues do not change.
     pub fn hash(key: impl Into<String>) -> Self {
         Self(Kind::Hash(key.into()))
     }
 
-    /// The one whose place in the list this function returns.
+    /// Chooses the queue whose index `choose` returns.
     pub fn by(choose: impl Fn(&[MessageQueue], &Message) -> usize + Send + Sync + 'static) -> Self {
         Self(Kind::Function(Arc::new(choose)))
     }
 
-    /// The place in the list, and whether a retry must keep to it. `turn` counts messages.
+    /// Returns the queue's index, and whether retries must keep it. `turn` is a message counter.
     pub(super) fn choose(
         &self,
         queues: &[Placed],
@@ -57,7 +57,7 @@ impl QueueSelector {
     ) -> Result<(usize, bool), Error> {
         let count = queues.len();
         if let Some(group) = message.message_group.as_ref().or(message.lite_topic.as_ref()) {
-            // One way for all messages of a group: fewer servers have to forward.
+            // One address for all messages of a group, so that fewer servers have to forward.
             return Ok((hash(group, count), true));
         }
         match &self.0 {
@@ -94,7 +94,7 @@ impl fmt::Debug for QueueSelector {
     }
 }
 
-/// FNV-1a of 64 bits: the same in every process and version.
+/// 64-bit FNV-1a, which is stable across processes and versions.
 pub(super) fn hash(key: &str, count: usize) -> usize {
     let hash = key.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)

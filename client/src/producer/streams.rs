@@ -1,4 +1,4 @@
-//! Produce streams: sends without a call for each of them, where the server has them.
+//! Produce streams, which multiplex sends over one call if the server supports them.
 
 use std::{
     collections::HashMap,
@@ -29,19 +29,20 @@ use tonic::{Code, Status, Streaming};
 
 use crate::{Error, address::Address, client::Client};
 
-/// Sends that wait for the writer.
+/// Maximum number of sends queued for the writer.
 const WAITING: usize = 1024;
-/// Sends in one gRPC message.
+/// Maximum number of sends per gRPC message.
 const TOGETHER: usize = 64;
-/// Their bytes, unless the first has more: far below what a server takes in, and cheap to allocate.
+/// Maximum bytes per gRPC message, unless its first send is larger: far below the server's limit,
+/// and cheap to allocate.
 const TOGETHER_BYTES: usize = 256 << 10;
-/// gRPC messages that wait for the connection.
+/// Maximum number of gRPC messages queued for the connection.
 const MESSAGES: usize = 4;
-/// A server that had no streams is asked again after this long: it may be a newer one by then.
+/// Delay before a server without streams is probed again: it may have been upgraded.
 const ASK_AGAIN: Duration = Duration::from_secs(60);
-/// How long a stream lives at most; then another is opened. The protocol wants a figure.
+/// The stream's deadline, which the protocol requires. After it, a new stream is opened.
 const LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
-/// The answer has to travel.
+/// Extra time for the response to arrive.
 const TRAVEL: Duration = Duration::from_millis(500);
 
 type Answers = Arc<Mutex<HashMap<u64, oneshot::Sender<SendMessageResponse>>>>;
@@ -53,16 +54,16 @@ pub(super) struct Streams {
     offered: AtomicBool,
 }
 
-/// A stream that is open or is being opened, or why there is none.
+/// A stream that is open or opening, or the error of opening it.
 #[derive(Clone, Debug)]
 struct Opened {
     since: Instant,
-    /// One attempt for everybody who wants it meanwhile.
+    /// Concurrent callers share one attempt to open it.
     stream: Shared<BoxFuture<'static, Result<Stream, Error>>>,
 }
 
 impl Opened {
-    /// Whether to go by it instead of trying anew.
+    /// Whether to use this entry instead of opening a new stream.
     fn counts(&self) -> bool {
         match self.stream.peek() {
             None => true,
@@ -81,7 +82,7 @@ struct Stream {
 }
 
 impl Streams {
-    /// One send and its answer.
+    /// Sends one request and waits for its response.
     pub(super) async fn send(
         &self,
         client: &Arc<Client>,
@@ -130,14 +131,14 @@ impl Streams {
         }
     }
 
-    /// The stream to an address, which is opened if there is none. Nobody waits for another address.
+    /// Returns the stream to an address, opening it if necessary. Does not block other addresses.
     fn opened(&self, client: &Arc<Client>, address: &Address) -> Opened {
         let mut streams = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = streams.get(address).filter(|known| known.counts()) {
             return known.clone();
         }
         let (client, to) = (Arc::clone(client), address.clone());
-        // A task of its own: it goes on when who asked first goes away.
+        // A separate task, so that it continues if the first caller is cancelled.
         let opening = tokio::spawn(async move { open(&client, &to).await });
         let stream = async move { opening.await.unwrap_or(Err(Error::Closed)) }.boxed().shared();
         let opened = Opened { since: Instant::now(), stream };
@@ -145,7 +146,7 @@ impl Streams {
         opened
     }
 
-    /// Unless another one has been opened since.
+    /// Removes the stream, unless it has been replaced meanwhile.
     fn forget(&self, address: &Address, opened: &Opened) {
         let mut streams = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if streams.get(address).is_some_and(|known| known.stream.ptr_eq(&opened.stream)) {
@@ -178,12 +179,12 @@ async fn open(client: &Client, address: &Address) -> Result<Stream, Error> {
         let mut reader = pin!(reader);
         tokio::select! {
             () = reader.as_mut() => {}
-            // Nothing more comes in; what was answered before may still have to be read.
+            // No more sends follow, but earlier responses may still be unread.
             () = writer => {
                 let _ = timeout(TRAVEL, reader).await;
             }
         }
-        // Everybody who waits is told by the drop of what they wait for.
+        // Dropping the senders wakes all waiters.
         waiting.lock().unwrap_or_else(PoisonError::into_inner).clear();
     });
     Ok(Stream { submit, answers, next: Arc::default() })
@@ -209,7 +210,7 @@ impl Stream {
         let one = SendOne { id, messages: request.messages, timeout_ms, broker_name };
         let exchange = async {
             self.submit.send(one).await.map_err(|_| broken())?;
-            // The reader is gone, and forgot everybody before this one came.
+            // The reader may have cleared the table before this entry was inserted.
             if self.submit.is_closed() {
                 return Err(broken());
             }
@@ -222,7 +223,7 @@ impl Stream {
     }
 }
 
-/// Takes an answer that nobody waits for any more out of the table.
+/// Removes a send's entry from the response table when it is dropped.
 struct Forget<'a> {
     answers: &'a Answers,
     id: u64,
@@ -268,7 +269,7 @@ async fn read(mut results: Streaming<Results>, answers: Answers) {
         let mut answers = answers.lock().unwrap_or_else(PoisonError::into_inner);
         for result in results {
             if let Some(answer) = answers.remove(&result.id) {
-                // Whoever waited has given up.
+                // The caller may have timed out.
                 let _ = answer.send(result.response.unwrap_or_default());
             }
         }

@@ -1,4 +1,4 @@
-//! Messages that are seen only when something else has happened.
+//! Transactional messages: commit, rollback and transaction checks.
 
 use std::{future::Future, panic::AssertUnwindSafe, pin::Pin, sync::Arc};
 
@@ -10,24 +10,24 @@ use tracing::{debug, warn};
 use super::{deliver::Courier, receipt::SendReceipt};
 use crate::{Error, MessageView, address::Address, client::Client, error::check, session::Orphan};
 
-/// How a transaction ends.
+/// The result of a local transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resolution {
-    /// The message becomes visible.
+    /// Deliver the message.
     Commit,
-    /// Nobody will ever see it.
+    /// Discard the message.
     Rollback,
-    /// Not known yet: the cluster asks again later.
+    /// Not known yet; the broker checks again later.
     Unknown,
 }
 
 type Verdict = Pin<Box<dyn Future<Output = Resolution> + Send>>;
-/// Says how the transaction of a message ended.
+/// Resolves the transaction of a half message.
 pub(super) type Checker = Arc<dyn Fn(MessageView) -> Verdict + Send + Sync>;
 
-/// A message that is stored and seen by nobody yet.
+/// A stored half message, which consumers do not see yet.
 ///
-/// Dropping it leaves it open: the cluster asks the producer's checker then.
+/// Dropping it leaves the transaction open, and the broker then calls the producer's checker.
 #[derive(Debug)]
 #[must_use = "nobody sees the message before it is committed"]
 pub struct Transaction {
@@ -47,25 +47,25 @@ impl Transaction {
         Self { courier, topic, receipt, address }
     }
 
-    /// Of the message.
+    /// The receipt of the half message.
     #[must_use]
     pub fn receipt(&self) -> &SendReceipt {
         &self.receipt
     }
 
-    /// Makes the message visible. Can be repeated when its outcome is unknown, and the first verdict
-    /// counts.
+    /// Makes the message visible. It is safe to retry after an unknown outcome; the first
+    /// resolution wins.
     ///
     /// # Errors
-    /// When the transaction ended otherwise before, or the answer was lost.
+    /// The transaction was already rolled back, or the response was lost.
     pub async fn commit(&self) -> Result<(), Error> {
         self.end(Resolution::Commit).await
     }
 
-    /// Makes sure that nobody ever sees the message.
+    /// Discards the message.
     ///
     /// # Errors
-    /// When the transaction ended otherwise before, or the answer was lost.
+    /// The transaction was already committed, or the response was lost.
     pub async fn rollback(&self) -> Result<(), Error> {
         self.end(Resolution::Rollback).await
     }
@@ -90,13 +90,13 @@ struct Ended<'a> {
     source: v2::TransactionSource,
 }
 
-/// Tells a verdict, to the one who knows the transaction first, and repeats it elsewhere: the same
-/// verdict twice is one verdict.
+/// Sends a resolution, first to the address that knows the transaction and then to the others. The
+/// call is idempotent.
 async fn end(client: &Client, first: &Address, ended: Ended<'_>) -> Result<(), Error> {
     let resolution = match ended.resolution {
         Resolution::Commit => v2::TransactionResolution::Commit,
         Resolution::Rollback => v2::TransactionResolution::Rollback,
-        // The cluster asks again by itself.
+        // The broker checks again by itself.
         Resolution::Unknown => return Ok(()),
     };
     let request = v2::EndTransactionRequest {
@@ -110,7 +110,7 @@ async fn end(client: &Client, first: &Address, ended: Ended<'_>) -> Result<(), E
     let wait = client.config.request_timeout;
     let mut addresses = vec![first.clone()];
     addresses.extend(client.access_points().into_iter().filter(|address| address != first));
-    // A second turn, for those who were in the middle of an election.
+    // A second round, in case an election was in progress.
     addresses.extend(addresses.clone());
     client
         .anywhere(addresses, |address| {
@@ -127,7 +127,7 @@ async fn end(client: &Client, first: &Address, ended: Ended<'_>) -> Result<(), E
         .await
 }
 
-/// Answers the cluster's questions about transactions that were left open, one after the other.
+/// Handles the brokers' transaction checks, one at a time.
 pub(super) async fn answer(
     client: Arc<Client>,
     checker: Option<Checker>,
@@ -156,7 +156,7 @@ async fn resolve(client: &Client, checker: &Checker, orphan: Orphan) -> Result<(
     let view = MessageView::from_wire(message, "", &address)?;
     let message_id = view.message_id().to_owned();
     let verdict = AssertUnwindSafe(async { checker(view).await }).catch_unwind().await;
-    // A checker that panics does not know.
+    // A panic in the checker counts as `Unknown`.
     let resolution = verdict.unwrap_or(Resolution::Unknown);
     let ended = Ended {
         topic,

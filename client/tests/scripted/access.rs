@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proto::v2;
 use raftmq_client::{
-    Begin, ClientConfig, Code, Credentials, Error, Fate, Message, Producer, PullConsumer,
+    ClientConfig, Code, Credentials, Error, InitialOffset, Message, Outcome, Producer, PullConsumer,
 };
 
 use crate::cast::{PATIENCE, Script, Server, eventually};
@@ -17,7 +17,7 @@ async fn server() -> (Server, ClientConfig) {
 }
 
 fn assert_denied(error: &Error) {
-    assert!(error.is_access_denied() && error.fate() == Fate::Rejected, "{error:?}");
+    assert!(error.is_access_denied() && error.outcome() == Outcome::Rejected, "{error:?}");
 }
 
 #[tokio::test]
@@ -45,7 +45,7 @@ async fn a_refused_session_fails_the_start_at_once() {
     let (server, config) = server().await;
     server.script("telemetry", [Script::Lost(tonic::Code::InvalidArgument)]);
     let error = Producer::builder(config).topic("orders").build().await.unwrap_err();
-    assert_eq!(error.fate(), Fate::Rejected, "{error}");
+    assert_eq!(error.outcome(), Outcome::Rejected, "{error}");
 }
 
 #[tokio::test]
@@ -67,7 +67,7 @@ async fn a_refused_pull_is_returned_by_poll() {
     server.put("orders", "x", None);
     server.script("pull_message", [Script::Code(Code::Unauthorized)]);
     let consumer = PullConsumer::builder(config, "audit").subscribe("orders", "*");
-    let consumer = consumer.begin(Begin::First).build().await.unwrap();
+    let consumer = consumer.initial_offset(InitialOffset::First).build().await.unwrap();
     assert_denied(&consumer.poll(PATIENCE).await.unwrap_err());
     assert_eq!(consumer.poll(PATIENCE).await.unwrap().len(), 1);
 }

@@ -13,7 +13,7 @@ use crate::cast::{Script, Server, eventually};
 use futures::StreamExt;
 use proto::v2;
 use raftmq_client::{
-    ClientConfig, Code, ConsumeResult, Fate, FilterExpression, MessageView, Propagation,
+    ClientConfig, Code, ConsumeResult, FilterExpression, MessageView, Outcome, Propagation,
     PushConsumer, PushConsumerBuilder, SimpleConsumer, StartFrom,
 };
 use tokio::sync::Notify;
@@ -42,7 +42,7 @@ fn body(message: &MessageView) -> String {
     String::from_utf8_lossy(message.body()).into_owned()
 }
 
-/// What a listener saw, in order.
+/// The values that a listener recorded, in order.
 #[derive(Clone, Default)]
 struct Seen(Arc<Mutex<Vec<String>>>);
 
@@ -59,7 +59,7 @@ impl Seen {
         self.0.lock().unwrap().len()
     }
 
-    /// A consumer whose listener notes the body of each message and is content.
+    /// Starts a consumer whose listener records each body and succeeds.
     async fn consuming(&self, consumer: PushConsumerBuilder) -> PushConsumer {
         let see = self.clone();
         let listener = move |message: MessageView| {
@@ -90,7 +90,10 @@ async fn a_simple_consumer_receives_and_acknowledges() {
     let again = consumer.receive(32, INVISIBLE).await.unwrap();
     assert_eq!((body(&again[0]), again[0].delivery_attempt()), ("1".to_owned(), 2));
     let late = consumer.ack(&got[1]).await.unwrap_err();
-    assert_eq!((late.fate(), late.code()), (Fate::Rejected, Some(Code::InvalidReceiptHandle)));
+    assert_eq!(
+        (late.outcome(), late.code()),
+        (Outcome::Rejected, Some(Code::InvalidReceiptHandle))
+    );
     let results = consumer.ack_all(&[got[1].clone(), again[0].clone(), got[2].clone()]).await;
     let results: Vec<_> = results.iter().map(Result::is_ok).collect();
     assert_eq!(results, [false, true, true]);
@@ -110,7 +113,7 @@ async fn a_simple_consumer_changes_its_subscriptions() {
         .await
         .unwrap();
     let wrong = consumer.subscribe("more", FilterExpression::sql("a >")).await.unwrap_err();
-    assert_eq!(wrong.fate(), Fate::Rejected);
+    assert_eq!(wrong.outcome(), Outcome::Rejected);
     consumer.subscribe("more", "*").await.unwrap();
     consumer.unsubscribe("orders");
     let got = consumer.receive(1, INVISIBLE).await.unwrap();
@@ -225,8 +228,8 @@ async fn what_failed_comes_again() {
     consumer.close().await;
 }
 
-/// An acknowledgement whose answer is lost is repeated until it is known; the listener is not called
-/// again for it.
+/// An acknowledgement whose response is lost is retried until its outcome is known; the listener is
+/// not called again.
 #[tokio::test]
 async fn an_acknowledgement_is_repeated_until_it_is_known() {
     let server = server(1).await;
@@ -369,7 +372,7 @@ async fn an_ordered_message_that_fails_too_often_is_given_up() {
     assert_eq!((given_up.len(), given_up[0].delivery_attempt), (1, 3));
 }
 
-/// What follows a message whose delivery was lost to somebody else waits for it: it would overtake.
+/// After a failed acknowledgement, later messages of the group wait: they would overtake it.
 #[tokio::test]
 async fn what_follows_a_lost_delivery_is_not_consumed() {
     let server = server(0).await;
@@ -393,7 +396,7 @@ async fn a_consumer_can_be_paused() {
     let consumer = seen.consuming(push(&server)).await;
     eventually("it polls", || server.calls("receive_message") > 0).await;
     consumer.pause();
-    // The poll under way has been taken back once another would have begun.
+    // Give the in-flight poll time to be cancelled.
     tokio::time::sleep(Duration::from_millis(100)).await;
     server.put("orders", "1", None);
     tokio::time::sleep(Duration::from_millis(200)).await;
@@ -443,7 +446,7 @@ async fn a_push_consumer_survives_the_death_of_an_access_point() {
     consumer.close().await;
 }
 
-/// A new group begins where it is told to; one that has a place keeps it.
+/// A new group starts at the configured position; one with an offset keeps it.
 #[tokio::test]
 async fn a_new_group_begins_where_it_is_told_to() {
     let server = server(7).await;

@@ -9,7 +9,7 @@ use std::{
 use crate::cast::{self, Script, Server, eventually};
 use proto::v2;
 use raftmq_client::{
-    ClientConfig, Code, Error, Fate, Message, Producer, ProducerBuilder, Propagation,
+    ClientConfig, Code, Error, Message, Outcome, Producer, ProducerBuilder, Propagation,
     QueueSelector, Resolution, SendReceipt,
 };
 
@@ -56,7 +56,7 @@ async fn sends_are_stored_and_take_turns() {
     assert_eq!(stored.iter().map(|(_, queue)| *queue).collect::<HashSet<_>>().len(), 4);
 }
 
-/// What may or may not have happened is sent again under the same id, and so stored once.
+/// A send with an unknown outcome is retried under the same id, and so stored once.
 #[tokio::test]
 async fn a_retry_keeps_the_message_id() {
     let server = normal().await;
@@ -66,7 +66,7 @@ async fn a_retry_keeps_the_message_id() {
     assert_eq!((server.calls("send_message"), server.bodies()), (3, vec!["once".to_owned()]));
 }
 
-/// A refusal is final, a missing leader is waited for, and the end says what became of it.
+/// A rejection is final, a missing leader is retried, and the error reports the outcome.
 #[tokio::test]
 async fn the_end_of_a_send_tells_its_fate() {
     let server = normal().await;
@@ -75,15 +75,15 @@ async fn the_end_of_a_send_tells_its_fate() {
 
     server.script("send_message", [Script::Code(Code::Forbidden)]);
     let end = send().await.unwrap_err();
-    assert_eq!((end.fate(), end.code()), (Fate::Rejected, Some(Code::Forbidden)));
+    assert_eq!((end.outcome(), end.code()), (Outcome::Rejected, Some(Code::Forbidden)));
     assert_eq!(server.calls("send_message"), 1, "not tried again");
 
     server.script("send_message", vec![Script::Code(Code::HaNotAvailable); 3]);
-    assert_eq!(send().await.unwrap_err().fate(), Fate::NotDone);
+    assert_eq!(send().await.unwrap_err().outcome(), Outcome::NotDone);
     assert_eq!(server.calls("send_message"), 4);
 
     server.script("send_message", vec![Script::Code(Code::InternalServerError); 3]);
-    assert_eq!(send().await.unwrap_err().fate(), Fate::Unknown);
+    assert_eq!(send().await.unwrap_err().outcome(), Outcome::Unknown);
 
     server.script(
         "send_message",
@@ -91,10 +91,10 @@ async fn the_end_of_a_send_tells_its_fate() {
     );
     let end = send().await.unwrap_err();
     assert!(matches!(end, Error::AfterUnknown { .. }), "{end}");
-    assert_eq!(end.fate(), Fate::Unknown, "the first attempt may have been stored");
+    assert_eq!(end.outcome(), Outcome::Unknown, "the first attempt may have been stored");
 }
 
-/// What the rules forbid is refused without a call.
+/// An invalid message is rejected without a call.
 #[tokio::test]
 async fn a_wrong_message_costs_no_call() {
     let server = normal().await;
@@ -106,12 +106,12 @@ async fn a_wrong_message_costs_no_call() {
     ];
     for message in wrong {
         let end = producer.send(message).await.unwrap_err();
-        assert_eq!(end.fate(), Fate::Rejected, "{end}");
+        assert_eq!(end.outcome(), Outcome::Rejected, "{end}");
     }
     assert_eq!(server.calls("send_message"), 0);
 }
 
-/// A producer of a topic that does not exist, and one of nobody at all, do not start.
+/// A producer does not start if its topic does not exist or no server is reachable.
 #[tokio::test]
 async fn what_cannot_work_does_not_start() {
     let server = Server::start().await;
@@ -120,7 +120,7 @@ async fn what_cannot_work_does_not_start() {
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let config = ClientConfig::new(&port.to_string()).unwrap();
     let end = Producer::builder(config).topic("orders").build().await.unwrap_err();
-    assert_eq!(end.fate(), Fate::NotDone, "{end}");
+    assert_eq!(end.outcome(), Outcome::NotDone, "{end}");
 }
 
 /// When an access point dies, the next one takes over within the send.
@@ -166,8 +166,8 @@ async fn a_batch_is_one_request() {
     assert!(producer.send_batch(Vec::new()).await.unwrap().is_empty());
 }
 
-/// Submitted messages share requests while others are under way, over a stream where the server has
-/// them and by SendMessage where it has not.
+/// Submitted messages are batched while others are in flight, over a produce stream if the server
+/// has them and by SendMessage otherwise.
 #[tokio::test]
 async fn submitted_messages_share_requests_with_and_without_streams() {
     // However slow the machine is, the server is slower.
@@ -192,7 +192,7 @@ async fn submitted_messages_share_requests_with_and_without_streams() {
     }
 }
 
-/// A produce stream that breaks loses nothing: what was unanswered goes again, under its id.
+/// A broken produce stream loses nothing: sends without a response are retried under their ids.
 #[tokio::test]
 async fn a_stream_that_breaks_loses_nothing() {
     let server = Server::with_streams().await;
@@ -229,7 +229,7 @@ async fn submitted_messages_of_a_group_keep_their_order() {
     assert_eq!(server.bodies(), expected);
 }
 
-/// Callbacks are told, one-way sends arrive, and a flush waits for both.
+/// Callbacks are called, one-way sends arrive, and a flush waits for both.
 #[tokio::test]
 async fn callbacks_and_one_way_sends() {
     let server = normal().await;
@@ -253,7 +253,7 @@ async fn too_much_under_way_is_waited_for_or_refused() {
     let first = fast.submit(Message::new("orders", "1")).await.unwrap();
     let end = fast.submit(Message::new("orders", "2")).await.unwrap_err();
     assert!(matches!(end, Error::Overloaded { in_flight: 1 }), "{end}");
-    assert_eq!(end.fate(), Fate::NotDone);
+    assert_eq!(end.outcome(), Outcome::NotDone);
     first.await.unwrap();
 
     let patient = builder(&server).max_in_flight(1).build().await.unwrap();
@@ -277,10 +277,10 @@ async fn delayed_messages_are_recalled() {
     assert_eq!(producer.recall("orders", handle).await.unwrap(), "id-0");
     server.script("recall_message", [Script::Code(Code::PreconditionFailed)]);
     let end = producer.recall("orders", handle).await.unwrap_err();
-    assert_eq!(end.fate(), Fate::Rejected);
+    assert_eq!(end.outcome(), Outcome::Rejected);
 }
 
-/// Commit and rollback name the transaction, and are repeated until they are answered.
+/// Commit and rollback name the transaction, and are retried until they get a response.
 #[tokio::test]
 async fn transactions_are_ended() {
     let server = with_topic(v2::MessageType::Transaction).await;
@@ -304,8 +304,8 @@ async fn transactions_are_ended() {
     assert_eq!(ended, [commit.clone(), commit, rollback]);
 }
 
-/// The cluster's question about an open transaction reaches the checker, whose verdict is told; one
-/// that does not know, or panics, says nothing.
+/// A transaction check reaches the checker, whose resolution is sent. Nothing is sent if it returns
+/// `Unknown` or panics.
 #[tokio::test]
 async fn the_checker_is_asked_about_open_transactions() {
     let server = with_topic(v2::MessageType::Transaction).await;
@@ -340,8 +340,7 @@ async fn the_checker_is_asked_about_open_transactions() {
     assert_eq!(ended[0].source(), v2::TransactionSource::SourceServerCheck);
 }
 
-/// A topic that was not announced is, as soon as it is sent to: questions about its transactions
-/// come to those who announced it.
+/// A topic is announced on its first send, so that the producer gets its transaction checks.
 #[tokio::test]
 async fn a_new_topic_is_announced() {
     let server = normal().await;
@@ -401,7 +400,7 @@ async fn requests_are_signed_and_traces_carried_on() {
     assert_eq!(system.trace_context(), context);
 }
 
-/// Closing waits for what is under way and says good-bye; later sends are refused.
+/// Closing waits for in-flight messages and deregisters; later sends are refused.
 #[tokio::test]
 async fn closing_loses_nothing() {
     let server = normal().await;

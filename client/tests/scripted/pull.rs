@@ -5,7 +5,8 @@ use std::{collections::BTreeSet, time::Duration};
 use crate::cast::{Script, Server, eventually};
 use proto::v2;
 use raftmq_client::{
-    Begin, ClientConfig, Code, Error, FileOffsets, MessageView, PullConsumer, PullConsumerBuilder,
+    ClientConfig, Code, Error, FileOffsets, InitialOffset, MessageView, PullConsumer,
+    PullConsumerBuilder,
 };
 
 const WAIT: Duration = Duration::from_secs(5);
@@ -79,19 +80,19 @@ async fn seeking() {
     let queue = consumer.assigned()[0].clone();
     consumer.seek(&queue, 7).unwrap();
     assert_eq!(bodies(&consumer.poll(WAIT).await.unwrap()), ["7", "8", "9"]);
-    assert_eq!(consumer.seek_to(&queue, Begin::First).await.unwrap(), 0);
+    assert_eq!(consumer.seek_to(&queue, InitialOffset::First).await.unwrap(), 0);
     assert_eq!(consumer.poll(WAIT).await.unwrap().len(), 10);
-    assert_eq!(consumer.seek_to(&queue, Begin::Last).await.unwrap(), 10);
+    assert_eq!(consumer.seek_to(&queue, InitialOffset::Last).await.unwrap(), 10);
     assert!(consumer.poll(SHORT).await.unwrap().is_empty());
     consumer.unsubscribe("orders");
     assert!(consumer.seek(&queue, 0).is_err());
 }
 
-/// Where the group has committed nothing, reading begins where it is told to.
+/// Without a committed offset, reading starts at the initial offset.
 #[tokio::test]
 async fn reading_begins_where_it_is_told_to() {
     let server = server(5).await;
-    let consumer = pull(&server).begin(Begin::Last).build().await.unwrap();
+    let consumer = pull(&server).initial_offset(InitialOffset::Last).build().await.unwrap();
     assert!(consumer.poll(SHORT).await.unwrap().is_empty());
     server.put("orders", "new", None);
     assert_eq!(bodies(&consumer.poll(WAIT).await.unwrap()), ["new"]);
@@ -141,7 +142,7 @@ async fn everybody_reads_everything_when_broadcasting() {
     assert_eq!(committed(&server), None);
 }
 
-/// The next messages are on their way while the application is at work, and forgotten when it seeks.
+/// Messages are prefetched between polls, and discarded by a seek.
 #[tokio::test]
 async fn reading_goes_on_between_polls() {
     let server = server(9).await;

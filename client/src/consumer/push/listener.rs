@@ -1,4 +1,4 @@
-//! The application's part.
+//! The application's message listener.
 
 use std::{future::Future, panic::AssertUnwindSafe, pin::Pin, sync::Arc};
 
@@ -6,13 +6,13 @@ use futures::FutureExt;
 
 use crate::MessageView;
 
-/// What a listener says of a message.
+/// A listener's result for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsumeResult {
-    /// It is done with.
+    /// The message was processed, and is acknowledged.
     Success,
-    /// It is to come again: after a pause that grows with its attempts, and to the dead-letter queue
-    /// when it came too often. Of ordered messages, the later ones of its group wait for it.
+    /// The message is redelivered after a backoff, and moves to the dead-letter queue after too
+    /// many attempts. An ordered message blocks the later ones of its message group meanwhile.
     Failure,
 }
 
@@ -29,7 +29,7 @@ impl Listener {
         Self(Arc::new(move |message| Box::pin(listener(message))))
     }
 
-    /// A listener that panics has failed.
+    /// A panic in the listener counts as a failure.
     pub(super) async fn consume(&self, message: MessageView) -> ConsumeResult {
         let consumed = AssertUnwindSafe(async { (self.0)(message).await }).catch_unwind().await;
         consumed.unwrap_or_else(|_| {

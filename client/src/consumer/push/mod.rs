@@ -1,4 +1,4 @@
-//! A consumer that messages come to: a listener is called with each.
+//! The push consumer, which calls a listener with each message.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -27,14 +27,14 @@ use listener::Listener;
 
 pub use listener::ConsumeResult;
 
-/// Listeners that run at a time.
+/// Default number of concurrent listener calls.
 const CONCURRENCY: usize = 20;
-/// Messages that were received and whose fate is not known yet.
+/// The number of received messages whose outcome is not yet known.
 const CACHED: usize = 1024;
-/// How long a consumer that is closed waits for its listeners and acknowledgements.
+/// Default time that `close` waits for listeners and acknowledgements.
 const GRACE: Duration = Duration::from_secs(30);
 
-/// Makes a [`PushConsumer`].
+/// Builds a [`PushConsumer`].
 #[derive(Clone)]
 #[must_use = "nothing happens before `build`"]
 pub struct PushConsumerBuilder {
@@ -53,8 +53,8 @@ pub struct PushConsumerBuilder {
 impl PushConsumerBuilder {
     subscribe!("A topic, and which of its messages.");
 
-    /// Makes it a lite consumer of this parent topic, in place of any subscription. It receives the
-    /// lite topics that are added through [`PushConsumer::lite`], each in order.
+    /// Makes this a lite consumer of a parent topic, replacing any subscription. It receives the
+    /// lite topics added through [`PushConsumer::lite`], each in order.
     pub fn bind_topic(mut self, topic: impl Into<String>) -> Self {
         let topic = topic.into();
         self.subscriptions = vec![(topic.clone(), "*".into())];
@@ -62,48 +62,50 @@ impl PushConsumerBuilder {
         self
     }
 
-    /// How many listeners run at a time, over all topics. Default: 20.
+    /// Sets the maximum number of concurrent listener calls, across all topics. Default: 20.
     pub fn concurrency(mut self, listeners: usize) -> Self {
         self.concurrency = listeners;
         self
     }
 
-    /// How many messages may be here whose fate is not known yet. Default: 1024.
+    /// Sets the maximum number of received messages whose outcome is not yet known. Default: 1024.
     pub fn max_cached(mut self, messages: usize) -> Self {
         self.cached = messages;
         self
     }
 
-    /// Acknowledges each message before its listener is called: a crash or a failure loses it, and
-    /// nothing is delivered twice. Default: off, acknowledged after the listener, at least once.
+    /// Acknowledges each message before calling the listener: nothing is delivered twice, but a
+    /// crash or a failure loses the message. Default: off, which acknowledges afterwards (at least
+    /// once).
     pub fn at_most_once(mut self, at_most_once: bool) -> Self {
         self.at_most_once = at_most_once;
         self
     }
 
-    /// How long [`PushConsumer::close`] waits for listeners and acknowledgements. Default: 30 s.
+    /// Sets how long [`PushConsumer::close`] waits for listeners and acknowledgements. Default: 30
+    /// s.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = grace;
         self
     }
 
-    /// Where a consumer group begins that has consumed nothing yet. Default: where the server says.
+    /// Sets where a consumer group without committed offsets starts. Default: the server decides.
     pub fn start_from(mut self, start_from: StartFrom) -> Self {
         self.start_from = start_from;
         self
     }
 
-    /// Continues the traces that messages name.
+    /// Continues the traces of received messages.
     pub fn propagation(mut self, propagation: Propagation) -> Self {
         self.propagation = Some(propagation);
         self
     }
 
-    /// Connects, and begins to call `listener` with messages. Whether messages of a message group
-    /// come one after the other is a property of the consumer group.
+    /// Connects, and starts calling `listener` with messages. The consumer group's configuration
+    /// decides whether message groups are consumed in order.
     ///
     /// # Errors
-    /// When a setting makes no sense, a topic does not exist, or no access point answers.
+    /// A setting is invalid, a topic does not exist, or no access point responds.
     pub async fn listen<F>(
         self,
         listener: impl Fn(MessageView) -> F + Send + Sync + 'static,
@@ -131,7 +133,7 @@ impl PushConsumerBuilder {
             Some(topic) => Some(LiteSubscriptions::start(&client, &self.group, topic).await?),
             None => None,
         };
-        // Unless everything below comes to its end, the client is stopped.
+        // If the rest fails or is cancelled, dropping this stops the client.
         let consumer = PushConsumer(Arc::new(Inner {
             lite,
             cached: self.cached.min(Semaphore::MAX_PERMITS >> 3),
@@ -169,7 +171,8 @@ impl fmt::Debug for PushConsumerBuilder {
     }
 }
 
-/// Calls a listener with each message. Dropping it ends it without waiting; [`Self::close`] waits.
+/// Calls a listener with each message. Dropping it stops it at once; [`Self::close`] stops it
+/// gracefully.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), raftmq_client::Error> {
@@ -197,22 +200,22 @@ struct Inner {
     grace: Duration,
 }
 
-/// What the tasks of one consumer share.
+/// State shared by the tasks of one consumer.
 struct Shared {
     client: Arc<Client>,
     group: String,
     acker: Acker,
-    /// For messages whose fate is not known yet.
+    /// One permit per message whose outcome is not yet known.
     room: Arc<Semaphore>,
-    /// For listeners that run.
+    /// One permit per running listener call.
     turns: Semaphore,
     listener: Listener,
     at_most_once: bool,
     propagation: Option<Propagation>,
     paused: watch::Sender<bool>,
-    /// Nothing new is begun once it is true.
+    /// Once true, no new work starts.
     stopping: watch::Sender<bool>,
-    /// Asks for the assignments to be looked at now.
+    /// Triggers an immediate assignment refresh.
     rescan: Notify,
 }
 
@@ -230,7 +233,7 @@ impl Drop for Inner {
 }
 
 impl PushConsumer {
-    /// A member of this consumer group.
+    /// Creates a builder for a member of this consumer group.
     pub fn builder(config: ClientConfig, group: impl Into<String>) -> PushConsumerBuilder {
         PushConsumerBuilder {
             config,
@@ -246,16 +249,16 @@ impl PushConsumer {
         }
     }
 
-    /// Its lite topics; `None` unless it was built with [`PushConsumerBuilder::bind_topic`].
+    /// The lite subscriptions; `None` unless built with [`PushConsumerBuilder::bind_topic`].
     #[must_use]
     pub fn lite(&self) -> Option<&LiteSubscriptions> {
         self.0.lite.as_ref()
     }
 
-    /// Adds a topic, or changes its filter. What was received before is still consumed.
+    /// Subscribes to a topic, or changes its filter. Messages already received are still consumed.
     ///
     /// # Errors
-    /// When the filter cannot be read, or the topic does not exist.
+    /// The filter is invalid, or the topic does not exist.
     pub async fn subscribe(
         &self,
         topic: &str,
@@ -270,7 +273,7 @@ impl PushConsumer {
         Ok(())
     }
 
-    /// Leaves a topic out from now on. What was received before is still consumed.
+    /// Unsubscribes from a topic. Messages already received are still consumed.
     pub fn unsubscribe(&self, topic: &str) {
         let shared = &self.0.shared;
         if shared.client.role.send_if_modified(|role| role.unsubscribe(topic)) {
@@ -278,25 +281,25 @@ impl PushConsumer {
         }
     }
 
-    /// Receives nothing more until it is resumed. What was received before is still consumed.
+    /// Stops receiving until [`Self::resume`]. Messages already received are still consumed.
     pub fn pause(&self) {
         self.0.shared.paused.send_replace(true);
     }
 
-    /// Goes on.
+    /// Resumes receiving.
     pub fn resume(&self) {
         self.0.shared.paused.send_replace(false);
     }
 
-    /// Messages that were received and whose fate is not known yet.
+    /// The number of received messages whose outcome is not yet known.
     #[must_use]
     pub fn cached(&self) -> usize {
         self.0.cached.saturating_sub(self.0.shared.room.available_permits())
     }
 
-    /// Receives nothing more, lets the listeners that run come to their end, sees every
-    /// acknowledgement through, and says good-bye; then messages whose listener had not begun go to
-    /// others at once. Returns whether everything came to its end within the grace period.
+    /// Stops receiving, waits for running listeners and their acknowledgements, and deregisters.
+    /// Messages whose listener had not started then go to other members at once. Returns whether
+    /// everything finished within the grace period.
     pub async fn close(self) -> bool {
         let shared = &self.0.shared;
         shared.stopping.send_replace(true);

@@ -1,4 +1,4 @@
-//! Which queues are polled, and the polls.
+//! A push consumer's queue assignment and long polls.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -14,17 +14,17 @@ use crate::{
     settings::Role,
 };
 
-/// How often assignments are asked for, as official clients do.
+/// Interval between assignment refreshes, as in the official clients.
 const SCAN: Duration = Duration::from_secs(5);
-/// After a poll that failed.
+/// Delay after a failed poll.
 const PAUSE: Duration = Duration::from_secs(1);
-/// After a poll that failed because of the connection: another way is there by then.
+/// Delay after a connection failure: short, because another address is available by then.
 const SHORT_PAUSE: Duration = Duration::from_millis(50);
 
-/// One queue and its filter: what a poll is about.
+/// The queue and filter that identify a poll.
 type Polled = (Placed, FilterExpression);
 
-/// Polls what this consumer is assigned, until it stops.
+/// Polls the assigned queues until the consumer stops.
 pub(super) async fn keep_assignments(shared: Arc<Shared>) {
     let mut stopping = shared.stopping.subscribe();
     let mut polls: HashMap<Polled, watch::Sender<bool>> = HashMap::new();
@@ -36,11 +36,11 @@ pub(super) async fn keep_assignments(shared: Arc<Shared>) {
             _ = stopping.wait_for(|stopping| *stopping) => break,
         }
     }
-    // Each poll sees for itself that the consumer is stopping.
+    // Each poll watches `stopping` itself.
 }
 
-/// Begins polls of new assignments, and ends those of lost ones. Where nobody answers, everything
-/// stays as it is.
+/// Starts polls of newly assigned queues, and stops those of unassigned ones. If the query fails,
+/// the assignment is kept.
 async fn scan(shared: &Arc<Shared>, polls: &mut HashMap<Polled, watch::Sender<bool>>) {
     let subscriptions = match &*shared.client.role.borrow() {
         Role::Consumer { subscriptions, .. } => subscriptions.clone(),
@@ -97,15 +97,15 @@ async fn poll_until(
     }
 }
 
-/// Receives and hands over, for ever. Messages that arrive are handed over before the next await,
-/// so that no stop can come in between.
+/// Receives and dispatches messages in a loop. They are dispatched before the next await, so that
+/// cancellation cannot drop them.
 async fn poll(shared: &Arc<Shared>, placed: &Placed, filter: &FilterExpression) {
     let mut paused = shared.paused.subscribe();
     let mut attempt_id = ids::message_id();
     loop {
         let Ok(_) = paused.wait_for(|paused| !paused).await else { return };
         let settings = shared.client.settings();
-        // One permit is waited for, the others are taken as far as they are there.
+        // Wait for one permit, then take more if they are available.
         let Ok(mut room) = Arc::clone(&shared.room).acquire_owned().await else { return };
         let more = shared.room.available_permits().min(settings.receive_batch.saturating_sub(1));
         if let Ok(more) = u32::try_from(more)
@@ -124,7 +124,7 @@ async fn poll(shared: &Arc<Shared>, placed: &Placed, filter: &FilterExpression) 
         };
         let received = tokio::select! {
             received = rpc::receive(&shared.client, &receive) => received,
-            // A pause must not wait for the poll to end, which takes 20 s.
+            // Pausing must not wait for the long poll, which takes 20 s.
             _ = paused.wait_for(|paused| *paused) => continue,
         };
         match received {

@@ -1,4 +1,4 @@
-//! What happens to received messages until their fate is known.
+//! Processes received messages: calls the listener, then acknowledges, releases or dead-letters.
 
 use std::{collections::HashMap, future::Future, sync::Arc, time::Duration};
 
@@ -6,16 +6,16 @@ use tokio::{sync::OwnedSemaphorePermit, time::sleep};
 use tracing::{Instrument, info_span, warn};
 
 use super::{ConsumeResult, Shared};
-use crate::{Error, Fate, MessageView, consumer::rpc};
+use crate::{Error, MessageView, Outcome, consumer::rpc};
 
-/// How often a message that failed is given back before it is left to the end of its time.
+/// Attempts to release a failed message. After that its invisible duration is left to expire.
 const GIVE_BACKS: u32 = 5;
-/// How often a message is given up before it is left to the server to do so.
+/// Attempts to dead-letter a message. After that it is left to the server.
 const GIVE_UPS: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Begins to work on messages that were received together. Each holds a permit of `room` until its
-/// fate is known.
+/// Spawns the processing of a received batch. Each message holds one of `permits` until its outcome
+/// is known.
 pub(super) fn begin(
     shared: &Arc<Shared>,
     messages: Vec<MessageView>,
@@ -34,7 +34,7 @@ pub(super) fn begin(
         }
         return;
     }
-    // Those of one message group one after the other, those without one as one group.
+    // Process each message group sequentially. Messages without a group form one group.
     let mut groups: HashMap<(i32, Option<String>), Vec<_>> = HashMap::new();
     for message in messages {
         let key = (message.queue().id(), message.message_group().map(str::to_owned));
@@ -44,7 +44,7 @@ pub(super) fn begin(
         let shared = Arc::clone(shared);
         tokio::spawn(async move {
             for (message, permit) in group {
-                // What comes after a message whose fate is open must wait for it.
+                // Later messages must not overtake one that is unresolved.
                 if !consume_in_order(&shared, message).await {
                     return;
                 }
@@ -54,7 +54,7 @@ pub(super) fn begin(
     }
 }
 
-/// Calls the listener once it is its turn; `None` when the consumer stopped before.
+/// Calls the listener once a permit is free; `None` if the consumer stopped first.
 async fn call(shared: &Shared, message: &MessageView) -> Option<ConsumeResult> {
     let _turn = shared.turns.acquire().await.ok()?;
     match shared.is_stopping() {
@@ -77,8 +77,8 @@ async fn listen(shared: &Shared, message: &MessageView) -> ConsumeResult {
     shared.listener.consume(message.clone()).instrument(span).await
 }
 
-/// Acknowledges first. Once that is done the listener is called even if the consumer stops: nobody
-/// else will get the message. Whether the next one may follow.
+/// Acknowledges first, and then calls the listener even if the consumer stops, because no other
+/// consumer will get the message. Returns whether the next message may follow.
 async fn consume_at_most_once(shared: &Shared, message: MessageView) -> bool {
     let Ok(_turn) = shared.turns.acquire().await else { return false };
     if shared.is_stopping() || !shared.acker.ack(message.clone()).await {
@@ -102,7 +102,7 @@ async fn consume(shared: &Shared, message: MessageView) {
     }
 }
 
-/// Lets it come again after a pause that grows with its attempts.
+/// Releases a message for redelivery after the backoff of its attempt.
 async fn give_back(shared: &Shared, message: &MessageView) {
     let wait = shared.client.settings().backoff.after(message.delivery_attempt());
     repeat(GIVE_BACKS, "released", || async {
@@ -111,7 +111,7 @@ async fn give_back(shared: &Shared, message: &MessageView) {
     .await;
 }
 
-/// Whether the next message of its group may be consumed.
+/// Returns whether the next message of its group may be consumed.
 async fn consume_in_order(shared: &Shared, message: MessageView) -> bool {
     if shared.at_most_once {
         return consume_at_most_once(shared, message).await;
@@ -140,7 +140,8 @@ async fn consume_in_order(shared: &Shared, message: MessageView) -> bool {
     }
 }
 
-/// Tries until it is done, refused, or was tried often enough; whether it is done.
+/// Retries until `call` succeeds, is rejected or has failed `times` times. Returns whether it
+/// succeeded.
 async fn repeat<F>(times: u32, what: &str, call: impl Fn() -> F) -> bool
 where
     F: Future<Output = Result<(), Error>>,
@@ -148,7 +149,7 @@ where
     for turn in 1..=times {
         match call().await {
             Ok(()) => return true,
-            Err(error) if error.fate() == Fate::Rejected || turn == times => {
+            Err(error) if error.outcome() == Outcome::Rejected || turn == times => {
                 warn!(%error, "a message could not be {what}");
                 return false;
             }

@@ -1,4 +1,4 @@
-//! A scripted server: a broker in memory that does what a test tells it.
+//! A scripted server: an in-memory broker whose calls fail as a test specifies.
 
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
 
@@ -22,19 +22,19 @@ use tower::util::MapRequestLayer;
 mod produce;
 mod service;
 
-/// No wait of a test is longer.
+/// Upper bound of every wait in a test.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
 pub type Parts<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// What becomes of a call.
+/// The scripted result of a call.
 #[derive(Clone, Debug)]
 pub enum Script {
-    /// Refused with this code; nothing happens.
+    /// Not applied, and refused with this code.
     Code(Code),
-    /// It happens, and the answer is this gRPC error.
+    /// Applied, but the response is this gRPC error.
     Lost(tonic::Code),
-    /// It happens, and the answer never comes.
+    /// Applied, but the response never arrives.
     Silence,
 }
 
@@ -53,7 +53,7 @@ pub struct State {
     /// Queues per topic, all at this server unless `route` says otherwise.
     pub topics: HashMap<String, Topic>,
     pub stored: Vec<Stored>,
-    /// Requests of each RPC, by its name.
+    /// The number of requests, by RPC name.
     pub calls: HashMap<&'static str, usize>,
     pub scripts: HashMap<&'static str, VecDeque<Script>>,
     pub settings: Vec<v2::Settings>,
@@ -71,7 +71,7 @@ pub struct State {
     pub backoff: Vec<Duration>,
     pub batches: Vec<usize>,
     pub streamed: usize,
-    /// How long each send takes: of a stream one after the other, otherwise at once.
+    /// The latency of each send. Sends of a stream wait in sequence, others concurrently.
     pub hold: Duration,
     pub offsets: HashMap<(String, i32), i64>,
 }
@@ -83,7 +83,7 @@ pub struct Topic {
     pub accepts: Vec<v2::MessageType>,
 }
 
-/// One server on a port of its own. It dies when it is dropped.
+/// A server on its own port. Dropping it kills it.
 pub struct Server {
     pub address: String,
     pub state: Arc<Mutex<State>>,
@@ -108,7 +108,6 @@ impl Server {
     }
 
     async fn serve(streams: bool) -> Self {
-        // A runtime of its own, so that it can die with all its connections.
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -148,7 +147,7 @@ impl Server {
         self.state().topics.insert(name.to_owned(), Topic { brokers, accepts: vec![accepts] });
     }
 
-    /// What becomes of the next calls of this RPC.
+    /// Scripts the next calls of this RPC.
     pub fn script(&self, rpc: &'static str, scripts: impl IntoIterator<Item = Script>) {
         self.state().scripts.entry(rpc).or_default().extend(scripts);
     }
@@ -162,13 +161,13 @@ impl Server {
         self.state().stored.iter().map(text).collect()
     }
 
-    /// Bodies of messages that nobody acknowledged.
+    /// The bodies of unacknowledged messages.
     pub fn left(&self) -> Vec<String> {
         let text = |stored: &Stored| String::from_utf8_lossy(&stored.message.body).into_owned();
         self.state().stored.iter().filter(|stored| !stored.done).map(text).collect()
     }
 
-    /// Puts a message there as if somebody had sent it.
+    /// Stores a message as if a producer had sent it.
     pub fn put(&self, topic: &str, body: &str, group: Option<&str>) {
         let system = v2::SystemProperties {
             message_id: format!("id-{body}"),
@@ -200,7 +199,7 @@ impl Drop for Server {
 }
 
 impl State {
-    /// Counts a call; what is to become of it.
+    /// Counts a call, and returns its script.
     pub fn called(&mut self, rpc: &'static str) -> Option<Script> {
         *self.calls.entry(rpc).or_default() += 1;
         self.scripts.get_mut(rpc).and_then(VecDeque::pop_front)

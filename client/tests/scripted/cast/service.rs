@@ -20,7 +20,7 @@ impl Service {
         act(&mut self.state.lock().expect("no holder panics"))
     }
 
-    /// Acts by the script; `refuse` makes the payload of a refusal.
+    /// Follows the script. `refuse` builds the response of a refusal.
     async fn by_script<T>(
         &self,
         rpc: &'static str,
@@ -129,7 +129,7 @@ impl State {
         taken
     }
 
-    /// The message of a handle that is still good.
+    /// The message of a valid receipt handle.
     fn held(&mut self, handle: &str) -> Option<&mut super::Stored> {
         self.stored.iter_mut().find(|stored| {
             stored.in_flight && handle == format!("{}:{}", stored.offset, stored.attempt)
@@ -201,7 +201,7 @@ impl MessagingService for Service {
     ) -> Result<Response<v2::NotifyClientTerminationResponse>, Status> {
         self.with(|state| {
             state.terminated += 1;
-            // As servers do: what was handed out comes again at once.
+            // Like a real server: delivered messages are released at once.
             state.stored.iter_mut().for_each(|stored| stored.in_flight = false);
         });
         let status = Some(status(Code::Ok));
