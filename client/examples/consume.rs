@@ -14,16 +14,16 @@ use tokio::sync::mpsc;
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let config = ClientConfig::discover(std::env::args().nth(1).as_deref())?;
-    let (tell, mut told) = mpsc::channel(16);
+    let (tx, mut rx) = mpsc::channel(16);
     let push = PushConsumer::builder(config.clone(), "billing")
         .subscribe("orders", "fruit || nuts")
         .concurrency(8)
         .listen(move |message| {
-            let tell = tell.clone();
+            let tx = tx.clone();
             async move {
                 println!("push: {:?}, attempt {}", message.body(), message.delivery_attempt());
                 // A failed message is redelivered, and finally goes to the dead-letter queue.
-                match tell.send(()).await {
+                match tx.send(()).await {
                     Ok(()) => ConsumeResult::Success,
                     Err(_) => ConsumeResult::Failure,
                 }
@@ -37,10 +37,10 @@ async fn main() -> anyhow::Result<()> {
         producer.send(message.property("price", n.to_string())).await?;
     }
     for _ in 0..3 {
-        told.recv().await;
+        rx.recv().await;
     }
     // Waits for listeners and acknowledgements.
-    println!("push: closed in peace: {}", push.close().await);
+    println!("push: closed gracefully: {}", push.close().await);
 
     let simple = SimpleConsumer::builder(config, "audit")
         .subscribe("orders", FilterExpression::sql("price >= 0"))

@@ -20,7 +20,7 @@ async fn main() -> anyhow::Result<()> {
     let later = Message::new("reminders", "meeting").deliver_after(Duration::from_secs(3600));
     let meeting = producer.send(later).await?;
     if let Some(handle) = meeting.recall_handle() {
-        println!("taken back: {}", producer.recall("reminders", handle).await?);
+        println!("recalled: {}", producer.recall("reminders", handle).await?);
     }
     producer.close().await;
     println!("done");

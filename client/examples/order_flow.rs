@@ -23,15 +23,15 @@ const ORDERS: usize = 5;
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let config = ClientConfig::discover(std::env::args().nth(1).as_deref())?;
-    let (tell, mut told) = mpsc::channel(64);
-    let book: Arc<Mutex<HashMap<String, usize>>> = Arc::default();
+    let (tx, mut rx) = mpsc::channel(64);
+    let next_steps: Arc<Mutex<HashMap<String, usize>>> = Arc::default();
     let warehouse = PushConsumer::builder(config.clone(), "warehouse")
         .subscribe("order-steps", "*")
         .listen(move |message| {
             let order = message.message_group().unwrap_or_default().to_owned();
             let step = STEPS.iter().position(|step| message.body()[..] == *step.as_bytes());
-            let mut book = book.lock().unwrap_or_else(PoisonError::into_inner);
-            let next = book.entry(order.clone()).or_default();
+            let mut next_steps = next_steps.lock().unwrap_or_else(PoisonError::into_inner);
+            let next = next_steps.entry(order.clone()).or_default();
             let in_order = step == Some(*next);
             // A completed step is redelivered if its acknowledgement was lost.
             if in_order {
@@ -39,10 +39,10 @@ async fn main() -> anyhow::Result<()> {
                 println!("{order} {}", STEPS[*next - 1]);
             }
             let known = step.is_some_and(|step| step < *next);
-            drop(book);
-            let tell = tell.clone();
+            drop(next_steps);
+            let tx = tx.clone();
             async move {
-                if in_order && tell.send(()).await.is_err() || !known {
+                if in_order && tx.send(()).await.is_err() || !known {
                     return ConsumeResult::Failure;
                 }
                 ConsumeResult::Success
@@ -53,19 +53,19 @@ async fn main() -> anyhow::Result<()> {
     // Order names are unique to this run, so that each starts at its first step.
     let run = std::process::id();
     let shop = Producer::builder(config).topic("order-steps").build().await?;
-    let mut sendings = Vec::new();
+    let mut futures = Vec::new();
     for step in STEPS {
         for order in 0..ORDERS {
             let message =
                 Message::new("order-steps", step).message_group(format!("order-{run}-{order}"));
-            sendings.push(shop.submit(message).await?);
+            futures.push(shop.submit(message).await?);
         }
     }
-    for sending in sendings {
-        sending.await?;
+    for future in futures {
+        future.await?;
     }
     for _ in 0..STEPS.len() * ORDERS {
-        told.recv().await;
+        rx.recv().await;
     }
     ensure!(warehouse.close().await, "something was left undone");
     shop.close().await;

@@ -28,12 +28,12 @@ async fn main() -> anyhow::Result<()> {
     let run = format!("peak-{}-", std::process::id());
 
     let start = Instant::now();
-    let mut sendings = Vec::new();
+    let mut futures = Vec::new();
     for n in 0..REQUESTS {
-        sendings.push(producer.submit(Message::new("orders", format!("{run}{n}"))).await?);
+        futures.push(producer.submit(Message::new("orders", format!("{run}{n}"))).await?);
     }
-    for sending in sendings {
-        sending.await?;
+    for future in futures {
+        future.await?;
     }
     let accepted = start.elapsed();
     println!("{REQUESTS} requests accepted within {accepted:?}");

@@ -29,18 +29,18 @@ async fn main() -> anyhow::Result<()> {
     println!("{} stored in one request", producer.send_batch(batch).await?.len());
 
     // Submitted messages are batched automatically; this is the fastest way to send.
-    let mut sendings = Vec::new();
+    let mut futures = Vec::new();
     for n in 0..1000 {
-        sendings.push(producer.submit(Message::new("orders", format!("grape {n}"))).await?);
+        futures.push(producer.submit(Message::new("orders", format!("grape {n}"))).await?);
     }
-    for sending in sendings {
-        sending.await?;
+    for future in futures {
+        future.await?;
     }
     println!("1000 submitted and stored");
 
-    let told = |result: Result<_, _>| println!("the callback says {}", result.is_ok());
-    producer.submit_with(Message::new("orders", "a melon"), told).await?;
-    producer.send_one_way(Message::new("orders", "what may be lost")).await?;
+    let callback = |result: Result<_, _>| println!("callback: stored = {}", result.is_ok());
+    producer.submit_with(Message::new("orders", "a melon"), callback).await?;
+    producer.send_one_way(Message::new("orders", "may be lost")).await?;
     producer.close().await;
     println!("done");
     Ok(())

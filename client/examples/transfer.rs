@@ -72,11 +72,11 @@ async fn main() -> anyhow::Result<()> {
         Idempotent::new(MemoryDedupStore::new(10_000, Duration::from_secs(60)))
             .by(|message| message.property("transfer").map(str::to_owned)),
     );
-    let (tell, mut told) = mpsc::channel(16);
+    let (tx, mut rx) = mpsc::channel(16);
     let consumer = PushConsumer::builder(config, "savings")
         .subscribe("transfers", "*")
         .listen(move |message| {
-            let (once, deposits, tell) = (Arc::clone(&once), Arc::clone(&deposits), tell.clone());
+            let (once, deposits, tx) = (Arc::clone(&once), Arc::clone(&deposits), tx.clone());
             async move {
                 let mine = format!("{run}-");
                 if !message.property("transfer").is_some_and(|id| id.starts_with(&mine)) {
@@ -88,7 +88,7 @@ async fn main() -> anyhow::Result<()> {
                         return ConsumeResult::Failure;
                     };
                     deposits.fetch_add(amount, Ordering::SeqCst);
-                    match tell.send(()).await {
+                    match tx.send(()).await {
                         Ok(()) => ConsumeResult::Success,
                         Err(_) => ConsumeResult::Failure,
                     }
@@ -113,7 +113,7 @@ async fn main() -> anyhow::Result<()> {
         committed += usize::from(resolution == Resolution::Commit);
     }
     for _ in 0..committed {
-        told.recv().await;
+        rx.recv().await;
     }
     consumer.close().await;
     producer.close().await;

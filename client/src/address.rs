@@ -52,18 +52,19 @@ impl FromStr for Address {
     type Err = ConfigError;
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
-        let wrong = || ConfigError::Address { text: text.to_owned() };
+        let invalid = || ConfigError::Address { text: text.to_owned() };
         let text = text.trim();
         let text = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
-        let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
+        let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-        let port = port.parse::<u16>().map_err(|_| wrong())?;
-        let odd = |c: char| c.is_whitespace() || matches!(c, '/' | '@' | ';' | ',' | '?' | '#');
-        let host_is_wrong = match bare {
+        let port = port.parse::<u16>().map_err(|_| invalid())?;
+        let is_illegal =
+            |c: char| c.is_whitespace() || matches!(c, '/' | '@' | ';' | ',' | '?' | '#');
+        let host_is_invalid = match bare {
             Some(bare) => bare.parse::<IpAddr>().is_err(),
-            None => host.is_empty() || host.contains(':') || host.contains(odd),
+            None => host.is_empty() || host.contains(':') || host.contains(is_illegal),
         };
-        if host_is_wrong || port == 0 { Err(wrong()) } else { Ok(Self(text.into())) }
+        if host_is_invalid || port == 0 { Err(invalid()) } else { Ok(Self(text.into())) }
     }
 }
 
@@ -105,10 +106,10 @@ mod tests {
 
     #[test]
     fn what_is_not_host_and_port_is_refused() {
-        for wrong in
+        for invalid in
             ["", "host", "host:", ":1", "host:0", "host:70000", "a b:1", "::1:9876", "[x]:1"]
         {
-            assert!(wrong.parse::<Address>().is_err(), "{wrong}");
+            assert!(invalid.parse::<Address>().is_err(), "{invalid}");
         }
         assert!("http://mq.example:8080".parse::<Address>().is_ok());
     }

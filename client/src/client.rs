@@ -10,7 +10,7 @@ use std::{
 use proto::{ClientId, header, v2};
 use tokio::{
     sync::{Notify, mpsc, watch},
-    time::{sleep, timeout},
+    time::timeout,
 };
 use tonic::{Request, Response, Status, metadata::MetadataValue};
 use tracing::{debug, warn};
@@ -20,22 +20,29 @@ use crate::{
     address::Address,
     error::check,
     health::Health,
-    keep,
     pool::{Messaging, Pool},
-    route::{Placed, Route},
-    session::{self, Orphan},
+    route::{Route, RoutedQueue},
     settings::{Role, ServerSettings},
     topology::Topology,
 };
 
 /// Maximum number of cached routes. Beyond it, routes are fetched again on use.
-const TOPICS: usize = 4096;
+const MAX_ROUTES: usize = 4096;
 /// Maximum number of transaction checks queued for the checker.
-const ORPHANS: usize = 256;
+const MAX_QUEUED_CHECKS: usize = 256;
 /// How much longer than the server's deadline the client waits, for the response to arrive.
-const TRAVEL: Duration = Duration::from_millis(500);
+const RESPONSE_MARGIN: Duration = Duration::from_millis(500);
 /// Minimum interval between warnings about denied background calls.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+
+/// A broker's check of a transaction that its producer left open.
+#[derive(Debug)]
+pub(crate) struct TransactionCheck {
+    pub(crate) message: v2::Message,
+    pub(crate) transaction_id: String,
+    /// The address that sent the check, and that gets the resolution.
+    pub(crate) address: Address,
+}
 
 /// One client, as the cluster identifies it.
 pub(crate) struct Client {
@@ -44,16 +51,16 @@ pub(crate) struct Client {
     pub(crate) pool: Pool,
     pub(crate) role: watch::Sender<Role>,
     /// The server's settings; `None` until they have arrived.
-    pub(crate) told: watch::Sender<Option<ServerSettings>>,
+    pub(crate) server_settings: watch::Sender<Option<ServerSettings>>,
     /// The last error of a Telemetry stream.
     pub(crate) session_error: watch::Sender<Option<Error>>,
-    pub(crate) orphans: mpsc::Sender<Orphan>,
+    pub(crate) checks: mpsc::Sender<TransactionCheck>,
     /// Triggers an immediate route refresh.
     pub(crate) refresh: Notify,
     pub(crate) topology: RwLock<Topology>,
     /// The subscriptions of a lite consumer.
     lite_topics: Mutex<BTreeSet<String>>,
-    mind_latency: bool,
+    avoid_slow: bool,
     access: Mutex<Vec<Address>>,
     health: Mutex<Health>,
     /// Health of broker groups, regardless of the address used to reach them.
@@ -70,32 +77,31 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Client {
-    /// Discovers the access points, fetches the routes of the role's topics, opens the sessions,
-    /// and waits for the server's settings.
-    pub(crate) async fn start(
+    /// Validates the settings and discovers the access points. Starts no task.
+    pub(crate) async fn new(
         config: ClientConfig,
         role: Role,
-        mind_latency: bool,
-    ) -> Result<(Arc<Self>, mpsc::Receiver<Orphan>), Error> {
+        avoid_slow: bool,
+    ) -> Result<(Arc<Self>, mpsc::Receiver<TransactionCheck>), Error> {
         let id = config.check()?;
         if let Some(group) = role.group() {
             group.parse::<proto::ConsumerGroup>()?;
         }
         let pool = Pool::new(&config)?;
         let access = config.discovery.find().await?;
-        let (orphans, questions) = mpsc::channel(ORPHANS);
+        let (checks, check_receiver) = mpsc::channel(MAX_QUEUED_CHECKS);
         let client = Arc::new(Self {
             id,
             pool,
             role: watch::Sender::new(role),
-            told: watch::Sender::new(None),
+            server_settings: watch::Sender::new(None),
             session_error: watch::Sender::new(None),
             last_warning: Mutex::default(),
-            orphans,
+            checks,
             refresh: Notify::new(),
             topology: RwLock::default(),
             lite_topics: Mutex::default(),
-            mind_latency,
+            avoid_slow,
             access: Mutex::new(access),
             health: Mutex::default(),
             groups: Mutex::default(),
@@ -104,42 +110,7 @@ impl Client {
             stop: watch::Sender::new(false),
             config,
         });
-        let mut closer = Closer(Some(Arc::clone(&client)));
-        let topics = client.role.borrow().topics();
-        for topic in &topics {
-            client.route(topic).await?;
-        }
-        client.meet();
-        client.introduced().await?;
-        keep::start(&client);
-        closer.0 = None;
-        Ok((client, questions))
-    }
-
-    /// Waits for the first response to the client's settings.
-    async fn introduced(&self) -> Result<(), Error> {
-        let wait = self.config.request_timeout * 2;
-        let mut told = self.told.subscribe();
-        let mut failed = self.session_error.subscribe();
-        let rejected = |error: &Option<Error>| {
-            error.as_ref().is_some_and(|error| error.outcome() == Outcome::Rejected)
-        };
-        tokio::select! {
-            biased;
-            _ = told.wait_for(Option::is_some) => return Ok(()),
-            error = failed.wait_for(rejected) => {
-                if let Some(error) = error.ok().and_then(|error| error.clone()) {
-                    return Err(error);
-                }
-            }
-            () = sleep(wait) => {}
-        }
-        // For example, an untrusted certificate.
-        let broken = self.session_error.borrow().clone();
-        Err(broken.filter(|error| error.outcome() == Outcome::NotDone).unwrap_or_else(|| {
-            let address = self.access_points().first().map(ToString::to_string);
-            Error::Timeout { address: address.unwrap_or_default(), waited: wait }
-        }))
+        Ok((client, check_receiver))
     }
 
     /// Logs an access denial of a background call, whose error reaches no caller.
@@ -155,7 +126,7 @@ impl Client {
     }
 
     pub(crate) fn settings(&self) -> ServerSettings {
-        self.told.borrow().clone().unwrap_or_default()
+        self.server_settings.borrow().clone().unwrap_or_default()
     }
 
     /// Becomes true when the client is closed.
@@ -185,12 +156,12 @@ impl Client {
         for address in self.sessions() {
             let request = v2::NotifyClientTerminationRequest { group: group.clone() };
             let wait = self.config.request_timeout;
-            let told = self
+            let result = self
                 .unary(&address, request, wait, |mut rpc, request| async move {
                     rpc.notify_client_termination(request).await
                 })
                 .await;
-            if let Err(error) = told {
+            if let Err(error) = result {
                 debug!(%address, %error, "could not say good-bye");
             }
         }
@@ -241,22 +212,23 @@ impl Client {
     {
         let messaging = self.pool.messaging(address)?;
         let start = Instant::now();
-        let answer = timeout(wait + TRAVEL, rpc(messaging, self.request(message, wait))).await;
-        let result = match answer {
-            Ok(Ok(answer)) => Ok(answer.into_inner()),
+        let response =
+            timeout(wait + RESPONSE_MARGIN, rpc(messaging, self.request(message, wait))).await;
+        let result = match response {
+            Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(Error::transport(address.as_str(), status)),
             Err(_) => Err(Error::Timeout { address: address.to_string(), waited: wait }),
         };
         match &result {
-            Ok(_) => self.answered(address, start.elapsed()),
-            Err(_) => self.failed(address),
+            Ok(_) => self.record_success(address, start.elapsed()),
+            Err(_) => self.record_failure(address),
         }
         result
     }
 
     /// Tries the addresses in order of health until one responds. Only for idempotent calls. `rpc`
     /// must check the status in the response.
-    pub(crate) async fn anywhere<A, F>(
+    pub(crate) async fn with_failover<A, F>(
         &self,
         mut addresses: Vec<Address>,
         rpc: impl Fn(Address) -> F,
@@ -264,14 +236,14 @@ impl Client {
     where
         F: Future<Output = Result<A, Error>>,
     {
-        self.by_health(&mut addresses);
+        self.sort_by_health(&mut addresses);
         let mut end = Error::NoAccessPoint;
         for address in addresses {
             match rpc(address).await {
-                Err(error) if error.blames_address() || error.outcome() == Outcome::NotDone => {
+                Err(error) if error.is_address_fault() || error.outcome() == Outcome::NotDone => {
                     end = error;
                 }
-                answer => return answer,
+                response => return response,
             }
         }
         Err(end)
@@ -279,40 +251,45 @@ impl Client {
 
     // Health.
 
-    pub(crate) fn answered(&self, address: &Address, took: Duration) {
-        lock(&self.health).answered(address.as_str(), took, self.mind_latency, Instant::now());
+    pub(crate) fn record_success(&self, address: &Address, latency: Duration) {
+        lock(&self.health).record_success(
+            address.as_str(),
+            latency,
+            self.avoid_slow,
+            Instant::now(),
+        );
     }
 
-    pub(crate) fn failed(&self, address: &Address) {
-        lock(&self.health).failed(address.as_str(), Instant::now());
+    pub(crate) fn record_failure(&self, address: &Address) {
+        lock(&self.health).record_failure(address.as_str(), Instant::now());
         if let Ok(mut topology) = self.topology.write() {
-            topology.doubt(address);
+            topology.forget_leader(address);
         }
         self.refresh.notify_one();
     }
 
-    pub(crate) fn by_health(&self, addresses: &mut [Address]) {
+    pub(crate) fn sort_by_health(&self, addresses: &mut [Address]) {
         lock(&self.health).order(addresses, Instant::now());
     }
 
     /// Records a successful send to a broker group.
-    pub(crate) fn group_answered(&self, queue: &Placed, took: Duration) {
+    pub(crate) fn record_group_success(&self, queue: &RoutedQueue, latency: Duration) {
         let name = queue.queue.broker_name();
-        lock(&self.groups).answered(name, took, self.mind_latency, Instant::now());
+        lock(&self.groups).record_success(name, latency, self.avoid_slow, Instant::now());
     }
 
     /// Records that a broker group has no leader or is unreachable.
-    pub(crate) fn group_failed(&self, queue: &Placed) {
-        lock(&self.groups).failed(queue.queue.broker_name(), Instant::now());
+    pub(crate) fn record_group_failure(&self, queue: &RoutedQueue) {
+        lock(&self.groups).record_failure(queue.queue.broker_name(), Instant::now());
     }
 
     /// The first queue from `picked` on whose broker group is healthy, or `picked` if there is
     /// none.
-    pub(crate) fn well_from(&self, queues: &[Placed], picked: usize) -> usize {
+    pub(crate) fn first_healthy(&self, queues: &[RoutedQueue], picked: usize) -> usize {
         let (groups, now) = (lock(&self.groups), Instant::now());
-        let mut in_turn = (0..queues.len()).map(|step| (picked + step) % queues.len());
-        let is_well = |at: &usize| groups.is_well(queues[*at].queue.broker_name(), now);
-        in_turn.find(is_well).unwrap_or(picked)
+        let mut round_robin = (0..queues.len()).map(|step| (picked + step) % queues.len());
+        let is_healthy = |at: &usize| groups.is_healthy(queues[*at].queue.broker_name(), now);
+        round_robin.find(is_healthy).unwrap_or(picked)
     }
 
     // Addresses.
@@ -331,26 +308,26 @@ impl Client {
 
     /// The addresses that reach a queue, best first: its leader, the address in its route and, if
     /// that is an access point, the other access points, which are interchangeable.
-    pub(crate) fn ways_to(&self, placed: &Placed) -> Vec<Address> {
+    pub(crate) fn addresses_for(&self, routed: &RoutedQueue) -> Vec<Address> {
         let access = lock(&self.access);
-        let mut ways = Vec::with_capacity(access.len() + 2);
+        let mut addresses = Vec::with_capacity(access.len() + 2);
         if let Ok(topology) = self.topology.read()
-            && let Some(leader) = topology.leader(placed.queue.broker_name())
+            && let Some(leader) = topology.leader(routed.queue.broker_name())
         {
-            ways.push(leader.clone());
+            addresses.push(leader.clone());
         }
         let mut add = |address: &Address| {
-            if !ways.contains(address) {
-                ways.push(address.clone());
+            if !addresses.contains(address) {
+                addresses.push(address.clone());
             }
         };
-        add(&placed.address);
-        if access.contains(&placed.address) {
+        add(&routed.address);
+        if access.contains(&routed.address) {
             access.iter().for_each(add);
         }
         drop(access);
-        self.by_health(&mut ways);
-        ways
+        self.sort_by_health(&mut addresses);
+        addresses
     }
 
     // Routes.
@@ -378,26 +355,31 @@ impl Client {
     pub(crate) async fn fetch(&self, topic: &str) -> Result<Arc<Route>, Error> {
         let wait = self.config.request_timeout;
         let route = self
-            .anywhere(self.access_points(), |address| async move {
+            .with_failover(self.access_points(), |address| async move {
                 let request = v2::QueryRouteRequest {
                     topic: Some(self.config.resource(topic)),
                     endpoints: Some(address.to_wire()),
                 };
-                let answer = self
+                let response = self
                     .unary(&address, request, wait, |mut rpc, request| async move {
                         rpc.query_route(request).await
                     })
                     .await?;
-                check(address.as_str(), answer.status.as_ref())?;
-                Ok(Arc::new(Route::from_wire(topic, &answer.message_queues)))
+                check(address.as_str(), response.status.as_ref())?;
+                Ok(Arc::new(Route::from_wire(topic, &response.message_queues)))
             })
             .await?;
         let mut routes = lock(&self.routes);
-        if routes.len() >= TOPICS && !routes.contains_key(topic) {
+        if routes.len() >= MAX_ROUTES && !routes.contains_key(topic) {
             routes.clear();
         }
         routes.insert(topic.to_owned(), Arc::clone(&route));
         Ok(route)
+    }
+
+    /// The addresses in all cached routes.
+    pub(crate) fn route_addresses(&self) -> Vec<Address> {
+        lock(&self.routes).values().flat_map(|route| route.addresses()).collect()
     }
 
     /// The topics whose routes are cached.
@@ -407,58 +389,19 @@ impl Client {
 
     // Sessions.
 
+    /// The stop signal of each session, by address.
+    pub(crate) fn session_table(&self) -> MutexGuard<'_, HashMap<Address, watch::Sender<bool>>> {
+        lock(&self.sessions)
+    }
+
     /// The addresses that have a session.
     pub(crate) fn sessions(&self) -> Vec<Address> {
         lock(&self.sessions).keys().cloned().collect()
-    }
-
-    /// Opens a session with every address in a route, or with the best access point while there is
-    /// no route, and closes all other sessions.
-    pub(crate) fn meet(self: &Arc<Self>) {
-        let mut wanted: Vec<Address> = Vec::new();
-        for route in lock(&self.routes).values() {
-            wanted.extend(route.addresses());
-        }
-        if wanted.is_empty() {
-            let mut access = self.access_points();
-            self.by_health(&mut access);
-            wanted.extend(access.into_iter().take(1));
-        }
-        let mut sessions = lock(&self.sessions);
-        if self.is_closed() {
-            return;
-        }
-        sessions.retain(|address, stop| {
-            let keep = wanted.contains(address);
-            if !keep {
-                stop.send_replace(true);
-            }
-            keep
-        });
-        for address in wanted {
-            sessions.entry(address.clone()).or_insert_with(|| {
-                let stop = watch::Sender::new(false);
-                let stopped = stop.subscribe();
-                tokio::spawn(session::keep(Arc::clone(self), address, stopped));
-                stop
-            });
-        }
     }
 }
 
 impl std::fmt::Debug for Client {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Client").field("id", &self.id).finish_non_exhaustive()
-    }
-}
-
-/// Stops the tasks of a client whose startup fails or is cancelled.
-struct Closer(Option<Arc<Client>>);
-
-impl Drop for Closer {
-    fn drop(&mut self) {
-        if let Some(client) = &self.0 {
-            client.stop();
-        }
     }
 }

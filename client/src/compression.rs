@@ -10,6 +10,6 @@ const LEVEL: u32 = 3;
 
 pub(crate) fn compress(body: &[u8]) -> Bytes {
     let mut packed = GzEncoder::new(Vec::with_capacity(body.len() / 2), Compression::new(LEVEL));
-    packed.write_all(body).expect("memory takes everything");
-    packed.finish().expect("memory takes everything").into()
+    packed.write_all(body).expect("writing to a Vec cannot fail");
+    packed.finish().expect("writing to a Vec cannot fail").into()
 }

@@ -49,7 +49,7 @@ impl ClientConfig {
     /// # Errors
     /// None of them is set, or the value is invalid.
     pub fn discover(option: Option<&str>) -> Result<Self, Error> {
-        Ok(Self::discovered_by(Discovery::of_user(option)?))
+        Ok(Self::discovered_by(Discovery::discover(option)?))
     }
 
     /// Gets the access points from `discovery`.
@@ -170,7 +170,7 @@ impl Discovery {
     /// An address is not `host:port`.
     pub fn fixed(access_points: &str) -> Result<Self, Error> {
         let addresses: Vec<Address> = address::list(access_points)?;
-        Ok(Self::of_list(addresses))
+        Ok(Self::from_list(addresses))
     }
 }
 

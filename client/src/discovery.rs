@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Lists the access points, as for RocketMQ's tools.
-const VARIABLE: &str = "NAMESRV_ADDR";
+const ADDRESS_VARIABLE: &str = "NAMESRV_ADDR";
 /// Holds the host of an HTTP endpoint that lists the access points.
 const DOMAIN_VARIABLE: &str = "ROCKETMQ_NAMESRV_DOMAIN";
 /// Port and path of that endpoint, unless the variable includes them.
@@ -24,7 +24,7 @@ const HTTP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Default interval between requests to the endpoint.
 const HTTP_REFRESH: Duration = Duration::from_secs(120);
 /// Maximum size of a response, which should be one line of addresses.
-const HTTP_BYTES: u64 = 64 << 10;
+const MAX_RESPONSE_BYTES: u64 = 64 << 10;
 
 /// The source of a client's access points.
 #[derive(Clone)]
@@ -42,7 +42,7 @@ struct Url {
 }
 
 impl Discovery {
-    pub(crate) fn of_list(addresses: Vec<Address>) -> Self {
+    pub(crate) fn from_list(addresses: Vec<Address>) -> Self {
         Self(Arc::new(Source::Fixed(addresses)))
     }
 
@@ -51,7 +51,9 @@ impl Discovery {
     /// # Errors
     /// The variable is unset or invalid.
     pub fn environment() -> Result<Self, Error> {
-        Self::of_user_with(None, &|name| (name == VARIABLE).then(|| env::var(name).ok()).flatten())
+        Self::discover_with(None, &|name| {
+            (name == ADDRESS_VARIABLE).then(|| env::var(name).ok()).flatten()
+        })
     }
 
     /// Fetches the access points from an HTTP endpoint that lists them in one line, such as
@@ -76,11 +78,11 @@ impl Discovery {
     }
 
     /// Uses RocketMQ's precedence: the option, the environment, the HTTP endpoint.
-    pub(crate) fn of_user(option: Option<&str>) -> Result<Self, Error> {
-        Self::of_user_with(option, &|name| env::var(name).ok())
+    pub(crate) fn discover(option: Option<&str>) -> Result<Self, Error> {
+        Self::discover_with(option, &|name| env::var(name).ok())
     }
 
-    fn of_user_with(
+    fn discover_with(
         option: Option<&str>,
         variable: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, Error> {
@@ -88,7 +90,7 @@ impl Discovery {
             return Self::fixed(text);
         }
         let set = |name| variable(name).filter(|text| !text.trim().is_empty());
-        if let Some(text) = set(VARIABLE) {
+        if let Some(text) = set(ADDRESS_VARIABLE) {
             return Self::fixed(&text);
         }
         match set(DOMAIN_VARIABLE) {
@@ -126,17 +128,17 @@ fn domain_url(domain: &str) -> String {
 }
 
 fn parse(url: &str) -> Result<Url, ConfigError> {
-    let wrong = || ConfigError::Url { url: url.to_owned() };
-    let rest = url.trim().strip_prefix("http://").ok_or_else(wrong)?;
+    let invalid = || ConfigError::Url { url: url.to_owned() };
+    let rest = url.trim().strip_prefix("http://").ok_or_else(invalid)?;
     let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
     let (host, port) = match authority.rsplit_once(':') {
-        Some((host, port)) => (host, port.parse().map_err(|_| wrong())?),
+        Some((host, port)) => (host, port.parse().map_err(|_| invalid())?),
         None => (authority, 80),
     };
     // These would allow request injection.
-    let odd = |c: char| c.is_whitespace() || c.is_control();
-    if host.is_empty() || host.contains(odd) || path.contains(odd) {
-        return Err(wrong());
+    let is_illegal = |c: char| c.is_whitespace() || c.is_control();
+    if host.is_empty() || host.contains(is_illegal) || path.contains(is_illegal) {
+        return Err(invalid());
     }
     Ok(Url { host: host.to_owned(), port, path: format!("/{path}") })
 }
@@ -144,11 +146,11 @@ fn parse(url: &str) -> Result<Url, ConfigError> {
 async fn fetch(url: &Url) -> Result<Vec<Address>, Error> {
     let address = format!("{}:{}", url.host, url.port);
     let failed = |what: String| Error::transport(&address, tonic::Status::unavailable(what));
-    let answer = timeout(HTTP_TIMEOUT, get(url)).await;
-    let answer = answer
+    let response = timeout(HTTP_TIMEOUT, get(url)).await;
+    let response = response
         .map_err(|_| Error::Timeout { address: address.clone(), waited: HTTP_TIMEOUT })?
         .map_err(|error| failed(error.to_string()))?;
-    let line = body(&answer)
+    let line = body(&response)
         .ok_or_else(|| failed("the discovery endpoint did not respond with 200".to_owned()))?;
     Ok(address::list(line.lines().next().unwrap_or_default())?)
 }
@@ -161,14 +163,14 @@ async fn get(url: &Url) -> std::io::Result<String> {
         url.path, url.host, url.port
     );
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    stream.take(HTTP_BYTES).read_to_end(&mut answer).await?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    let mut response = Vec::new();
+    stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await?;
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
 /// The body of a response with status 200.
-fn body(answer: &str) -> Option<&str> {
-    let (head, body) = answer.split_once("\r\n\r\n")?;
+fn body(response: &str) -> Option<&str> {
+    let (head, body) = response.split_once("\r\n\r\n")?;
     let status = head.split_ascii_whitespace().nth(1)?;
     (head.starts_with("HTTP/1.") && status == "200").then_some(body.trim_start())
 }
@@ -191,7 +193,7 @@ mod tests {
             let found = set.iter().find(|(known, _)| *known == name);
             found.map(|(_, value)| (*value).to_owned())
         };
-        Discovery::of_user_with(option, &variable).map(|found| format!("{found:?}"))
+        Discovery::discover_with(option, &variable).map(|found| format!("{found:?}"))
     }
 
     #[test]
@@ -206,8 +208,8 @@ mod tests {
     #[test]
     fn urls_are_checked() {
         assert_eq!(format!("{:?}", Discovery::http("http://h/x?y").unwrap()), "http://h:80/x?y");
-        for wrong in ["h/x", "https://h/x", "http:///x", "http://h:x/y", "http://h/a b"] {
-            assert!(Discovery::http(wrong).is_err(), "{wrong}");
+        for invalid in ["h/x", "https://h/x", "http:///x", "http://h:x/y", "http://h/a b"] {
+            assert!(Discovery::http(invalid).is_err(), "{invalid}");
         }
     }
 

@@ -179,8 +179,8 @@ impl Error {
             | Self::NoAccessPoint
             | Self::Overloaded { .. }
             | Self::Closed => Outcome::NotDone,
-            Self::Refused { code, .. } => fate_of_code(*code),
-            Self::Transport { status, .. } => fate_of_status(status),
+            Self::Refused { code, .. } => outcome_of_code(*code),
+            Self::Transport { status, .. } => outcome_of_status(status),
             Self::UnknownCode { .. }
             | Self::Timeout { .. }
             | Self::Malformed { .. }
@@ -216,7 +216,7 @@ impl Error {
 
     /// Whether the fault lies with the address rather than the request, so that another address may
     /// succeed.
-    pub(crate) fn blames_address(&self) -> bool {
+    pub(crate) fn is_address_fault(&self) -> bool {
         match self {
             Self::Transport { .. } => !self.is_access_denied(),
             Self::Timeout { .. } | Self::Malformed { .. } => true,
@@ -247,7 +247,7 @@ pub(crate) fn check(address: &str, status: Option<&v2::Status>) -> Result<(), Er
 }
 
 /// The outcome that a RocketMQ status code implies.
-fn fate_of_code(code: Code) -> Outcome {
+fn outcome_of_code(code: Code) -> Outcome {
     match code {
         Code::HaNotAvailable | Code::TooManyRequests => Outcome::NotDone,
         Code::Unspecified
@@ -266,7 +266,7 @@ fn fate_of_code(code: Code) -> Outcome {
 
 /// The outcome that a gRPC error implies. Unless the server reports one, the call is certainly not
 /// applied only if the connection was never established.
-fn fate_of_status(status: &tonic::Status) -> Outcome {
+fn outcome_of_status(status: &tonic::Status) -> Outcome {
     match hop::fate(status) {
         Some(hop::Fate::NotDone) => return Outcome::NotDone,
         Some(hop::Fate::Unknown) => return Outcome::Unknown,

@@ -26,37 +26,37 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    pub(crate) fn failed(&mut self, place: &str, now: Instant) {
-        self.avoid(place, AFTER_FAILURE, now);
+    pub(crate) fn record_failure(&mut self, target: &str, now: Instant) {
+        self.avoid(target, AFTER_FAILURE, now);
     }
 
     /// Records a response. Its latency counts only with `avoid_slow`.
-    pub(crate) fn answered(
+    pub(crate) fn record_success(
         &mut self,
-        place: &str,
+        target: &str,
         took: Duration,
-        mind_latency: bool,
+        avoid_slow: bool,
         now: Instant,
     ) {
         let pause = LATENCIES.iter().rev().find(|(latency, _)| took >= *latency);
         match pause {
-            Some((_, pause)) if mind_latency => self.avoid(place, *pause, now),
+            Some((_, pause)) if avoid_slow => self.avoid(target, *pause, now),
             _ => {
                 if !self.avoid_until.is_empty() {
-                    self.avoid_until.remove(place);
+                    self.avoid_until.remove(target);
                 }
             }
         }
     }
 
-    fn avoid(&mut self, place: &str, pause: Duration, now: Instant) {
+    fn avoid(&mut self, target: &str, pause: Duration, now: Instant) {
         // Drop expired entries, so that the map holds only unhealthy targets.
         self.avoid_until.retain(|_, until| *until > now);
-        self.avoid_until.insert(place.to_owned(), now + pause);
+        self.avoid_until.insert(target.to_owned(), now + pause);
     }
 
-    pub(crate) fn is_well(&self, place: &str, now: Instant) -> bool {
-        self.avoid_until.get(place).is_none_or(|until| *until <= now)
+    pub(crate) fn is_healthy(&self, target: &str, now: Instant) -> bool {
+        self.avoid_until.get(target).is_none_or(|until| *until <= now)
     }
 
     /// Sorts healthy addresses first, in their given order, then the others by the end of their
@@ -79,31 +79,31 @@ mod tests {
     #[test]
     fn a_failed_address_is_avoided_until_it_answers_or_time_passes() {
         let (mut health, now, a) = (Health::default(), Instant::now(), "a");
-        assert!(health.is_well(a, now));
-        health.failed(a, now);
-        assert!(!health.is_well(a, now));
-        assert!(health.is_well(a, now + AFTER_FAILURE));
-        health.answered(a, Duration::from_millis(1), false, now);
-        assert!(health.is_well(a, now));
+        assert!(health.is_healthy(a, now));
+        health.record_failure(a, now);
+        assert!(!health.is_healthy(a, now));
+        assert!(health.is_healthy(a, now + AFTER_FAILURE));
+        health.record_success(a, Duration::from_millis(1), false, now);
+        assert!(health.is_healthy(a, now));
     }
 
     #[test]
     fn slowness_counts_only_when_asked_for() {
         let (mut health, now, a) = (Health::default(), Instant::now(), "a");
-        health.answered(a, Duration::from_secs(2), false, now);
-        assert!(health.is_well(a, now));
-        health.answered(a, Duration::from_millis(549), true, now);
-        assert!(health.is_well(a, now));
-        health.answered(a, Duration::from_secs(2), true, now);
-        assert!(!health.is_well(a, now + Duration::from_millis(4999)));
-        assert!(health.is_well(a, now + Duration::from_secs(5)));
+        health.record_success(a, Duration::from_secs(2), false, now);
+        assert!(health.is_healthy(a, now));
+        health.record_success(a, Duration::from_millis(549), true, now);
+        assert!(health.is_healthy(a, now));
+        health.record_success(a, Duration::from_secs(2), true, now);
+        assert!(!health.is_healthy(a, now + Duration::from_millis(4999)));
+        assert!(health.is_healthy(a, now + Duration::from_secs(5)));
     }
 
     #[test]
     fn the_well_come_first_and_keep_their_order() {
         let (mut health, now) = (Health::default(), Instant::now());
-        health.failed(address(1).as_str(), now + Duration::from_secs(1));
-        health.failed(address(3).as_str(), now);
+        health.record_failure(address(1).as_str(), now + Duration::from_secs(1));
+        health.record_failure(address(3).as_str(), now);
         let mut all = [1, 2, 3, 4].map(address);
         health.order(&mut all, now);
         assert_eq!(all, [2, 4, 3, 1].map(address));

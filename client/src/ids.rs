@@ -30,7 +30,7 @@ pub(crate) fn host() -> String {
 }
 
 /// [`host`], cached.
-pub(crate) fn host_once() -> &'static str {
+pub(crate) fn cached_host() -> &'static str {
     static HOST: OnceLock<String> = OnceLock::new();
     HOST.get_or_init(host)
 }

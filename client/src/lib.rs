@@ -17,6 +17,7 @@
 #![warn(missing_docs)]
 
 mod address;
+mod background;
 mod client;
 mod compat;
 mod compression;
@@ -27,7 +28,6 @@ mod error;
 mod filter;
 mod health;
 mod ids;
-mod keep;
 mod message;
 mod message_view;
 mod pool;
@@ -37,6 +37,7 @@ mod retry;
 mod route;
 mod session;
 mod settings;
+mod startup;
 mod tls;
 mod topology;
 

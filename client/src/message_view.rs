@@ -15,7 +15,7 @@ use proto::{Timestamp, limits, v2};
 use crate::{Error, MessageQueue, address::Address};
 
 /// Maximum size of a decompressed body, against decompression bombs.
-const UNCOMPRESSED_BYTES: u64 = 16 * limits::BODY_BYTES as u64;
+const MAX_DECOMPRESSED_BYTES: u64 = 16 * limits::BODY_BYTES as u64;
 
 /// A received message. Cloning it does not copy the body.
 #[derive(Clone, PartialEq)]
@@ -49,7 +49,7 @@ impl MessageView {
         let system =
             wire.system_properties.ok_or_else(|| malformed("a message's system properties"))?;
         let corrupt = || Error::Corrupt { message_id: system.message_id.clone() };
-        if !is_whole(&wire.body, system.body_digest.as_ref()) {
+        if !checksum_matches(&wire.body, system.body_digest.as_ref()) {
             return Err(corrupt());
         }
         let body = match system.body_encoding() {
@@ -185,7 +185,7 @@ fn system_time(wire: &prost_types::Timestamp) -> SystemTime {
 }
 
 /// Verifies only CRC-32 digests, which are cheap and which servers that support pulls send.
-fn is_whole(body: &[u8], digest: Option<&v2::Digest>) -> bool {
+fn checksum_matches(body: &[u8], digest: Option<&v2::Digest>) -> bool {
     match digest {
         Some(digest) if digest.r#type() == v2::DigestType::Crc32 => {
             u32::from_str_radix(&digest.checksum, 16) == Ok(crc32fast::hash(body))
@@ -196,8 +196,9 @@ fn is_whole(body: &[u8], digest: Option<&v2::Digest>) -> bool {
 
 fn uncompress(body: &[u8]) -> Option<Bytes> {
     let mut plain = Vec::with_capacity(body.len() * 2);
-    let read = GzDecoder::new(body).take(UNCOMPRESSED_BYTES + 1).read_to_end(&mut plain).ok()?;
-    (read as u64 <= UNCOMPRESSED_BYTES).then(|| plain.into())
+    let read =
+        GzDecoder::new(body).take(MAX_DECOMPRESSED_BYTES + 1).read_to_end(&mut plain).ok()?;
+    (read as u64 <= MAX_DECOMPRESSED_BYTES).then(|| plain.into())
 }
 
 impl fmt::Debug for MessageView {

@@ -12,11 +12,11 @@ const WINDOW_BYTES: u32 = 8 << 20;
 /// Maximum size of a response frame. Each frame costs the server a system call.
 const FRAME_BYTES: u32 = 64 << 10;
 /// Interval between HTTP/2 keep-alive pings.
-const PING: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout of a ping. It detects a frozen machine, which resets no connections.
-const PONG: Duration = Duration::from_secs(3);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of pooled addresses, more than a cluster has. Beyond it, idle connections close.
-const ADDRESSES: usize = 1024;
+const MAX_CHANNELS: usize = 1024;
 
 /// A `MessagingService` client for one address.
 pub(crate) type Messaging = MessagingServiceClient<Channel>;
@@ -46,7 +46,7 @@ impl Pool {
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
-        if channels.len() >= ADDRESSES {
+        if channels.len() >= MAX_CHANNELS {
             channels.clear();
         }
         let channel = self.dial(address)?;
@@ -55,16 +55,16 @@ impl Pool {
     }
 
     fn dial(&self, address: &Address) -> Result<Channel, Error> {
-        let wrong = |_| ConfigError::Address { text: address.as_str().to_owned() };
+        let invalid = |_| ConfigError::Address { text: address.as_str().to_owned() };
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(wrong)?
+            .map_err(invalid)?
             .connect_timeout(self.connect_timeout)
             .tcp_nodelay(true)
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
             .max_frame_size(FRAME_BYTES)
-            .http2_keep_alive_interval(PING)
-            .keep_alive_timeout(PONG)
+            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true);
         Ok(self.transport.connect_lazy(&endpoint))
     }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use proto::v2;
 use proto::v2::retry_policy::Strategy;
 
-use crate::{Code, Error, Outcome, address::Address, route::Placed};
+use crate::{Code, Error, Outcome, address::Address, route::RoutedQueue};
 
 /// A producer's backoff until the server sends its own.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
-const LAST_PAUSE: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// Caps the exponent, to prevent an overflow.
-const MOST_DOUBLINGS: u32 = 30;
+const MAX_EXPONENT: u32 = 30;
 
 /// Delays between attempts.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,7 +27,7 @@ pub(crate) enum Backoff {
 
 impl Default for Backoff {
     fn default() -> Self {
-        Self::Exponential { initial: FIRST_PAUSE, max: LAST_PAUSE, multiplier: 2.0 }
+        Self::Exponential { initial: INITIAL_BACKOFF, max: MAX_BACKOFF, multiplier: 2.0 }
     }
 }
 
@@ -58,7 +58,7 @@ impl Backoff {
         let done = attempt.max(1) - 1;
         match self {
             Self::Exponential { initial, max, multiplier } => {
-                let power = i32::try_from(done.min(MOST_DOUBLINGS)).expect("small");
+                let power = i32::try_from(done.min(MAX_EXPONENT)).expect("small");
                 let seconds = initial.as_secs_f64() * f64::from(multiplier.powi(power));
                 if seconds < max.as_secs_f64() { Duration::from_secs_f64(seconds) } else { *max }
             }
@@ -72,8 +72,8 @@ impl Backoff {
 
 /// The decision after a failed attempt.
 #[derive(Debug)]
-pub(crate) enum Next {
-    Again { pause: Duration },
+pub(crate) enum RetryDecision {
+    Retry { delay: Duration },
     GiveUp(Error),
 }
 
@@ -97,7 +97,7 @@ impl Attempts {
         self.made
     }
 
-    pub(crate) fn failed(&mut self, error: Error, backoff: &Backoff) -> Next {
+    pub(crate) fn failed(&mut self, error: Error, backoff: &Backoff) -> RetryDecision {
         self.made += 1;
         let outcome = error.outcome();
         let again = self.made < self.max
@@ -109,15 +109,15 @@ impl Attempts {
         if !again {
             let hides = self.unknown && outcome != Outcome::Unknown;
             let error = if hides { Error::AfterUnknown { last: Box::new(error) } } else { error };
-            return Next::GiveUp(error);
+            return RetryDecision::GiveUp(error);
         }
         self.unknown |= outcome == Outcome::Unknown;
-        Next::Again { pause: self.pause(&error, backoff) }
+        RetryDecision::Retry { delay: self.delay(&error, backoff) }
     }
 
     /// Backs off from an overloaded server. Otherwise the first retry is immediate, because another
     /// address may succeed; later ones back off, because all addresses may share the fault.
-    fn pause(&self, error: &Error, backoff: &Backoff) -> Duration {
+    fn delay(&self, error: &Error, backoff: &Backoff) -> Duration {
         if error.code() == Some(Code::TooManyRequests) {
             return backoff.after(self.made);
         }
@@ -130,29 +130,29 @@ impl Attempts {
 /// `addresses` returns the addresses of a queue, best first. The first attempt goes to the `picked`
 /// queue. A retry prefers another broker, then another address of that queue, and only then a
 /// target that was already tried. With `fixed`, the queue never changes.
-pub(crate) fn next_place(
-    queues: &[Placed],
+pub(crate) fn next_target(
+    queues: &[RoutedQueue],
     picked: usize,
     fixed: bool,
     tried: &[(usize, Address)],
-    addresses: &dyn Fn(&Placed) -> Vec<Address>,
+    addresses: &dyn Fn(&RoutedQueue) -> Vec<Address>,
 ) -> (usize, Address) {
     let was_tried = |address: &Address| tried.iter().any(|(_, tried)| tried == address);
-    let broker_was_tried = |queue: &Placed| {
+    let broker_was_tried = |queue: &RoutedQueue| {
         let name = queue.queue.broker_name();
         tried.iter().any(|(at, _)| queues[*at].queue.broker_name() == name)
     };
     let others = (0..queues.len()).map(|step| (picked + step) % queues.len());
-    let in_turn: Vec<usize> = if fixed { vec![picked] } else { others.collect() };
+    let round_robin: Vec<usize> = if fixed { vec![picked] } else { others.collect() };
     let fresh = |at: usize| addresses(&queues[at]).into_iter().find(|a| !was_tried(a));
-    let elsewhere = in_turn.iter().filter(|at| !broker_was_tried(&queues[**at]));
-    for at in elsewhere.chain(&in_turn) {
+    let elsewhere = round_robin.iter().filter(|at| !broker_was_tried(&queues[**at]));
+    for at in elsewhere.chain(&round_robin) {
         if let Some(address) = fresh(*at) {
             return (*at, address);
         }
     }
     // Every target was tried: use the next queue and its least recently tried address.
-    let at = in_turn[tried.len() % in_turn.len()];
+    let at = round_robin[tried.len() % round_robin.len()];
     let last_tried = |address: &Address| tried.iter().rposition(|(_, tried)| tried == address);
     let oldest = addresses(&queues[at]).into_iter().min_by_key(last_tried);
     (at, oldest.unwrap_or_else(|| queues[at].address.clone()))
@@ -168,24 +168,28 @@ mod tests {
     }
 
     #[expect(clippy::needless_pass_by_value, reason = "callers make it on the spot")]
-    fn pause(next: Next) -> Option<Duration> {
-        if let Next::Again { pause } = next { Some(pause) } else { None }
+    fn delay(next: RetryDecision) -> Option<Duration> {
+        if let RetryDecision::Retry { delay } = next { Some(delay) } else { None }
     }
 
     #[test]
     fn a_rejected_call_is_not_repeated() {
         let mut attempts = Attempts::new(3, true);
         let next = attempts.failed(refused(Code::TopicNotFound), &Backoff::default());
-        assert!(matches!(next, Next::GiveUp(error) if error.outcome() == Outcome::Rejected));
+        assert!(
+            matches!(next, RetryDecision::GiveUp(error) if error.outcome() == Outcome::Rejected)
+        );
     }
 
     #[test]
     fn two_retries_the_first_of_them_at_once() {
         let (mut attempts, backoff) = (Attempts::new(3, true), Backoff::default());
         let error = || refused(Code::HaNotAvailable);
-        assert_eq!(pause(attempts.failed(error(), &backoff)), Some(Duration::ZERO));
-        assert_eq!(pause(attempts.failed(error(), &backoff)), Some(FIRST_PAUSE));
-        let Next::GiveUp(end) = attempts.failed(error(), &backoff) else { panic!("a fourth") };
+        assert_eq!(delay(attempts.failed(error(), &backoff)), Some(Duration::ZERO));
+        assert_eq!(delay(attempts.failed(error(), &backoff)), Some(INITIAL_BACKOFF));
+        let RetryDecision::GiveUp(end) = attempts.failed(error(), &backoff) else {
+            panic!("a fourth")
+        };
         assert_eq!(end.outcome(), Outcome::NotDone);
     }
 
@@ -193,16 +197,16 @@ mod tests {
     fn an_unknown_outcome_is_repeated_only_if_that_does_no_harm() {
         let backoff = Backoff::default();
         let error = || refused(Code::InternalServerError);
-        assert!(pause(Attempts::new(3, false).failed(error(), &backoff)).is_none());
-        assert!(pause(Attempts::new(3, true).failed(error(), &backoff)).is_some());
+        assert!(delay(Attempts::new(3, false).failed(error(), &backoff)).is_none());
+        assert!(delay(Attempts::new(3, true).failed(error(), &backoff)).is_some());
     }
 
     #[test]
     fn a_definite_end_does_not_hide_an_unknown_attempt() {
         let (mut attempts, backoff) = (Attempts::new(3, true), Backoff::default());
-        assert!(pause(attempts.failed(refused(Code::ProxyTimeout), &backoff)).is_some());
+        assert!(delay(attempts.failed(refused(Code::ProxyTimeout), &backoff)).is_some());
         let next = attempts.failed(refused(Code::TopicNotFound), &backoff);
-        let Next::GiveUp(end) = next else { panic!("repeated") };
+        let RetryDecision::GiveUp(end) = next else { panic!("repeated") };
         assert_eq!(end.outcome(), Outcome::Unknown);
         assert_eq!(end.code(), Some(Code::TopicNotFound));
     }
@@ -211,16 +215,16 @@ mod tests {
     fn an_overloaded_server_is_given_time() {
         let (mut attempts, backoff) = (Attempts::new(4, true), Backoff::default());
         let error = || refused(Code::TooManyRequests);
-        assert_eq!(pause(attempts.failed(error(), &backoff)), Some(FIRST_PAUSE));
-        assert_eq!(pause(attempts.failed(error(), &backoff)), Some(FIRST_PAUSE * 2));
+        assert_eq!(delay(attempts.failed(error(), &backoff)), Some(INITIAL_BACKOFF));
+        assert_eq!(delay(attempts.failed(error(), &backoff)), Some(INITIAL_BACKOFF * 2));
     }
 
     #[test]
     fn pauses_grow_to_their_end() {
         let exponential = Backoff::default();
-        assert_eq!(exponential.after(0), FIRST_PAUSE);
-        assert_eq!(exponential.after(3), FIRST_PAUSE * 4);
-        assert_eq!(exponential.after(u32::MAX), LAST_PAUSE);
+        assert_eq!(exponential.after(0), INITIAL_BACKOFF);
+        assert_eq!(exponential.after(3), INITIAL_BACKOFF * 4);
+        assert_eq!(exponential.after(u32::MAX), MAX_BACKOFF);
         let custom = Backoff::Customized(vec![Duration::from_secs(1), Duration::from_secs(5)]);
         assert_eq!(custom.after(1), Duration::from_secs(1));
         assert_eq!(custom.after(9), Duration::from_secs(5));
@@ -241,7 +245,7 @@ mod tests {
         assert_eq!(Backoff::from_wire(None), None);
     }
 
-    fn places(fixed: bool, brokers: &[(&str, &str)], attempts: usize) -> Vec<String> {
+    fn targets(fixed: bool, brokers: &[(&str, &str)], attempts: usize) -> Vec<String> {
         let wires: Vec<_> = brokers
             .iter()
             .enumerate()
@@ -251,10 +255,10 @@ mod tests {
             .collect();
         let route = Route::from_wire("t", &wires);
         let spare: Address = "spare:1".parse().unwrap();
-        let addresses = |placed: &Placed| vec![placed.address.clone(), spare.clone()];
+        let addresses = |routed: &RoutedQueue| vec![routed.address.clone(), spare.clone()];
         let mut tried = Vec::new();
         for _ in 0..attempts {
-            tried.push(next_place(&route.writable, 0, fixed, &tried, &addresses));
+            tried.push(next_target(&route.writable, 0, fixed, &tried, &addresses));
         }
         tried.iter().map(|(at, address)| format!("{at}@{address}")).collect()
     }
@@ -262,12 +266,12 @@ mod tests {
     #[test]
     fn a_retry_prefers_another_broker_then_another_address() {
         let brokers = [("a", "h:1"), ("a", "h:1"), ("b", "h:2")];
-        assert_eq!(places(false, &brokers, 4), ["0@h:1", "2@h:2", "0@spare:1", "0@h:1"]);
+        assert_eq!(targets(false, &brokers, 4), ["0@h:1", "2@h:2", "0@spare:1", "0@h:1"]);
     }
 
     #[test]
     fn a_queue_that_was_picked_for_a_reason_is_kept() {
         let brokers = [("a", "h:1"), ("b", "h:2")];
-        assert_eq!(places(true, &brokers, 4), ["0@h:1", "0@spare:1", "0@h:1", "0@spare:1"]);
+        assert_eq!(targets(true, &brokers, 4), ["0@h:1", "0@spare:1", "0@h:1", "0@spare:1"]);
     }
 }

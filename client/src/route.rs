@@ -46,7 +46,7 @@ impl fmt::Display for MessageQueue {
 
 /// A queue and its address in the route.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Placed {
+pub(crate) struct RoutedQueue {
     pub(crate) queue: MessageQueue,
     pub(crate) address: Address,
 }
@@ -54,8 +54,8 @@ pub(crate) struct Placed {
 /// The queues of one topic. The lists may be empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Route {
-    pub(crate) writable: Vec<Placed>,
-    pub(crate) readable: Vec<Placed>,
+    pub(crate) writable: Vec<RoutedQueue>,
+    pub(crate) readable: Vec<RoutedQueue>,
     /// The accepted message types; empty if the server does not report them.
     pub(crate) accepts: Vec<v2::MessageType>,
 }
@@ -65,13 +65,13 @@ impl Route {
     pub(crate) fn from_wire(topic: &str, queues: &[v2::MessageQueue]) -> Self {
         let mut route = Self::default();
         for wire in queues {
-            let Some(placed) = placed(topic, wire) else { continue };
+            let Some(routed) = routed(topic, wire) else { continue };
             let permission = wire.permission();
             if matches!(permission, v2::Permission::Write | v2::Permission::ReadWrite) {
-                route.writable.push(placed.clone());
+                route.writable.push(routed.clone());
             }
             if matches!(permission, v2::Permission::Read | v2::Permission::ReadWrite) {
-                route.readable.push(placed);
+                route.readable.push(routed);
             }
             if route.accepts.is_empty() {
                 route.accepts = wire.accept_message_types().collect();
@@ -83,24 +83,28 @@ impl Route {
     /// The distinct addresses in the route.
     pub(crate) fn addresses(&self) -> Vec<Address> {
         let mut all: Vec<Address> = Vec::new();
-        for placed in self.writable.iter().chain(&self.readable) {
-            if !all.contains(&placed.address) {
-                all.push(placed.address.clone());
+        for routed in self.writable.iter().chain(&self.readable) {
+            if !all.contains(&routed.address) {
+                all.push(routed.address.clone());
             }
         }
         all
     }
 
-    pub(crate) fn writable(&self, topic: &str) -> Result<&[Placed], Error> {
-        some(&self.writable, topic, "writable")
+    pub(crate) fn writable(&self, topic: &str) -> Result<&[RoutedQueue], Error> {
+        non_empty(&self.writable, topic, "writable")
     }
 
-    pub(crate) fn readable(&self, topic: &str) -> Result<&[Placed], Error> {
-        some(&self.readable, topic, "readable")
+    pub(crate) fn readable(&self, topic: &str) -> Result<&[RoutedQueue], Error> {
+        non_empty(&self.readable, topic, "readable")
     }
 }
 
-fn some<'a>(queues: &'a [Placed], topic: &str, what: &'static str) -> Result<&'a [Placed], Error> {
+fn non_empty<'a>(
+    queues: &'a [RoutedQueue],
+    topic: &str,
+    what: &'static str,
+) -> Result<&'a [RoutedQueue], Error> {
     match queues.is_empty() {
         true => Err(Error::NoQueue { topic: topic.to_owned(), what }),
         false => Ok(queues),
@@ -108,10 +112,10 @@ fn some<'a>(queues: &'a [Placed], topic: &str, what: &'static str) -> Result<&'a
 }
 
 /// Converts a queue; `None` unless it is a leader's and has a valid address.
-pub(crate) fn placed(topic: &str, wire: &v2::MessageQueue) -> Option<Placed> {
+pub(crate) fn routed(topic: &str, wire: &v2::MessageQueue) -> Option<RoutedQueue> {
     let broker = wire.broker.as_ref().filter(|broker| broker.id == 0)?;
     let address = Address::from_wire(broker.endpoints.as_ref())?;
-    Some(Placed { queue: MessageQueue::new(topic, &broker.name, wire.id), address })
+    Some(RoutedQueue { queue: MessageQueue::new(topic, &broker.name, wire.id), address })
 }
 
 #[cfg(test)]
@@ -143,8 +147,8 @@ pub(crate) mod tests {
             wire("b", 1, v2::Permission::None, "h:2"),
         ];
         let route = Route::from_wire("t", &queues);
-        let text = |queues: &[Placed]| -> Vec<String> {
-            queues.iter().map(|placed| placed.queue.to_string()).collect()
+        let text = |queues: &[RoutedQueue]| -> Vec<String> {
+            queues.iter().map(|routed| routed.queue.to_string()).collect()
         };
         assert_eq!(text(&route.writable), ["t@a:0", "t@b:0"]);
         assert_eq!(text(&route.readable), ["t@a:0", "t@a:1"]);

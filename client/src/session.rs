@@ -12,31 +12,58 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tracing::debug;
 
-use crate::{Error, address::Address, client::Client, error::check, settings::ServerSettings};
+use crate::{
+    Error,
+    address::Address,
+    client::{Client, TransactionCheck},
+    error::check,
+    settings::ServerSettings,
+};
 
 /// The deadline of a long-lived stream: the protocol requires one.
-pub(crate) const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
+pub(crate) const STREAM_DEADLINE: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Delay before a broken stream is reopened.
-const PAUSE: Duration = Duration::from_secs(1);
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 /// Interval at which the settings are resent, as in the official clients.
-const REPEAT: Duration = Duration::from_secs(300);
+const SETTINGS_INTERVAL: Duration = Duration::from_secs(300);
 /// Maximum number of commands queued for the connection.
-const WAITING: usize = 4;
+const QUEUE_CAPACITY: usize = 4;
 
-/// A broker's check of a transaction that its producer left open.
-#[derive(Debug)]
-pub(crate) struct Orphan {
-    pub(crate) message: v2::Message,
-    pub(crate) transaction_id: String,
-    /// The address that sent the check, and that gets the resolution.
-    pub(crate) address: Address,
+/// Opens a session with every address in a route, or with the best access point while there is
+/// no route, and closes all other sessions.
+pub(crate) fn reconcile(client: &Arc<Client>) {
+    let mut wanted = client.route_addresses();
+    if wanted.is_empty() {
+        let mut access = client.access_points();
+        client.sort_by_health(&mut access);
+        wanted.extend(access.into_iter().take(1));
+    }
+    let mut sessions = client.session_table();
+    if client.is_closed() {
+        return;
+    }
+    sessions.retain(|address, stop| {
+        let keep = wanted.contains(address);
+        if !keep {
+            stop.send_replace(true);
+        }
+        keep
+    });
+    for address in wanted {
+        sessions.entry(address.clone()).or_insert_with(|| {
+            let stop = watch::Sender::new(false);
+            let stopped = stop.subscribe();
+            tokio::spawn(run(Arc::clone(client), address, stopped));
+            stop
+        });
+    }
 }
 
 /// Keeps a stream to one address open until `stop` becomes true.
-pub(crate) async fn keep(client: Arc<Client>, address: Address, mut stop: watch::Receiver<bool>) {
+async fn run(client: Arc<Client>, address: Address, mut stop: watch::Receiver<bool>) {
     loop {
         let end = tokio::select! {
-            end = converse(&client, &address) => end,
+            end = run_stream(&client, &address) => end,
             _ = stop.wait_for(|stop| *stop) => return,
         };
         if let Err(error) = end {
@@ -45,16 +72,16 @@ pub(crate) async fn keep(client: Arc<Client>, address: Address, mut stop: watch:
             client.session_error.send_replace(Some(error));
         }
         tokio::select! {
-            () = sleep(PAUSE) => {}
+            () = sleep(RECONNECT_DELAY) => {}
             _ = stop.wait_for(|stop| *stop) => return,
         }
     }
 }
 
 /// Runs one stream until it ends.
-async fn converse(client: &Arc<Client>, address: &Address) -> Result<(), Error> {
+async fn run_stream(client: &Arc<Client>, address: &Address) -> Result<(), Error> {
     let mut role = client.role.subscribe();
-    let (up, outgoing) = mpsc::channel(WAITING);
+    let (up, outgoing) = mpsc::channel(QUEUE_CAPACITY);
     let settings = || {
         let mut settings = client.role.borrow().to_wire(&client.config);
         settings.access_point = Some(address.to_wire());
@@ -63,7 +90,7 @@ async fn converse(client: &Arc<Client>, address: &Address) -> Result<(), Error> 
     role.mark_unchanged();
     // Cannot fail or block: the channel is empty, and its receiver is alive.
     let _ = up.send(settings()).await;
-    let request = client.request(ReceiverStream::new(outgoing), FOR_EVER);
+    let request = client.request(ReceiverStream::new(outgoing), STREAM_DEADLINE);
     let wait = client.config.request_timeout;
     let mut messaging = client.pool.messaging(address)?;
     let opened = timeout(wait, messaging.telemetry(request)).await;
@@ -71,20 +98,20 @@ async fn converse(client: &Arc<Client>, address: &Address) -> Result<(), Error> 
         .map_err(|_| Error::Timeout { address: address.to_string(), waited: wait })?
         .map_err(|status| Error::transport(address.as_str(), status))?;
     let mut down: Streaming<v2::TelemetryCommand> = opened.into_inner();
-    let mut again = Instant::now() + REPEAT;
+    let mut again = Instant::now() + SETTINGS_INTERVAL;
     loop {
         tokio::select! {
-            said = down.message() => {
-                match said.map_err(|status| Error::transport(address.as_str(), status))? {
+            received = down.message() => {
+                match received.map_err(|status| Error::transport(address.as_str(), status))? {
                     Some(command) => {
-                        let verdict = check(address.as_str(), command.status.as_ref());
-                        if let Some(denied) = verdict.err().filter(Error::is_access_denied) {
+                        let status = check(address.as_str(), command.status.as_ref());
+                        if let Some(denied) = status.err().filter(Error::is_access_denied) {
                             return Err(denied);
                         }
-                        if let Some(answer) = heard(client, address, command) {
+                        if let Some(response) = handle_command(client, address, command) {
                             // Drop the response if the queue is full: the server repeats the
                             // command.
-                            let _ = up.try_send(answer);
+                            let _ = up.try_send(response);
                         }
                     }
                     None => return Ok(()),
@@ -96,7 +123,7 @@ async fn converse(client: &Arc<Client>, address: &Address) -> Result<(), Error> 
                 }
             }
             () = tokio::time::sleep_until(again) => {
-                again = Instant::now() + REPEAT;
+                again = Instant::now() + SETTINGS_INTERVAL;
                 if up.send(settings()).await.is_err() {
                     return Ok(());
                 }
@@ -106,7 +133,7 @@ async fn converse(client: &Arc<Client>, address: &Address) -> Result<(), Error> 
 }
 
 /// Handles a command from the server. Returns the response to send, if any.
-fn heard(
+fn handle_command(
     client: &Arc<Client>,
     address: &Address,
     command: v2::TelemetryCommand,
@@ -118,26 +145,27 @@ fn heard(
     };
     match command.command {
         Some(Command::Settings(settings)) => {
-            client.told.send_replace(Some(ServerSettings::from_wire(&settings)));
+            client.server_settings.send_replace(Some(ServerSettings::from_wire(&settings)));
             None
         }
         Some(Command::RecoverOrphanedTransactionCommand(command)) => {
             let message = command.message?;
             let transaction_id = command.transaction_id;
-            let orphan = Orphan { message, transaction_id, address: address.clone() };
+            let transaction_check =
+                TransactionCheck { message, transaction_id, address: address.clone() };
             // Drop the check if the queue is full: the broker repeats it later.
-            let _ = client.orphans.try_send(orphan);
+            let _ = client.checks.try_send(transaction_check);
             None
         }
-        Some(Command::PrintThreadStackTraceCommand(asked)) => {
+        Some(Command::PrintThreadStackTraceCommand(request)) => {
             unsupported(Command::ThreadStackTrace(v2::ThreadStackTrace {
-                nonce: asked.nonce,
+                nonce: request.nonce,
                 thread_stack_trace: None,
             }))
         }
-        Some(Command::VerifyMessageCommand(asked)) => {
+        Some(Command::VerifyMessageCommand(request)) => {
             unsupported(Command::VerifyMessageResult(v2::VerifyMessageResult {
-                nonce: asked.nonce,
+                nonce: request.nonce,
             }))
         }
         Some(Command::ReconnectEndpointsCommand(_)) => {

@@ -7,7 +7,7 @@ use proto::{clock, limits, v2};
 use crate::{ClientConfig, FilterExpression, ids, retry::Backoff};
 
 /// Maximum number of topics that a producer announces. It gets no transaction checks for others.
-const ANNOUNCED: usize = 1024;
+const MAX_ANNOUNCED_TOPICS: usize = 1024;
 
 /// The kind of client, with its topics or subscriptions. These may change while it runs.
 #[derive(Clone, Debug, PartialEq)]
@@ -49,11 +49,12 @@ impl Role {
         }
     }
 
-    /// Adds a producer's topic, up to [`ANNOUNCED`] of them. Returns whether it was added.
+    /// Adds a producer's topic, up to [`MAX_ANNOUNCED_TOPICS`] of them. Returns whether it was added.
     pub(crate) fn add_topic(&mut self, topic: &str) -> bool {
         match self {
             Self::Producer { topics, .. }
-                if topics.len() < ANNOUNCED && !topics.iter().any(|known| known == topic) =>
+                if topics.len() < MAX_ANNOUNCED_TOPICS
+                    && !topics.iter().any(|known| known == topic) =>
             {
                 topics.push(topic.to_owned());
                 true

@@ -49,22 +49,22 @@ impl Tls {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
-            .map_err(|error| refused(&error))?;
+            .map_err(|error| config_error(&error))?;
         let builder = match self {
             Self::Off if certificate.is_some() => {
-                return Err(refused(&"a client certificate is set, but TLS is off"));
+                return Err(config_error(&"a client certificate is set, but TLS is off"));
             }
             Self::Off => return Ok(None),
-            Self::Unverified => {
-                builder.dangerous().with_custom_certificate_verifier(Arc::new(Anything(provider)))
-            }
+            Self::Unverified => builder
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::new(NoVerification(provider))),
             Self::Roots { pem } => builder.with_root_certificates(roots(pem)?),
         };
         let mut config = match certificate {
             None => builder.with_no_client_auth(),
             Some(ClientCertificate { chain, key }) => builder
                 .with_client_auth_cert(chain.clone(), key.clone_key())
-                .map_err(|error| refused(&format!("client certificate and key: {error}")))?,
+                .map_err(|error| config_error(&format!("client certificate and key: {error}")))?,
         };
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Some(Arc::new(config)))
@@ -86,7 +86,7 @@ impl ClientCertificate {
     pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, Error> {
         // The parser's error may quote a line of the key.
         let key = PrivateKeyDer::from_pem_slice(without_byte_order_mark(key))
-            .map_err(|_| refused(&"no unencrypted private key in the PEM text"))?;
+            .map_err(|_| config_error(&"no unencrypted private key in the PEM text"))?;
         Ok(Self { chain: certificates(chain)?, key: Arc::new(key) })
     }
 }
@@ -146,27 +146,27 @@ async fn handshake(
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
     let all = CertificateDer::pem_slice_iter(without_byte_order_mark(pem));
-    let all: Vec<_> = all.collect::<Result<_, _>>().map_err(|error| refused(&error))?;
-    if all.is_empty() { Err(refused(&"no certificate in the PEM text")) } else { Ok(all) }
+    let all: Vec<_> = all.collect::<Result<_, _>>().map_err(|error| config_error(&error))?;
+    if all.is_empty() { Err(config_error(&"no certificate in the PEM text")) } else { Ok(all) }
 }
 
 fn roots(pem: &[u8]) -> Result<RootCertStore, Error> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(pem)? {
-        roots.add(certificate).map_err(|error| refused(&error))?;
+        roots.add(certificate).map_err(|error| config_error(&error))?;
     }
     Ok(roots)
 }
 
-fn refused(reason: &dyn fmt::Display) -> Error {
+fn config_error(reason: &dyn fmt::Display) -> Error {
     ConfigError::Tls { reason: reason.to_string() }.into()
 }
 
 /// Accepts any certificate for which the server holds the private key.
 #[derive(Debug)]
-struct Anything(Arc<CryptoProvider>);
+struct NoVerification(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anything {
+impl ServerCertVerifier for NoVerification {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -28,13 +28,13 @@ impl Topology {
 
     /// Applies a NameServer's snapshot, and returns whether a leader changed. The highest term
     /// wins, because NameServers learn of a change at different times.
-    pub(crate) fn learn(&mut self, said: &registry::SnapshotResponse) -> bool {
-        if said.boot_id == self.boot_id && said.version == self.version {
+    pub(crate) fn apply(&mut self, snapshot: &registry::SnapshotResponse) -> bool {
+        if snapshot.boot_id == self.boot_id && snapshot.version == self.version {
             return false;
         }
-        (self.boot_id, self.version) = (said.boot_id, said.version);
+        (self.boot_id, self.version) = (snapshot.boot_id, snapshot.version);
         let mut changed = false;
-        for group in &said.groups {
+        for group in &snapshot.groups {
             let leader = group.alive.iter().find(|member| member.node_id == group.leader_id);
             let Some(address) = leader.and_then(|member| member.client_address.parse().ok()) else {
                 continue;
@@ -51,7 +51,7 @@ impl Topology {
     }
 
     /// Forgets an unresponsive leader until a NameServer reports it again.
-    pub(crate) fn doubt(&mut self, address: &Address) {
+    pub(crate) fn forget_leader(&mut self, address: &Address) {
         self.leaders.retain(|_, leader| leader.address != *address);
         // The last snapshot may be repeated, and must then be applied.
         self.version = u64::MAX;
@@ -62,7 +62,7 @@ impl Topology {
 mod tests {
     use super::*;
 
-    fn said(version: u64, term: u64, leader_id: u64) -> registry::SnapshotResponse {
+    fn snapshot(version: u64, term: u64, leader_id: u64) -> registry::SnapshotResponse {
         let member = |node_id| registry::Member {
             node_id,
             client_address: format!("10.0.0.{node_id}:8081"),
@@ -86,27 +86,27 @@ mod tests {
     fn the_highest_term_wins() {
         let mut topology = Topology::default();
         assert_eq!(leader(&topology), None);
-        assert!(topology.learn(&said(1, 5, 1)));
+        assert!(topology.apply(&snapshot(1, 5, 1)));
         assert_eq!(leader(&topology), Some("10.0.0.1:8081"));
-        assert!(!topology.learn(&said(2, 4, 2)), "an old leader");
-        assert!(topology.learn(&said(3, 6, 2)));
+        assert!(!topology.apply(&snapshot(2, 4, 2)), "an old leader");
+        assert!(topology.apply(&snapshot(3, 6, 2)));
         assert_eq!(leader(&topology), Some("10.0.0.2:8081"));
     }
 
     #[test]
     fn a_group_without_a_living_leader_keeps_what_is_known() {
         let mut topology = Topology::default();
-        topology.learn(&said(1, 5, 1));
-        assert!(!topology.learn(&said(2, 6, 0)));
+        topology.apply(&snapshot(1, 5, 1));
+        assert!(!topology.apply(&snapshot(2, 6, 0)));
         assert_eq!(leader(&topology), Some("10.0.0.1:8081"));
     }
 
     #[test]
     fn a_leader_in_doubt_is_forgotten_until_it_is_named_again() {
         let mut topology = Topology::default();
-        topology.learn(&said(1, 5, 1));
-        topology.doubt(&"10.0.0.1:8081".parse().unwrap());
+        topology.apply(&snapshot(1, 5, 1));
+        topology.forget_leader(&"10.0.0.1:8081".parse().unwrap());
         assert_eq!(leader(&topology), None);
-        assert!(topology.learn(&said(1, 5, 1)));
+        assert!(topology.apply(&snapshot(1, 5, 1)));
     }
 }

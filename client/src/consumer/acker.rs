@@ -15,13 +15,13 @@ use super::rpc;
 use crate::{Error, MessageView, Outcome, client::Client};
 
 /// Maximum number of queued acknowledgements.
-const WAITING: usize = 4096;
+const QUEUE_CAPACITY: usize = 4096;
 /// Maximum number of acknowledgements in one batch.
-const TOGETHER: usize = 256;
+const MAX_BATCH: usize = 256;
 /// Maximum number of batches in flight.
-const UNDER_WAY: usize = 8;
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LAST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_IN_FLIGHT: usize = 8;
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Acknowledges messages of any topics and brokers, without retries. Returns one result for each,
 /// in order.
@@ -37,30 +37,30 @@ pub(super) async fn ack_many(
     }
     let requests: Vec<&[usize]> =
         parts.values().flat_map(|part| part.chunks(limits::ACK_ENTRIES)).collect();
-    let answers = requests.iter().map(|part| {
+    let responses = requests.iter().map(|part| {
         let part: Vec<_> = part.iter().map(|at| &messages[*at]).collect();
         async move { rpc::ack(client, group, &part).await }
     });
-    let answers = join_all(answers).await;
+    let responses = join_all(responses).await;
     let mut results: Vec<Result<(), Error>> = messages.iter().map(|_| Ok(())).collect();
-    for (part, answer) in requests.iter().zip(answers) {
-        for (at, result) in part.iter().zip(answer) {
+    for (part, response) in requests.iter().zip(responses) {
+        for (at, result) in part.iter().zip(response) {
             results[*at] = result;
         }
     }
     results
 }
 
-type Waiting = (MessageView, oneshot::Sender<bool>);
+type PendingAck = (MessageView, oneshot::Sender<bool>);
 
 /// Acknowledges in the background. The task ends when the last clone is dropped and its queue is
 /// drained.
 #[derive(Clone, Debug)]
-pub(super) struct Acker(mpsc::Sender<Waiting>);
+pub(super) struct Acker(mpsc::Sender<PendingAck>);
 
 impl Acker {
     pub(super) fn start(client: Arc<Client>, group: String) -> Self {
-        let (submit, waiting) = mpsc::channel(WAITING);
+        let (submit, waiting) = mpsc::channel(QUEUE_CAPACITY);
         tokio::spawn(run(client, group, waiting));
         Self(submit)
     }
@@ -68,52 +68,52 @@ impl Acker {
     /// Returns whether the message was acknowledged: `false` if its invisible duration had expired.
     /// Waits for a definite outcome, even while the cluster has no leader.
     pub(super) async fn ack(&self, message: MessageView) -> bool {
-        let (tell, told) = oneshot::channel();
-        if self.0.send((message, tell)).await.is_err() {
+        let (tx, rx) = oneshot::channel();
+        if self.0.send((message, tx)).await.is_err() {
             return false;
         }
-        told.await.unwrap_or(false)
+        rx.await.unwrap_or(false)
     }
 }
 
-async fn run(client: Arc<Client>, group: String, mut waiting: mpsc::Receiver<Waiting>) {
+async fn run(client: Arc<Client>, group: String, mut waiting: mpsc::Receiver<PendingAck>) {
     let group: Arc<str> = group.into();
-    let mut under_way = JoinSet::new();
-    let mut together = Vec::with_capacity(TOGETHER);
+    let mut in_flight = JoinSet::new();
+    let mut received = Vec::with_capacity(MAX_BATCH);
     let mut open = true;
-    while open || !under_way.is_empty() {
+    while open || !in_flight.is_empty() {
         tokio::select! {
-            count = waiting.recv_many(&mut together, TOGETHER),
-                if open && under_way.len() < UNDER_WAY =>
+            count = waiting.recv_many(&mut received, MAX_BATCH),
+                if open && in_flight.len() < MAX_IN_FLIGHT =>
             {
                 open = count > 0;
                 if open {
-                    let batch = std::mem::take(&mut together);
-                    under_way.spawn(ack_all(Arc::clone(&client), Arc::clone(&group), batch));
+                    let batch = std::mem::take(&mut received);
+                    in_flight.spawn(ack_all(Arc::clone(&client), Arc::clone(&group), batch));
                 }
             }
-            Some(_) = under_way.join_next() => {}
+            Some(_) = in_flight.join_next() => {}
         }
     }
 }
 
-async fn ack_all(client: Arc<Client>, group: Arc<str>, mut waiting: Vec<Waiting>) {
-    let mut pause = FIRST_PAUSE;
+async fn ack_all(client: Arc<Client>, group: Arc<str>, mut waiting: Vec<PendingAck>) {
+    let mut delay = INITIAL_BACKOFF;
     loop {
         let messages: Vec<_> = waiting.iter().map(|(message, _)| message.clone()).collect();
         let results = ack_many(&client, &group, &messages).await;
         let mut left = Vec::new();
-        for ((message, tell), result) in waiting.into_iter().zip(results) {
+        for ((message, tx), result) in waiting.into_iter().zip(results) {
             match result {
                 // The waiter may have been cancelled.
-                Ok(()) => drop(tell.send(true)),
+                Ok(()) => drop(tx.send(true)),
                 Err(error) if error.outcome() == Outcome::Rejected => {
                     warn!(%error, message_id = message.message_id(), "failed to acknowledge a message");
-                    let _ = tell.send(false);
+                    let _ = tx.send(false);
                 }
                 Err(error) => {
                     debug!(%error, "acknowledge again");
-                    left.push((message, tell));
+                    left.push((message, tx));
                 }
             }
         }
@@ -122,7 +122,7 @@ async fn ack_all(client: Arc<Client>, group: Arc<str>, mut waiting: Vec<Waiting>
             return;
         }
         waiting = left;
-        sleep(pause).await;
-        pause = (pause * 2).min(LAST_PAUSE);
+        sleep(delay).await;
+        delay = (delay * 2).min(MAX_BACKOFF);
     }
 }

@@ -128,13 +128,13 @@ impl<S: fmt::Debug> fmt::Debug for Idempotent<S> {
 /// is lost when the process exits.
 #[derive(Debug)]
 pub struct MemoryDedupStore {
-    known: Mutex<Known>,
+    entries: Mutex<Entries>,
     capacity: usize,
     claim: Duration,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct Entries {
     /// The time of the claim; `None` once the key is processed.
     keys: HashMap<String, Option<Instant>>,
     /// Processed keys, oldest first.
@@ -145,35 +145,35 @@ impl MemoryDedupStore {
     /// Keeps up to `capacity` processed keys. A claim expires after `claim`.
     #[must_use]
     pub fn new(capacity: usize, claim: Duration) -> Self {
-        Self { known: Mutex::default(), capacity: capacity.max(1), claim }
+        Self { entries: Mutex::default(), capacity: capacity.max(1), claim }
     }
 
-    fn with<T>(&self, act: impl FnOnce(&mut Known) -> T) -> T {
-        act(&mut self.known.lock().unwrap_or_else(PoisonError::into_inner))
+    fn with<T>(&self, act: impl FnOnce(&mut Entries) -> T) -> T {
+        act(&mut self.entries.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
 impl DedupStore for MemoryDedupStore {
     async fn begin(&self, key: &str) -> io::Result<DedupStatus> {
         let now = Instant::now();
-        Ok(self.with(|known| match known.keys.get(key) {
+        Ok(self.with(|entries| match entries.keys.get(key) {
             Some(None) => DedupStatus::Done,
             Some(Some(since)) if now.duration_since(*since) < self.claim => DedupStatus::UnderWay,
             Some(Some(_)) | None => {
-                known.keys.insert(key.to_owned(), Some(now));
+                entries.keys.insert(key.to_owned(), Some(now));
                 DedupStatus::New
             }
         }))
     }
 
     async fn done(&self, key: &str) -> io::Result<()> {
-        self.with(|known| {
-            if known.keys.insert(key.to_owned(), None) != Some(None) {
-                known.done.push_back(key.to_owned());
+        self.with(|entries| {
+            if entries.keys.insert(key.to_owned(), None) != Some(None) {
+                entries.done.push_back(key.to_owned());
             }
-            while known.done.len() > self.capacity {
-                if let Some(oldest) = known.done.pop_front() {
-                    known.keys.remove(&oldest);
+            while entries.done.len() > self.capacity {
+                if let Some(oldest) = entries.done.pop_front() {
+                    entries.keys.remove(&oldest);
                 }
             }
         });
@@ -181,7 +181,7 @@ impl DedupStore for MemoryDedupStore {
     }
 
     async fn forget(&self, key: &str) -> io::Result<()> {
-        self.with(|known| known.keys.remove(key));
+        self.with(|entries| entries.keys.remove(key));
         Ok(())
     }
 }

@@ -167,6 +167,6 @@ impl LiteSubscriptions {
             });
             check(address.as_str(), response.await?.status.as_ref())
         };
-        client.anywhere(client.access_points(), call).await
+        client.with_failover(client.access_points(), call).await
     }
 }

@@ -63,8 +63,8 @@ impl FileOffsets {
             Err(error) => return Err(error),
         };
         let offsets = text.lines().map(line).collect::<Option<_>>();
-        let wrong = || io::Error::new(io::ErrorKind::InvalidData, "not an offset file");
-        Ok(Self { path, offsets: Mutex::new(offsets.ok_or_else(wrong)?) })
+        let invalid = || io::Error::new(io::ErrorKind::InvalidData, "not an offset file");
+        Ok(Self { path, offsets: Mutex::new(offsets.ok_or_else(invalid)?) })
     }
 }
 

@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use crate::{FilterExpression, MessageQueue, route::Placed};
+use crate::{FilterExpression, MessageQueue, route::RoutedQueue};
 
 /// The state of one assigned queue.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Reading {
-    pub(super) placed: Placed,
+pub(super) struct QueueState {
+    pub(super) routed: RoutedQueue,
     pub(super) filter: FilterExpression,
     /// The offset of the next pull; `None` until it has been looked up.
     pub(super) next: Option<i64>,
     /// Messages below this offset were delivered to the application.
-    handed: Option<i64>,
+    delivered: Option<i64>,
     committed: Option<i64>,
     /// [`Positions::seeks`] at this queue's last seek. Responses to earlier pulls are discarded.
     pub(super) seeks: u64,
@@ -21,7 +21,7 @@ pub(super) struct Reading {
 /// The queues of one consumer, read round-robin.
 #[derive(Debug, Default)]
 pub(super) struct Positions {
-    queues: BTreeMap<MessageQueue, Reading>,
+    queues: BTreeMap<MessageQueue, QueueState>,
     paused: HashSet<MessageQueue>,
     last: Option<MessageQueue>,
     /// Incremented by seeks, resets and unassignments, so that a pull from before a queue was
@@ -31,21 +31,26 @@ pub(super) struct Positions {
 
 impl Positions {
     /// Sets the assigned queues of a topic. Those that remain assigned keep their position.
-    pub(super) fn assign(&mut self, topic: &str, placed: &[Placed], filter: &FilterExpression) {
+    pub(super) fn assign(
+        &mut self,
+        topic: &str,
+        routed: &[RoutedQueue],
+        filter: &FilterExpression,
+    ) {
         self.retain(|queue| {
-            queue.topic() != topic || placed.iter().any(|placed| placed.queue == *queue)
+            queue.topic() != topic || routed.iter().any(|routed| routed.queue == *queue)
         });
-        for placed in placed {
-            let reading = self.queues.entry(placed.queue.clone()).or_insert_with(|| Reading {
-                placed: placed.clone(),
+        for routed in routed {
+            let state = self.queues.entry(routed.queue.clone()).or_insert_with(|| QueueState {
+                routed: routed.clone(),
                 filter: filter.clone(),
                 next: None,
-                handed: None,
+                delivered: None,
                 committed: None,
                 seeks: self.seeks,
             });
-            reading.placed = placed.clone();
-            reading.filter = filter.clone();
+            state.routed = routed.clone();
+            state.filter = filter.clone();
         }
     }
 
@@ -61,7 +66,7 @@ impl Positions {
         }
     }
 
-    pub(super) fn get(&self, queue: &MessageQueue) -> Option<&Reading> {
+    pub(super) fn get(&self, queue: &MessageQueue) -> Option<&QueueState> {
         self.queues.get(queue)
     }
 
@@ -78,7 +83,7 @@ impl Positions {
     }
 
     /// The queues that are not paused, starting after the one that last returned messages.
-    pub(super) fn in_turn(&self) -> Vec<Reading> {
+    pub(super) fn round_robin(&self) -> Vec<QueueState> {
         let wanted = |queue: &&MessageQueue| !self.paused.contains(*queue);
         let mut all: Vec<&MessageQueue> = self.queues.keys().filter(wanted).collect();
         let after = all.partition_point(|queue| Some(*queue) <= self.last.as_ref());
@@ -87,62 +92,62 @@ impl Positions {
     }
 
     /// Sets the initial offset after its lookup, unless a seek happened meanwhile.
-    pub(super) fn begin(&mut self, queue: &MessageQueue, seeks: u64, offset: i64) {
-        if let Some(reading) = self.queues.get_mut(queue)
-            && reading.seeks == seeks
+    pub(super) fn set_initial(&mut self, queue: &MessageQueue, seeks: u64, offset: i64) {
+        if let Some(state) = self.queues.get_mut(queue)
+            && state.seeks == seeks
         {
-            reading.next = Some(offset);
+            state.next = Some(offset);
         }
     }
 
     /// Advances to `next`, and returns whether the messages may be delivered: not if a seek or an
     /// unassignment happened since the pull began.
     pub(super) fn advance(&mut self, queue: &MessageQueue, seeks: u64, next: i64) -> bool {
-        let Some(reading) = self.queues.get_mut(queue) else { return false };
-        if reading.seeks != seeks {
+        let Some(state) = self.queues.get_mut(queue) else { return false };
+        if state.seeks != seeks {
             return false;
         }
-        reading.next = Some(next);
-        reading.handed = Some(next);
+        state.next = Some(next);
+        state.delivered = Some(next);
         self.last = Some(queue.clone());
         true
     }
 
     /// Moves the position and discards uncommitted progress. Returns whether the queue is assigned.
     pub(super) fn seek(&mut self, queue: &MessageQueue, offset: Option<i64>) -> bool {
-        let Some(reading) = self.queues.get_mut(queue) else { return false };
-        reading.next = offset;
-        reading.handed = offset;
-        reading.committed = None;
+        let Some(state) = self.queues.get_mut(queue) else { return false };
+        state.next = offset;
+        state.delivered = offset;
+        state.committed = None;
         self.seeks += 1;
-        reading.seeks = self.seeks;
+        state.seeks = self.seeks;
         true
     }
 
     /// Moves to the offset that the server gave for an out-of-range pull, and discards uncommitted
     /// progress. Does nothing if a seek happened meanwhile.
     pub(super) fn reset(&mut self, queue: &MessageQueue, seeks: u64, offset: i64) {
-        if let Some(reading) = self.queues.get_mut(queue)
-            && reading.seeks == seeks
+        if let Some(state) = self.queues.get_mut(queue)
+            && state.seeks == seeks
         {
-            (reading.next, reading.handed, reading.committed) = (Some(offset), None, None);
+            (state.next, state.delivered, state.committed) = (Some(offset), None, None);
             self.seeks += 1;
-            reading.seeks = self.seeks;
+            state.seeks = self.seeks;
         }
     }
 
     /// The offsets that were delivered but not committed.
-    pub(super) fn uncommitted(&self) -> Vec<(Placed, i64)> {
-        let news = |reading: &Reading| {
-            let handed = reading.handed?;
-            (reading.committed != Some(handed)).then(|| (reading.placed.clone(), handed))
+    pub(super) fn uncommitted(&self) -> Vec<(RoutedQueue, i64)> {
+        let news = |state: &QueueState| {
+            let delivered = state.delivered?;
+            (state.committed != Some(delivered)).then(|| (state.routed.clone(), delivered))
         };
         self.queues.values().filter_map(news).collect()
     }
 
     pub(super) fn committed(&mut self, queue: &MessageQueue, offset: i64) {
-        if let Some(reading) = self.queues.get_mut(queue) {
-            reading.committed = Some(offset);
+        if let Some(state) = self.queues.get_mut(queue) {
+            state.committed = Some(offset);
         }
     }
 }
@@ -163,18 +168,20 @@ mod tests {
 
     fn assign(positions: &mut Positions, ids: &[i32]) {
         let address: crate::address::Address = "h:1".parse().unwrap();
-        let placed: Vec<_> =
-            ids.iter().map(|id| Placed { queue: queue(*id), address: address.clone() }).collect();
-        positions.assign("t", &placed, &FilterExpression::all());
+        let routed: Vec<_> = ids
+            .iter()
+            .map(|id| RoutedQueue { queue: queue(*id), address: address.clone() })
+            .collect();
+        positions.assign("t", &routed, &FilterExpression::all());
     }
 
     fn turns(positions: &Positions) -> Vec<i32> {
-        positions.in_turn().iter().map(|reading| reading.placed.queue.id()).collect()
+        positions.round_robin().iter().map(|state| state.routed.queue.id()).collect()
     }
 
     fn uncommitted(positions: &Positions) -> Vec<(i32, i64)> {
         let all = positions.uncommitted();
-        all.iter().map(|(placed, offset)| (placed.queue.id(), *offset)).collect()
+        all.iter().map(|(routed, offset)| (routed.queue.id(), *offset)).collect()
     }
 
     #[test]
@@ -192,7 +199,7 @@ mod tests {
     #[test]
     fn only_what_was_handed_out_is_committed_and_once() {
         let mut positions = positions(&[0, 1]);
-        positions.begin(&queue(0), 0, 3);
+        positions.set_initial(&queue(0), 0, 3);
         assert_eq!(uncommitted(&positions), []);
         positions.advance(&queue(0), 0, 5);
         assert_eq!(uncommitted(&positions), [(0, 5)]);
@@ -207,7 +214,7 @@ mod tests {
         let mut positions = positions(&[0]);
         assert!(positions.seek(&queue(0), Some(100)));
         assert!(!positions.advance(&queue(0), 0, 5), "answered too late");
-        positions.begin(&queue(0), 0, 7);
+        positions.set_initial(&queue(0), 0, 7);
         assert_eq!(positions.get(&queue(0)).unwrap().next, Some(100));
         assert!(positions.advance(&queue(0), 1, 101));
         assert!(!positions.seek(&queue(9), Some(1)), "not ours");

@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use proto::{limits, v2};
@@ -13,28 +13,22 @@ use tokio::{
 };
 use tracing::{debug, info};
 
-use super::{offset_store::OffsetStore, offsets, read_ahead::ReadAhead, reader::Reader, rpc};
+use super::{
+    offset_store::OffsetStore,
+    offsets::{self, InitialOffset},
+    prefetch::Prefetcher,
+    reader::Reader,
+    rpc,
+};
 use crate::{
-    ClientConfig, Error, FilterExpression, MessageQueue, MessageView, client::Client,
-    route::Placed, settings::Role,
+    ClientConfig, Error, FilterExpression, MessageQueue, MessageView, route::RoutedQueue, session,
+    settings::Role, startup,
 };
 
 /// Interval of assignment refreshes and automatic commits.
-const TURN: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// Default maximum number of messages per poll.
 const BATCH: usize = 512;
-
-/// The position at which to start reading a queue.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum InitialOffset {
-    /// The first retained message.
-    #[default]
-    First,
-    /// The end of the queue: only new messages are read.
-    Last,
-    /// The first message stored at or after this time.
-    Time(SystemTime),
-}
 
 /// Builds a [`PullConsumer`].
 #[derive(Clone)]
@@ -50,7 +44,7 @@ pub struct PullConsumerBuilder {
 }
 
 impl PullConsumerBuilder {
-    subscribe!("A topic whose queues are shared among the members of the group that pull it.");
+    subscribe!("Subscribes to a topic, whose queues are shared among the group's pull consumers.");
 
     /// Sets where to start in queues without a committed offset. Default: the first retained
     /// message.
@@ -91,7 +85,7 @@ impl PullConsumerBuilder {
             group: self.group.clone(),
             subscriptions: self.subscriptions,
         };
-        let (client, _orphans) = Client::start(self.config, role, false).await?;
+        let (client, _checks) = startup::connect(self.config, role, false).await?;
         let consumer = PullConsumer(Arc::new(Inner {
             reader: Arc::new(Reader {
                 client,
@@ -103,22 +97,22 @@ impl PullConsumerBuilder {
             }),
             auto_commit: self.auto_commit,
             changed: Notify::new(),
-            settled: Mutex::default(),
+            processed: Mutex::default(),
             polls: tokio::sync::Mutex::default(),
         }));
-        consumer.0.scan().await;
+        consumer.0.refresh_assignments().await;
         let keep = Arc::downgrade(&consumer.0);
         let mut stopped = consumer.0.reader.client.stopped();
         tokio::spawn(async move {
             loop {
                 tokio::select! {
-                    () = sleep(TURN) => {}
+                    () = sleep(REFRESH_INTERVAL) => {}
                     _ = stopped.wait_for(|stopped| *stopped) => return,
                 }
                 // A weak reference, so that this task does not keep the consumer alive.
                 let Some(inner) = keep.upgrade() else { return };
-                inner.scan().await;
-                inner.commit_settled().await;
+                inner.refresh_assignments().await;
+                inner.commit_processed().await;
             }
         });
         Ok(consumer)
@@ -130,7 +124,7 @@ impl fmt::Debug for PullConsumerBuilder {
         f.debug_struct("PullConsumerBuilder")
             .field("group", &self.group)
             .field("subscriptions", &self.subscriptions)
-            .field("begin", &self.initial_offset)
+            .field("initial_offset", &self.initial_offset)
             .finish_non_exhaustive()
     }
 }
@@ -162,9 +156,9 @@ struct Inner {
     /// Notified when the assigned queues or their positions change.
     changed: Notify,
     /// Offsets that the next automatic commit stores.
-    settled: Mutex<Vec<(Placed, i64)>>,
+    processed: Mutex<Vec<(RoutedQueue, i64)>>,
     /// The lock serializes polls.
-    polls: tokio::sync::Mutex<ReadAhead>,
+    polls: tokio::sync::Mutex<Prefetcher>,
 }
 
 impl Drop for Inner {
@@ -193,7 +187,7 @@ impl PullConsumer {
     /// The topic does not exist.
     pub async fn message_queues(&self, topic: &str) -> Result<Vec<MessageQueue>, Error> {
         let route = self.0.reader.client.fetch(topic).await?;
-        Ok(route.readable(topic)?.iter().map(|placed| placed.queue.clone()).collect())
+        Ok(route.readable(topic)?.iter().map(|routed| routed.queue.clone()).collect())
     }
 
     /// The queues currently assigned to this consumer.
@@ -216,14 +210,14 @@ impl PullConsumer {
         let filter = filter.into();
         filter.check()?;
         let route = self.0.reader.client.fetch(topic).await?;
-        let mut placed = Vec::new();
+        let mut routed = Vec::new();
         for queue in queues {
             let mut known = route.readable(topic)?.iter();
-            let found = known.find(|placed| placed.queue == *queue).cloned();
+            let found = known.find(|routed| routed.queue == *queue).cloned();
             let missing = || Error::NoQueue { topic: queue.to_string(), what: "readable" };
-            placed.push(found.ok_or_else(missing)?);
+            routed.push(found.ok_or_else(missing)?);
         }
-        self.0.reader.positions().assign(topic, &placed, &filter);
+        self.0.reader.positions().assign(topic, &routed, &filter);
         self.0.changed.notify_waiters();
         Ok(())
     }
@@ -239,8 +233,8 @@ impl PullConsumer {
     ) -> Result<(), Error> {
         let filter = filter.into();
         if self.0.reader.client.subscribe(topic, &filter).await? {
-            self.0.reader.client.meet();
-            self.0.scan().await;
+            session::reconcile(&self.0.reader.client);
+            self.0.refresh_assignments().await;
         }
         Ok(())
     }
@@ -268,14 +262,14 @@ impl PullConsumer {
             return Ok(Vec::new());
         };
         if self.0.auto_commit {
-            *lock(&self.0.settled) = reader.positions().uncommitted();
+            *lock(&self.0.processed) = reader.positions().uncommitted();
         }
         loop {
             if reader.client.is_closed() {
                 return Err(Error::Closed);
             }
             let changed = self.0.changed.notified();
-            pulls.go_on(reader);
+            pulls.refill(reader);
             let messages = tokio::select! {
                 biased;
                 messages = pulls.next(reader) => messages?,
@@ -283,7 +277,7 @@ impl PullConsumer {
                 () = sleep_until(deadline) => return Ok(Vec::new()),
             };
             if !messages.is_empty() {
-                pulls.go_on(reader);
+                pulls.refill(reader);
                 return Ok(messages);
             }
         }
@@ -310,11 +304,12 @@ impl PullConsumer {
     pub async fn seek_to(
         &self,
         queue: &MessageQueue,
-        initial_offset: InitialOffset,
+        position: InitialOffset,
     ) -> Result<i64, Error> {
         let missing = || Error::NoQueue { topic: queue.to_string(), what: "assigned" };
-        let placed = self.0.reader.positions().get(queue).map(|reading| reading.placed.clone());
-        let offset = self.0.reader.query(&placed.ok_or_else(missing)?, initial_offset).await?;
+        let routed = self.0.reader.positions().get(queue).map(|state| state.routed.clone());
+        let offset =
+            offsets::query(&self.0.reader.client, &routed.ok_or_else(missing)?, position).await?;
         self.seek(queue, offset)?;
         Ok(offset)
     }
@@ -345,14 +340,14 @@ impl PullConsumer {
     /// The queue is not assigned to this consumer, or the lookup fails.
     pub async fn committed(&self, queue: &MessageQueue) -> Result<Option<i64>, Error> {
         let missing = || Error::NoQueue { topic: queue.to_string(), what: "assigned" };
-        let placed = self.0.reader.positions().get(queue).map(|reading| reading.placed.clone());
-        self.0.reader.committed(&placed.ok_or_else(missing)?).await
+        let routed = self.0.reader.positions().get(queue).map(|state| state.routed.clone());
+        self.0.reader.committed(&routed.ok_or_else(missing)?).await
     }
 
     /// Runs a last automatic commit if enabled, deregisters so that the queues are reassigned at
     /// once, and stops the background tasks.
     pub async fn close(&self) {
-        self.0.commit_settled().await;
+        self.0.commit_processed().await;
         self.0.reader.client.close().await;
     }
 }
@@ -363,7 +358,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Inner {
     /// Refreshes the queue assignment. On failure the current one is kept.
-    async fn scan(&self) {
+    async fn refresh_assignments(&self) {
         let Reader { client, group, broadcast, .. } = &*self.reader;
         let subscriptions = match &*client.role.borrow() {
             Role::Consumer { subscriptions, .. } => subscriptions.clone(),
@@ -375,12 +370,12 @@ impl Inner {
                 None => rpc::assignments(client, group, &topic).await,
             };
             match assigned {
-                Ok(placed) => {
+                Ok(routed) => {
                     let mut positions = self.reader.positions();
                     let before = positions.queues();
-                    positions.assign(&topic, &placed, &filter);
+                    positions.assign(&topic, &routed, &filter);
                     if positions.queues() != before {
-                        info!(%topic, queues = placed.len(), "queues assigned");
+                        info!(%topic, queues = routed.len(), "queues assigned");
                     }
                 }
                 Err(error) => {
@@ -392,27 +387,27 @@ impl Inner {
         self.changed.notify_waiters();
     }
 
-    async fn commit_settled(&self) {
-        let settled = std::mem::take(&mut *lock(&self.settled));
-        if let Err(error) = self.commit(settled).await {
+    async fn commit_processed(&self) {
+        let processed = std::mem::take(&mut *lock(&self.processed));
+        if let Err(error) = self.commit(processed).await {
             debug!(%error, "not committed; the next poll settles it again");
         }
     }
 
     /// Tries every queue, and returns the last error.
-    async fn commit(&self, all: Vec<(Placed, i64)>) -> Result<(), Error> {
+    async fn commit(&self, all: Vec<(RoutedQueue, i64)>) -> Result<(), Error> {
         let Reader { client, group, broadcast, .. } = &*self.reader;
         let mut end = Ok(());
-        for (placed, offset) in all {
+        for (routed, offset) in all {
             let done = match broadcast {
-                Some(store) => store.save(&placed.queue, offset).map_err(|error| {
-                    tracing::error!(%error, queue = %placed.queue, "failed to save an offset");
+                Some(store) => store.save(&routed.queue, offset).map_err(|error| {
+                    tracing::error!(%error, queue = %routed.queue, "failed to save an offset");
                     Error::Application { what: "the offset store" }
                 }),
-                None => offsets::update(client, group, &placed, offset).await,
+                None => offsets::update(client, group, &routed, offset).await,
             };
             match done {
-                Ok(()) => self.reader.positions().committed(&placed.queue, offset),
+                Ok(()) => self.reader.positions().committed(&routed.queue, offset),
                 Err(error) => end = Err(error),
             }
         }

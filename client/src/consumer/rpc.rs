@@ -12,14 +12,14 @@ use crate::{
     address::Address,
     client::Client,
     error::check,
-    route::{Placed, placed},
+    route::{RoutedQueue, routed},
 };
 
 /// The parameters of a receive.
 #[derive(Clone, Debug)]
-pub(super) struct Receive<'a> {
+pub(super) struct ReceiveRequest<'a> {
     pub(super) group: &'a str,
-    pub(super) placed: &'a Placed,
+    pub(super) routed: &'a RoutedQueue,
     pub(super) filter: &'a FilterExpression,
     pub(super) batch: usize,
     /// With `None`, the server renews the invisible duration while the client is alive.
@@ -30,15 +30,15 @@ pub(super) struct Receive<'a> {
 }
 
 /// The wire form of a queue.
-pub(super) fn queue_to_wire(client: &Client, placed: &Placed) -> v2::MessageQueue {
+pub(super) fn queue_to_wire(client: &Client, routed: &RoutedQueue) -> v2::MessageQueue {
     v2::MessageQueue {
-        topic: Some(client.config.resource(placed.queue.topic())),
-        id: placed.queue.id(),
+        topic: Some(client.config.resource(routed.queue.topic())),
+        id: routed.queue.id(),
         permission: v2::Permission::ReadWrite.into(),
         broker: Some(v2::Broker {
-            name: placed.queue.broker_name().to_owned(),
+            name: routed.queue.broker_name().to_owned(),
             id: 0,
-            endpoints: Some(placed.address.to_wire()),
+            endpoints: Some(routed.address.to_wire()),
         }),
         accept_message_types: Vec::new(),
     }
@@ -48,21 +48,21 @@ pub(super) fn queue_to_wire(client: &Client, placed: &Placed) -> v2::MessageQueu
 /// addresses.
 pub(super) async fn receive(
     client: &Client,
-    receive: &Receive<'_>,
+    receive: &ReceiveRequest<'_>,
 ) -> Result<Vec<MessageView>, Error> {
-    let ways = client.ways_to(receive.placed);
-    client.anywhere(ways, |address| receive_at(client, receive, address)).await
+    let addresses = client.addresses_for(receive.routed);
+    client.with_failover(addresses, |address| receive_at(client, receive, address)).await
 }
 
 async fn receive_at(
     client: &Client,
-    receive: &Receive<'_>,
+    receive: &ReceiveRequest<'_>,
     address: Address,
 ) -> Result<Vec<MessageView>, Error> {
     use v2::receive_message_response::Content;
     let request = v2::ReceiveMessageRequest {
         group: Some(client.config.resource(receive.group)),
-        message_queue: Some(queue_to_wire(client, receive.placed)),
+        message_queue: Some(queue_to_wire(client, receive.routed)),
         filter_expression: Some(receive.filter.to_wire()),
         batch_size: i32::try_from(receive.batch).unwrap_or(i32::MAX),
         invisible_duration: receive.invisible.map(clock::to_wire),
@@ -72,24 +72,24 @@ async fn receive_at(
     };
     let wait = receive.poll + client.config.request_timeout;
     let failed = |status| {
-        client.failed(&address);
+        client.record_failure(&address);
         Error::transport(address.as_str(), status)
     };
     let late = |_| {
-        client.failed(&address);
+        client.record_failure(&address);
         Error::Timeout { address: address.to_string(), waited: wait }
     };
     let mut rpc = client.pool.messaging(&address)?;
     let mut request = client.request(request, wait);
     request.metadata_mut().insert(header::BULK_RECEIVE, MetadataValue::from_static("1"));
-    let answer = rpc.receive_message(request);
-    let mut parts = timeout(wait, answer).await.map_err(late)?.map_err(failed)?.into_inner();
+    let response = rpc.receive_message(request);
+    let mut parts = timeout(wait, response).await.map_err(late)?.map_err(failed)?.into_inner();
     let (mut status, mut messages) = (None, Vec::new());
-    let broker = receive.placed.queue.broker_name();
+    let broker = receive.routed.queue.broker_name();
     let collect = async {
         while let Some(part) = parts.message().await? {
             match part.content {
-                Some(Content::Status(told)) => status = Some(told),
+                Some(Content::Status(received)) => status = Some(received),
                 Some(Content::Message(wire)) => {
                     match MessageView::decode(wire, broker, &address) {
                         Ok(message) => messages.push(message),
@@ -117,9 +117,9 @@ async fn receive_at(
 }
 
 /// The addresses for calls about a delivered message, based on the one that delivered it.
-fn ways_back(client: &Client, message: &MessageView) -> Vec<Address> {
-    let placed = Placed { queue: message.queue().clone(), address: message.address.clone() };
-    client.ways_to(&placed)
+fn addresses_for_message(client: &Client, message: &MessageView) -> Vec<Address> {
+    let routed = RoutedQueue { queue: message.queue().clone(), address: message.address.clone() };
+    client.addresses_for(&routed)
 }
 
 /// Acknowledges messages of one topic and one broker. Returns one result for each.
@@ -130,29 +130,29 @@ pub(super) async fn ack(
 ) -> Vec<Result<(), Error>> {
     let Some(first) = messages.first() else { return Vec::new() };
     let wait = client.config.request_timeout;
-    let answer = client
-        .anywhere(ways_back(client, first), |address| async move {
+    let response = client
+        .with_failover(addresses_for_message(client, first), |address| async move {
             let request = v2::AckMessageRequest {
                 group: Some(client.config.resource(group)),
                 topic: Some(client.config.resource(first.topic())),
                 entries: messages.iter().copied().map(entry).collect(),
             };
-            let answer = client
+            let response = client
                 .unary(&address, request, wait, |mut rpc, request| async move {
                     rpc.ack_message(request).await
                 })
                 .await?;
-            if answer.entries.len() != messages.len() {
-                check(address.as_str(), answer.status.as_ref())?;
+            if response.entries.len() != messages.len() {
+                check(address.as_str(), response.status.as_ref())?;
                 let missing = "an entry for each message";
                 return Err(Error::Malformed { address: address.to_string(), missing });
             }
             let of =
                 |entry: &v2::AckMessageResultEntry| check(address.as_str(), entry.status.as_ref());
-            Ok(answer.entries.iter().map(of).collect())
+            Ok(response.entries.iter().map(of).collect())
         })
         .await;
-    answer.unwrap_or_else(|error| messages.iter().map(|_| Err(error.clone())).collect())
+    response.unwrap_or_else(|error| messages.iter().map(|_| Err(error.clone())).collect())
 }
 
 fn entry(message: &MessageView) -> v2::AckMessageEntry {
@@ -172,7 +172,7 @@ pub(super) async fn change_invisible(
 ) -> Result<String, Error> {
     let wait = client.config.request_timeout;
     client
-        .anywhere(ways_back(client, message), |address| async move {
+        .with_failover(addresses_for_message(client, message), |address| async move {
             let request = v2::ChangeInvisibleDurationRequest {
                 group: Some(client.config.resource(group)),
                 topic: Some(client.config.resource(message.topic())),
@@ -181,19 +181,19 @@ pub(super) async fn change_invisible(
                 message_id: message.message_id().to_owned(),
                 ..Default::default()
             };
-            let answer = client
+            let response = client
                 .unary(&address, request, wait, |mut rpc, request| async move {
                     rpc.change_invisible_duration(request).await
                 })
                 .await?;
-            check(address.as_str(), answer.status.as_ref())?;
-            Ok(answer.receipt_handle)
+            check(address.as_str(), response.status.as_ref())?;
+            Ok(response.receipt_handle)
         })
         .await
 }
 
 /// Moves a message to the dead-letter queue.
-pub(super) async fn give_up(
+pub(super) async fn dead_letter(
     client: &Client,
     group: &str,
     message: &MessageView,
@@ -203,7 +203,7 @@ pub(super) async fn give_up(
     let wait = client.config.request_timeout;
     let number = |n: u32| i32::try_from(n).unwrap_or(i32::MAX);
     client
-        .anywhere(ways_back(client, message), |address| async move {
+        .with_failover(addresses_for_message(client, message), |address| async move {
             let request = v2::ForwardMessageToDeadLetterQueueRequest {
                 group: Some(client.config.resource(group)),
                 topic: Some(client.config.resource(message.topic())),
@@ -213,12 +213,12 @@ pub(super) async fn give_up(
                 max_delivery_attempts: number(max_attempts),
                 lite_topic: None,
             };
-            let answer = client
+            let response = client
                 .unary(&address, request, wait, |mut rpc, request| async move {
                     rpc.forward_message_to_dead_letter_queue(request).await
                 })
                 .await?;
-            check(address.as_str(), answer.status.as_ref())
+            check(address.as_str(), response.status.as_ref())
         })
         .await
 }
@@ -229,7 +229,7 @@ pub(super) async fn assignments(
     client: &Client,
     group: &str,
     topic: &str,
-) -> Result<Vec<Placed>, Error> {
+) -> Result<Vec<RoutedQueue>, Error> {
     let wait = client.config.request_timeout;
     // Prefer addresses that know this client: queue assignment requires a session.
     let mut addresses = client.sessions();
@@ -239,20 +239,20 @@ pub(super) async fn assignments(
         }
     }
     client
-        .anywhere(addresses, |address| async move {
+        .with_failover(addresses, |address| async move {
             let request = v2::QueryAssignmentRequest {
                 topic: Some(client.config.resource(topic)),
                 group: Some(client.config.resource(group)),
                 endpoints: Some(address.to_wire()),
             };
-            let answer = client
+            let response = client
                 .unary(&address, request, wait, |mut rpc, request| async move {
                     rpc.query_assignment(request).await
                 })
                 .await?;
-            check(address.as_str(), answer.status.as_ref())?;
-            let queues = answer.assignments.iter().filter_map(|one| one.message_queue.as_ref());
-            Ok(queues.filter_map(|queue| placed(topic, queue)).collect())
+            check(address.as_str(), response.status.as_ref())?;
+            let queues = response.assignments.iter().filter_map(|one| one.message_queue.as_ref());
+            Ok(queues.filter_map(|queue| routed(topic, queue)).collect())
         })
         .await
 }

@@ -13,16 +13,16 @@ use proto::{limits, v2};
 
 use super::{
     lite::LiteSubscriptions,
-    rpc::{self, Receive},
+    rpc::{self, ReceiveRequest},
     start_from::{self, StartFrom},
 };
 use crate::{
-    ClientConfig, ConfigError, Error, FilterExpression, MessageView, client::Client, ids,
-    settings::Role,
+    ClientConfig, ConfigError, Error, FilterExpression, MessageView, client::Client, ids, session,
+    settings::Role, startup,
 };
 
 /// Default long-poll timeout of a receive.
-const AWAIT: Duration = Duration::from_secs(15);
+const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Builds a [`SimpleConsumer`].
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ pub struct SimpleConsumerBuilder {
 }
 
 impl SimpleConsumerBuilder {
-    subscribe!("A topic, and which of its messages.");
+    subscribe!("Subscribes to a topic with a filter.");
 
     /// Makes this a lite consumer of a parent topic, replacing any subscription. It receives the
     /// lite topics added through [`SimpleConsumer::lite`], each in order.
@@ -85,7 +85,7 @@ impl SimpleConsumerBuilder {
             group: self.group.clone(),
             subscriptions: self.subscriptions.clone(),
         };
-        let (client, _orphans) = Client::start(self.config, role, false).await?;
+        let (client, _checks) = startup::connect(self.config, role, false).await?;
         let lite = match self.bind_topic {
             Some(topic) => Some(LiteSubscriptions::start(&client, &self.group, topic).await?),
             None => None,
@@ -156,7 +156,7 @@ impl SimpleConsumer {
             config,
             group: group.into(),
             subscriptions: Vec::new(),
-            wait: AWAIT,
+            wait: LONG_POLL_TIMEOUT,
             max_batch: limits::RECEIVE_BATCH,
             start_from: StartFrom::Server,
             bind_topic: None,
@@ -193,11 +193,11 @@ impl SimpleConsumer {
         };
         let route = inner.client.route(topic).await?;
         let queues = route.readable(topic)?;
-        let placed = &queues[turn / subscriptions.len() % queues.len()];
+        let routed = &queues[turn / subscriptions.len() % queues.len()];
         let attempt_id = ids::message_id();
-        let receive = Receive {
+        let receive = ReceiveRequest {
             group: &inner.group,
-            placed,
+            routed,
             filter,
             batch: max.clamp(1, inner.max_batch),
             invisible: Some(invisible),
@@ -213,11 +213,11 @@ impl SimpleConsumer {
         &self,
         invisible: Duration,
     ) -> impl Stream<Item = Result<MessageView, Error>> + use<> {
-        const PAUSE: Duration = Duration::from_secs(1);
+        const RETRY_DELAY: Duration = Duration::from_secs(1);
         let consumer = self.clone();
         let batches = stream::unfold((consumer, false), move |(consumer, failed)| async move {
             if failed {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
             let batch = consumer.receive(usize::MAX, invisible).await;
             if matches!(batch, Err(Error::Closed)) {
@@ -281,7 +281,7 @@ impl SimpleConsumer {
         all.retain(|(known, _)| known != topic);
         all.push((topic.to_owned(), filter));
         drop(all);
-        self.0.client.meet();
+        session::reconcile(&self.0.client);
         Ok(())
     }
 

@@ -2,9 +2,7 @@
 
 use std::time::SystemTime;
 
-use proto::{Timestamp, clock, v2};
-
-use super::offsets;
+use super::offsets::{self, InitialOffset};
 use crate::{Code, Error, client::Client};
 
 /// Where a new consumer group starts. A group that has consumed before resumes at its offsets.
@@ -31,24 +29,21 @@ pub(super) async fn apply(
     topic: &str,
     start_from: StartFrom,
 ) -> Result<(), Error> {
-    let (policy, time) = match start_from {
+    let position = match start_from {
         StartFrom::Server => return Ok(()),
-        StartFrom::First => (v2::QueryOffsetPolicy::Beginning, None),
-        StartFrom::Last => (v2::QueryOffsetPolicy::End, None),
-        StartFrom::Time(time) => {
-            let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-            (v2::QueryOffsetPolicy::Timestamp, Some(Timestamp(clock::millis(since))))
-        }
+        StartFrom::First => InitialOffset::First,
+        StartFrom::Last => InitialOffset::Last,
+        StartFrom::Time(time) => InitialOffset::Time(time),
     };
     let route = client.route(topic).await?;
-    for placed in route.readable(topic)? {
-        match offsets::get(client, group, placed).await {
+    for routed in route.readable(topic)? {
+        match offsets::get(client, group, routed).await {
             Ok(_) => continue,
             Err(error) if error.code() == Some(Code::OffsetNotFound) => {}
             Err(error) => return Err(error),
         }
-        let offset = offsets::query(client, placed, policy, time).await?;
-        offsets::update(client, group, placed, offset).await?;
+        let offset = offsets::query(client, routed, position).await?;
+        offsets::update(client, group, routed, offset).await?;
     }
     Ok(())
 }

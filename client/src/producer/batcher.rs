@@ -14,49 +14,49 @@ use tokio::{
 };
 
 use super::{
-    deliver::{Courier, Shipment},
-    lanes::{Bounds, Lane, Lanes},
+    lanes::{BatchLimits, Lane, Lanes},
     receipt::{SendReceipt, receipt},
+    sender::{Batch, BatchSender},
 };
 use crate::Error;
 
 /// Large enough to amortize the call, and small enough for one command of the log.
-const BATCH: Bounds = Bounds { messages: 256, bytes: 512 << 10, under_way: 16 };
+const BATCH: BatchLimits = BatchLimits { messages: 256, bytes: 512 << 10, in_flight: 16 };
 /// Capacity of the channel to the batching task.
-const SUBMITTED: usize = 4096;
+const QUEUE_CAPACITY: usize = 4096;
 /// Bytes per semaphore permit, because a semaphore holds only about 2^29 permits.
-const UNIT: usize = 64;
+const BYTES_PER_PERMIT: usize = 64;
 
 /// The destination of a send's result.
-pub(super) enum Done {
-    Tell(oneshot::Sender<Result<SendReceipt, Error>>),
-    Call(Box<dyn FnOnce(Result<SendReceipt, Error>) + Send>),
+pub(super) enum Completion {
+    Channel(oneshot::Sender<Result<SendReceipt, Error>>),
+    Callback(Box<dyn FnOnce(Result<SendReceipt, Error>) + Send>),
 }
 
-impl Done {
-    fn tell(self, result: Result<SendReceipt, Error>) {
+impl Completion {
+    fn complete(self, result: Result<SendReceipt, Error>) {
         match self {
             // The caller may have dropped the future.
-            Self::Tell(sender) => drop(sender.send(result)),
-            Self::Call(call) => call(result),
+            Self::Channel(tx) => drop(tx.send(result)),
+            Self::Callback(call) => call(result),
         }
     }
 }
 
 struct Item {
     encoded: Bytes,
-    sender: Sender,
+    pending: PendingSend,
 }
 
 /// A submitted message that awaits its result.
-struct Sender {
+struct PendingSend {
     message_id: String,
-    done: Done,
-    _room: Room,
+    done: Completion,
+    _permits: Permits,
 }
 
 /// A message's share of the in-flight limits, held until its result is known.
-struct Room {
+struct Permits {
     _message: OwnedSemaphorePermit,
     _bytes: OwnedSemaphorePermit,
 }
@@ -68,7 +68,7 @@ struct Submitted {
 
 /// The result of [`Producer::submit`](crate::Producer::submit). Dropping it does not cancel the
 /// send.
-#[must_use = "the message is on its way, but only this tells whether it was stored"]
+#[must_use = "the message is sent anyway, but only this future reports whether it was stored"]
 #[derive(Debug)]
 pub struct SendFuture(oneshot::Receiver<Result<SendReceipt, Error>>);
 
@@ -76,17 +76,17 @@ impl Future for SendFuture {
     type Output = Result<SendReceipt, Error>;
 
     fn poll(mut self: std::pin::Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        self.0.poll_unpin(context).map(|told| {
+        self.0.poll_unpin(context).map(|result| {
             // The batching task was dropped with the runtime.
-            told.unwrap_or_else(|_| Err(Error::AfterUnknown { last: Box::new(Error::Closed) }))
+            result.unwrap_or_else(|_| Err(Error::AfterUnknown { last: Box::new(Error::Closed) }))
         })
     }
 }
 
 impl SendFuture {
-    pub(super) fn new() -> (Done, Self) {
-        let (tell, told) = oneshot::channel();
-        (Done::Tell(tell), Self(told))
+    pub(super) fn new() -> (Completion, Self) {
+        let (tx, rx) = oneshot::channel();
+        (Completion::Channel(tx), Self(rx))
     }
 }
 
@@ -102,15 +102,15 @@ pub(super) struct Batcher {
 
 impl Batcher {
     pub(super) fn start(
-        courier: Arc<Courier>,
+        sender: Arc<BatchSender>,
         max_attempts: u32,
         streamed: bool,
         max_messages: usize,
         max_bytes: usize,
     ) -> Self {
-        let (submit, submitted) = mpsc::channel(SUBMITTED);
-        tokio::spawn(run(courier, max_attempts, streamed, submitted));
-        let max_units = (max_bytes / UNIT).clamp(1, Semaphore::MAX_PERMITS);
+        let (submit, submitted) = mpsc::channel(QUEUE_CAPACITY);
+        tokio::spawn(run(sender, max_attempts, streamed, submitted));
+        let max_units = (max_bytes / BYTES_PER_PERMIT).clamp(1, Semaphore::MAX_PERMITS);
         let max_messages = max_messages.clamp(1, Semaphore::MAX_PERMITS);
         Self {
             submit,
@@ -126,10 +126,10 @@ impl Batcher {
         &self,
         lane: Lane,
         (message_id, encoded): (String, Bytes),
-        done: Done,
+        done: Completion,
         wait: bool,
     ) -> Result<(), Error> {
-        let units = (encoded.len() / UNIT + 1).min(self.max_units);
+        let units = (encoded.len() / BYTES_PER_PERMIT + 1).min(self.max_units);
         let units = u32::try_from(units).unwrap_or(u32::MAX);
         let (messages, bytes) = (Arc::clone(&self.messages), Arc::clone(&self.bytes));
         let full = || Error::Overloaded { in_flight: self.max_messages };
@@ -140,8 +140,8 @@ impl Batcher {
             let message = messages.try_acquire_owned().map_err(|_| full())?;
             (message, bytes.try_acquire_many_owned(units).map_err(|_| full())?)
         };
-        let room = Room { _message: message, _bytes: bytes };
-        let item = Item { encoded, sender: Sender { message_id, done, _room: room } };
+        let permits = Permits { _message: message, _bytes: bytes };
+        let item = Item { encoded, pending: PendingSend { message_id, done, _permits: permits } };
         self.submit.send(Submitted { lane, item }).await.map_err(|_| Error::Closed)
     }
 
@@ -156,49 +156,55 @@ impl Batcher {
 impl fmt::Debug for Batcher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let free = self.messages.available_permits();
-        f.debug_struct("Batcher").field("under_way", &(self.max_messages - free)).finish()
+        f.debug_struct("Batcher").field("in_flight", &(self.max_messages - free)).finish()
     }
 }
 
 async fn run(
-    courier: Arc<Courier>,
+    sender: Arc<BatchSender>,
     max_attempts: u32,
     streamed: bool,
     mut submitted: mpsc::Receiver<Submitted>,
 ) {
     let mut lanes: Lanes<Item> = Lanes::new(BATCH);
-    let mut under_way: JoinSet<Lane> = JoinSet::new();
-    let mut together = Vec::with_capacity(BATCH.messages);
+    let mut in_flight: JoinSet<Lane> = JoinSet::new();
+    let mut received = Vec::with_capacity(BATCH.messages);
     let mut open = true;
-    while open || !under_way.is_empty() {
+    while open || !in_flight.is_empty() {
         tokio::select! {
-            count = submitted.recv_many(&mut together, BATCH.messages), if open => {
+            count = submitted.recv_many(&mut received, BATCH.messages), if open => {
                 open = count > 0;
-                for Submitted { lane, item } in together.drain(..) {
+                for Submitted { lane, item } in received.drain(..) {
                     let bytes = item.encoded.len();
                     lanes.push(lane, item, bytes);
                 }
             }
-            Some(ended) = under_way.join_next() => match ended {
+            Some(ended) = in_flight.join_next() => match ended {
                 Ok(lane) => lanes.done(&lane),
                // Unreachable: a batch task neither panics nor is cancelled.
                 Err(error) => tracing::error!(%error, "a batch ended early"),
             },
         }
         while let Some((lane, items)) = lanes.next() {
-            let courier = Arc::clone(&courier);
-            under_way.spawn(async move {
-                send(&courier, &lane, items, max_attempts, streamed).await;
+            let sender = Arc::clone(&sender);
+            in_flight.spawn(async move {
+                send(&sender, &lane, items, max_attempts, streamed).await;
                 lane
             });
         }
     }
 }
 
-async fn send(courier: &Courier, lane: &Lane, items: Vec<Item>, max_attempts: u32, streamed: bool) {
-    let (messages, senders): (Vec<_>, Vec<_>) =
-        items.into_iter().map(|item| (item.encoded, item.sender)).unzip();
-    let shipment = Shipment {
+async fn send(
+    sender: &BatchSender,
+    lane: &Lane,
+    items: Vec<Item>,
+    max_attempts: u32,
+    streamed: bool,
+) {
+    let (messages, pending_sends): (Vec<_>, Vec<_>) =
+        items.into_iter().map(|item| (item.encoded, item.pending)).unzip();
+    let batch = Batch {
         topic: lane.topic.clone(),
         messages,
         picked: lane.picked,
@@ -207,22 +213,22 @@ async fn send(courier: &Courier, lane: &Lane, items: Vec<Item>, max_attempts: u3
         repeatable: true,
         streamed,
     };
-    let (delivered, error) = courier.deliver_batch(&shipment).await;
-    let mut senders = senders.into_iter();
-    for (entries, address) in delivered {
-        for (entry, mut sender) in entries.into_iter().zip(&mut senders) {
-            let message_id = std::mem::take(&mut sender.message_id);
-            tell(sender, receipt(address.as_str(), message_id, entry));
+    let (results, error) = sender.send_batch(&batch).await;
+    let mut pending_sends = pending_sends.into_iter();
+    for (entries, address) in results {
+        for (entry, mut pending) in entries.into_iter().zip(&mut pending_sends) {
+            let message_id = std::mem::take(&mut pending.message_id);
+            complete(pending, receipt(address.as_str(), message_id, entry));
         }
     }
     if let Some(error) = error {
-        senders.for_each(|sender| tell(sender, Err(error.clone())));
+        pending_sends.for_each(|pending| complete(pending, Err(error.clone())));
     }
 }
 
 /// Catches a panic of the callback, so that the rest of the batch still gets its results.
-fn tell(sender: Sender, result: Result<SendReceipt, Error>) {
-    let done = std::panic::AssertUnwindSafe(|| sender.done.tell(result));
+fn complete(pending: PendingSend, result: Result<SendReceipt, Error>) {
+    let done = std::panic::AssertUnwindSafe(|| pending.done.complete(result));
     if std::panic::catch_unwind(done).is_err() {
         tracing::error!("a send callback panicked");
     }

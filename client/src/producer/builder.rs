@@ -3,15 +3,13 @@
 use std::{future::Future, sync::Arc};
 
 use super::{
-    Inner, Producer, QueueSelector,
+    Inner, Options, Producer, QueueSelector,
     batcher::Batcher,
-    deliver::Courier,
+    sender::BatchSender,
     streams::Streams,
     transaction::{self, Checker, Resolution},
 };
-use crate::{
-    ClientConfig, ConfigError, Error, MessageView, Propagation, client::Client, settings::Role,
-};
+use crate::{ClientConfig, ConfigError, Error, MessageView, Propagation, settings::Role, startup};
 
 /// The first attempt and two retries.
 const ATTEMPTS: u32 = 3;
@@ -23,26 +21,23 @@ const MAX_BYTES: usize = 64 << 20;
 #[must_use = "nothing happens before `build`"]
 pub struct ProducerBuilder {
     config: ClientConfig,
-    pub(super) options: Options,
+    options: Options,
     topics: Vec<String>,
     checker: Option<Checker>,
-    mind_latency: bool,
+    avoid_slow: bool,
     max_messages: usize,
     max_bytes: usize,
 }
 
-#[derive(Clone, Debug)]
-pub(super) struct Options {
-    pub(super) attempts: u32,
-    pub(super) fail_fast: bool,
-    pub(super) streamed: bool,
-    pub(super) compress_from: Option<usize>,
-    pub(super) selector: QueueSelector,
-    pub(super) propagation: Option<Propagation>,
+impl Producer {
+    /// Creates a builder.
+    pub fn builder(config: ClientConfig) -> ProducerBuilder {
+        ProducerBuilder::new(config)
+    }
 }
 
 impl ProducerBuilder {
-    pub(super) fn new(config: ClientConfig) -> Self {
+    fn new(config: ClientConfig) -> Self {
         let options = Options {
             attempts: ATTEMPTS,
             fail_fast: false,
@@ -56,7 +51,7 @@ impl ProducerBuilder {
             options,
             topics: Vec::new(),
             checker: None,
-            mind_latency: false,
+            avoid_slow: false,
             max_messages: MAX_MESSAGES,
             max_bytes: MAX_BYTES,
         }
@@ -112,7 +107,7 @@ impl ProducerBuilder {
     /// failed ones are always avoided. A queue chosen by a key, a function or a message group is
     /// still used. Default: off.
     pub fn latency_fault_tolerance(mut self, enable: bool) -> Self {
-        self.mind_latency = enable;
+        self.avoid_slow = enable;
         self
     }
 
@@ -147,17 +142,17 @@ impl ProducerBuilder {
             return Err(ConfigError::Zero { setting: "a bound of the producer" }.into());
         }
         let role = Role::Producer { topics: self.topics, attempts: self.options.attempts };
-        let (client, orphans) = Client::start(self.config, role, self.mind_latency).await?;
-        tokio::spawn(transaction::answer(Arc::clone(&client), self.checker, orphans));
-        let courier = Arc::new(Courier { client, streams: Streams::default() });
+        let (client, checks) = startup::connect(self.config, role, self.avoid_slow).await?;
+        tokio::spawn(transaction::handle_checks(Arc::clone(&client), self.checker, checks));
+        let sender = Arc::new(BatchSender { client, streams: Streams::default() });
         let batcher = Batcher::start(
-            Arc::clone(&courier),
+            Arc::clone(&sender),
             self.options.attempts,
             self.options.streamed,
             self.max_messages,
             self.max_bytes,
         );
-        Ok(Producer::of(Inner::new(courier, batcher, self.options)))
+        Ok(Producer(Arc::new(Inner::new(sender, batcher, self.options))))
     }
 }
 

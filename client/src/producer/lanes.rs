@@ -22,34 +22,34 @@ pub(super) struct Lane {
 
 /// Limits on batches.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Bounds {
+pub(super) struct BatchLimits {
     /// Maximum number of messages per batch.
     pub(super) messages: usize,
     /// Maximum bytes per batch, unless its first message is larger.
     pub(super) bytes: usize,
     /// Maximum number of batches in flight.
-    pub(super) under_way: usize,
+    pub(super) in_flight: usize,
 }
 
 #[derive(Debug)]
-struct Waiting<T> {
+struct LaneQueue<T> {
     items: VecDeque<(T, usize)>,
-    under_way: usize,
+    in_flight: usize,
     /// Whether the lane is in [`Lanes::ready`].
     listed: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Lanes<T> {
-    bounds: Bounds,
-    lanes: HashMap<Lane, Waiting<T>>,
+    limits: BatchLimits,
+    lanes: HashMap<Lane, LaneQueue<T>>,
     ready: VecDeque<Lane>,
-    under_way: usize,
+    in_flight: usize,
 }
 
 impl<T> Lanes<T> {
-    pub(super) fn new(bounds: Bounds) -> Self {
-        Self { bounds, lanes: HashMap::new(), ready: VecDeque::new(), under_way: 0 }
+    pub(super) fn new(limits: BatchLimits) -> Self {
+        Self { limits, lanes: HashMap::new(), ready: VecDeque::new(), in_flight: 0 }
     }
 
     /// Queues an item of size `bytes`.
@@ -61,11 +61,11 @@ impl<T> Lanes<T> {
         }
         let items = VecDeque::from([(item, bytes)]);
         self.ready.push_back(lane.clone());
-        self.lanes.insert(lane, Waiting { items, under_way: 0, listed: true });
+        self.lanes.insert(lane, LaneQueue { items, in_flight: 0, listed: true });
     }
 
-    fn list(ready: &mut VecDeque<Lane>, lane: Lane, waiting: &mut Waiting<T>) {
-        let blocked = lane.message_group.is_some() && waiting.under_way > 0;
+    fn list(ready: &mut VecDeque<Lane>, lane: Lane, waiting: &mut LaneQueue<T>) {
+        let blocked = lane.message_group.is_some() && waiting.in_flight > 0;
         if !waiting.listed && !blocked && !waiting.items.is_empty() {
             waiting.listed = true;
             ready.push_back(lane);
@@ -74,7 +74,7 @@ impl<T> Lanes<T> {
 
     /// Takes the next batch, if the in-flight limit allows. Call [`Self::done`] when it completes.
     pub(super) fn next(&mut self) -> Option<(Lane, Vec<T>)> {
-        if self.under_way >= self.bounds.under_way {
+        if self.in_flight >= self.limits.in_flight {
             return None;
         }
         let lane = self.ready.pop_front()?;
@@ -82,15 +82,15 @@ impl<T> Lanes<T> {
         waiting.listed = false;
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while let Some((_, size)) = waiting.items.front() {
-            let full = batch.len() >= self.bounds.messages || bytes + size > self.bounds.bytes;
+            let full = batch.len() >= self.limits.messages || bytes + size > self.limits.bytes;
             if full && !batch.is_empty() {
                 break;
             }
             bytes += size;
             batch.extend(waiting.items.pop_front().map(|(item, _)| item));
         }
-        waiting.under_way += 1;
-        self.under_way += 1;
+        waiting.in_flight += 1;
+        self.in_flight += 1;
         Self::list(&mut self.ready, lane.clone(), waiting);
         Some((lane, batch))
     }
@@ -98,9 +98,9 @@ impl<T> Lanes<T> {
     /// Records that a batch of this lane has succeeded or failed.
     pub(super) fn done(&mut self, lane: &Lane) {
         let Some(waiting) = self.lanes.get_mut(lane) else { return };
-        waiting.under_way = waiting.under_way.saturating_sub(1);
-        self.under_way = self.under_way.saturating_sub(1);
-        if waiting.items.is_empty() && waiting.under_way == 0 {
+        waiting.in_flight = waiting.in_flight.saturating_sub(1);
+        self.in_flight = self.in_flight.saturating_sub(1);
+        if waiting.items.is_empty() && waiting.in_flight == 0 {
             self.lanes.remove(lane);
         } else {
             Self::list(&mut self.ready, lane.clone(), waiting);
@@ -112,7 +112,7 @@ impl<T> Lanes<T> {
 mod tests {
     use super::*;
 
-    const BOUNDS: Bounds = Bounds { messages: 3, bytes: 100, under_way: 2 };
+    const LIMITS: BatchLimits = BatchLimits { messages: 3, bytes: 100, in_flight: 2 };
 
     fn lane(picked: usize) -> Lane {
         Lane { topic: "t".into(), picked, fixed: false, message_group: None, priority: None }
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn a_lone_message_does_not_wait() {
-        let mut lanes = Lanes::new(BOUNDS);
+        let mut lanes = Lanes::new(LIMITS);
         lanes.push(lane(0), 1, 10);
         assert_eq!(lanes.next(), Some((lane(0), vec![1])));
         assert_eq!(lanes.next(), None);
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn what_arrives_meanwhile_shares_a_batch() {
-        let mut lanes = Lanes::new(BOUNDS);
+        let mut lanes = Lanes::new(LIMITS);
         for item in 0..2 {
             lanes.push(lane(0), item, 10);
             assert!(lanes.next().is_some());
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn a_batch_is_bounded_in_bytes_but_never_empty() {
-        let mut lanes = Lanes::new(BOUNDS);
+        let mut lanes = Lanes::new(LIMITS);
         for (item, bytes) in [(1, 500), (2, 60), (3, 40), (4, 1)] {
             lanes.push(lane(0), item, bytes);
         }
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn an_ordered_lane_has_one_batch_under_way() {
-        let mut lanes = Lanes::new(BOUNDS);
+        let mut lanes = Lanes::new(LIMITS);
         lanes.push(group("g"), 1, 1);
         assert_eq!(lanes.next(), Some((group("g"), vec![1])));
         lanes.push(group("g"), 2, 1);
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn lanes_take_turns_and_empty_ones_are_forgotten() {
-        let mut lanes = Lanes::new(BOUNDS);
+        let mut lanes = Lanes::new(LIMITS);
         for picked in [0, 1] {
             for item in 0..4 {
                 lanes.push(lane(picked), item, 1);

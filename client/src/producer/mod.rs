@@ -13,25 +13,24 @@ use proto::{clock, v2};
 use tokio::time::timeout;
 use tracing::{Instrument, debug, info_span};
 
-use crate::{Error, Message, client::Client, error::check, settings::Role};
+use crate::{Error, Message, Propagation, client::Client, error::check, session, settings::Role};
 
 mod batcher;
 mod builder;
-mod deliver;
 mod lanes;
 mod outgoing;
 mod proxy_batch;
 mod receipt;
 mod selector;
+mod sender;
 mod streams;
 mod transaction;
 
-use batcher::{Batcher, Done};
-use builder::Options;
-use deliver::{Courier, Shipment};
+use batcher::{Batcher, Completion};
 use lanes::Lane;
-use outgoing::{Outgoing, Packing};
+use outgoing::{EncodeContext, Outgoing};
 use receipt::receipt;
+use sender::{Batch, BatchSender};
 
 pub use batcher::SendFuture;
 pub use builder::ProducerBuilder;
@@ -40,7 +39,7 @@ pub use selector::QueueSelector;
 pub use transaction::{Resolution, Transaction};
 
 /// How long `close` waits for in-flight messages: enough for all attempts of a send.
-const CLOSE: Duration = Duration::from_secs(15);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Sends messages. Clones share their state; dropping the last one stops the background tasks.
 ///
@@ -59,8 +58,19 @@ const CLOSE: Duration = Duration::from_secs(15);
 #[derive(Clone)]
 pub struct Producer(Arc<Inner>);
 
+/// The settings that apply to each send.
+#[derive(Clone, Debug)]
+struct Options {
+    attempts: u32,
+    fail_fast: bool,
+    streamed: bool,
+    compress_from: Option<usize>,
+    selector: QueueSelector,
+    propagation: Option<Propagation>,
+}
+
 struct Inner {
-    courier: Arc<Courier>,
+    sender: Arc<BatchSender>,
     batcher: Batcher,
     options: Options,
     turn: AtomicUsize,
@@ -69,11 +79,11 @@ struct Inner {
 }
 
 impl Inner {
-    fn new(courier: Arc<Courier>, batcher: Batcher, options: Options) -> Self {
+    fn new(sender: Arc<BatchSender>, batcher: Batcher, options: Options) -> Self {
         // A random start, so that producers that start together use different queues.
         let turn = AtomicUsize::new(usize::from(rand::random::<u16>()));
         Self {
-            courier,
+            sender,
             batcher,
             options,
             turn,
@@ -85,29 +95,20 @@ impl Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.courier.client.stop();
+        self.sender.client.stop();
     }
 }
 
 /// An encoded message and its selected queue.
-struct Packed {
+struct Prepared {
     outgoing: Outgoing,
     picked: usize,
     fixed: bool,
 }
 
 impl Producer {
-    /// Creates a builder.
-    pub fn builder(config: crate::ClientConfig) -> ProducerBuilder {
-        ProducerBuilder::new(config)
-    }
-
-    fn of(inner: Inner) -> Self {
-        Self(Arc::new(inner))
-    }
-
     fn client(&self) -> &Arc<Client> {
-        &self.0.courier.client
+        &self.0.sender.client
     }
 
     /// Sends a message and waits until it is stored.
@@ -130,9 +131,9 @@ impl Producer {
         let span = info_span!("send", topic = %message.topic, message_id = tracing::field::Empty);
         let send = async {
             let turn = self.0.turn.fetch_add(1, Ordering::Relaxed);
-            let packed = self.pack(message, selector, turn, false).await?;
-            tracing::Span::current().record("message_id", packed.outgoing.message_id.as_str());
-            let (_, receipt) = self.deliver(packed, true).await?;
+            let prepared = self.prepare(message, selector, turn, false).await?;
+            tracing::Span::current().record("message_id", prepared.outgoing.message_id.as_str());
+            let (_, receipt) = self.send_prepared(prepared, true).await?;
             Ok(receipt)
         };
         send.instrument(span).await
@@ -145,28 +146,28 @@ impl Producer {
     /// group.
     pub async fn send_batch(&self, messages: Vec<Message>) -> Result<Vec<SendReceipt>, Error> {
         let turn = self.0.turn.fetch_add(1, Ordering::Relaxed);
-        let (mut encoded, mut ids, mut way) = (Vec::new(), Vec::new(), None);
+        let (mut encoded, mut ids, mut queue) = (Vec::new(), Vec::new(), None);
         let mut topic: Option<String> = None;
         for message in messages {
-            let packed = self.pack(message, &self.0.options.selector, turn, false).await?;
-            if let Some(one) = topic.as_ref().filter(|one| **one != packed.outgoing.topic) {
-                let (one, other) = (one.parse()?, packed.outgoing.topic.parse()?);
+            let prepared = self.prepare(message, &self.0.options.selector, turn, false).await?;
+            if let Some(one) = topic.as_ref().filter(|one| **one != prepared.outgoing.topic) {
+                let (one, other) = (one.parse()?, prepared.outgoing.topic.parse()?);
                 return Err(proto::InvalidMessage::MixedTopics { one, other }.into());
             }
-            topic.get_or_insert_with(|| packed.outgoing.topic.clone());
-            way.get_or_insert((packed.picked, packed.fixed));
-            encoded.push(packed.outgoing.encoded);
-            ids.push(packed.outgoing.message_id);
+            topic.get_or_insert_with(|| prepared.outgoing.topic.clone());
+            queue.get_or_insert((prepared.picked, prepared.fixed));
+            encoded.push(prepared.outgoing.encoded);
+            ids.push(prepared.outgoing.message_id);
         }
-        let (Some(topic), Some((picked, fixed))) = (topic, way) else { return Ok(Vec::new()) };
-        let shipment = self.shipment(topic, encoded, (picked, fixed), true);
-        let delivered = match self.0.courier.deliver_batch(&shipment).await {
-            (delivered, None) => delivered,
-            (delivered, Some(error)) if delivered.is_empty() => return Err(error),
+        let (Some(topic), Some((picked, fixed))) = (topic, queue) else { return Ok(Vec::new()) };
+        let batch = self.batch(topic, encoded, (picked, fixed), true);
+        let results = match self.0.sender.send_batch(&batch).await {
+            (results, None) => results,
+            (results, Some(error)) if results.is_empty() => return Err(error),
             (_, Some(error)) => return Err(Error::AfterUnknown { last: Box::new(error) }),
         };
         let (mut receipts, mut ids) = (Vec::with_capacity(ids.len()), ids.into_iter());
-        for (entries, address) in delivered {
+        for (entries, address) in results {
             for (entry, id) in entries.into_iter().zip(&mut ids) {
                 receipts.push(receipt(address.as_str(), id, entry)?);
             }
@@ -183,9 +184,9 @@ impl Producer {
     /// The message is rejected before it is sent, or the in-flight limit is reached and the
     /// producer is set to fail fast.
     pub async fn submit(&self, message: Message) -> Result<SendFuture, Error> {
-        let (done, sending) = SendFuture::new();
+        let (done, future) = SendFuture::new();
         self.enqueue(message, done).await?;
-        Ok(sending)
+        Ok(future)
     }
 
     /// Like [`Self::submit`], with a callback for the result. The callback runs on a task of the
@@ -198,7 +199,7 @@ impl Producer {
         message: Message,
         done: impl FnOnce(Result<SendReceipt, Error>) + Send + 'static,
     ) -> Result<(), Error> {
-        self.enqueue(message, Done::Call(Box::new(done))).await
+        self.enqueue(message, Completion::Callback(Box::new(done))).await
     }
 
     /// Like [`Self::submit`], but discards the result. Use it for messages that may be lost.
@@ -206,12 +207,12 @@ impl Producer {
     /// # Errors
     /// As [`Self::submit`].
     pub async fn send_one_way(&self, message: Message) -> Result<(), Error> {
-        let told = |result: Result<SendReceipt, Error>| {
+        let callback = |result: Result<SendReceipt, Error>| {
             if let Err(error) = result {
                 debug!(%error, "a one-way message was not stored");
             }
         };
-        self.enqueue(message, Done::Call(Box::new(told))).await
+        self.enqueue(message, Completion::Callback(Box::new(callback))).await
     }
 
     /// Sends a half message, which consumers do not see until its transaction is committed.
@@ -220,10 +221,10 @@ impl Producer {
     /// As [`Self::send`].
     pub async fn send_transactional(&self, message: Message) -> Result<Transaction, Error> {
         let turn = self.0.turn.fetch_add(1, Ordering::Relaxed);
-        let packed = self.pack(message, &self.0.options.selector, turn, true).await?;
-        let topic = packed.outgoing.topic.clone();
-        let (address, receipt) = self.deliver(packed, true).await?;
-        Ok(Transaction::new(Arc::clone(&self.0.courier), topic, receipt, address))
+        let prepared = self.prepare(message, &self.0.options.selector, turn, true).await?;
+        let topic = prepared.outgoing.topic.clone();
+        let (address, receipt) = self.send_prepared(prepared, true).await?;
+        Ok(Transaction::new(Arc::clone(&self.0.sender), topic, receipt, address))
     }
 
     /// Sends a half message, runs the local transaction `local`, and commits or rolls back
@@ -255,18 +256,18 @@ impl Producer {
         let client = self.client();
         let wait = client.config.request_timeout;
         client
-            .anywhere(client.access_points(), |address| async move {
+            .with_failover(client.access_points(), |address| async move {
                 let request = v2::RecallMessageRequest {
                     topic: Some(client.config.resource(topic)),
                     recall_handle: recall_handle.to_owned(),
                 };
-                let answer = client
+                let response = client
                     .unary(&address, request, wait, |mut rpc, request| async move {
                         rpc.recall_message(request).await
                     })
                     .await?;
-                check(address.as_str(), answer.status.as_ref())?;
-                Ok(answer.message_id)
+                check(address.as_str(), response.status.as_ref())?;
+                Ok(response.message_id)
             })
             .await
     }
@@ -280,7 +281,7 @@ impl Producer {
     /// sends fail.
     pub async fn close(&self) {
         self.0.closed.store(true, Ordering::Relaxed);
-        if timeout(CLOSE, self.flush()).await.is_err() {
+        if timeout(CLOSE_TIMEOUT, self.flush()).await.is_err() {
             debug!("closed with sends under way");
         }
         self.client().close().await;
@@ -292,11 +293,11 @@ impl Producer {
         self.client().id.as_str()
     }
 
-    async fn enqueue(&self, message: Message, done: Done) -> Result<(), Error> {
+    async fn enqueue(&self, message: Message, done: Completion) -> Result<(), Error> {
         let count = self.0.submitted.fetch_add(1, Ordering::Relaxed);
-        let turn = count / selector::RUN;
-        let packed = self.pack(message, &self.0.options.selector, turn, false).await?;
-        let Packed { outgoing, picked, fixed } = packed;
+        let turn = count / selector::STICKY_MESSAGES;
+        let prepared = self.prepare(message, &self.0.options.selector, turn, false).await?;
+        let Prepared { outgoing, picked, fixed } = prepared;
         let Outgoing { topic, message_group, priority, message_id, encoded } = outgoing;
         // A message group keeps its lane even if the topic's queue count changes.
         let group = message_group.as_deref();
@@ -306,13 +307,13 @@ impl Producer {
         self.0.batcher.submit(lane, (message_id, encoded), done, wait).await
     }
 
-    async fn pack(
+    async fn prepare(
         &self,
         mut message: Message,
         selector: &QueueSelector,
         turn: usize,
         transactional: bool,
-    ) -> Result<Packed, Error> {
+    ) -> Result<Prepared, Error> {
         if self.0.closed.load(Ordering::Relaxed) {
             return Err(Error::Closed);
         }
@@ -327,7 +328,7 @@ impl Producer {
         let queues = route.writable(&message.topic)?;
         let (picked, fixed) = selector.choose(queues, &message, turn)?;
         let settings = client.settings();
-        let packing = Packing {
+        let context = EncodeContext {
             config: &client.config,
             settings: &settings,
             route: &route,
@@ -335,8 +336,8 @@ impl Producer {
             transactional,
             queue_id: queues[picked].queue.id(),
         };
-        let outgoing = Outgoing::pack(message, packing, clock::wall_now())?;
-        Ok(Packed { outgoing, picked, fixed })
+        let outgoing = Outgoing::encode(message, context, clock::wall_now())?;
+        Ok(Prepared { outgoing, picked, fixed })
     }
 
     /// Announces a new topic, because brokers send transaction checks only to producers that
@@ -348,33 +349,33 @@ impl Producer {
             return;
         }
         if client.role.send_if_modified(|role| role.add_topic(topic)) {
-            client.meet();
+            session::reconcile(client);
         }
     }
 
-    async fn deliver(
+    async fn send_prepared(
         &self,
-        packed: Packed,
+        prepared: Prepared,
         repeatable: bool,
     ) -> Result<(crate::address::Address, SendReceipt), Error> {
-        let Packed { outgoing, picked, fixed } = packed;
+        let Prepared { outgoing, picked, fixed } = prepared;
         let Outgoing { topic, encoded, message_id, .. } = outgoing;
-        let shipment = self.shipment(topic, vec![encoded], (picked, fixed), repeatable);
-        let (mut entries, address) = self.0.courier.deliver(&shipment).await?;
+        let batch = self.batch(topic, vec![encoded], (picked, fixed), repeatable);
+        let (mut entries, address) = self.0.sender.send(&batch).await?;
         let entry = entries.pop().unwrap_or_default();
         let receipt = receipt(address.as_str(), message_id, entry)?;
         Ok((address, receipt))
     }
 
-    fn shipment(
+    fn batch(
         &self,
         topic: String,
         messages: Vec<bytes::Bytes>,
         (picked, fixed): (usize, bool),
         repeatable: bool,
-    ) -> Shipment {
+    ) -> Batch {
         let (max_attempts, streamed) = (self.0.options.attempts, self.0.options.streamed);
-        Shipment { topic, messages, picked, fixed, max_attempts, repeatable, streamed }
+        Batch { topic, messages, picked, fixed, max_attempts, repeatable, streamed }
     }
 }
 

@@ -22,7 +22,7 @@ pub(crate) struct Outgoing {
 
 /// The producer's context for encoding a message.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Packing<'a> {
+pub(crate) struct EncodeContext<'a> {
     pub(crate) config: &'a ClientConfig,
     pub(crate) settings: &'a ServerSettings,
     pub(crate) route: &'a Route,
@@ -34,16 +34,16 @@ pub(crate) struct Packing<'a> {
 
 impl Outgoing {
     /// Validates by the server's rules, so that an invalid message costs no round trip.
-    pub(crate) fn pack(
+    pub(crate) fn encode(
         message: Message,
-        packing: Packing<'_>,
+        context: EncodeContext<'_>,
         now: Timestamp,
     ) -> Result<Self, Error> {
-        let kind = match packing.transactional {
+        let kind = match context.transactional {
             true => v2::MessageType::Transaction,
             false => message.kind(),
         };
-        let (body, encoding) = pack_body(message.body, packing.compress_from);
+        let (body, encoding) = encode_body(message.body, context.compress_from);
         let deliver = message.deliver.map(|deliver| match deliver {
             Deliver::At(time) => time,
             Deliver::After(delay) => now.plus(delay),
@@ -55,9 +55,9 @@ impl Outgoing {
             body_encoding: encoding.into(),
             message_type: kind.into(),
             born_timestamp: Some(now.into()),
-            born_host: ids::host_once().to_owned(),
+            born_host: ids::cached_host().to_owned(),
             delivery_timestamp: deliver.map(Into::into),
-            queue_id: packing.queue_id,
+            queue_id: context.queue_id,
             message_group: message.message_group.clone(),
             lite_topic: message.lite_topic.clone(),
             priority: message.priority.map(|priority| i32::try_from(priority).unwrap_or(i32::MAX)),
@@ -66,17 +66,17 @@ impl Outgoing {
             ..Default::default()
         };
         let wire = v2::Message {
-            topic: Some(packing.config.resource(&message.topic)),
+            topic: Some(context.config.resource(&message.topic)),
             user_properties: message.properties.into_iter().collect(),
             system_properties: Some(Box::new(system)),
             body,
         };
         // Only the server knows the maximum delay.
         let max_delay = std::time::Duration::MAX;
-        let max_body = packing.settings.max_body.min(limits::GRPC_BYTES);
+        let max_body = context.settings.max_body.min(limits::GRPC_BYTES);
         rules::check(&wire, &rules::Rules { max_body, max_delay }, now)?;
-        if packing.settings.validate_type && !packing.route.accepts.is_empty() {
-            rules::check_type(&wire, &packing.route.accepts)?;
+        if context.settings.validate_type && !context.route.accepts.is_empty() {
+            rules::check_type(&wire, &context.route.accepts)?;
         }
         let encoded = wire.encode_to_vec().into();
         let message_id = wire.system_properties.map(|system| system.message_id).unwrap_or_default();
@@ -86,7 +86,7 @@ impl Outgoing {
 }
 
 /// Compresses the body if that is enabled and makes it smaller.
-fn pack_body(body: Bytes, compress_from: Option<usize>) -> (Bytes, v2::Encoding) {
+fn encode_body(body: Bytes, compress_from: Option<usize>) -> (Bytes, v2::Encoding) {
     if compress_from.is_some_and(|from| body.len() >= from) {
         let packed = compress(&body);
         if packed.len() < body.len() {
@@ -101,13 +101,13 @@ mod tests {
     use super::*;
     use crate::Outcome;
 
-    fn pack_with(
+    fn encode_with(
         message: Message,
-        change: impl Fn(&mut Packing<'_>),
+        change: impl Fn(&mut EncodeContext<'_>),
     ) -> Result<v2::Message, Error> {
         let config = ClientConfig::new("h:1").unwrap().namespace("shop");
         let (settings, route) = (ServerSettings::default(), Route::default());
-        let mut packing = Packing {
+        let mut context = EncodeContext {
             config: &config,
             settings: &settings,
             route: &route,
@@ -115,8 +115,8 @@ mod tests {
             transactional: false,
             queue_id: 3,
         };
-        change(&mut packing);
-        let outgoing = Outgoing::pack(message, packing, Timestamp(1_000_000))?;
+        change(&mut context);
+        let outgoing = Outgoing::encode(message, context, Timestamp(1_000_000))?;
         Ok(v2::Message::decode(outgoing.encoded).unwrap())
     }
 
@@ -127,7 +127,7 @@ mod tests {
             .key("k")
             .property("p", "v")
             .deliver_after(std::time::Duration::from_secs(5));
-        let wire = pack_with(message, |_| {}).unwrap();
+        let wire = encode_with(message, |_| {}).unwrap();
         assert_eq!(wire.topic.unwrap().resource_namespace, "shop");
         assert_eq!(wire.user_properties["p"], "v");
         let system = wire.system_properties.unwrap();
@@ -147,7 +147,7 @@ mod tests {
             Message::new("orders", "x").property("KEYS", "v"),
         ];
         for message in wrong {
-            let end = pack_with(message.clone(), |_| {}).unwrap_err();
+            let end = encode_with(message.clone(), |_| {}).unwrap_err();
             assert_eq!(end.outcome(), Outcome::Rejected, "{message:?}");
         }
     }
@@ -163,7 +163,7 @@ mod tests {
         let send = |settings: &ServerSettings| {
             let config = ClientConfig::new("h:1").unwrap();
             let (route, compress_from) = (&route, None);
-            let packing = Packing {
+            let context = EncodeContext {
                 config: &config,
                 settings,
                 route,
@@ -171,7 +171,7 @@ mod tests {
                 transactional: false,
                 queue_id: 0,
             };
-            Outgoing::pack(fifo(), packing, Timestamp(0))
+            Outgoing::encode(fifo(), context, Timestamp(0))
         };
         assert!(send(&strict).is_err());
         assert!(send(&lax).is_ok());
@@ -180,11 +180,11 @@ mod tests {
     #[test]
     fn only_bodies_that_get_smaller_are_compressed() {
         let long = Message::new("orders", "ab".repeat(5000));
-        let wire = pack_with(long, |packing| packing.compress_from = Some(4096)).unwrap();
+        let wire = encode_with(long, |context| context.compress_from = Some(4096)).unwrap();
         assert_eq!(wire.system_properties.unwrap().body_encoding(), v2::Encoding::Gzip);
         let noise: Vec<u8> = (0..5000).map(|_| rand::random()).collect();
-        let wire = pack_with(Message::new("orders", noise), |packing| {
-            packing.compress_from = Some(4096);
+        let wire = encode_with(Message::new("orders", noise), |context| {
+            context.compress_from = Some(4096);
         })
         .unwrap();
         assert_eq!(wire.system_properties.unwrap().body_encoding(), v2::Encoding::Identity);

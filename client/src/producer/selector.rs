@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use crate::{Error, Message, MessageQueue, route::Placed};
+use crate::{Error, Message, MessageQueue, route::RoutedQueue};
 
 type Choose = dyn Fn(&[MessageQueue], &Message) -> usize + Send + Sync;
 
@@ -23,7 +23,7 @@ enum Kind {
 }
 
 /// Number of consecutive submitted messages that go to one queue, so that they can share a request.
-pub(super) const RUN: usize = 64;
+pub(super) const STICKY_MESSAGES: usize = 64;
 
 impl QueueSelector {
     /// Uses the queues in turn. This is the default.
@@ -51,7 +51,7 @@ impl QueueSelector {
     /// Returns the queue's index, and whether retries must keep it. `turn` is a message counter.
     pub(super) fn choose(
         &self,
-        queues: &[Placed],
+        queues: &[RoutedQueue],
         message: &Message,
         turn: usize,
     ) -> Result<(usize, bool), Error> {
@@ -65,7 +65,7 @@ impl QueueSelector {
             Kind::Random => Ok((rand::random_range(0..count), false)),
             Kind::Hash(key) => Ok((hash(key, count), true)),
             Kind::Function(choose) => {
-                let shown: Vec<_> = queues.iter().map(|placed| placed.queue.clone()).collect();
+                let shown: Vec<_> = queues.iter().map(|routed| routed.queue.clone()).collect();
                 let chosen = choose(&shown, message);
                 if chosen < count {
                     Ok((chosen, true))
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
     use crate::route::{Route, tests::wire};
 
-    fn queues() -> Vec<Placed> {
+    fn queues() -> Vec<RoutedQueue> {
         let wires: Vec<_> =
             (0..4).map(|id| wire("a", id, proto::v2::Permission::ReadWrite, "h:1")).collect();
         Route::from_wire("t", &wires).writable

@@ -30,22 +30,22 @@ use tonic::{Code, Status, Streaming};
 use crate::{Error, address::Address, client::Client};
 
 /// Maximum number of sends queued for the writer.
-const WAITING: usize = 1024;
+const QUEUE_CAPACITY: usize = 1024;
 /// Maximum number of sends per gRPC message.
-const TOGETHER: usize = 64;
+const MAX_BATCH: usize = 64;
 /// Maximum bytes per gRPC message, unless its first send is larger: far below the server's limit,
 /// and cheap to allocate.
-const TOGETHER_BYTES: usize = 256 << 10;
+const MAX_BATCH_BYTES: usize = 256 << 10;
 /// Maximum number of gRPC messages queued for the connection.
-const MESSAGES: usize = 4;
+const OUTGOING_CAPACITY: usize = 4;
 /// Delay before a server without streams is probed again: it may have been upgraded.
-const ASK_AGAIN: Duration = Duration::from_secs(60);
+const PROBE_INTERVAL: Duration = Duration::from_secs(60);
 /// The stream's deadline, which the protocol requires. After it, a new stream is opened.
-const LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
+const STREAM_DEADLINE: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Extra time for the response to arrive.
-const TRAVEL: Duration = Duration::from_millis(500);
+const RESPONSE_MARGIN: Duration = Duration::from_millis(500);
 
-type Answers = Arc<Mutex<HashMap<u64, oneshot::Sender<SendMessageResponse>>>>;
+type PendingResponses = Arc<Mutex<HashMap<u64, oneshot::Sender<SendMessageResponse>>>>;
 
 /// The streams of one producer, by address.
 #[derive(Debug, Default)]
@@ -64,11 +64,11 @@ struct Opened {
 
 impl Opened {
     /// Whether to use this entry instead of opening a new stream.
-    fn counts(&self) -> bool {
+    fn is_usable(&self) -> bool {
         match self.stream.peek() {
             None => true,
             Some(Ok(stream)) => !stream.submit.is_closed(),
-            Some(Err(Error::NoStreams { .. })) => self.since.elapsed() < ASK_AGAIN,
+            Some(Err(Error::NoStreams { .. })) => self.since.elapsed() < PROBE_INTERVAL,
             Some(Err(_)) => false,
         }
     }
@@ -77,7 +77,7 @@ impl Opened {
 #[derive(Clone, Debug)]
 struct Stream {
     submit: mpsc::Sender<SendOne>,
-    answers: Answers,
+    responses: PendingResponses,
     next: Arc<AtomicU64>,
 }
 
@@ -99,11 +99,11 @@ impl Streams {
         match &result {
             Ok(_) => {
                 self.offered.store(true, Ordering::Relaxed);
-                client.answered(address, start.elapsed());
+                client.record_success(address, start.elapsed());
             }
             Err(Error::NoStreams { .. }) => {}
             Err(_) => {
-                client.failed(address);
+                client.record_failure(address);
                 self.forget(address, &opened);
             }
         }
@@ -134,7 +134,7 @@ impl Streams {
     /// Returns the stream to an address, opening it if necessary. Does not block other addresses.
     fn opened(&self, client: &Arc<Client>, address: &Address) -> Opened {
         let mut streams = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = streams.get(address).filter(|known| known.counts()) {
+        if let Some(known) = streams.get(address).filter(|known| known.is_usable()) {
             return known.clone();
         }
         let (client, to) = (Arc::clone(client), address.clone());
@@ -156,12 +156,12 @@ impl Streams {
 }
 
 async fn open(client: &Client, address: &Address) -> Result<Stream, Error> {
-    let (outgoing, messages) = mpsc::channel(MESSAGES);
+    let (outgoing, messages) = mpsc::channel(OUTGOING_CAPACITY);
     let mut rpc = ProduceClient::new(client.pool.channel(address)?)
         .max_decoding_message_size(limits::GRPC_BYTES)
         .max_encoding_message_size(limits::GRPC_BYTES);
     let wait = client.config.request_timeout;
-    let opened = rpc.open(client.request(ReceiverStream::new(messages), LIFE));
+    let opened = rpc.open(client.request(ReceiverStream::new(messages), STREAM_DEADLINE));
     let opened = timeout(wait, opened).await;
     let opened = opened
         // Nothing has been sent over it yet.
@@ -171,23 +171,24 @@ async fn open(client: &Client, address: &Address) -> Result<Stream, Error> {
             Code::Unimplemented => Error::NoStreams { address: address.to_string() },
             _ => Error::transport(address.as_str(), status),
         })?;
-    let (submit, submitted) = mpsc::channel(WAITING);
-    let answers = Answers::default();
+    let (submit, submitted) = mpsc::channel(QUEUE_CAPACITY);
+    let responses = PendingResponses::default();
     let writer = write(submitted, outgoing);
-    let (reader, waiting) = (read(opened.into_inner(), Arc::clone(&answers)), Arc::clone(&answers));
+    let (reader, waiting) =
+        (read(opened.into_inner(), Arc::clone(&responses)), Arc::clone(&responses));
     tokio::spawn(async move {
         let mut reader = pin!(reader);
         tokio::select! {
             () = reader.as_mut() => {}
             // No more sends follow, but earlier responses may still be unread.
             () = writer => {
-                let _ = timeout(TRAVEL, reader).await;
+                let _ = timeout(RESPONSE_MARGIN, reader).await;
             }
         }
         // Dropping the senders wakes all waiters.
         waiting.lock().unwrap_or_else(PoisonError::into_inner).clear();
     });
-    Ok(Stream { submit, answers, next: Arc::default() })
+    Ok(Stream { submit, responses, next: Arc::default() })
 }
 
 impl Stream {
@@ -202,9 +203,9 @@ impl Stream {
             Error::Transport { address: address.to_string(), status: Box::new(status) }
         };
         let id = self.next.fetch_add(1, Ordering::Relaxed);
-        let (answer, answered) = oneshot::channel();
-        self.answers.lock().unwrap_or_else(PoisonError::into_inner).insert(id, answer);
-        let forget = Forget { answers: &self.answers, id };
+        let (responder, response) = oneshot::channel();
+        self.responses.lock().unwrap_or_else(PoisonError::into_inner).insert(id, responder);
+        let forget = PendingGuard { responses: &self.responses, id };
         let timeout_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         let broker_name = broker_name.to_owned();
         let one = SendOne { id, messages: request.messages, timeout_ms, broker_name };
@@ -214,9 +215,9 @@ impl Stream {
             if self.submit.is_closed() {
                 return Err(broken());
             }
-            answered.await.map_err(|_| broken())
+            response.await.map_err(|_| broken())
         };
-        let result = timeout(wait + TRAVEL, exchange).await;
+        let result = timeout(wait + RESPONSE_MARGIN, exchange).await;
         drop(forget);
         result
             .unwrap_or_else(|_| Err(Error::Timeout { address: address.to_string(), waited: wait }))
@@ -224,14 +225,14 @@ impl Stream {
 }
 
 /// Removes a send's entry from the response table when it is dropped.
-struct Forget<'a> {
-    answers: &'a Answers,
+struct PendingGuard<'a> {
+    responses: &'a PendingResponses,
     id: u64,
 }
 
-impl Drop for Forget<'_> {
+impl Drop for PendingGuard<'_> {
     fn drop(&mut self) {
-        self.answers.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.id);
+        self.responses.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.id);
     }
 }
 
@@ -246,10 +247,10 @@ async fn write(mut submitted: mpsc::Receiver<SendOne>, outgoing: mpsc::Sender<Se
             },
         };
         let (mut bytes, mut sends) = (size(&first), vec![first]);
-        while left.is_none() && sends.len() < TOGETHER {
+        while left.is_none() && sends.len() < MAX_BATCH {
             let Ok(one) = submitted.try_recv() else { break };
             bytes += size(&one);
-            match bytes <= TOGETHER_BYTES {
+            match bytes <= MAX_BATCH_BYTES {
                 true => sends.push(one),
                 false => left = Some(one),
             }
@@ -264,13 +265,13 @@ fn size(one: &SendOne) -> usize {
     one.messages.iter().map(Bytes::len).sum()
 }
 
-async fn read(mut results: Streaming<Results>, answers: Answers) {
+async fn read(mut results: Streaming<Results>, responses: PendingResponses) {
     while let Ok(Some(Results { results })) = results.message().await {
-        let mut answers = answers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut responses = responses.lock().unwrap_or_else(PoisonError::into_inner);
         for result in results {
-            if let Some(answer) = answers.remove(&result.id) {
+            if let Some(responder) = responses.remove(&result.id) {
                 // The caller may have timed out.
-                let _ = answer.send(result.response.unwrap_or_default());
+                let _ = responder.send(result.response.unwrap_or_default());
             }
         }
     }

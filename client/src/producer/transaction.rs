@@ -7,8 +7,13 @@ use proto::v2;
 use tokio::sync::mpsc;
 use tracing::{debug, warn};
 
-use super::{deliver::Courier, receipt::SendReceipt};
-use crate::{Error, MessageView, address::Address, client::Client, error::check, session::Orphan};
+use super::{receipt::SendReceipt, sender::BatchSender};
+use crate::{
+    Error, MessageView,
+    address::Address,
+    client::{Client, TransactionCheck},
+    error::check,
+};
 
 /// The result of a local transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,17 +26,17 @@ pub enum Resolution {
     Unknown,
 }
 
-type Verdict = Pin<Box<dyn Future<Output = Resolution> + Send>>;
+type CheckFuture = Pin<Box<dyn Future<Output = Resolution> + Send>>;
 /// Resolves the transaction of a half message.
-pub(super) type Checker = Arc<dyn Fn(MessageView) -> Verdict + Send + Sync>;
+pub(super) type Checker = Arc<dyn Fn(MessageView) -> CheckFuture + Send + Sync>;
 
 /// A stored half message, which consumers do not see yet.
 ///
 /// Dropping it leaves the transaction open, and the broker then calls the producer's checker.
 #[derive(Debug)]
-#[must_use = "nobody sees the message before it is committed"]
+#[must_use = "the message is not delivered until the transaction is committed"]
 pub struct Transaction {
-    courier: Arc<Courier>,
+    sender: Arc<BatchSender>,
     topic: String,
     receipt: SendReceipt,
     address: Address,
@@ -39,12 +44,12 @@ pub struct Transaction {
 
 impl Transaction {
     pub(super) fn new(
-        courier: Arc<Courier>,
+        sender: Arc<BatchSender>,
         topic: String,
         receipt: SendReceipt,
         address: Address,
     ) -> Self {
-        Self { courier, topic, receipt, address }
+        Self { sender, topic, receipt, address }
     }
 
     /// The receipt of the half message.
@@ -71,18 +76,18 @@ impl Transaction {
     }
 
     pub(super) async fn end(&self, resolution: Resolution) -> Result<(), Error> {
-        let ended = Ended {
-            topic: Some(self.courier.client.config.resource(&self.topic)),
+        let ended = EndRequest {
+            topic: Some(self.sender.client.config.resource(&self.topic)),
             message_id: self.receipt.message_id(),
             transaction_id: self.receipt.transaction_id(),
             resolution,
             source: v2::TransactionSource::SourceClient,
         };
-        end(&self.courier.client, &self.address, ended).await
+        end(&self.sender.client, &self.address, ended).await
     }
 }
 
-struct Ended<'a> {
+struct EndRequest<'a> {
     topic: Option<v2::Resource>,
     message_id: &'a str,
     transaction_id: &'a str,
@@ -92,7 +97,7 @@ struct Ended<'a> {
 
 /// Sends a resolution, first to the address that knows the transaction and then to the others. The
 /// call is idempotent.
-async fn end(client: &Client, first: &Address, ended: Ended<'_>) -> Result<(), Error> {
+async fn end(client: &Client, first: &Address, ended: EndRequest<'_>) -> Result<(), Error> {
     let resolution = match ended.resolution {
         Resolution::Commit => v2::TransactionResolution::Commit,
         Resolution::Rollback => v2::TransactionResolution::Rollback,
@@ -113,52 +118,56 @@ async fn end(client: &Client, first: &Address, ended: Ended<'_>) -> Result<(), E
     // A second round, in case an election was in progress.
     addresses.extend(addresses.clone());
     client
-        .anywhere(addresses, |address| {
+        .with_failover(addresses, |address| {
             let request = request.clone();
             async move {
-                let answer = client
+                let response = client
                     .unary(&address, request, wait, |mut rpc, request| async move {
                         rpc.end_transaction(request).await
                     })
                     .await?;
-                check(address.as_str(), answer.status.as_ref())
+                check(address.as_str(), response.status.as_ref())
             }
         })
         .await
 }
 
 /// Handles the brokers' transaction checks, one at a time.
-pub(super) async fn answer(
+pub(super) async fn handle_checks(
     client: Arc<Client>,
     checker: Option<Checker>,
-    mut orphans: mpsc::Receiver<Orphan>,
+    mut checks: mpsc::Receiver<TransactionCheck>,
 ) {
     let mut stopped = client.stopped();
     loop {
-        let orphan = tokio::select! {
-            orphan = orphans.recv() => orphan,
+        let transaction_check = tokio::select! {
+            transaction_check = checks.recv() => transaction_check,
             _ = stopped.wait_for(|stopped| *stopped) => return,
         };
-        let Some(orphan) = orphan else { return };
+        let Some(transaction_check) = transaction_check else { return };
         let Some(checker) = &checker else {
             debug!("no checker for a transaction that was left open");
             continue;
         };
-        if let Err(error) = resolve(&client, checker, orphan).await {
+        if let Err(error) = resolve(&client, checker, transaction_check).await {
             warn!(%error, "failed to resolve a transaction that a broker checked");
         }
     }
 }
 
-async fn resolve(client: &Client, checker: &Checker, orphan: Orphan) -> Result<(), Error> {
-    let Orphan { message, transaction_id, address } = orphan;
+async fn resolve(
+    client: &Client,
+    checker: &Checker,
+    transaction_check: TransactionCheck,
+) -> Result<(), Error> {
+    let TransactionCheck { message, transaction_id, address } = transaction_check;
     let topic = message.topic.clone();
     let view = MessageView::from_wire(message, "", &address)?;
     let message_id = view.message_id().to_owned();
-    let verdict = AssertUnwindSafe(async { checker(view).await }).catch_unwind().await;
+    let result = AssertUnwindSafe(async { checker(view).await }).catch_unwind().await;
     // A panic in the checker counts as `Unknown`.
-    let resolution = verdict.unwrap_or(Resolution::Unknown);
-    let ended = Ended {
+    let resolution = result.unwrap_or(Resolution::Unknown);
+    let ended = EndRequest {
         topic,
         message_id: &message_id,
         transaction_id: &transaction_id,

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     ClientConfig, ConfigError, Error, FilterExpression, MessageView, Propagation, client::Client,
-    settings::Role,
+    session, settings::Role, startup,
 };
 
 mod listener;
@@ -51,7 +51,7 @@ pub struct PushConsumerBuilder {
 }
 
 impl PushConsumerBuilder {
-    subscribe!("A topic, and which of its messages.");
+    subscribe!("Subscribes to a topic with a filter.");
 
     /// Makes this a lite consumer of a parent topic, replacing any subscription. It receives the
     /// lite topics added through [`PushConsumer::lite`], each in order.
@@ -128,7 +128,7 @@ impl PushConsumerBuilder {
             group: self.group.clone(),
             subscriptions: self.subscriptions.clone(),
         };
-        let (client, _orphans) = Client::start(self.config, role, false).await?;
+        let (client, _checks) = startup::connect(self.config, role, false).await?;
         let lite = match self.bind_topic {
             Some(topic) => Some(LiteSubscriptions::start(&client, &self.group, topic).await?),
             None => None,
@@ -140,8 +140,8 @@ impl PushConsumerBuilder {
             grace: self.grace,
             shared: Arc::new(Shared {
                 acker: Acker::start(Arc::clone(&client), self.group.clone()),
-                room: Arc::new(Semaphore::new(self.cached.min(Semaphore::MAX_PERMITS >> 3))),
-                turns: Semaphore::new(self.concurrency.min(Semaphore::MAX_PERMITS >> 3)),
+                permits: Arc::new(Semaphore::new(self.cached.min(Semaphore::MAX_PERMITS >> 3))),
+                listener_permits: Semaphore::new(self.concurrency.min(Semaphore::MAX_PERMITS >> 3)),
                 listener: Listener::new(listener),
                 at_most_once: self.at_most_once,
                 propagation: self.propagation,
@@ -156,7 +156,7 @@ impl PushConsumerBuilder {
         for (topic, _) in &self.subscriptions {
             start_from::apply(&shared.client, &shared.group, topic, self.start_from).await?;
         }
-        tokio::spawn(poll::keep_assignments(Arc::clone(shared)));
+        tokio::spawn(poll::poll_assigned(Arc::clone(shared)));
         Ok(consumer)
     }
 }
@@ -206,9 +206,9 @@ struct Shared {
     group: String,
     acker: Acker,
     /// One permit per message whose outcome is not yet known.
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// One permit per running listener call.
-    turns: Semaphore,
+    listener_permits: Semaphore,
     listener: Listener,
     at_most_once: bool,
     propagation: Option<Propagation>,
@@ -267,7 +267,7 @@ impl PushConsumer {
         let filter = filter.into();
         let shared = &self.0.shared;
         if shared.client.subscribe(topic, &filter).await? {
-            shared.client.meet();
+            session::reconcile(&shared.client);
             shared.rescan.notify_one();
         }
         Ok(())
@@ -294,7 +294,7 @@ impl PushConsumer {
     /// The number of received messages whose outcome is not yet known.
     #[must_use]
     pub fn cached(&self) -> usize {
-        self.0.cached.saturating_sub(self.0.shared.room.available_permits())
+        self.0.cached.saturating_sub(self.0.shared.permits.available_permits())
     }
 
     /// Stops receiving, waits for running listeners and their acknowledgements, and deregisters.
@@ -304,7 +304,7 @@ impl PushConsumer {
         let shared = &self.0.shared;
         shared.stopping.send_replace(true);
         let all = u32::try_from(self.0.cached).unwrap_or(u32::MAX);
-        let ended = timeout(self.0.grace, shared.room.acquire_many(all)).await.is_ok();
+        let ended = timeout(self.0.grace, shared.permits.acquire_many(all)).await.is_ok();
         if !ended {
             warn!(cached = self.cached(), "closed before every listener had finished");
         }

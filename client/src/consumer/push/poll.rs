@@ -8,30 +8,30 @@ use tracing::{debug, info};
 use super::{Shared, work};
 use crate::{
     Code, Error, FilterExpression,
-    consumer::rpc::{self, Receive},
+    consumer::rpc::{self, ReceiveRequest},
     ids,
-    route::Placed,
+    route::RoutedQueue,
     settings::Role,
 };
 
 /// Interval between assignment refreshes, as in the official clients.
-const SCAN: Duration = Duration::from_secs(5);
+const ASSIGNMENT_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay after a failed poll.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Delay after a connection failure: short, because another address is available by then.
-const SHORT_PAUSE: Duration = Duration::from_millis(50);
+const SHORT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The queue and filter that identify a poll.
-type Polled = (Placed, FilterExpression);
+type PollKey = (RoutedQueue, FilterExpression);
 
 /// Polls the assigned queues until the consumer stops.
-pub(super) async fn keep_assignments(shared: Arc<Shared>) {
+pub(super) async fn poll_assigned(shared: Arc<Shared>) {
     let mut stopping = shared.stopping.subscribe();
-    let mut polls: HashMap<Polled, watch::Sender<bool>> = HashMap::new();
+    let mut polls: HashMap<PollKey, watch::Sender<bool>> = HashMap::new();
     loop {
-        scan(&shared, &mut polls).await;
+        refresh_assignments(&shared, &mut polls).await;
         tokio::select! {
-            () = sleep(SCAN) => {}
+            () = sleep(ASSIGNMENT_INTERVAL) => {}
             () = shared.rescan.notified() => {}
             _ = stopping.wait_for(|stopping| *stopping) => break,
         }
@@ -41,15 +41,18 @@ pub(super) async fn keep_assignments(shared: Arc<Shared>) {
 
 /// Starts polls of newly assigned queues, and stops those of unassigned ones. If the query fails,
 /// the assignment is kept.
-async fn scan(shared: &Arc<Shared>, polls: &mut HashMap<Polled, watch::Sender<bool>>) {
+async fn refresh_assignments(
+    shared: &Arc<Shared>,
+    polls: &mut HashMap<PollKey, watch::Sender<bool>>,
+) {
     let subscriptions = match &*shared.client.role.borrow() {
         Role::Consumer { subscriptions, .. } => subscriptions.clone(),
         Role::Producer { .. } => Vec::new(),
     };
-    polls.retain(|(placed, filter), stop| {
+    polls.retain(|(routed, filter), stop| {
         let kept = subscriptions
             .iter()
-            .any(|(topic, wanted)| topic == placed.queue.topic() && wanted == filter);
+            .any(|(topic, wanted)| topic == routed.queue.topic() && wanted == filter);
         if !kept {
             stop.send_replace(true);
         }
@@ -64,19 +67,19 @@ async fn scan(shared: &Arc<Shared>, polls: &mut HashMap<Polled, watch::Sender<bo
                 continue;
             }
         };
-        polls.retain(|(placed, _), stop| {
-            let kept = placed.queue.topic() != topic || assigned.contains(placed);
+        polls.retain(|(routed, _), stop| {
+            let kept = routed.queue.topic() != topic || assigned.contains(routed);
             if !kept {
-                info!(queue = %placed.queue, "queue unassigned");
+                info!(queue = %routed.queue, "queue unassigned");
                 stop.send_replace(true);
             }
             kept
         });
-        for placed in assigned {
-            polls.entry((placed.clone(), filter.clone())).or_insert_with(|| {
+        for routed in assigned {
+            polls.entry((routed.clone(), filter.clone())).or_insert_with(|| {
                 let stop = watch::Sender::new(false);
                 let stopped = stop.subscribe();
-                tokio::spawn(poll_until(Arc::clone(shared), placed, filter.clone(), stopped));
+                tokio::spawn(poll_until(Arc::clone(shared), routed, filter.clone(), stopped));
                 stop
             });
         }
@@ -85,13 +88,13 @@ async fn scan(shared: &Arc<Shared>, polls: &mut HashMap<Polled, watch::Sender<bo
 
 async fn poll_until(
     shared: Arc<Shared>,
-    placed: Placed,
+    routed: RoutedQueue,
     filter: FilterExpression,
     mut stop: watch::Receiver<bool>,
 ) {
     let mut stopping = shared.stopping.subscribe();
     tokio::select! {
-        () = poll(&shared, &placed, &filter) => {}
+        () = poll(&shared, &routed, &filter) => {}
         _ = stop.wait_for(|stop| *stop) => {}
         _ = stopping.wait_for(|stopping| *stopping) => {}
     }
@@ -99,25 +102,25 @@ async fn poll_until(
 
 /// Receives and dispatches messages in a loop. They are dispatched before the next await, so that
 /// cancellation cannot drop them.
-async fn poll(shared: &Arc<Shared>, placed: &Placed, filter: &FilterExpression) {
+async fn poll(shared: &Arc<Shared>, routed: &RoutedQueue, filter: &FilterExpression) {
     let mut paused = shared.paused.subscribe();
     let mut attempt_id = ids::message_id();
     loop {
         let Ok(_) = paused.wait_for(|paused| !paused).await else { return };
         let settings = shared.client.settings();
         // Wait for one permit, then take more if they are available.
-        let Ok(mut room) = Arc::clone(&shared.room).acquire_owned().await else { return };
-        let more = shared.room.available_permits().min(settings.receive_batch.saturating_sub(1));
+        let Ok(mut permits) = Arc::clone(&shared.permits).acquire_owned().await else { return };
+        let more = shared.permits.available_permits().min(settings.receive_batch.saturating_sub(1));
         if let Ok(more) = u32::try_from(more)
-            && let Ok(more) = Arc::clone(&shared.room).try_acquire_many_owned(more)
+            && let Ok(more) = Arc::clone(&shared.permits).try_acquire_many_owned(more)
         {
-            room.merge(more);
+            permits.merge(more);
         }
-        let receive = Receive {
+        let receive = ReceiveRequest {
             group: &shared.group,
-            placed,
+            routed,
             filter,
-            batch: room.num_permits(),
+            batch: permits.num_permits(),
             invisible: None,
             poll: settings.long_poll,
             attempt_id: &attempt_id,
@@ -131,27 +134,27 @@ async fn poll(shared: &Arc<Shared>, placed: &Placed, filter: &FilterExpression) 
             Ok(messages) => {
                 if !messages.is_empty() {
                     attempt_id = ids::message_id();
-                    work::begin(shared, messages, room, settings.fifo);
+                    work::dispatch(shared, messages, permits, settings.fifo);
                 }
             }
             Err(error) => {
-                drop(room);
-                pause_after(shared, placed, &error).await;
+                drop(permits);
+                back_off(shared, routed, &error).await;
             }
         }
     }
 }
 
-async fn pause_after(shared: &Shared, placed: &Placed, error: &Error) {
-    debug!(queue = %placed.queue, %error, "poll failed");
+async fn back_off(shared: &Shared, routed: &RoutedQueue, error: &Error) {
+    debug!(queue = %routed.queue, %error, "poll failed");
     shared.client.warn_if_denied(error);
-    let pause = match error {
-        _ if error.is_access_denied() => PAUSE,
-        Error::Transport { .. } | Error::Timeout { .. } => SHORT_PAUSE,
-        _ => PAUSE,
+    let delay = match error {
+        _ if error.is_access_denied() => RETRY_DELAY,
+        Error::Transport { .. } | Error::Timeout { .. } => SHORT_RETRY_DELAY,
+        _ => RETRY_DELAY,
     };
     if error.code() == Some(Code::TopicNotFound) {
         shared.rescan.notify_one();
     }
-    sleep(pause).await;
+    sleep(delay).await;
 }

@@ -9,20 +9,20 @@ use super::{ConsumeResult, Shared};
 use crate::{Error, MessageView, Outcome, consumer::rpc};
 
 /// Attempts to release a failed message. After that its invisible duration is left to expire.
-const GIVE_BACKS: u32 = 5;
+const RELEASE_ATTEMPTS: u32 = 5;
 /// Attempts to dead-letter a message. After that it is left to the server.
-const GIVE_UPS: u32 = 5;
-const PAUSE: Duration = Duration::from_millis(200);
+const DEAD_LETTER_ATTEMPTS: u32 = 5;
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Spawns the processing of a received batch. Each message holds one of `permits` until its outcome
 /// is known.
-pub(super) fn begin(
+pub(super) fn dispatch(
     shared: &Arc<Shared>,
     messages: Vec<MessageView>,
-    mut room: OwnedSemaphorePermit,
+    mut permits: OwnedSemaphorePermit,
     fifo: bool,
 ) {
-    let mut held = |message| room.split(1).map(|permit| (message, permit));
+    let mut held = |message| permits.split(1).map(|permit| (message, permit));
     if !fifo {
         for message in messages {
             let Some((message, permit)) = held(message) else { return };
@@ -56,7 +56,7 @@ pub(super) fn begin(
 
 /// Calls the listener once a permit is free; `None` if the consumer stopped first.
 async fn call(shared: &Shared, message: &MessageView) -> Option<ConsumeResult> {
-    let _turn = shared.turns.acquire().await.ok()?;
+    let _permit = shared.listener_permits.acquire().await.ok()?;
     match shared.is_stopping() {
         true => None,
         false => Some(listen(shared, message).await),
@@ -80,7 +80,7 @@ async fn listen(shared: &Shared, message: &MessageView) -> ConsumeResult {
 /// Acknowledges first, and then calls the listener even if the consumer stops, because no other
 /// consumer will get the message. Returns whether the next message may follow.
 async fn consume_at_most_once(shared: &Shared, message: MessageView) -> bool {
-    let Ok(_turn) = shared.turns.acquire().await else { return false };
+    let Ok(_permit) = shared.listener_permits.acquire().await else { return false };
     if shared.is_stopping() || !shared.acker.ack(message.clone()).await {
         return false;
     }
@@ -97,15 +97,15 @@ async fn consume(shared: &Shared, message: MessageView) {
         Some(ConsumeResult::Success) => {
             shared.acker.ack(message).await;
         }
-        Some(ConsumeResult::Failure) => give_back(shared, &message).await,
+        Some(ConsumeResult::Failure) => release(shared, &message).await,
         None => {}
     }
 }
 
 /// Releases a message for redelivery after the backoff of its attempt.
-async fn give_back(shared: &Shared, message: &MessageView) {
+async fn release(shared: &Shared, message: &MessageView) {
     let wait = shared.client.settings().backoff.after(message.delivery_attempt());
-    repeat(GIVE_BACKS, "released", || async {
+    retry(RELEASE_ATTEMPTS, "released", || async {
         rpc::change_invisible(&shared.client, &shared.group, message, wait).await.map(|_| ())
     })
     .await;
@@ -123,9 +123,9 @@ async fn consume_in_order(shared: &Shared, message: MessageView) -> bool {
             None => return false,
             Some(ConsumeResult::Success) => return shared.acker.ack(message).await,
             Some(ConsumeResult::Failure) if attempt >= settings.attempts => {
-                return repeat(GIVE_UPS, "moved to the dead-letter queue", || async {
+                return retry(DEAD_LETTER_ATTEMPTS, "moved to the dead-letter queue", || async {
                     let (client, group) = (&shared.client, &shared.group);
-                    rpc::give_up(client, group, &message, attempt, settings.attempts).await
+                    rpc::dead_letter(client, group, &message, attempt, settings.attempts).await
                 })
                 .await;
             }
@@ -142,18 +142,18 @@ async fn consume_in_order(shared: &Shared, message: MessageView) -> bool {
 
 /// Retries until `call` succeeds, is rejected or has failed `times` times. Returns whether it
 /// succeeded.
-async fn repeat<F>(times: u32, what: &str, call: impl Fn() -> F) -> bool
+async fn retry<F>(times: u32, what: &str, call: impl Fn() -> F) -> bool
 where
     F: Future<Output = Result<(), Error>>,
 {
-    for turn in 1..=times {
+    for attempt in 1..=times {
         match call().await {
             Ok(()) => return true,
-            Err(error) if error.outcome() == Outcome::Rejected || turn == times => {
+            Err(error) if error.outcome() == Outcome::Rejected || attempt == times => {
                 warn!(%error, "a message could not be {what}");
                 return false;
             }
-            Err(_) => sleep(PAUSE * turn).await,
+            Err(_) => sleep(RETRY_DELAY * attempt).await,
         }
     }
     false

@@ -11,16 +11,22 @@ use proto::{
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 use tracing::{debug, info};
 
-use crate::{Error, Outcome, address::Address, client::Client, error::check, session::FOR_EVER};
+use crate::{
+    Error, Outcome,
+    address::Address,
+    client::Client,
+    error::check,
+    session::{self, STREAM_DEADLINE},
+};
 
 /// Minimum interval between route refreshes, which failing calls trigger.
-const BETWEEN_REFRESHES: Duration = Duration::from_millis(300);
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(300);
 /// Delay before the topology is watched again.
-const TOPOLOGY_PAUSE: Duration = Duration::from_secs(1);
+const TOPOLOGY_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A NameServer sends an update at least every 5 s.
-const TOPOLOGY_SILENCE: Duration = Duration::from_secs(15);
+const TOPOLOGY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of concurrent route requests.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_FETCHES: usize = 16;
 
 /// Spawns the tasks that run until the client stops.
 pub(crate) fn start(client: &Arc<Client>) {
@@ -45,10 +51,10 @@ async fn until_stopped<F: Future<Output = ()>>(
 
 async fn heartbeats(client: Arc<Client>) {
     let every = client.config.heartbeat;
-    let mut turns = interval_at(Instant::now() + every, every);
-    turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = interval_at(Instant::now() + every, every);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        turns.tick().await;
+        ticks.tick().await;
         join_all(client.sessions().iter().map(|address| heartbeat(&client, address))).await;
     }
 }
@@ -61,14 +67,14 @@ async fn heartbeat(client: &Client, address: &Address) {
         v2::HeartbeatRequest { group, client_type: role.kind().into() }
     };
     let wait = client.config.request_timeout;
-    let answer =
+    let response =
         client
             .unary(address, request, wait, |mut rpc, request| async move {
                 rpc.heartbeat(request).await
             })
             .await;
-    let answer = answer.and_then(|answer| check(address.as_str(), answer.status.as_ref()));
-    if let Err(error) = answer {
+    let response = response.and_then(|response| check(address.as_str(), response.status.as_ref()));
+    if let Err(error) = response {
         debug!(%address, %error, "heartbeat failed");
     }
 }
@@ -82,7 +88,7 @@ async fn routes(client: Arc<Client>) {
             () = client.refresh.notified() => {}
         }
         due = Instant::now() + every;
-        for topics in client.known_topics().chunks(AT_ONCE) {
+        for topics in client.known_topics().chunks(MAX_CONCURRENT_FETCHES) {
             let fetches = topics.iter().map(async |topic: &String| {
                 if let Err(error) = client.fetch(topic).await {
                     debug!(%topic, %error, "route not refreshed");
@@ -90,8 +96,8 @@ async fn routes(client: Arc<Client>) {
             });
             join_all(fetches).await;
         }
-        client.meet();
-        sleep(BETWEEN_REFRESHES).await;
+        session::reconcile(&client);
+        sleep(MIN_REFRESH_INTERVAL).await;
     }
 }
 
@@ -109,35 +115,39 @@ async fn access_points(client: Arc<Client>) {
 /// Watches the leaders at any access point that serves the topology.
 async fn topology(client: Arc<Client>) {
     loop {
-        let (mut deaf, mut access) = (0, client.access_points());
-        client.by_health(&mut access);
+        let (mut unsupported, mut access) = (0, client.access_points());
+        client.sort_by_health(&mut access);
         for address in &access {
             match watch(&client, address).await {
                 // It does not serve the topology: a broker, or a third-party proxy.
-                Err(error) if error.outcome() == Outcome::Rejected => deaf += 1,
+                Err(error) if error.outcome() == Outcome::Rejected => unsupported += 1,
                 Err(error) => debug!(%address, %error, "topology not watched"),
                 Ok(()) => {}
             }
         }
         // If no access point serves it, that is unlikely to change soon.
-        let pause = if deaf == access.len() { client.config.route_refresh } else { TOPOLOGY_PAUSE };
-        sleep(pause).await;
+        let delay = if unsupported == access.len() {
+            client.config.route_refresh
+        } else {
+            TOPOLOGY_RETRY_DELAY
+        };
+        sleep(delay).await;
     }
 }
 
 /// Applies one NameServer's updates until the stream ends or times out.
 async fn watch(client: &Client, address: &Address) -> Result<(), Error> {
     let failed = |status| Error::transport(address.as_str(), status);
-    let silent = |_| Error::Timeout { address: address.to_string(), waited: TOPOLOGY_SILENCE };
+    let timed_out = |_| Error::Timeout { address: address.to_string(), waited: TOPOLOGY_TIMEOUT };
     let mut registry = RegistryClient::new(client.pool.channel(address)?)
         .max_decoding_message_size(limits::GRPC_BYTES);
-    let asked = registry.watch(client.request(SnapshotRequest::default(), FOR_EVER));
-    let opened = timeout(client.config.request_timeout, asked).await.map_err(silent)?;
-    let mut said = opened.map_err(failed)?.into_inner();
-    while let Some(said) =
-        timeout(TOPOLOGY_SILENCE, said.message()).await.map_err(silent)?.map_err(failed)?
+    let call = registry.watch(client.request(SnapshotRequest::default(), STREAM_DEADLINE));
+    let opened = timeout(client.config.request_timeout, call).await.map_err(timed_out)?;
+    let mut update = opened.map_err(failed)?.into_inner();
+    while let Some(update) =
+        timeout(TOPOLOGY_TIMEOUT, update.message()).await.map_err(timed_out)?.map_err(failed)?
     {
-        let changed = client.topology.write().is_ok_and(|mut topology| topology.learn(&said));
+        let changed = client.topology.write().is_ok_and(|mut topology| topology.apply(&update));
         if changed {
             debug!(%address, "a leader changed");
             client.refresh.notify_one();

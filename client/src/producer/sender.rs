@@ -13,12 +13,12 @@ use crate::{
     address::Address,
     client::Client,
     error::check,
-    retry::{Attempts, Next, next_place},
+    retry::{Attempts, RetryDecision, next_target},
 };
 
 /// Messages of one topic that are sent in one request.
 #[derive(Clone, Debug)]
-pub(super) struct Shipment {
+pub(super) struct Batch {
     pub(super) topic: String,
     /// The encoded messages.
     pub(super) messages: Vec<Bytes>,
@@ -34,71 +34,67 @@ pub(super) struct Shipment {
 }
 
 /// One result per message, and the address that responded.
-pub(super) type Delivered = (Vec<v2::SendResultEntry>, Address);
+pub(super) type SendResults = (Vec<v2::SendResultEntry>, Address);
 
 #[derive(Debug)]
-pub(super) struct Courier {
+pub(super) struct BatchSender {
     pub(super) client: Arc<Client>,
     pub(super) streams: Streams,
 }
 
-impl Courier {
+impl BatchSender {
     /// Sends a batch, in one request if the server can take it and one by one otherwise. Returns the
     /// results of the first messages, and the error that stopped the rest.
-    pub(super) async fn deliver_batch(
-        &self,
-        shipment: &Shipment,
-    ) -> (Vec<Delivered>, Option<Error>) {
-        let messages = &shipment.messages;
-        let together = messages.len() == 1
+    pub(super) async fn send_batch(&self, batch: &Batch) -> (Vec<SendResults>, Option<Error>) {
+        let messages = &batch.messages;
+        let as_batch = messages.len() == 1
             || self.streams.were_offered()
             || proxy_batch::is_supported(messages);
         let mut size = messages.len();
-        if !together {
+        if !as_batch {
             // Only RaftMQ has produce streams.
             let probe = |address| async move { self.streams.probe(&self.client, &address).await };
-            match self.client.anywhere(self.client.access_points(), probe).await {
+            match self.client.with_failover(self.client.access_points(), probe).await {
                 Ok(true) => {}
                 Ok(false) => size = 1,
                 Err(error) => return (Vec::new(), Some(error)),
             }
         }
-        let mut delivered = Vec::new();
+        let mut results = Vec::new();
         for part in messages.chunks(size) {
-            let part =
-                Shipment { topic: shipment.topic.clone(), messages: part.to_vec(), ..*shipment };
-            match self.deliver(&part).await {
-                Ok(results) => delivered.push(results),
-                Err(error) => return (delivered, Some(error)),
+            let part = Batch { topic: batch.topic.clone(), messages: part.to_vec(), ..*batch };
+            match self.send(&part).await {
+                Ok(entries) => results.push(entries),
+                Err(error) => return (results, Some(error)),
             }
         }
-        (delivered, None)
+        (results, None)
     }
 
     /// Sends until the batch is stored or rejected, or the attempts are used up. Retries keep the
     /// message ids, so that the server can deduplicate them.
-    pub(super) async fn deliver(&self, shipment: &Shipment) -> Result<Delivered, Error> {
-        let mut attempts = Attempts::new(shipment.max_attempts, shipment.repeatable);
+    pub(super) async fn send(&self, batch: &Batch) -> Result<SendResults, Error> {
+        let mut attempts = Attempts::new(batch.max_attempts, batch.repeatable);
         let mut tried: Vec<(usize, Address)> = Vec::new();
-        let chosen = (shipment.picked, shipment.fixed);
-        let mut place = chosen;
+        let chosen = (batch.picked, batch.fixed);
+        let mut target = chosen;
         loop {
-            let error = match self.attempt(shipment, place, &mut tried).await {
-                Ok(delivered) => return Ok(delivered),
+            let error = match self.attempt(batch, target, &mut tried).await {
+                Ok(results) => return Ok(results),
                 Err(error) => error,
             };
             // Only the broker group that may have stored it can deduplicate it: retry there once,
             // then at the others.
             let may_be_there = error.outcome() == Outcome::Unknown && attempts.made() == 0;
             let asked = tried.last().filter(|_| may_be_there);
-            place = asked.map_or(chosen, |(at, _)| (*at, true));
+            target = asked.map_or(chosen, |(at, _)| (*at, true));
             let error = if self.client.is_closed() { closed(error) } else { error };
             let backoff = self.client.settings().backoff;
             match attempts.failed(error.clone(), &backoff) {
-                Next::GiveUp(error) => return Err(error),
-                Next::Again { pause } => {
-                    debug!(topic = %shipment.topic, attempt = attempts.made(), %error, "send again");
-                    sleep(pause).await;
+                RetryDecision::GiveUp(error) => return Err(error),
+                RetryDecision::Retry { delay } => {
+                    debug!(topic = %batch.topic, attempt = attempts.made(), %error, "send again");
+                    sleep(delay).await;
                 }
             }
         }
@@ -106,34 +102,35 @@ impl Courier {
 
     async fn attempt(
         &self,
-        shipment: &Shipment,
+        batch: &Batch,
         (picked, fixed): (usize, bool),
         tried: &mut Vec<(usize, Address)>,
-    ) -> Result<Delivered, Error> {
-        let route = self.client.route(&shipment.topic).await?;
-        let queues = route.writable(&shipment.topic)?;
+    ) -> Result<SendResults, Error> {
+        let route = self.client.route(&batch.topic).await?;
+        let queues = route.writable(&batch.topic)?;
         // The route may have shrunk meanwhile.
         tried.retain(|(at, _)| *at < queues.len());
         let mut picked = picked % queues.len();
         if !fixed {
-            picked = self.client.well_from(queues, picked);
+            picked = self.client.first_healthy(queues, picked);
         }
-        let ways = |placed: &_| self.client.ways_to(placed);
-        let (at, address) = next_place(queues, picked, fixed, tried, &ways);
+        let addresses = |routed: &_| self.client.addresses_for(routed);
+        let (at, address) = next_target(queues, picked, fixed, tried, &addresses);
         let name = queues[at].queue.broker_name();
         let again = tried.iter().any(|(before, _)| queues[*before].queue.broker_name() == name);
         tried.push((at, address.clone()));
         let start = Instant::now();
-        let answer = self.exchange(shipment, name, &address).await;
-        let entries = answer.and_then(|answer| judge(&address, answer, shipment.messages.len()));
+        let response = self.exchange(batch, name, &address).await;
+        let entries =
+            response.and_then(|response| check_response(&address, response, batch.messages.len()));
         match &entries {
-            Ok(_) => self.client.group_answered(&queues[at], start.elapsed()),
+            Ok(_) => self.client.record_group_success(&queues[at], start.elapsed()),
             Err(error) => {
-                if error.blames_address() {
-                    self.client.failed(&address);
+                if error.is_address_fault() {
+                    self.client.record_failure(&address);
                 }
-                if error.code() == Some(Code::HaNotAvailable) || again && error.blames_address() {
-                    self.client.group_failed(&queues[at]);
+                if error.code() == Some(Code::HaNotAvailable) || again && error.is_address_fault() {
+                    self.client.record_group_failure(&queues[at]);
                 }
             }
         }
@@ -142,16 +139,16 @@ impl Courier {
 
     async fn exchange(
         &self,
-        shipment: &Shipment,
+        batch: &Batch,
         broker_name: &str,
         address: &Address,
     ) -> Result<v2::SendMessageResponse, Error> {
         let wait = self.client.config.request_timeout;
-        let request = || SendMessageRequest { messages: shipment.messages.clone() };
-        if shipment.streamed {
+        let request = || SendMessageRequest { messages: batch.messages.clone() };
+        if batch.streamed {
             match self.streams.send(&self.client, address, (broker_name, request()), wait).await {
                 Err(Error::NoStreams { .. }) => {}
-                answer => return answer,
+                response => return response,
             }
         }
         self.client
@@ -174,25 +171,25 @@ fn closed(error: Error) -> Error {
 }
 
 /// Returns the entries of a response that reports full or partial success.
-fn judge(
+fn check_response(
     address: &Address,
-    answer: v2::SendMessageResponse,
+    response: v2::SendMessageResponse,
     expected: usize,
 ) -> Result<Vec<v2::SendResultEntry>, Error> {
     let mixed = i32::from(Code::MultipleResults);
-    let is_mixed = answer.status.as_ref().is_some_and(|status| status.code == mixed);
+    let is_mixed = response.status.as_ref().is_some_and(|status| status.code == mixed);
     if !is_mixed {
-        check(address.as_str(), answer.status.as_ref())?;
+        check(address.as_str(), response.status.as_ref())?;
     }
-    if let [batch] = &answer.entries[..]
+    if let [batch] = &response.entries[..]
         && expected > 1
         && !is_mixed
     {
         return Ok(proxy_batch::expand(batch, expected));
     }
-    if answer.entries.len() != expected {
+    if response.entries.len() != expected {
         let missing = "an entry for each message";
         return Err(Error::Malformed { address: address.to_string(), missing });
     }
-    Ok(answer.entries)
+    Ok(response.entries)
 }

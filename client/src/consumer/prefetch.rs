@@ -10,58 +10,58 @@ use tokio::{
 use tracing::{debug, info};
 
 use super::{
-    positions::Reading,
-    reader::{Pulled, Reader},
+    positions::QueueState,
+    reader::{PullResult, Reader},
 };
 use crate::{Error, FilterExpression, MessageQueue, MessageView};
 
 /// Maximum number of queues pulled concurrently.
-const AT_ONCE: usize = 64;
+const MAX_CONCURRENT_PULLS: usize = 64;
 /// Delay after a failed pull.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// At most one pull per queue.
 #[derive(Default)]
-pub(super) struct ReadAhead {
-    pulls: JoinSet<(Reading, Result<Pulled, Error>)>,
-    queues: HashMap<MessageQueue, UnderWay>,
+pub(super) struct Prefetcher {
+    pulls: JoinSet<(QueueState, Result<PullResult, Error>)>,
+    queues: HashMap<MessageQueue, InFlightPull>,
 }
 
-struct UnderWay {
+struct InFlightPull {
     /// The seek counter when the pull began. If it changes, the pull is stale.
     seeks: u64,
     filter: FilterExpression,
     task: AbortHandle,
 }
 
-impl UnderWay {
-    fn is_of(&self, reading: &Reading) -> bool {
-        self.seeks == reading.seeks && self.filter == reading.filter
+impl InFlightPull {
+    fn matches(&self, state: &QueueState) -> bool {
+        self.seeks == state.seeks && self.filter == state.filter
     }
 }
 
-impl ReadAhead {
+impl Prefetcher {
     /// Aborts stale pulls, and starts one, round-robin, for each active queue without one.
-    pub(super) fn go_on(&mut self, reader: &Arc<Reader>) {
-        let readings = reader.positions().in_turn();
+    pub(super) fn refill(&mut self, reader: &Arc<Reader>) {
+        let states = reader.positions().round_robin();
         let wanted: HashMap<_, _> =
-            readings.iter().map(|reading| (&reading.placed.queue, reading)).collect();
-        self.queues.retain(|queue, under_way| {
-            let stays = wanted.get(queue).is_some_and(|reading| under_way.is_of(reading));
+            states.iter().map(|state| (&state.routed.queue, state)).collect();
+        self.queues.retain(|queue, in_flight| {
+            let stays = wanted.get(queue).is_some_and(|state| in_flight.matches(state));
             if !stays {
-                under_way.task.abort();
+                in_flight.task.abort();
             }
             stays
         });
-        for reading in readings {
-            if self.queues.len() >= AT_ONCE {
+        for state in states {
+            if self.queues.len() >= MAX_CONCURRENT_PULLS {
                 return;
             }
-            let queue = reading.placed.queue.clone();
+            let queue = state.routed.queue.clone();
             if !self.queues.contains_key(&queue) {
-                let (seeks, filter) = (reading.seeks, reading.filter.clone());
-                let task = self.pulls.spawn(pull(Arc::clone(reader), reading));
-                self.queues.insert(queue, UnderWay { seeks, filter, task });
+                let (seeks, filter) = (state.seeks, state.filter.clone());
+                let task = self.pulls.spawn(pull(Arc::clone(reader), state));
+                self.queues.insert(queue, InFlightPull { seeks, filter, task });
             }
         }
     }
@@ -72,12 +72,12 @@ impl ReadAhead {
     /// # Errors
     /// The application's offset store fails, or access is denied. Other failures are retried.
     pub(super) async fn next(&mut self, reader: &Reader) -> Result<Vec<MessageView>, Error> {
-        let (reading, pulled) = match self.pulls.join_next_with_id().await {
+        let (state, pulled) = match self.pulls.join_next_with_id().await {
             None => pending().await,
             Some(Ok((id, ended))) => {
-                let queue = &ended.0.placed.queue;
+                let queue = &ended.0.routed.queue;
                 // It may have been aborted after it had completed.
-                if self.queues.get(queue).is_none_or(|under_way| under_way.task.id() != id) {
+                if self.queues.get(queue).is_none_or(|in_flight| in_flight.task.id() != id) {
                     return Ok(Vec::new());
                 }
                 self.queues.remove(queue);
@@ -86,14 +86,14 @@ impl ReadAhead {
             Some(Err(error)) if error.is_cancelled() => return Ok(Vec::new()),
             Some(Err(error)) => std::panic::resume_unwind(error.into_panic()),
         };
-        let queue = &reading.placed.queue;
+        let queue = &state.routed.queue;
         match pulled {
             Ok(pulled) if pulled.moved => {
                 info!(%queue, offset = pulled.next, "the offset is out of range; continuing at this one");
-                reader.positions().reset(queue, reading.seeks, pulled.next);
+                reader.positions().reset(queue, state.seeks, pulled.next);
             }
             Ok(pulled) => {
-                if reader.positions().advance(queue, reading.seeks, pulled.next) {
+                if reader.positions().advance(queue, state.seeks, pulled.next) {
                     return Ok(pulled.messages);
                 }
             }
@@ -105,10 +105,10 @@ impl ReadAhead {
     }
 }
 
-async fn pull(reader: Arc<Reader>, reading: Reading) -> (Reading, Result<Pulled, Error>) {
-    let pulled = reader.pull(&reading).await;
+async fn pull(reader: Arc<Reader>, state: QueueState) -> (QueueState, Result<PullResult, Error>) {
+    let pulled = reader.pull(&state).await;
     if pulled.is_err() {
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
-    (reading, pulled)
+    (state, pulled)
 }
