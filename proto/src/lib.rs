@@ -20,6 +20,8 @@ pub mod hop;
 pub mod limits;
 pub mod lite;
 pub mod message;
+#[doc(hidden)]
+pub mod mock;
 pub mod name;
 pub mod operator;
 pub mod position;

@@ -1,9 +1,8 @@
-//! A server that checks messages as a broker does, stores nothing, and answers at once: what the
-//! protocol, the checks and this machine's network allow at most.
+//! A server that validates messages like a broker, stores nothing, and responds at once. It
+//! measures the ceiling set by the protocol, the validation and this machine's network.
 
 use std::{
     net::SocketAddr,
-    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicI64, Ordering},
@@ -11,18 +10,16 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use futures::{Stream, StreamExt};
+use futures::StreamExt;
 use proto::{
     SendMessageRequest, Topic, clock, limits,
     message::{self, Rules},
+    mock::{MessagingMock, ResponseStream, RpcResult},
     produce::{
         Result as SendResult, Results, Send as SendOne, Sends,
         produce_server::{Produce, ProduceServer},
     },
-    v2::{
-        self,
-        messaging_service_server::{MessagingService, MessagingServiceServer},
-    },
+    v2,
 };
 use serde_json::json;
 use tokio::{
@@ -31,20 +28,19 @@ use tokio::{
     sync::oneshot,
 };
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Request, Response, Status, Streaming, transport::Server};
+use tonic::{Request, Response, Streaming, transport::Server};
 
 use crate::output::Report;
 
 const WINDOW_BYTES: u32 = 8 << 20;
 
-/// Who answers.
+/// The echo service.
 #[derive(Clone, Debug, Default)]
 struct Echo {
     next_offset: Arc<AtomicI64>,
 }
 
-/// Serves until the process is told to stop, or, as the child of another, until its standard input
-/// ends.
+/// Serves until SIGINT or SIGTERM or, as a child process, until standard input closes.
 pub(super) async fn serve_until_interrupted(listen: SocketAddr, as_child: bool) -> Result<Report> {
     let listener = TcpListener::bind(listen)
         .await
@@ -57,7 +53,7 @@ pub(super) async fn serve_until_interrupted(listen: SocketAddr, as_child: bool) 
     Ok(Report::new(json!({ "messages": messages })).line(format!("{messages} messages answered")))
 }
 
-/// Says at once where to connect; the report comes at the end.
+/// Prints the address at once; the report only comes at the end.
 fn announce(address: SocketAddr) -> Result<()> {
     use std::io::Write;
     let mut out = std::io::stdout().lock();
@@ -80,11 +76,11 @@ fn stopped(as_child: bool) -> Result<impl Future<Output = ()>> {
     })
 }
 
-/// Waits for the end of standard input on a thread of its own, which ends with the process.
+/// Waits for the end of standard input, on a thread that ends with the process.
 async fn input_ends() {
     let (ended, end) = oneshot::channel::<()>();
     std::thread::spawn(move || {
-        // However it ends, nobody holds the other end any more.
+        // An error also means that the parent has closed its end.
         let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
         drop(ended);
     });
@@ -99,11 +95,12 @@ async fn serve(
     let produce = ProduceServer::new(echo.clone())
         .max_decoding_message_size(limits::GRPC_BYTES)
         .max_encoding_message_size(limits::GRPC_BYTES);
-    let service = MessagingServiceServer::new(echo)
+    let service = echo
+        .into_server()
         .max_decoding_message_size(limits::GRPC_BYTES)
         .max_encoding_message_size(limits::GRPC_BYTES);
     let incoming = futures::TryStreamExt::inspect_ok(TcpListenerStream::new(listener), |stream| {
-        // A connection that refuses is as good without.
+        // The connection also works without it.
         let _ = stream.set_nodelay(true);
     });
     Server::builder()
@@ -116,7 +113,7 @@ async fn serve(
 }
 
 impl Echo {
-    fn answer(&self, request: &SendMessageRequest) -> v2::SendMessageResponse {
+    fn respond(&self, request: &SendMessageRequest) -> v2::SendMessageResponse {
         match self.send(request) {
             Ok(entries) => v2::SendMessageResponse { status: Some(ok()), entries },
             Err(why) => {
@@ -143,18 +140,18 @@ impl Echo {
 
 #[tonic::async_trait]
 impl Produce for Echo {
-    type OpenStream = Answers<Results>;
+    type OpenStream = ResponseStream<Results>;
 
-    async fn open(&self, request: Request<Streaming<Sends>>) -> Answer<Self::OpenStream> {
+    async fn open(&self, request: Request<Streaming<Sends>>) -> RpcResult<Self::OpenStream> {
         let echo = self.clone();
-        let answers = request.into_inner().map(move |sends| {
-            let answer = |one: SendOne| {
-                let response = echo.answer(&SendMessageRequest { messages: one.messages });
+        let responses = request.into_inner().map(move |sends| {
+            let response = |one: SendOne| {
+                let response = echo.respond(&SendMessageRequest { messages: one.messages });
                 SendResult { id: one.id, response: Some(response) }
             };
-            Ok(Results { results: sends?.sends.into_iter().map(answer).collect() })
+            Ok(Results { results: sends?.sends.into_iter().map(response).collect() })
         });
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(responses)))
     }
 }
 
@@ -166,27 +163,21 @@ fn bad_request(message: String) -> v2::Status {
     v2::Status { code: v2::Code::BadRequest as i32, message }
 }
 
-/// What an echo does not do.
-fn only_sends<T>() -> Result<Response<T>, Status> {
-    Err(Status::unimplemented("an echo server only accepts sends"))
-}
-
-type Answer<T> = Result<Response<T>, Status>;
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
-
 #[tonic::async_trait]
-impl MessagingService for Echo {
+impl MessagingMock for Echo {
+    const UNIMPLEMENTED: &'static str = "an echo server only accepts sends";
+
     async fn send_message(
         &self,
         request: Request<SendMessageRequest>,
-    ) -> Answer<v2::SendMessageResponse> {
-        Ok(Response::new(self.answer(request.get_ref())))
+    ) -> RpcResult<v2::SendMessageResponse> {
+        Ok(Response::new(self.respond(request.get_ref())))
     }
 
     async fn query_route(
         &self,
         request: Request<v2::QueryRouteRequest>,
-    ) -> Answer<v2::QueryRouteResponse> {
+    ) -> RpcResult<v2::QueryRouteResponse> {
         let request = request.into_inner();
         if let Err(error) = Topic::from_resource(request.topic.as_ref()) {
             let status = Some(bad_request(error.to_string()));
@@ -199,112 +190,7 @@ impl MessagingService for Echo {
             broker: Some(v2::Broker { name: "echo".into(), id: 0, endpoints: request.endpoints }),
             accept_message_types: vec![v2::MessageType::Normal as i32],
         };
-        let answer = v2::QueryRouteResponse { status: Some(ok()), message_queues: vec![queue] };
-        Ok(Response::new(answer))
-    }
-
-    async fn heartbeat(&self, _: Request<v2::HeartbeatRequest>) -> Answer<v2::HeartbeatResponse> {
-        only_sends()
-    }
-
-    async fn query_assignment(
-        &self,
-        _: Request<v2::QueryAssignmentRequest>,
-    ) -> Answer<v2::QueryAssignmentResponse> {
-        only_sends()
-    }
-
-    type ReceiveMessageStream = Answers<v2::ReceiveMessageResponse>;
-
-    async fn receive_message(
-        &self,
-        _: Request<v2::ReceiveMessageRequest>,
-    ) -> Answer<Self::ReceiveMessageStream> {
-        only_sends()
-    }
-
-    async fn ack_message(
-        &self,
-        _: Request<v2::AckMessageRequest>,
-    ) -> Answer<v2::AckMessageResponse> {
-        only_sends()
-    }
-
-    async fn forward_message_to_dead_letter_queue(
-        &self,
-        _: Request<v2::ForwardMessageToDeadLetterQueueRequest>,
-    ) -> Answer<v2::ForwardMessageToDeadLetterQueueResponse> {
-        only_sends()
-    }
-
-    type PullMessageStream = Answers<v2::PullMessageResponse>;
-
-    async fn pull_message(
-        &self,
-        _: Request<v2::PullMessageRequest>,
-    ) -> Answer<Self::PullMessageStream> {
-        only_sends()
-    }
-
-    async fn update_offset(
-        &self,
-        _: Request<v2::UpdateOffsetRequest>,
-    ) -> Answer<v2::UpdateOffsetResponse> {
-        only_sends()
-    }
-
-    async fn get_offset(&self, _: Request<v2::GetOffsetRequest>) -> Answer<v2::GetOffsetResponse> {
-        only_sends()
-    }
-
-    async fn query_offset(
-        &self,
-        _: Request<v2::QueryOffsetRequest>,
-    ) -> Answer<v2::QueryOffsetResponse> {
-        only_sends()
-    }
-
-    async fn end_transaction(
-        &self,
-        _: Request<v2::EndTransactionRequest>,
-    ) -> Answer<v2::EndTransactionResponse> {
-        only_sends()
-    }
-
-    type TelemetryStream = Answers<v2::TelemetryCommand>;
-
-    async fn telemetry(
-        &self,
-        _: Request<Streaming<v2::TelemetryCommand>>,
-    ) -> Answer<Self::TelemetryStream> {
-        only_sends()
-    }
-
-    async fn notify_client_termination(
-        &self,
-        _: Request<v2::NotifyClientTerminationRequest>,
-    ) -> Answer<v2::NotifyClientTerminationResponse> {
-        only_sends()
-    }
-
-    async fn change_invisible_duration(
-        &self,
-        _: Request<v2::ChangeInvisibleDurationRequest>,
-    ) -> Answer<v2::ChangeInvisibleDurationResponse> {
-        only_sends()
-    }
-
-    async fn recall_message(
-        &self,
-        _: Request<v2::RecallMessageRequest>,
-    ) -> Answer<v2::RecallMessageResponse> {
-        only_sends()
-    }
-
-    async fn sync_lite_subscription(
-        &self,
-        _: Request<v2::SyncLiteSubscriptionRequest>,
-    ) -> Answer<v2::SyncLiteSubscriptionResponse> {
-        only_sends()
+        let response = v2::QueryRouteResponse { status: Some(ok()), message_queues: vec![queue] };
+        Ok(Response::new(response))
     }
 }

@@ -1,8 +1,7 @@
 //! `mqadmin` and `mqbench` as programs.
 
-mod cluster;
+mod mocks;
 mod mqadmin;
 mod mqbench;
 mod mqbench_consume;
 mod security;
-mod shelf;

@@ -3,7 +3,7 @@
 use proto::admin::{self, error::Fate};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, mqadmin, stderr, stdout};
+use crate::mocks::admin::{Cluster, mqadmin, stderr, stdout};
 
 #[test]
 fn a_topic_is_created_and_listed() {
@@ -12,7 +12,7 @@ fn a_topic_is_created_and_listed() {
         cluster.mqadmin("updateTopic -t orders -c DefaultCluster -r 4 -w 4 -a +message.type=FIFO");
     assert!(made.status.success(), "{}", stderr(&made));
     assert!(stdout(&made).contains("topic orders created"), "{}", stdout(&made));
-    let asked = cluster.fake.0.lock().unwrap().asked[0].clone();
+    let asked = cluster.fake.0.lock().unwrap().topic_requests[0].clone();
     assert_eq!(asked.broker_names, ["broker-a"]);
     assert_eq!(asked.config.unwrap().queues, 4);
 
@@ -90,7 +90,7 @@ fn topics_and_groups_are_deleted_and_quotas_set() {
 fn a_broker_may_be_named_by_the_address_of_a_replica() {
     let cluster = Cluster::start();
     assert!(cluster.mqadmin("updateTopic -t orders -b 127.0.0.1:8083").status.success());
-    assert_eq!(cluster.fake.0.lock().unwrap().asked[0].broker_names, ["broker-a"]);
+    assert_eq!(cluster.fake.0.lock().unwrap().topic_requests[0].broker_names, ["broker-a"]);
     let unknown = cluster.mqadmin("updateTopic -t orders -b broker-z");
     assert_eq!(unknown.status.code(), Some(1));
     assert!(stderr(&unknown).contains("broker-a"), "{}", stderr(&unknown));
@@ -303,7 +303,7 @@ fn a_broker_is_closed_for_what_other_brokers_take_too() {
     ];
     cluster.fake.0.lock().unwrap().topics.clone_from(&topics);
     let asked = || {
-        let asked = std::mem::take(&mut cluster.fake.0.lock().unwrap().asked);
+        let asked = std::mem::take(&mut cluster.fake.0.lock().unwrap().topic_requests);
         let one = |request: admin::PutTopicRequest| {
             let config = request.config.unwrap();
             (config.topic, config.queues, request.broker_names.join(","))

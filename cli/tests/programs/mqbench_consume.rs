@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::shelf::Shelf;
+use crate::mocks::broker::FakeBroker;
 
 /// In flight are few, because the broker in memory is slow and the drain is short.
 const SHORT: &str =
@@ -42,13 +42,13 @@ fn samples(figure: &Value) -> u64 {
 fn all_that_was_sent_arrives_and_is_acknowledged() {
     for ack in ["each", "together"] {
         // The last messages are here before the answers that they came in have ended.
-        let served = Shelf::serve_lingering(Duration::from_millis(120));
+        let served = FakeBroker::serve_lingering(Duration::from_millis(120));
         let found = json(&format!("both -e {} {SHORT} --ack {ack}", served.address));
         let note = found["notes"][0].as_str().unwrap();
         assert!(note.contains(" 0 of them not received, 0 received twice"), "{note}");
-        assert!(note.starts_with(&format!("{} messages", served.shelf.acknowledged())), "{note}");
+        assert!(note.starts_with(&format!("{} messages", served.broker.acknowledged())), "{note}");
         // The shelf's route has two queues, and the sends take turns.
-        let [first, second] = served.shelf.by_queue();
+        let [first, second] = served.broker.by_queue();
         assert!(first.abs_diff(second) <= 4 && first > 0, "{first} and {second}");
         for what in ["send", "receive", "ack", "send to receive"] {
             assert!(samples(figure(&found, what)) > 0, "{what}");
@@ -58,7 +58,7 @@ fn all_that_was_sent_arrives_and_is_acknowledged() {
 
 #[test]
 fn a_lost_message_is_noticed() {
-    let served = Shelf::serve(3, 0);
+    let served = FakeBroker::serve(3, 0);
     let output = mqbench(&format!("both -e {} {SHORT} --drain 1s", served.address));
     assert_eq!(output.status.code(), Some(1));
     assert!(stderr(&output).contains("did not arrive within 1 s"), "{}", stderr(&output));
@@ -66,7 +66,7 @@ fn a_lost_message_is_noticed() {
 
 #[test]
 fn a_repeated_message_is_counted() {
-    let served = Shelf::serve(0, 3);
+    let served = FakeBroker::serve(0, 3);
     let found = json(&format!("both -e {} {SHORT}", served.address));
     let note = found["notes"][0].as_str().unwrap();
     assert!(!note.contains(" 0 received twice"), "{note}");
@@ -74,7 +74,7 @@ fn a_repeated_message_is_counted() {
 
 #[test]
 fn a_backlog_of_others_is_consumed() {
-    let served = Shelf::serve(0, 0);
+    let served = FakeBroker::serve(0, 0);
     let sent = json(&format!(
         "produce -e {} --warm-up 50ms --duration 300ms --in-flight 4",
         served.address
@@ -85,12 +85,12 @@ fn a_backlog_of_others_is_consumed() {
         served.address
     ));
     assert!(found["figures"][0]["messages"].as_u64().unwrap() > 0);
-    assert!(served.shelf.acknowledged() > 0);
+    assert!(served.broker.acknowledged() > 0);
 }
 
 #[test]
 fn each_message_is_followed_to_its_consumer() {
-    let served = Shelf::serve(0, 0);
+    let served = FakeBroker::serve(0, 0);
     let found = json(&format!(
         "send-to-receive -e {} --samples 20 --pause 1ms --long-poll 100ms",
         served.address

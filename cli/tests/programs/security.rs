@@ -25,7 +25,7 @@ use tokio::{net::TcpListener, runtime::Runtime};
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, service::InterceptorLayer, transport::Server};
 
-use crate::cluster::{Fake, stderr, stdout};
+use crate::mocks::admin::{FakeAdmin, stderr, stdout};
 
 const PLAIN_ACL: &str = include_str!("../plain_acl.yml");
 
@@ -95,7 +95,7 @@ impl Fixture {
         };
         let server = Server::builder()
             .layer(InterceptorLayer::new(record))
-            .add_service(AdminServer::new(Fake::default()))
+            .add_service(AdminServer::new(FakeAdmin::default()))
             .add_service(UsersServer::new(users.clone()));
         runtime.spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
         Self { users, address, dir: tempfile::tempdir().unwrap(), _runtime: runtime }

@@ -7,10 +7,10 @@ use raftmq_client::{
     ClientConfig, Code, Credentials, Error, InitialOffset, Message, Outcome, Producer, PullConsumer,
 };
 
-use crate::cast::{PATIENCE, Script, Server, eventually};
+use crate::mocks::{Script, ScriptedBroker, TIMEOUT, eventually};
 
-async fn server() -> (Server, ClientConfig) {
-    let server = Server::with_streams().await;
+fn server() -> (ScriptedBroker, ClientConfig) {
+    let server = ScriptedBroker::with_streams();
     server.topic("orders", 1, v2::MessageType::Normal);
     let config = ClientConfig::new(&server.address).unwrap();
     (server, config.credentials(Credentials::new("app", "hush")))
@@ -22,7 +22,7 @@ fn assert_denied(error: &Error) {
 
 #[tokio::test]
 async fn every_request_is_signed() {
-    let (server, config) = server().await;
+    let (server, config) = server();
     let config = config.heartbeat_interval(Duration::from_millis(20));
     let producer = Producer::builder(config).topic("orders").build().await.unwrap();
     producer.submit(Message::new("orders", "x")).await.unwrap().await.unwrap();
@@ -37,12 +37,12 @@ async fn every_request_is_signed() {
 #[tokio::test]
 async fn a_refused_session_fails_the_start_at_once() {
     for refusal in [Script::Code(Code::Unauthorized), Script::Lost(tonic::Code::Unauthenticated)] {
-        let (server, config) = server().await;
+        let (server, config) = server();
         server.script("telemetry", [refusal]);
         assert_denied(&Producer::builder(config).topic("orders").build().await.unwrap_err());
         assert_eq!(server.calls("telemetry"), 1);
     }
-    let (server, config) = server().await;
+    let (server, config) = server();
     server.script("telemetry", [Script::Lost(tonic::Code::InvalidArgument)]);
     let error = Producer::builder(config).topic("orders").build().await.unwrap_err();
     assert_eq!(error.outcome(), Outcome::Rejected, "{error}");
@@ -50,7 +50,7 @@ async fn a_refused_session_fails_the_start_at_once() {
 
 #[tokio::test]
 async fn a_refused_send_is_not_retried_and_a_later_one_succeeds() {
-    let (server, config) = server().await;
+    let (server, config) = server();
     let producer = Producer::builder(config).topic("orders").build().await.unwrap();
     let send = async || producer.submit(Message::new("orders", "x")).await.unwrap().await;
     server.script("open", [Script::Lost(tonic::Code::Unauthenticated)]);
@@ -63,11 +63,26 @@ async fn a_refused_send_is_not_retried_and_a_later_one_succeeds() {
 
 #[tokio::test]
 async fn a_refused_pull_is_returned_by_poll() {
-    let (server, config) = server().await;
+    let (server, config) = server();
     server.put("orders", "x", None);
     server.script("pull_message", [Script::Code(Code::Unauthorized)]);
     let consumer = PullConsumer::builder(config, "audit").subscribe("orders", "*");
     let consumer = consumer.initial_offset(InitialOffset::First).build().await.unwrap();
-    assert_denied(&consumer.poll(PATIENCE).await.unwrap_err());
-    assert_eq!(consumer.poll(PATIENCE).await.unwrap().len(), 1);
+    assert_denied(&consumer.poll(TIMEOUT).await.unwrap_err());
+    assert_eq!(consumer.poll(TIMEOUT).await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_session_token_is_sent_only_if_it_is_set() {
+    let (server, config) = server();
+    let temporary = Credentials::new("app", "hush").with_session_token("token-17");
+    for (config, token) in
+        [(config.clone(), None), (config.credentials(temporary), Some("token-17"))]
+    {
+        Producer::builder(config).topic("orders").build().await.unwrap().close().await;
+        let headers = server.state().headers.pop().unwrap();
+        let header = |name| headers.get(name).map(|value| value.to_str().unwrap());
+        assert_eq!(header("x-mq-session-token"), token);
+        assert!(header("authorization").unwrap().contains("Credential=app,"));
+    }
 }

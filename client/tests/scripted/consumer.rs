@@ -6,27 +6,27 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
     },
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
-use crate::cast::{Script, Server, eventually};
+use crate::mocks::{Script, ScriptedBroker, eventually};
 use futures::StreamExt;
 use proto::v2;
 use raftmq_client::{
-    ClientConfig, Code, ConsumeResult, FilterExpression, MessageView, Outcome, Propagation,
-    PushConsumer, PushConsumerBuilder, SimpleConsumer, StartFrom,
+    ClientConfig, Code, ConsumeResult, FilterExpression, Message, MessageView, Outcome, Producer,
+    Propagation, PushConsumer, PushConsumerBuilder, SimpleConsumer, StartFrom,
 };
 use tokio::sync::Notify;
 
 const INVISIBLE: Duration = Duration::from_secs(30);
 
-fn config(servers: &[&Server]) -> ClientConfig {
+fn config(servers: &[&ScriptedBroker]) -> ClientConfig {
     let all: Vec<_> = servers.iter().map(|server| server.address.clone()).collect();
     ClientConfig::new(&all.join(";")).unwrap().request_timeout(Duration::from_millis(500))
 }
 
-async fn server(messages: usize) -> Server {
-    let server = Server::start().await;
+fn server(messages: usize) -> ScriptedBroker {
+    let server = ScriptedBroker::start();
     server.topic("orders", 1, v2::MessageType::Normal);
     for n in 0..messages {
         server.put("orders", &n.to_string(), None);
@@ -34,7 +34,7 @@ async fn server(messages: usize) -> Server {
     server
 }
 
-fn push(server: &Server) -> PushConsumerBuilder {
+fn push(server: &ScriptedBroker) -> PushConsumerBuilder {
     PushConsumer::builder(config(&[server]), "billing").subscribe("orders", "*")
 }
 
@@ -73,7 +73,7 @@ impl Seen {
 /// Messages are received, changed in their visibility, and acknowledged.
 #[tokio::test]
 async fn a_simple_consumer_receives_and_acknowledges() {
-    let server = server(3).await;
+    let server = server(3);
     let consumer = SimpleConsumer::builder(config(&[&server]), "billing")
         .subscribe("orders", "a || b")
         .await_duration(Duration::from_millis(200))
@@ -103,7 +103,7 @@ async fn a_simple_consumer_receives_and_acknowledges() {
 /// A subscription can be added and ended; a wrong filter is refused before anything is asked.
 #[tokio::test]
 async fn a_simple_consumer_changes_its_subscriptions() {
-    let server = server(0).await;
+    let server = server(0);
     server.topic("more", 1, v2::MessageType::Normal);
     server.put("more", "x", None);
     let consumer = SimpleConsumer::builder(config(&[&server]), "billing")
@@ -132,7 +132,7 @@ async fn a_simple_consumer_changes_its_subscriptions() {
 /// Messages come as a stream, which outlives failures of the server.
 #[tokio::test]
 async fn messages_come_as_a_stream() {
-    let server = server(5).await;
+    let server = server(5);
     server.script("receive_message", [Script::Code(Code::InternalServerError)]);
     let consumer = SimpleConsumer::builder(config(&[&server]), "billing")
         .subscribe("orders", "*")
@@ -150,14 +150,14 @@ async fn messages_come_as_a_stream() {
 /// The death of an access point costs a simple consumer nothing but a moment.
 #[tokio::test]
 async fn a_simple_consumer_survives_the_death_of_an_access_point() {
-    let (mut first, second) = (server(1).await, server(1).await);
+    let (mut first, second) = (server(1), server(1));
     let consumer = SimpleConsumer::builder(config(&[&first, &second]), "billing")
         .subscribe("orders", "*")
         .build()
         .await
         .unwrap();
     assert_eq!(consumer.receive(1, INVISIBLE).await.unwrap().len(), 1);
-    first.die();
+    first.kill();
     let got = consumer.receive(1, INVISIBLE).await.unwrap();
     consumer.ack(&got[0]).await.unwrap();
     assert!(second.left().is_empty());
@@ -166,7 +166,7 @@ async fn a_simple_consumer_survives_the_death_of_an_access_point() {
 /// Every message reaches the listener and is acknowledged, with a bounded number at a time.
 #[tokio::test]
 async fn a_push_consumer_consumes_everything_within_its_bounds() {
-    let server = server(200).await;
+    let server = server(200);
     let (seen, running, most) =
         (Seen::default(), Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (see, run, max) = (seen.clone(), Arc::clone(&running), Arc::clone(&most));
@@ -197,7 +197,7 @@ async fn a_push_consumer_consumes_everything_within_its_bounds() {
 /// A message whose listener failed, or panicked, comes again after the pause of its attempt.
 #[tokio::test]
 async fn what_failed_comes_again() {
-    let server = server(2).await;
+    let server = server(2);
     server.state().backoff = vec![Duration::from_millis(30), Duration::from_millis(70)];
     let seen = Seen::default();
     let see = seen.clone();
@@ -220,7 +220,7 @@ async fn what_failed_comes_again() {
     assert_eq!(seen, ["0:1", "0:2", "0:3", "1:1"].map(str::to_owned).into());
     let waits: Vec<_> = server
         .state()
-        .given_back
+        .released
         .iter()
         .map(|back| back.invisible_duration.unwrap().nanos / 1_000_000)
         .collect();
@@ -232,7 +232,7 @@ async fn what_failed_comes_again() {
 /// not called again.
 #[tokio::test]
 async fn an_acknowledgement_is_repeated_until_it_is_known() {
-    let server = server(1).await;
+    let server = server(1);
     server.script(
         "ack_message",
         [
@@ -252,7 +252,7 @@ async fn an_acknowledgement_is_repeated_until_it_is_known() {
 /// to others.
 #[tokio::test]
 async fn closing_loses_no_acknowledgement() {
-    let server = server(50).await;
+    let server = server(50);
     let (seen, go) = (Seen::default(), Arc::new(Notify::new()));
     let (see, gate) = (seen.clone(), Arc::clone(&go));
     let consumer = push(&server)
@@ -282,7 +282,7 @@ async fn closing_loses_no_acknowledgement() {
 /// At most once: acknowledged before the listener is called, and never delivered again.
 #[tokio::test]
 async fn at_most_once_acknowledges_first() {
-    let server = server(5).await;
+    let server = server(5);
     let seen = Seen::default();
     let (see, state) = (seen.clone(), Arc::clone(&server.state));
     let consumer = push(&server)
@@ -299,14 +299,14 @@ async fn at_most_once_acknowledges_first() {
     eventually("five were consumed", || seen.len() == 5).await;
     assert!(consumer.close().await);
     assert!(seen.all().iter().all(|text| text.ends_with(":true")), "{:?}", seen.all());
-    assert!(server.left().is_empty() && server.state().given_back.is_empty());
+    assert!(server.left().is_empty() && server.state().released.is_empty());
 }
 
 /// Ordered messages come one after the other within their group, a failed one is tried again before
 /// the next, and groups do not wait for each other.
 #[tokio::test]
 async fn ordered_messages_wait_for_each_other_within_their_group() {
-    let server = server(0).await;
+    let server = server(0);
     server.state().fifo = true;
     for n in 0..20 {
         let group = if n % 2 == 0 { "even" } else { "odd" };
@@ -345,7 +345,7 @@ async fn ordered_messages_wait_for_each_other_within_their_group() {
 /// An ordered message that fails too often goes to the dead-letter queue, and the next one follows.
 #[tokio::test]
 async fn an_ordered_message_that_fails_too_often_is_given_up() {
-    let server = server(0).await;
+    let server = server(0);
     {
         let mut state = server.state();
         (state.fifo, state.attempts) = (true, 3);
@@ -368,14 +368,14 @@ async fn an_ordered_message_that_fails_too_often_is_given_up() {
     eventually("both are done with", || server.left().is_empty()).await;
     consumer.close().await;
     assert_eq!(seen.all(), ["bad", "bad", "bad", "good"]);
-    let given_up = server.state().given_up.clone();
-    assert_eq!((given_up.len(), given_up[0].delivery_attempt), (1, 3));
+    let dead_lettered = server.state().dead_lettered.clone();
+    assert_eq!((dead_lettered.len(), dead_lettered[0].delivery_attempt), (1, 3));
 }
 
 /// After a failed acknowledgement, later messages of the group wait: they would overtake it.
 #[tokio::test]
 async fn what_follows_a_lost_delivery_is_not_consumed() {
-    let server = server(0).await;
+    let server = server(0);
     server.state().fifo = true;
     server.put("orders", "1", Some("g"));
     server.put("orders", "2", Some("g"));
@@ -391,7 +391,7 @@ async fn what_follows_a_lost_delivery_is_not_consumed() {
 /// A paused consumer receives nothing; a resumed one goes on where it was.
 #[tokio::test]
 async fn a_consumer_can_be_paused() {
-    let server = server(0).await;
+    let server = server(0);
     let seen = Seen::default();
     let consumer = seen.consuming(push(&server)).await;
     eventually("it polls", || server.calls("receive_message") > 0).await;
@@ -409,7 +409,7 @@ async fn a_consumer_can_be_paused() {
 /// Topics are added to and taken from a running consumer.
 #[tokio::test]
 async fn a_push_consumer_changes_its_subscriptions() {
-    let server = server(0).await;
+    let server = server(0);
     server.topic("more", 1, v2::MessageType::Normal);
     server.put("more", "x", None);
     let seen = Seen::default();
@@ -427,7 +427,7 @@ async fn a_push_consumer_changes_its_subscriptions() {
 /// The death of the access point costs a push consumer no message.
 #[tokio::test]
 async fn a_push_consumer_survives_the_death_of_an_access_point() {
-    let (mut first, second) = (server(3).await, server(0).await);
+    let (mut first, second) = (server(3), server(0));
     let seen = Seen::default();
     let see = seen.clone();
     let consumer = PushConsumer::builder(config(&[&first, &second]), "billing")
@@ -439,7 +439,7 @@ async fn a_push_consumer_survives_the_death_of_an_access_point() {
         .await
         .unwrap();
     eventually("the first is read", || first.left().is_empty()).await;
-    first.die();
+    first.kill();
     second.put("orders", "after", None);
     eventually("the second is read", || second.left().is_empty()).await;
     assert_eq!(seen.len(), 4);
@@ -449,7 +449,7 @@ async fn a_push_consumer_survives_the_death_of_an_access_point() {
 /// A new group starts at the configured position; one with an offset keeps it.
 #[tokio::test]
 async fn a_new_group_begins_where_it_is_told_to() {
-    let server = server(7).await;
+    let server = server(7);
     let start = async |from| {
         SimpleConsumer::builder(config(&[&server]), "billing")
             .subscribe("orders", "*")
@@ -470,7 +470,7 @@ async fn a_new_group_begins_where_it_is_told_to() {
 /// A received message's trace is continued in the span of its listener.
 #[tokio::test]
 async fn traces_are_continued() {
-    let server = server(0).await;
+    let server = server(0);
     let context = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
     let topic = Some(v2::Resource { name: "orders".into(), ..Default::default() });
     let system = v2::SystemProperties {
@@ -496,4 +496,39 @@ async fn traces_are_continued() {
     eventually("it is consumed", || server.left().is_empty()).await;
     assert_eq!(resumed.all(), [context]);
     consumer.close().await;
+}
+
+async fn receive_all(server: &ScriptedBroker) -> Vec<MessageView> {
+    let consumer = SimpleConsumer::builder(config(&[server]), "billing").subscribe("orders", "*");
+    consumer.build().await.unwrap().receive(32, INVISIBLE).await.unwrap()
+}
+
+/// The birth time is the producer's clock at the send; a message without one has none.
+#[tokio::test]
+async fn a_message_is_born_when_it_is_sent() {
+    let server = server(1);
+    let producer = Producer::builder(config(&[&server])).topic("orders").build().await.unwrap();
+    let now = || UNIX_EPOCH + Duration::from_millis(proto::clock::wall_now().0);
+    let before = now();
+    producer.send(Message::new("orders", "sent")).await.unwrap();
+    let after = now();
+
+    let messages = receive_all(&server).await;
+    assert_eq!(messages[0].born_at(), None);
+    let born = messages[1].born_at().unwrap();
+    assert!((before..=after).contains(&born), "{before:?} {born:?} {after:?}");
+}
+
+/// A dead letter names its original topic and id, which differ from its own.
+#[tokio::test]
+async fn a_dead_letter_names_its_origin() {
+    let server = server(2);
+    let origin = v2::DeadLetterQueue { topic: "payments".into(), message_id: "original".into() };
+    server.state().stored[1].message.system_properties.as_mut().unwrap().dead_letter_queue =
+        Some(origin);
+
+    let messages = receive_all(&server).await;
+    assert_eq!(messages[0].dead_letter_of(), None);
+    assert_eq!(messages[1].dead_letter_of(), Some(("payments", "original")));
+    assert_eq!((messages[1].topic(), messages[1].message_id()), ("orders", "id-1"));
 }

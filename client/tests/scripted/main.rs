@@ -3,7 +3,7 @@
 #![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
 
 mod access;
-mod cast;
 mod consumer;
+mod mocks;
 mod producer;
 mod pull;

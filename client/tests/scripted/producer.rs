@@ -6,36 +6,36 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::cast::{self, Script, Server, eventually};
+use crate::mocks::{self, Script, ScriptedBroker, eventually};
 use proto::v2;
 use raftmq_client::{
     ClientConfig, Code, Error, Message, Outcome, Producer, ProducerBuilder, Propagation,
     QueueSelector, Resolution, SendReceipt,
 };
 
-fn config(servers: &[&Server]) -> ClientConfig {
+fn config(servers: &[&ScriptedBroker]) -> ClientConfig {
     let all: Vec<_> = servers.iter().map(|server| server.address.clone()).collect();
     ClientConfig::new(&all.join(";")).unwrap().request_timeout(Duration::from_millis(500))
 }
 
-fn builder(server: &Server) -> ProducerBuilder {
+fn builder(server: &ScriptedBroker) -> ProducerBuilder {
     Producer::builder(config(&[server])).topic("orders")
 }
 
-async fn with_topic(kind: v2::MessageType) -> Server {
-    let server = Server::start().await;
+fn with_topic(kind: v2::MessageType) -> ScriptedBroker {
+    let server = ScriptedBroker::start();
     server.topic("orders", 4, kind);
     server
 }
 
-async fn normal() -> Server {
-    with_topic(v2::MessageType::Normal).await
+fn normal() -> ScriptedBroker {
+    with_topic(v2::MessageType::Normal)
 }
 
 /// A send is stored, named by the id that the receipt has, and spread over the queues.
 #[tokio::test]
 async fn sends_are_stored_and_take_turns() {
-    let server = normal().await;
+    let server = normal();
     let producer = builder(&server).build().await.unwrap();
     let mut ids = HashSet::new();
     for n in 0..8 {
@@ -59,9 +59,9 @@ async fn sends_are_stored_and_take_turns() {
 /// A send with an unknown outcome is retried under the same id, and so stored once.
 #[tokio::test]
 async fn a_retry_keeps_the_message_id() {
-    let server = normal().await;
+    let server = normal();
     let producer = builder(&server).build().await.unwrap();
-    server.script("send_message", [Script::Lost(tonic::Code::Unavailable), Script::Silence]);
+    server.script("send_message", [Script::Lost(tonic::Code::Unavailable), Script::NoResponse]);
     producer.send(Message::new("orders", "once")).await.unwrap();
     assert_eq!((server.calls("send_message"), server.bodies()), (3, vec!["once".to_owned()]));
 }
@@ -69,7 +69,7 @@ async fn a_retry_keeps_the_message_id() {
 /// A rejection is final, a missing leader is retried, and the error reports the outcome.
 #[tokio::test]
 async fn the_end_of_a_send_tells_its_fate() {
-    let server = normal().await;
+    let server = normal();
     let producer = builder(&server).build().await.unwrap();
     let send = || producer.send(Message::new("orders", "x"));
 
@@ -97,7 +97,7 @@ async fn the_end_of_a_send_tells_its_fate() {
 /// An invalid message is rejected without a call.
 #[tokio::test]
 async fn a_wrong_message_costs_no_call() {
-    let server = normal().await;
+    let server = normal();
     let producer = builder(&server).build().await.unwrap();
     let wrong = [
         Message::new("orders", ""),
@@ -114,7 +114,7 @@ async fn a_wrong_message_costs_no_call() {
 /// A producer does not start if its topic does not exist or no server is reachable.
 #[tokio::test]
 async fn what_cannot_work_does_not_start() {
-    let server = Server::start().await;
+    let server = ScriptedBroker::start();
     let end = builder(&server).build().await.unwrap_err();
     assert_eq!(end.code(), Some(Code::TopicNotFound));
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -126,11 +126,11 @@ async fn what_cannot_work_does_not_start() {
 /// When an access point dies, the next one takes over within the send.
 #[tokio::test]
 async fn the_death_of_an_access_point_costs_no_send() {
-    let (mut first, second) = (normal().await, normal().await);
+    let (mut first, second) = (normal(), normal());
     let producer =
         Producer::builder(config(&[&first, &second])).topic("orders").build().await.unwrap();
     producer.send(Message::new("orders", "one")).await.unwrap();
-    first.die();
+    first.kill();
     for n in 0..5 {
         producer.send(Message::new("orders", format!("two-{n}"))).await.unwrap();
     }
@@ -141,7 +141,7 @@ async fn the_death_of_an_access_point_costs_no_send() {
 /// A retry prefers another broker, and the one that failed is left alone for a while.
 #[tokio::test]
 async fn a_retry_prefers_another_broker() {
-    let (a, b) = (normal().await, normal().await);
+    let (a, b) = (normal(), normal());
     let brokers =
         vec![("a".to_owned(), a.address.clone(), 2), ("b".to_owned(), b.address.clone(), 2)];
     a.state().topics.get_mut("orders").unwrap().brokers = brokers;
@@ -157,7 +157,7 @@ async fn a_retry_prefers_another_broker() {
 /// A batch is one request; all of its messages have receipts in their order.
 #[tokio::test]
 async fn a_batch_is_one_request() {
-    let server = normal().await;
+    let server = normal();
     let producer = builder(&server).build().await.unwrap();
     let batch = (0..50).map(|n| Message::new("orders", format!("m{n}"))).collect();
     let receipts = producer.send_batch(batch).await.unwrap();
@@ -172,16 +172,18 @@ async fn a_batch_is_one_request() {
 async fn submitted_messages_share_requests_with_and_without_streams() {
     // However slow the machine is, the server is slower.
     let (unary, stream) = (Duration::from_millis(100), Duration::from_millis(20));
-    for (server, hold) in [(Server::start().await, unary), (Server::with_streams().await, stream)] {
+    for (server, hold) in
+        [(ScriptedBroker::start(), unary), (ScriptedBroker::with_streams(), stream)]
+    {
         server.topic("orders", 4, v2::MessageType::Normal);
         server.state().hold = hold;
         let producer = builder(&server).build().await.unwrap();
-        let mut sendings = Vec::new();
+        let mut futures = Vec::new();
         for n in 0..2000 {
-            sendings.push(producer.submit(Message::new("orders", format!("m{n}"))).await.unwrap());
+            futures.push(producer.submit(Message::new("orders", format!("m{n}"))).await.unwrap());
         }
-        for sending in sendings {
-            sending.await.unwrap();
+        for future in futures {
+            future.await.unwrap();
         }
         let distinct: HashSet<_> = server.bodies().into_iter().collect();
         assert_eq!(distinct.len(), 2000);
@@ -195,16 +197,16 @@ async fn submitted_messages_share_requests_with_and_without_streams() {
 /// A broken produce stream loses nothing: sends without a response are retried under their ids.
 #[tokio::test]
 async fn a_stream_that_breaks_loses_nothing() {
-    let server = Server::with_streams().await;
+    let server = ScriptedBroker::with_streams();
     server.topic("orders", 4, v2::MessageType::Normal);
     let producer = builder(&server).build().await.unwrap();
     server.script("streamed_send", [Script::Lost(tonic::Code::Unavailable)]);
-    let mut sendings = Vec::new();
+    let mut futures = Vec::new();
     for n in 0..300 {
-        sendings.push(producer.submit(Message::new("orders", format!("m{n}"))).await.unwrap());
+        futures.push(producer.submit(Message::new("orders", format!("m{n}"))).await.unwrap());
     }
-    for sending in sendings {
-        sending.await.unwrap();
+    for future in futures {
+        future.await.unwrap();
     }
     let bodies = server.bodies();
     assert_eq!((bodies.len(), bodies.iter().collect::<HashSet<_>>().len()), (300, 300));
@@ -214,16 +216,16 @@ async fn a_stream_that_breaks_loses_nothing() {
 /// Submitted messages of a group keep their order, although requests fail in between.
 #[tokio::test]
 async fn submitted_messages_of_a_group_keep_their_order() {
-    let server = with_topic(v2::MessageType::Fifo).await;
+    let server = with_topic(v2::MessageType::Fifo);
     let producer = builder(&server).build().await.unwrap();
     server.script("send_message", [Script::Code(Code::HaNotAvailable)]);
-    let mut sendings = Vec::new();
+    let mut futures = Vec::new();
     for n in 0..200 {
         let message = Message::new("orders", format!("{n}")).message_group("g");
-        sendings.push(producer.submit(message).await.unwrap());
+        futures.push(producer.submit(message).await.unwrap());
     }
-    for sending in sendings {
-        sending.await.unwrap();
+    for future in futures {
+        future.await.unwrap();
     }
     let expected: Vec<_> = (0..200).map(|n| n.to_string()).collect();
     assert_eq!(server.bodies(), expected);
@@ -232,7 +234,7 @@ async fn submitted_messages_of_a_group_keep_their_order() {
 /// Callbacks are called, one-way sends arrive, and a flush waits for both.
 #[tokio::test]
 async fn callbacks_and_one_way_sends() {
-    let server = normal().await;
+    let server = normal();
     let producer = builder(&server).build().await.unwrap();
     let told = Arc::new(Mutex::new(Vec::new()));
     let tell = Arc::clone(&told);
@@ -247,8 +249,8 @@ async fn callbacks_and_one_way_sends() {
 /// Over its bound a producer waits, or refuses when it is to fail fast; nothing is lost either way.
 #[tokio::test]
 async fn too_much_under_way_is_waited_for_or_refused() {
-    let server = normal().await;
-    server.script("send_message", [Script::Silence]);
+    let server = normal();
+    server.script("send_message", [Script::NoResponse]);
     let fast = builder(&server).max_in_flight(1).fail_fast(true).build().await.unwrap();
     let first = fast.submit(Message::new("orders", "1")).await.unwrap();
     let end = fast.submit(Message::new("orders", "2")).await.unwrap_err();
@@ -267,7 +269,7 @@ async fn too_much_under_way_is_waited_for_or_refused() {
 /// A delayed message has a handle by which it is taken back.
 #[tokio::test]
 async fn delayed_messages_are_recalled() {
-    let server = with_topic(v2::MessageType::Delay).await;
+    let server = with_topic(v2::MessageType::Delay);
     let producer = builder(&server).build().await.unwrap();
     let later = Message::new("orders", "later").deliver_after(Duration::from_secs(60));
     let receipt = producer.send(later).await.unwrap();
@@ -283,7 +285,7 @@ async fn delayed_messages_are_recalled() {
 /// Commit and rollback name the transaction, and are retried until they get a response.
 #[tokio::test]
 async fn transactions_are_ended() {
-    let server = with_topic(v2::MessageType::Transaction).await;
+    let server = with_topic(v2::MessageType::Transaction);
     let producer = builder(&server).build().await.unwrap();
     let transaction = producer.send_transactional(Message::new("orders", "t")).await.unwrap();
     server.script("end_transaction", [Script::Lost(tonic::Code::Unavailable)]);
@@ -308,7 +310,7 @@ async fn transactions_are_ended() {
 /// `Unknown` or panics.
 #[tokio::test]
 async fn the_checker_is_asked_about_open_transactions() {
-    let server = with_topic(v2::MessageType::Transaction).await;
+    let server = with_topic(v2::MessageType::Transaction);
     let checker = |message: raftmq_client::MessageView| async move {
         match &message.body()[..] {
             b"good" => Resolution::Commit,
@@ -343,7 +345,7 @@ async fn the_checker_is_asked_about_open_transactions() {
 /// A topic is announced on its first send, so that the producer gets its transaction checks.
 #[tokio::test]
 async fn a_new_topic_is_announced() {
-    let server = normal().await;
+    let server = normal();
     server.topic("more", 1, v2::MessageType::Normal);
     let producer = builder(&server).build().await.unwrap();
     producer.send(Message::new("more", "x")).await.unwrap();
@@ -362,7 +364,7 @@ async fn a_new_topic_is_announced() {
 /// Keys decide the queue, and a retry keeps to it.
 #[tokio::test]
 async fn a_key_decides_the_queue() {
-    let server = normal().await;
+    let server = normal();
     let producer = builder(&server).build().await.unwrap();
     let selector = QueueSelector::hash("order-17");
     server.script("send_message", [Script::Code(Code::HaNotAvailable)]);
@@ -382,7 +384,7 @@ async fn a_key_decides_the_queue() {
 /// Every request names the client and is signed, and messages carry the trace they belong to.
 #[tokio::test]
 async fn requests_are_signed_and_traces_carried_on() {
-    let server = normal().await;
+    let server = normal();
     let credentials = raftmq_client::Credentials::new("ak", "sk");
     let config = config(&[&server]).credentials(credentials).client_id("me");
     let context = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
@@ -403,7 +405,7 @@ async fn requests_are_signed_and_traces_carried_on() {
 /// Closing waits for in-flight messages and deregisters; later sends are refused.
 #[tokio::test]
 async fn closing_loses_nothing() {
-    let server = normal().await;
+    let server = normal();
     let producer = builder(&server).build().await.unwrap();
     for n in 0..100 {
         producer.send_one_way(Message::new("orders", format!("{n}"))).await.unwrap();
@@ -418,7 +420,7 @@ async fn closing_loses_nothing() {
 #[tokio::test]
 async fn access_points_are_found_by_http() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    let (mut first, second) = (normal().await, normal().await);
+    let (mut first, second) = (normal(), normal());
     let listed = Arc::new(Mutex::new(first.address.clone()));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/rocketmq/nsaddr", listener.local_addr().unwrap());
@@ -437,10 +439,75 @@ async fn access_points_are_found_by_http() {
     let producer = Producer::builder(config).topic("orders").build().await.unwrap();
     producer.send(Message::new("orders", "one")).await.unwrap();
     listed.lock().unwrap().clone_from(&second.address);
-    first.die();
+    first.kill();
     let start = Instant::now();
     while producer.send(Message::new("orders", "two")).await.is_err() {
-        assert!(start.elapsed() < cast::PATIENCE);
+        assert!(start.elapsed() < mocks::TIMEOUT);
     }
     assert_eq!(second.bodies(), ["two"]);
+}
+
+/// The recovery duration reaches the broker with its half message, and with no other.
+#[tokio::test]
+async fn a_half_message_carries_its_recovery_duration() {
+    let server = with_topic(v2::MessageType::Transaction);
+    let producer = builder(&server).build().await.unwrap();
+    let wait = Duration::from_millis(90_500);
+    for message in [
+        Message::new("orders", "slow").transaction_recovery(wait),
+        Message::new("orders", "default"),
+    ] {
+        producer.send_transactional(message).await.unwrap().commit().await.unwrap();
+    }
+    let recovery = |stored: &mocks::Stored| {
+        let system = stored.message.system_properties.as_ref().unwrap();
+        system.orphaned_transaction_recovery_duration.as_ref().and_then(proto::clock::duration)
+    };
+    assert_eq!(server.state().stored.iter().map(recovery).collect::<Vec<_>>(), [Some(wait), None]);
+}
+
+/// A topic moves while no call fails, so only the periodic refresh can notice.
+#[tokio::test]
+async fn a_moved_topic_is_found_after_the_route_refresh_interval() {
+    let (a, b) = (normal(), normal());
+    let producer = async |interval| {
+        let config = ClientConfig::new(&a.address).unwrap().request_timeout(mocks::TIMEOUT);
+        let config = config.route_refresh_interval(interval);
+        Producer::builder(config).topic("orders").build().await.unwrap()
+    };
+    let stale = producer(Duration::from_secs(3600)).await;
+    let fresh = producer(Duration::from_millis(50)).await;
+
+    a.state().topics.get_mut("orders").unwrap().brokers =
+        vec![("b".to_owned(), b.address.clone(), 4)];
+    // The wait is shorter than the default interval.
+    eventually("a session with the new broker", || b.calls("telemetry") > 0).await;
+    fresh.send(Message::new("orders", "fresh")).await.unwrap();
+    stale.send(Message::new("orders", "stale")).await.unwrap();
+    assert_eq!(a.bodies(), ["stale"]);
+    assert_eq!(b.bodies(), ["fresh"]);
+}
+
+/// The byte limit refuses a message that the message limit would admit, until bytes are released.
+#[tokio::test]
+async fn in_flight_bytes_are_limited() {
+    let server = normal();
+    let producer =
+        builder(&server).max_in_flight_bytes(10_000).fail_fast(true).build().await.unwrap();
+    let submit = async |bytes| producer.submit(Message::new("orders", vec![b'x'; bytes])).await;
+
+    server.script("send_message", [Script::NoResponse]);
+    let large = submit(6000).await.unwrap();
+    let error = submit(6000).await.unwrap_err();
+    assert!(matches!(error, Error::Overloaded { .. }), "{error}");
+    let small = submit(1000).await.unwrap();
+
+    large.await.unwrap();
+    small.await.unwrap();
+    submit(6000).await.unwrap().await.unwrap();
+    // A message above the limit is admitted when nothing else is in flight.
+    submit(20_000).await.unwrap().await.unwrap();
+    let mut sizes: Vec<_> = server.bodies().iter().map(String::len).collect();
+    sizes.sort_unstable();
+    assert_eq!(sizes, [1000, 6000, 6000, 20_000]);
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use crate::cast::{Script, Server, eventually};
+use crate::mocks::{Script, ScriptedBroker, eventually};
 use proto::v2;
 use raftmq_client::{
     ClientConfig, Code, Error, FileOffsets, InitialOffset, MessageView, PullConsumer,
@@ -12,8 +12,8 @@ use raftmq_client::{
 const WAIT: Duration = Duration::from_secs(5);
 const SHORT: Duration = Duration::from_millis(200);
 
-async fn server(messages: usize) -> Server {
-    let server = Server::start().await;
+fn server(messages: usize) -> ScriptedBroker {
+    let server = ScriptedBroker::start();
     server.topic("orders", 1, v2::MessageType::Normal);
     for n in 0..messages {
         server.put("orders", &n.to_string(), None);
@@ -21,7 +21,7 @@ async fn server(messages: usize) -> Server {
     server
 }
 
-fn pull(server: &Server) -> PullConsumerBuilder {
+fn pull(server: &ScriptedBroker) -> PullConsumerBuilder {
     let config = ClientConfig::new(&server.address).unwrap();
     let config = config.request_timeout(Duration::from_millis(500));
     PullConsumer::builder(config, "audit").subscribe("orders", "*")
@@ -32,7 +32,7 @@ fn bodies(messages: &[MessageView]) -> Vec<String> {
     messages.iter().map(text).collect()
 }
 
-fn committed(server: &Server) -> Option<i64> {
+fn committed(server: &ScriptedBroker) -> Option<i64> {
     server.state().offsets.get(&("audit".to_owned(), 0)).copied()
 }
 
@@ -40,7 +40,7 @@ fn committed(server: &Server) -> Option<i64> {
 /// the next member.
 #[tokio::test]
 async fn reading_goes_on_where_it_was_committed() {
-    let server = server(40).await;
+    let server = server(40);
     let consumer = pull(&server).batch(32).build().await.unwrap();
     let first = consumer.poll(WAIT).await.unwrap();
     assert_eq!((first.len(), first[0].offset()), (32, 0));
@@ -60,7 +60,7 @@ async fn reading_goes_on_where_it_was_committed() {
 /// With automatic commits a poll settles what was polled before it, and nothing else.
 #[tokio::test]
 async fn a_poll_settles_the_one_before() {
-    let server = server(40).await;
+    let server = server(40);
     let consumer = pull(&server).auto_commit(true).build().await.unwrap();
     consumer.poll(WAIT).await.unwrap();
     consumer.close().await;
@@ -75,7 +75,7 @@ async fn a_poll_settles_the_one_before() {
 /// A consumer reads from where it seeks to; a queue that is not its own it cannot seek.
 #[tokio::test]
 async fn seeking() {
-    let server = server(10).await;
+    let server = server(10);
     let consumer = pull(&server).build().await.unwrap();
     let queue = consumer.assigned()[0].clone();
     consumer.seek(&queue, 7).unwrap();
@@ -91,7 +91,7 @@ async fn seeking() {
 /// Without a committed offset, reading starts at the initial offset.
 #[tokio::test]
 async fn reading_begins_where_it_is_told_to() {
-    let server = server(5).await;
+    let server = server(5);
     let consumer = pull(&server).initial_offset(InitialOffset::Last).build().await.unwrap();
     assert!(consumer.poll(SHORT).await.unwrap().is_empty());
     server.put("orders", "new", None);
@@ -101,7 +101,7 @@ async fn reading_begins_where_it_is_told_to() {
 /// After a reset of the group it goes on where the server says, and does not undo the reset.
 #[tokio::test]
 async fn a_reset_is_followed() {
-    let server = server(5).await;
+    let server = server(5);
     let consumer = pull(&server).build().await.unwrap();
     assert_eq!(consumer.poll(WAIT).await.unwrap().len(), 5);
     server.script("pull_message", [Script::Code(Code::IllegalOffset)]);
@@ -113,7 +113,7 @@ async fn a_reset_is_followed() {
 /// Queues can be assigned by hand, and paused.
 #[tokio::test]
 async fn queues_are_assigned_by_hand_and_paused() {
-    let server = server(3).await;
+    let server = server(3);
     let config = ClientConfig::new(&server.address).unwrap();
     let consumer = PullConsumer::builder(config, "audit").build().await.unwrap();
     assert!(consumer.poll(SHORT).await.unwrap().is_empty());
@@ -128,7 +128,7 @@ async fn queues_are_assigned_by_hand_and_paused() {
 /// Broadcasting clients read everything each, keep their own offsets, and leave the group's alone.
 #[tokio::test]
 async fn everybody_reads_everything_when_broadcasting() {
-    let server = server(6).await;
+    let server = server(6);
     let directory = tempfile::tempdir().unwrap();
     let open = |name: &str| FileOffsets::open(directory.path().join(name)).unwrap();
     for name in ["one", "two"] {
@@ -145,7 +145,7 @@ async fn everybody_reads_everything_when_broadcasting() {
 /// Messages are prefetched between polls, and discarded by a seek.
 #[tokio::test]
 async fn reading_goes_on_between_polls() {
-    let server = server(9).await;
+    let server = server(9);
     let consumer = pull(&server).batch(3).build().await.unwrap();
     assert_eq!(bodies(&consumer.poll(WAIT).await.unwrap()), ["0", "1", "2"]);
     eventually("the next are read without a poll", || server.calls("pull_message") == 2).await;
@@ -157,7 +157,7 @@ async fn reading_goes_on_between_polls() {
 /// However many queues there are, each has its turn.
 #[tokio::test]
 async fn no_queue_is_left_out() {
-    let server = Server::start().await;
+    let server = ScriptedBroker::start();
     server.topic("orders", 150, v2::MessageType::Normal);
     server.put("orders", "far behind", None);
     server.state().stored[0].message.system_properties.as_mut().unwrap().queue_id = 149;
@@ -168,7 +168,7 @@ async fn no_queue_is_left_out() {
 /// Failures of the server are waited out, and nothing is skipped.
 #[tokio::test]
 async fn a_failing_server_costs_nothing_but_time() {
-    let server = server(50).await;
+    let server = server(50);
     server.script("pull_message", vec![Script::Code(Code::HaNotAvailable); 3]);
     server.script("get_offset", [Script::Code(Code::InternalServerError)]);
     let consumer = pull(&server).batch(32).build().await.unwrap();

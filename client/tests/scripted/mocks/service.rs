@@ -6,14 +6,15 @@ use futures::{StreamExt, stream};
 use prost::Message as _;
 use proto::{
     SendMessageRequest, clock,
-    v2::{self, messaging_service_server::MessagingService, telemetry_command::Command},
+    mock::{MessagingMock, ResponseStream, RpcResult},
+    v2::{self, telemetry_command::Command},
 };
 use raftmq_client::Code;
 use tokio::{sync::mpsc, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Parts, Script, Service, State, Topic, status};
+use super::{Script, Service, State, Topic, status};
 
 impl Service {
     fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
@@ -21,12 +22,12 @@ impl Service {
     }
 
     /// Follows the script. `refuse` builds the response of a refusal.
-    async fn by_script<T>(
+    async fn scripted<T>(
         &self,
         rpc: &'static str,
         act: impl FnOnce(&mut State) -> T,
         refuse: impl FnOnce(v2::Status) -> T,
-    ) -> Result<Response<T>, Status> {
+    ) -> RpcResult<T> {
         match self.with(|state| state.called(rpc)) {
             None => Ok(Response::new(self.with(act))),
             Some(Script::Code(code)) => Ok(Response::new(refuse(status(code)))),
@@ -34,7 +35,7 @@ impl Service {
                 self.with(act);
                 Err(Status::new(code, "scripted"))
             }
-            Some(Script::Silence) => {
+            Some(Script::NoResponse) => {
                 self.with(act);
                 std::future::pending().await
             }
@@ -138,18 +139,18 @@ impl State {
 }
 
 #[tonic::async_trait]
-impl MessagingService for Service {
+impl MessagingMock for Service {
     async fn query_route(
         &self,
         request: Request<v2::QueryRouteRequest>,
-    ) -> Result<Response<v2::QueryRouteResponse>, Status> {
+    ) -> RpcResult<v2::QueryRouteResponse> {
         self.with(|state| {
             state.headers.push(request.metadata().clone());
         });
         let topic = name(request.into_inner().topic.as_ref());
         let refuse =
             |status| v2::QueryRouteResponse { status: Some(status), message_queues: vec![] };
-        self.by_script(
+        self.scripted(
             "query_route",
             |state| match state.topics.get(&topic) {
                 Some(known) => v2::QueryRouteResponse {
@@ -166,11 +167,11 @@ impl MessagingService for Service {
     async fn query_assignment(
         &self,
         request: Request<v2::QueryAssignmentRequest>,
-    ) -> Result<Response<v2::QueryAssignmentResponse>, Status> {
+    ) -> RpcResult<v2::QueryAssignmentResponse> {
         let topic = name(request.into_inner().topic.as_ref());
         let refuse =
             |status| v2::QueryAssignmentResponse { status: Some(status), assignments: vec![] };
-        self.by_script(
+        self.scripted(
             "query_assignment",
             |state| {
                 let Some(known) = state.topics.get(&topic) else {
@@ -190,15 +191,15 @@ impl MessagingService for Service {
     async fn heartbeat(
         &self,
         _: Request<v2::HeartbeatRequest>,
-    ) -> Result<Response<v2::HeartbeatResponse>, Status> {
-        let answer = |status| v2::HeartbeatResponse { status: Some(status) };
-        self.by_script("heartbeat", |_| answer(status(Code::Ok)), answer).await
+    ) -> RpcResult<v2::HeartbeatResponse> {
+        let response = |status| v2::HeartbeatResponse { status: Some(status) };
+        self.scripted("heartbeat", |_| response(status(Code::Ok)), response).await
     }
 
     async fn notify_client_termination(
         &self,
         _: Request<v2::NotifyClientTerminationRequest>,
-    ) -> Result<Response<v2::NotifyClientTerminationResponse>, Status> {
+    ) -> RpcResult<v2::NotifyClientTerminationResponse> {
         self.with(|state| {
             state.terminated += 1;
             // Like a real server: delivered messages are released at once.
@@ -208,12 +209,10 @@ impl MessagingService for Service {
         Ok(Response::new(v2::NotifyClientTerminationResponse { status }))
     }
 
-    type TelemetryStream = Parts<v2::TelemetryCommand>;
-
     async fn telemetry(
         &self,
         request: Request<Streaming<v2::TelemetryCommand>>,
-    ) -> Result<Response<Self::TelemetryStream>, Status> {
+    ) -> RpcResult<ResponseStream<v2::TelemetryCommand>> {
         let (commands, outgoing) = mpsc::channel(16);
         let id = request.metadata().get("x-mq-client-id").and_then(|id| id.to_str().ok());
         let id = id.unwrap_or_default().to_owned();
@@ -228,7 +227,7 @@ impl MessagingService for Service {
                 return Ok(Response::new(Box::pin(stream::iter([Ok(refusal)]))));
             }
             Some(Script::Lost(code)) => return Err(Status::new(code, "scripted")),
-            Some(Script::Silence) | None => {}
+            Some(Script::NoResponse) | None => {}
         }
         let (service, mut incoming) = (self.clone(), request.into_inner());
         tokio::spawn(async move {
@@ -238,11 +237,11 @@ impl MessagingService for Service {
                     state.settings.push(settings.clone());
                     state.merged(&settings)
                 });
-                let answer = v2::TelemetryCommand {
+                let response = v2::TelemetryCommand {
                     status: Some(status(Code::Ok)),
                     command: Some(Command::Settings(merged)),
                 };
-                let _ = commands.send(Ok(answer)).await;
+                let _ = commands.send(Ok(response)).await;
             }
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(outgoing))))
@@ -251,30 +250,28 @@ impl MessagingService for Service {
     async fn send_message(
         &self,
         request: Request<SendMessageRequest>,
-    ) -> Result<Response<v2::SendMessageResponse>, Status> {
+    ) -> RpcResult<v2::SendMessageResponse> {
         let request = request.into_inner();
         sleep(self.with(|state| state.hold)).await;
         let refuse = |status| v2::SendMessageResponse { status: Some(status), entries: vec![] };
-        self.by_script("send_message", |state| state.send(request), refuse).await
+        self.scripted("send_message", |state| state.send(request), refuse).await
     }
-
-    type ReceiveMessageStream = Parts<v2::ReceiveMessageResponse>;
 
     async fn receive_message(
         &self,
         request: Request<v2::ReceiveMessageRequest>,
-    ) -> Result<Response<Self::ReceiveMessageStream>, Status> {
+    ) -> RpcResult<ResponseStream<v2::ReceiveMessageResponse>> {
         use v2::receive_message_response::Content;
         let request = request.into_inner();
         let part = |content| Ok(v2::ReceiveMessageResponse { content: Some(content) });
         match self.with(|state| state.called("receive_message")) {
             None => {}
             Some(Script::Code(code)) => {
-                let told = part(Content::Status(status(code)));
-                return Ok(Response::new(Box::pin(stream::iter([told]))));
+                let refusal = part(Content::Status(status(code)));
+                return Ok(Response::new(Box::pin(stream::iter([refusal]))));
             }
             Some(Script::Lost(code)) => return Err(Status::new(code, "scripted")),
-            Some(Script::Silence) => return std::future::pending().await,
+            Some(Script::NoResponse) => return std::future::pending().await,
         }
         let topic = name(request.message_queue.and_then(|queue| queue.topic).as_ref());
         let batch = usize::try_from(request.batch_size).unwrap_or(1);
@@ -292,8 +289,8 @@ impl MessagingService for Service {
         });
         let parts = parts.flat_map(move |messages| {
             let code = if messages.is_empty() { Code::MessageNotFound } else { Code::Ok };
-            let told = stream::iter([part(Content::Status(status(code)))]);
-            told.chain(stream::iter(
+            let parts = stream::iter([part(Content::Status(status(code)))]);
+            parts.chain(stream::iter(
                 messages.into_iter().map(move |m| part(Content::Message(m.encode_to_vec().into()))),
             ))
         });
@@ -303,10 +300,10 @@ impl MessagingService for Service {
     async fn ack_message(
         &self,
         request: Request<v2::AckMessageRequest>,
-    ) -> Result<Response<v2::AckMessageResponse>, Status> {
+    ) -> RpcResult<v2::AckMessageResponse> {
         let request = request.into_inner();
         let refuse = |status| v2::AckMessageResponse { status: Some(status), entries: vec![] };
-        self.by_script(
+        self.scripted(
             "ack_message",
             |state| {
                 let mut entries = Vec::new();
@@ -343,18 +340,18 @@ impl MessagingService for Service {
     async fn change_invisible_duration(
         &self,
         request: Request<v2::ChangeInvisibleDurationRequest>,
-    ) -> Result<Response<v2::ChangeInvisibleDurationResponse>, Status> {
+    ) -> RpcResult<v2::ChangeInvisibleDurationResponse> {
         let request = request.into_inner();
         let refuse = |status| v2::ChangeInvisibleDurationResponse {
             status: Some(status),
             receipt_handle: String::new(),
         };
-        self.by_script(
+        self.scripted(
             "change_invisible_duration",
             |state| {
                 let wait = request.invisible_duration.as_ref().and_then(clock::duration);
                 let handle = request.receipt_handle.clone();
-                state.given_back.push(request);
+                state.released.push(request);
                 match state.held(&handle) {
                     Some(stored) => {
                         stored.in_flight = false;
@@ -375,19 +372,20 @@ impl MessagingService for Service {
     async fn forward_message_to_dead_letter_queue(
         &self,
         request: Request<v2::ForwardMessageToDeadLetterQueueRequest>,
-    ) -> Result<Response<v2::ForwardMessageToDeadLetterQueueResponse>, Status> {
+    ) -> RpcResult<v2::ForwardMessageToDeadLetterQueueResponse> {
         let request = request.into_inner();
-        let answer = |status| v2::ForwardMessageToDeadLetterQueueResponse { status: Some(status) };
-        self.by_script(
+        let response =
+            |status| v2::ForwardMessageToDeadLetterQueueResponse { status: Some(status) };
+        self.scripted(
             "forward_message_to_dead_letter_queue",
             |state| {
                 if let Some(stored) = state.held(&request.receipt_handle) {
                     (stored.done, stored.in_flight) = (true, false);
                 }
-                state.given_up.push(request);
-                answer(status(Code::Ok))
+                state.dead_lettered.push(request);
+                response(status(Code::Ok))
             },
-            answer,
+            response,
         )
         .await
     }
@@ -395,16 +393,16 @@ impl MessagingService for Service {
     async fn end_transaction(
         &self,
         request: Request<v2::EndTransactionRequest>,
-    ) -> Result<Response<v2::EndTransactionResponse>, Status> {
+    ) -> RpcResult<v2::EndTransactionResponse> {
         let request = request.into_inner();
-        let answer = |status| v2::EndTransactionResponse { status: Some(status) };
-        self.by_script(
+        let response = |status| v2::EndTransactionResponse { status: Some(status) };
+        self.scripted(
             "end_transaction",
             |state| {
                 state.ended.push(request);
-                answer(status(Code::Ok))
+                response(status(Code::Ok))
             },
-            answer,
+            response,
         )
         .await
     }
@@ -412,7 +410,7 @@ impl MessagingService for Service {
     async fn recall_message(
         &self,
         request: Request<v2::RecallMessageRequest>,
-    ) -> Result<Response<v2::RecallMessageResponse>, Status> {
+    ) -> RpcResult<v2::RecallMessageResponse> {
         let handle = request.into_inner().recall_handle;
         let refuse =
             |status| v2::RecallMessageResponse { status: Some(status), message_id: String::new() };
@@ -420,29 +418,20 @@ impl MessagingService for Service {
             status: Some(status(Code::Ok)),
             message_id: handle.replace("recall", "id"),
         };
-        self.by_script("recall_message", act, refuse).await
+        self.scripted("recall_message", act, refuse).await
     }
-
-    async fn sync_lite_subscription(
-        &self,
-        _: Request<v2::SyncLiteSubscriptionRequest>,
-    ) -> Result<Response<v2::SyncLiteSubscriptionResponse>, Status> {
-        Err(Status::unimplemented("not in this play"))
-    }
-
-    type PullMessageStream = Parts<v2::PullMessageResponse>;
 
     async fn pull_message(
         &self,
         request: Request<v2::PullMessageRequest>,
-    ) -> Result<Response<Self::PullMessageStream>, Status> {
+    ) -> RpcResult<ResponseStream<v2::PullMessageResponse>> {
         use v2::pull_message_response::Content;
         let request = request.into_inner();
         let part = |content| Ok(v2::PullMessageResponse { content: Some(content) });
         let refused = self.with(|state| state.called("pull_message"));
         if let Some(Script::Code(code)) = refused {
-            let told = [part(Content::Status(status(code))), part(Content::NextOffset(0))];
-            return Ok(Response::new(Box::pin(stream::iter(told))));
+            let parts = [part(Content::Status(status(code))), part(Content::NextOffset(0))];
+            return Ok(Response::new(Box::pin(stream::iter(parts))));
         }
         let queue = request.message_queue.unwrap_or_default();
         let topic = name(queue.topic.as_ref());
@@ -482,19 +471,19 @@ impl MessagingService for Service {
     async fn update_offset(
         &self,
         request: Request<v2::UpdateOffsetRequest>,
-    ) -> Result<Response<v2::UpdateOffsetResponse>, Status> {
+    ) -> RpcResult<v2::UpdateOffsetResponse> {
         let request = request.into_inner();
-        let answer = |status| v2::UpdateOffsetResponse { status: Some(status) };
-        self.by_script(
+        let response = |status| v2::UpdateOffsetResponse { status: Some(status) };
+        self.scripted(
             "update_offset",
             |state| {
                 let queue = request.message_queue.unwrap_or_default();
                 let key = (name(request.group.as_ref()), queue.id);
                 let known = state.offsets.entry(key).or_default();
                 *known = request.offset.max(*known);
-                answer(status(Code::Ok))
+                response(status(Code::Ok))
             },
-            answer,
+            response,
         )
         .await
     }
@@ -502,10 +491,10 @@ impl MessagingService for Service {
     async fn get_offset(
         &self,
         request: Request<v2::GetOffsetRequest>,
-    ) -> Result<Response<v2::GetOffsetResponse>, Status> {
+    ) -> RpcResult<v2::GetOffsetResponse> {
         let request = request.into_inner();
         let refuse = |status| v2::GetOffsetResponse { status: Some(status), offset: 0 };
-        self.by_script(
+        self.scripted(
             "get_offset",
             |state| {
                 let queue = request.message_queue.unwrap_or_default();
@@ -524,10 +513,10 @@ impl MessagingService for Service {
     async fn query_offset(
         &self,
         request: Request<v2::QueryOffsetRequest>,
-    ) -> Result<Response<v2::QueryOffsetResponse>, Status> {
+    ) -> RpcResult<v2::QueryOffsetResponse> {
         let policy = request.into_inner().query_offset_policy();
         let refuse = |status| v2::QueryOffsetResponse { status: Some(status), offset: 0 };
-        self.by_script(
+        self.scripted(
             "query_offset",
             |state| {
                 let end = i64::try_from(state.stored.len()).expect("few");

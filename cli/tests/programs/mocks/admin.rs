@@ -1,7 +1,6 @@
-//! A server that remembers what it was asked, and the program pointed at it.
+//! A fake admin server that records its requests, and `mqadmin` run against it.
 
 use std::{
-    net::SocketAddr,
     process::{Command, Output},
     sync::{Arc, Mutex},
 };
@@ -11,17 +10,19 @@ use proto::admin::{
     admin_server::{Admin, AdminServer},
     error::Fate,
 };
+use proto::mock::RpcResult;
 use serde_json::Value;
-use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Request, Response, Status, transport::Server};
+use tonic::{Request, Response, transport::Server};
 
-/// What the server holds, and how it is to refuse.
+use super::loopback::LoopbackServer;
+
+/// The server's data, its recorded requests, and the error to return.
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) topics: Vec<admin::TopicInfo>,
     pub(crate) groups: Vec<admin::GroupConfig>,
-    pub(crate) asked: Vec<admin::PutTopicRequest>,
+    pub(crate) topic_requests: Vec<admin::PutTopicRequest>,
     pub(crate) resolved: Vec<admin::ResolveTransactionRequest>,
     pub(crate) changed: Vec<admin::ChangeRequest>,
     pub(crate) members_changed: Vec<admin::change_membership_request::Change>,
@@ -31,23 +32,21 @@ pub(crate) struct State {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Fake(pub(crate) Arc<Mutex<State>>);
-
-type Answer<T> = Result<Response<T>, Status>;
+pub(crate) struct FakeAdmin(pub(crate) Arc<Mutex<State>>);
 
 #[tonic::async_trait]
-impl Admin for Fake {
+impl Admin for FakeAdmin {
     async fn put_topic(
         &self,
         request: Request<admin::PutTopicRequest>,
-    ) -> Answer<admin::PutTopicResponse> {
+    ) -> RpcResult<admin::PutTopicResponse> {
         let mut state = self.0.lock().unwrap();
         if let Some(error) = state.refuse.clone() {
             let refusal = admin::PutTopicResponse { error: Some(error), ..Default::default() };
             return Ok(Response::new(refusal));
         }
         let request = request.into_inner();
-        state.asked.push(request.clone());
+        state.topic_requests.push(request.clone());
         let config = request.config.unwrap();
         let place =
             |name: &String| admin::Placement { broker_name: name.clone(), queues: config.queues };
@@ -58,14 +57,14 @@ impl Admin for Fake {
             version: 1,
             ..Default::default()
         });
-        let answer = admin::PutTopicResponse { error: None, version: 1, placement };
-        Ok(Response::new(answer))
+        let response = admin::PutTopicResponse { error: None, version: 1, placement };
+        Ok(Response::new(response))
     }
 
     async fn list_topics(
         &self,
         _: Request<admin::ListTopicsRequest>,
-    ) -> Answer<admin::ListTopicsResponse> {
+    ) -> RpcResult<admin::ListTopicsResponse> {
         let topics = self.0.lock().unwrap().topics.clone();
         Ok(Response::new(admin::ListTopicsResponse { error: None, topics }))
     }
@@ -73,7 +72,7 @@ impl Admin for Fake {
     async fn describe_topic(
         &self,
         request: Request<admin::DescribeTopicRequest>,
-    ) -> Answer<admin::DescribeTopicResponse> {
+    ) -> RpcResult<admin::DescribeTopicResponse> {
         let name = request.into_inner().topic;
         let queue = |queue_id| admin::QueueInfo {
             broker_name: "broker-a".into(),
@@ -94,7 +93,7 @@ impl Admin for Fake {
     async fn redrive_dead_letters(
         &self,
         request: Request<admin::RedriveDeadLettersRequest>,
-    ) -> Answer<admin::RedriveDeadLettersResponse> {
+    ) -> RpcResult<admin::RedriveDeadLettersResponse> {
         let count = request.into_inner().max;
         Ok(Response::new(admin::RedriveDeadLettersResponse { count, ..Default::default() }))
     }
@@ -102,7 +101,7 @@ impl Admin for Fake {
     async fn put_group(
         &self,
         request: Request<admin::PutGroupRequest>,
-    ) -> Answer<admin::PutGroupResponse> {
+    ) -> RpcResult<admin::PutGroupResponse> {
         self.0.lock().unwrap().groups.push(request.into_inner().config.unwrap());
         Ok(Response::new(admin::PutGroupResponse { error: None }))
     }
@@ -110,7 +109,7 @@ impl Admin for Fake {
     async fn list_groups(
         &self,
         _: Request<admin::ListGroupsRequest>,
-    ) -> Answer<admin::ListGroupsResponse> {
+    ) -> RpcResult<admin::ListGroupsResponse> {
         let groups = self.0.lock().unwrap().groups.clone();
         Ok(Response::new(admin::ListGroupsResponse { error: None, groups }))
     }
@@ -118,7 +117,7 @@ impl Admin for Fake {
     async fn change(
         &self,
         request: Request<admin::ChangeRequest>,
-    ) -> Answer<admin::ChangeResponse> {
+    ) -> RpcResult<admin::ChangeResponse> {
         use admin::change_request::Change;
         let request = request.into_inner();
         let absent = match &request.change {
@@ -132,7 +131,7 @@ impl Admin for Fake {
     async fn list_quotas(
         &self,
         _: Request<admin::ListQuotasRequest>,
-    ) -> Answer<admin::ListQuotasResponse> {
+    ) -> RpcResult<admin::ListQuotasResponse> {
         let quota = admin::Quota {
             kind: admin::LimitedKind::Topic.into(),
             name: "orders".into(),
@@ -145,7 +144,7 @@ impl Admin for Fake {
     async fn group_progress(
         &self,
         request: Request<admin::GroupProgressRequest>,
-    ) -> Answer<admin::GroupProgressResponse> {
+    ) -> RpcResult<admin::GroupProgressResponse> {
         assert!(!request.into_inner().group.is_empty());
         let queue = admin::QueueProgress {
             at_limit: false,
@@ -167,7 +166,7 @@ impl Admin for Fake {
     async fn reset_offsets(
         &self,
         request: Request<admin::ResetOffsetsRequest>,
-    ) -> Answer<admin::ResetOffsetsResponse> {
+    ) -> RpcResult<admin::ResetOffsetsResponse> {
         use admin::reset_offsets_request::To;
         let request = request.into_inner();
         self.0.lock().unwrap().resets.push(request.clone());
@@ -191,7 +190,7 @@ impl Admin for Fake {
     async fn query_messages(
         &self,
         request: Request<admin::QueryMessagesRequest>,
-    ) -> Answer<admin::QueryMessagesResponse> {
+    ) -> RpcResult<admin::QueryMessagesResponse> {
         use admin::query_messages_request::By;
         let (tag, keys) = match request.into_inner().by.unwrap() {
             By::MessageId(id) if id == "absent" => {
@@ -226,7 +225,7 @@ impl Admin for Fake {
     async fn track_message(
         &self,
         request: Request<admin::TrackMessageRequest>,
-    ) -> Answer<admin::TrackMessageResponse> {
+    ) -> RpcResult<admin::TrackMessageResponse> {
         assert_eq!(request.into_inner().offset, 9);
         let state = admin::message_track::State::NotConsumed.into();
         let track = admin::MessageTrack { group: "billing".into(), state, ..Default::default() };
@@ -236,7 +235,7 @@ impl Admin for Fake {
     async fn list_connections(
         &self,
         _: Request<admin::ListConnectionsRequest>,
-    ) -> Answer<admin::ListConnectionsResponse> {
+    ) -> RpcResult<admin::ListConnectionsResponse> {
         let client = |client_type, group: &str, topics: &[(&str, &str)]| admin::Connection {
             client_id: format!("client-{client_type}"),
             client_type,
@@ -257,7 +256,7 @@ impl Admin for Fake {
     async fn cluster_status(
         &self,
         _: Request<admin::ClusterStatusRequest>,
-    ) -> Answer<admin::ClusterStatusResponse> {
+    ) -> RpcResult<admin::ClusterStatusResponse> {
         let node = |node_id| admin::NodeStatus {
             node_id,
             raft_address: format!("127.0.0.1:4091{node_id}"),
@@ -277,34 +276,30 @@ impl Admin for Fake {
         Ok(Response::new(admin::ClusterStatusResponse { error: None, groups: vec![group] }))
     }
 
-    async fn digest(&self, _: Request<admin::DigestRequest>) -> Answer<admin::DigestResponse> {
-        Err(Status::unimplemented(""))
-    }
-
     async fn list_transactions(
         &self,
         request: Request<admin::ListTransactionsRequest>,
-    ) -> Answer<admin::ListTransactionsResponse> {
-        let asked = request.into_inner();
+    ) -> RpcResult<admin::ListTransactionsResponse> {
+        let request = request.into_inner();
         let transaction = |number, parked| admin::Transaction {
             transaction_id: transaction_id(number),
-            topic: asked.topic.clone(),
+            topic: request.topic.clone(),
             message_id: format!("m{number}"),
             checks: 15,
             parked,
             ..Default::default()
         };
         let mut transactions = vec![transaction(1, false), transaction(2, true)];
-        transactions.retain(|transaction| transaction.parked || !asked.parked_only);
+        transactions.retain(|transaction| transaction.parked || !request.parked_only);
         Ok(Response::new(admin::ListTransactionsResponse { error: None, transactions }))
     }
 
-    /// Three wait at each of two brokers; an answer holds two.
+    /// Each of two brokers has three timers; a response holds two.
     async fn list_timers(
         &self,
         request: Request<admin::ListTimersRequest>,
-    ) -> Answer<admin::ListTimersResponse> {
-        let asked = request.into_inner();
+    ) -> RpcResult<admin::ListTimersResponse> {
+        let request = request.into_inner();
         let stretch = |(broker, first): (&str, u64)| {
             let due = |n: u64| 1_700_000_000_000 + first + 10 * n;
             let timers = (0..3).map(|n| admin::Timer {
@@ -314,8 +309,8 @@ impl Admin for Fake {
                 recall_handle: format!("handle-{broker}-{n}"),
                 ..Default::default()
             });
-            let from = (asked.from_ms, asked.from_number);
-            let until = if asked.until_ms == 0 { u64::MAX } else { asked.until_ms };
+            let from = (request.from_ms, request.from_number);
+            let until = if request.until_ms == 0 { u64::MAX } else { request.until_ms };
             let mut wanted: Vec<_> = timers
                 .filter(|timer| (timer.due_ms, timer.number) >= from && timer.due_ms < until)
                 .collect();
@@ -330,7 +325,7 @@ impl Admin for Fake {
             }
         };
         let brokers = [("broker-a", 0), ("broker-b", 5)];
-        let named = |name: &str| asked.broker_name.is_empty() || asked.broker_name == name;
+        let named = |name: &str| request.broker_name.is_empty() || request.broker_name == name;
         let stretches = brokers.into_iter().filter(|(name, _)| named(name)).map(stretch).collect();
         Ok(Response::new(admin::ListTimersResponse { error: None, stretches }))
     }
@@ -338,7 +333,7 @@ impl Admin for Fake {
     async fn resolve_transaction(
         &self,
         request: Request<admin::ResolveTransactionRequest>,
-    ) -> Answer<admin::ResolveTransactionResponse> {
+    ) -> RpcResult<admin::ResolveTransactionResponse> {
         self.0.lock().unwrap().resolved.push(request.into_inner());
         Ok(Response::new(admin::ResolveTransactionResponse { error: None }))
     }
@@ -346,10 +341,10 @@ impl Admin for Fake {
     async fn change_membership(
         &self,
         request: Request<admin::ChangeMembershipRequest>,
-    ) -> Answer<admin::ChangeMembershipResponse> {
+    ) -> RpcResult<admin::ChangeMembershipResponse> {
         let change = request.into_inner().change.unwrap();
         let mut state = self.0.lock().unwrap();
-        // It has caught up when it is asked for the second time.
+        // The node has caught up by the second request.
         let asked_before = state.members_changed.contains(&change);
         state.members_changed.push(change.clone());
         let waits = matches!(change, admin::change_membership_request::Change::Replace(_));
@@ -365,7 +360,7 @@ impl Admin for Fake {
     async fn raft_status(
         &self,
         _: Request<admin::RaftStatusRequest>,
-    ) -> Answer<admin::RaftStatusResponse> {
+    ) -> RpcResult<admin::RaftStatusResponse> {
         let peer = |node_id, lag_bytes| admin::PeerStatus {
             node: Some(admin::NodeStatus { node_id, voter: true, ..Default::default() }),
             matched_index: Some(7),
@@ -389,32 +384,11 @@ impl Admin for Fake {
         }))
     }
 
-    async fn broker_stats(
-        &self,
-        _: Request<admin::BrokerStatsRequest>,
-    ) -> Answer<admin::BrokerStatsResponse> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn get_config(
-        &self,
-        _: Request<admin::GetConfigRequest>,
-    ) -> Answer<admin::GetConfigResponse> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn make_snapshot(
-        &self,
-        _: Request<admin::MakeSnapshotRequest>,
-    ) -> Answer<admin::MakeSnapshotResponse> {
-        Err(Status::unimplemented(""))
-    }
-
-    /// One is held, and one waits for its message group.
+    /// One message is in flight, and one waits for its message group.
     async fn list_in_flight(
         &self,
         request: Request<admin::ListInFlightRequest>,
-    ) -> Answer<admin::ListInFlightResponse> {
+    ) -> RpcResult<admin::ListInFlightResponse> {
         if request.into_inner().group != "billing" {
             return Ok(Response::new(admin::ListInFlightResponse::default()));
         }
@@ -431,7 +405,10 @@ impl Admin for Fake {
         Ok(Response::new(admin::ListInFlightResponse { messages, ..Default::default() }))
     }
 
-    async fn drain(&self, request: Request<admin::DrainRequest>) -> Answer<admin::DrainResponse> {
+    async fn drain(
+        &self,
+        request: Request<admin::DrainRequest>,
+    ) -> RpcResult<admin::DrainResponse> {
         self.0.lock().unwrap().drained.push(request.into_inner().on);
         Ok(Response::new(admin::DrainResponse { error: None }))
     }
@@ -439,7 +416,7 @@ impl Admin for Fake {
     async fn transfer_leader(
         &self,
         request: Request<admin::TransferLeaderRequest>,
-    ) -> Answer<admin::TransferLeaderResponse> {
+    ) -> RpcResult<admin::TransferLeaderResponse> {
         let leader_id = request.into_inner().node_id;
         Ok(Response::new(admin::TransferLeaderResponse { error: None, leader_id }))
     }
@@ -454,30 +431,26 @@ fn topics_of(state: &Mutex<State>) -> Vec<(String, admin::TopicInfo)> {
     topics.into_iter().map(|topic| (topic.config.clone().unwrap().topic, topic)).collect()
 }
 
-/// A running server, and the program pointed at it.
+/// A running [`FakeAdmin`].
 pub(crate) struct Cluster {
-    pub(crate) fake: Fake,
-    address: SocketAddr,
-    _runtime: tokio::runtime::Runtime,
+    pub(crate) fake: FakeAdmin,
+    server: LoopbackServer,
 }
 
 impl Cluster {
     pub(crate) fn start() -> Self {
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.unwrap();
-        let fake = Fake::default();
-        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
-        let address = listener.local_addr().unwrap();
-        let server = Server::builder()
-            .add_service(AdminServer::new(fake.clone()))
-            .serve_with_incoming(TcpListenerStream::new(listener));
-        runtime.spawn(server);
-        Self { fake, address, _runtime: runtime }
+        let fake = FakeAdmin::default();
+        let service = AdminServer::new(fake.clone());
+        let server = LoopbackServer::start(|listener| {
+            Server::builder()
+                .add_service(service)
+                .serve_with_incoming(TcpListenerStream::new(listener))
+        });
+        Self { fake, server }
     }
 
     pub(crate) fn mqadmin(&self, flags: &str) -> Output {
-        mqadmin(&format!("{flags} -n {}", self.address))
+        mqadmin(&format!("{flags} -n {}", self.server.address))
     }
 
     pub(crate) fn json(&self, flags: &str) -> Value {

@@ -1,31 +1,29 @@
 //! A scripted server: an in-memory broker whose calls fail as a test specifies.
 
-#![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
+#![allow(unreachable_pub, reason = "only the tests of this binary use it")]
 
 use std::{
     collections::{HashMap, VecDeque},
-    net::SocketAddr,
-    pin::Pin,
     sync::{Arc, Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
-use futures::Stream;
 use prost::Message as _;
-use proto::{SendMessageRequest, v2};
+use proto::{SendMessageRequest, mock::MessagingMock, produce::produce_server::ProduceServer, v2};
 use raftmq_client::Code;
-use tokio::{net::TcpListener, runtime::Runtime, sync::mpsc};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Status, codegen::http, transport::Server as Tonic};
+use tonic::{Status, codegen::http, transport::Server};
 use tower::util::MapRequestLayer;
 
+mod loopback;
 mod produce;
 mod service;
 
-/// Upper bound of every wait in a test.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+use loopback::LoopbackServer;
 
-pub type Parts<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+/// Upper bound of every wait in a test.
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The scripted result of a call.
 #[derive(Clone, Debug)]
@@ -35,7 +33,7 @@ pub enum Script {
     /// Applied, but the response is this gRPC error.
     Lost(tonic::Code),
     /// Applied, but the response never arrives.
-    Silence,
+    NoResponse,
 }
 
 #[derive(Clone, Debug)]
@@ -59,8 +57,8 @@ pub struct State {
     pub settings: Vec<v2::Settings>,
     pub commands: Vec<mpsc::Sender<Result<v2::TelemetryCommand, Status>>>,
     pub ended: Vec<v2::EndTransactionRequest>,
-    pub given_back: Vec<v2::ChangeInvisibleDurationRequest>,
-    pub given_up: Vec<v2::ForwardMessageToDeadLetterQueueRequest>,
+    pub released: Vec<v2::ChangeInvisibleDurationRequest>,
+    pub dead_lettered: Vec<v2::ForwardMessageToDeadLetterQueueRequest>,
     pub terminated: usize,
     pub client_ids: Vec<String>,
     pub headers: Vec<tonic::metadata::MetadataMap>,
@@ -84,57 +82,49 @@ pub struct Topic {
 }
 
 /// A server on its own port. Dropping it kills it.
-pub struct Server {
+pub struct ScriptedBroker {
     pub address: String,
     pub state: Arc<Mutex<State>>,
-    runtime: Option<Runtime>,
+    server: LoopbackServer,
 }
 
 #[derive(Clone)]
 pub struct Service {
     pub state: Arc<Mutex<State>>,
-    pub address: String,
 }
 
-impl Server {
+impl ScriptedBroker {
     /// Like a proxy of RocketMQ: no produce streams, no topology.
-    pub async fn start() -> Self {
-        Self::serve(false).await
+    pub fn start() -> Self {
+        Self::serve(false)
     }
 
     /// With produce streams.
-    pub async fn with_streams() -> Self {
-        Self::serve(true).await
+    pub fn with_streams() -> Self {
+        Self::serve(true)
     }
 
-    async fn serve(streams: bool) -> Self {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .enable_all()
-            .build()
-            .expect("a runtime");
-        let listener = runtime.spawn(TcpListener::bind("127.0.0.1:0"));
-        let listener = listener.await.expect("it does not panic").expect("a free port");
-        let address: SocketAddr = listener.local_addr().expect("bound");
+    fn serve(streams: bool) -> Self {
         let state =
             State { attempts: 17, backoff: vec![Duration::from_millis(20)], ..State::default() };
-        let service = Service { state: Arc::new(Mutex::new(state)), address: address.to_string() };
-        let state = Arc::clone(&service.state);
-        let messaging = v2::messaging_service_server::MessagingServiceServer::new(service.clone());
-        let produce =
-            streams.then(|| proto::produce::produce_server::ProduceServer::new(service.clone()));
+        let state = Arc::new(Mutex::new(state));
+        let service = Service { state: Arc::clone(&state) };
+        let messaging = service.clone().into_server();
+        let produce = streams.then(|| ProduceServer::new(service.clone()));
         let record = MapRequestLayer::new(move |request: http::Request<tonic::body::Body>| {
             let signed = request.headers().contains_key(proto::header::AUTHORIZATION);
             let mut state = service.state.lock().expect("no holder panics");
             state.signed.push((request.uri().path().to_owned(), signed));
             request
         });
-        runtime.spawn(async move {
-            let served =
-                Tonic::builder().layer(record).add_service(messaging).add_optional_service(produce);
-            let _ = served.serve_with_incoming(TcpListenerStream::new(listener)).await;
+        let server = LoopbackServer::start(move |listener| {
+            let router = Server::builder()
+                .layer(record)
+                .add_service(messaging)
+                .add_optional_service(produce);
+            router.serve_with_incoming(TcpListenerStream::new(listener))
         });
-        Self { address: address.to_string(), state, runtime: Some(runtime) }
+        Self { address: server.address.clone(), state, server }
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {
@@ -185,16 +175,8 @@ impl Server {
     }
 
     /// Ends every connection and takes no new one.
-    pub fn die(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
-        }
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.die();
+    pub fn kill(&mut self) {
+        self.server.kill();
     }
 }
 
@@ -254,7 +236,7 @@ pub fn status(code: Code) -> v2::Status {
 pub async fn eventually(what: &str, condition: impl Fn() -> bool) {
     let start = Instant::now();
     while !condition() {
-        assert!(start.elapsed() < PATIENCE, "{what} did not come true");
+        assert!(start.elapsed() < TIMEOUT, "{what} did not come true");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

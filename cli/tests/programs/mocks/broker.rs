@@ -1,37 +1,36 @@
-//! A broker in memory: it keeps what is sent on one shelf and hands it out once, or loses some.
+//! An in-memory broker that delivers each message once, or loses or duplicates some.
 
 use std::{
     collections::VecDeque,
-    pin::Pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use futures::{Stream, StreamExt};
+use futures::StreamExt;
 use prost::Message;
 use proto::{
     SendMessageRequest,
-    v2::{
-        self,
-        messaging_service_server::{MessagingService, MessagingServiceServer},
-    },
+    mock::{MessagingMock, ResponseStream, RpcResult},
+    v2,
 };
-use tokio::{net::TcpListener, sync::Notify, time};
+use tokio::{sync::Notify, time};
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Request, Response, Status, Streaming, transport::Server};
+use tonic::{Request, Response, transport::Server};
+
+use super::loopback::LoopbackServer;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Shelf(Arc<Inner>);
+pub(crate) struct FakeBroker(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
     messages: Mutex<Messages>,
     new: Notify,
-    /// Each so-manieth message is acknowledged and thrown away; 0 keeps all.
+    /// Every nth message is acknowledged and dropped; 0 keeps all.
     lose_each: u64,
-    /// Each so-manieth message is handed out twice.
+    /// Every nth message is delivered twice.
     repeat_each: u64,
-    /// How long after its last message an answer ends.
+    /// How long a response stream stays open after its last message.
     linger: Duration,
 }
 
@@ -43,43 +42,39 @@ struct Messages {
     by_queue: [u64; 2],
 }
 
-/// A shelf that serves for as long as this lives.
-pub(crate) struct Served {
+/// A [`FakeBroker`] that serves until this is dropped.
+pub(crate) struct RunningBroker {
     pub(crate) address: String,
-    pub(crate) shelf: Shelf,
-    _runtime: tokio::runtime::Runtime,
+    pub(crate) broker: FakeBroker,
+    _server: LoopbackServer,
 }
 
-impl Shelf {
-    pub(crate) fn serve(lose_each: u64, repeat_each: u64) -> Served {
+impl FakeBroker {
+    pub(crate) fn serve(lose_each: u64, repeat_each: u64) -> RunningBroker {
         Self(Arc::new(Inner { lose_each, repeat_each, ..Inner::default() })).start()
     }
 
-    /// A shelf whose answers end so long after the messages in them have arrived.
-    pub(crate) fn serve_lingering(linger: Duration) -> Served {
+    /// A broker whose response streams stay open for `linger` after their messages.
+    pub(crate) fn serve_lingering(linger: Duration) -> RunningBroker {
         Self(Arc::new(Inner { linger, ..Inner::default() })).start()
     }
 
-    fn start(self) -> Served {
-        let shelf = self;
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.unwrap();
-        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let server = Server::builder()
-            .add_service(MessagingServiceServer::new(shelf.clone()))
-            .serve_with_incoming(TcpListenerStream::new(listener));
-        runtime.spawn(server);
-        Served { address, shelf, _runtime: runtime }
+    fn start(self) -> RunningBroker {
+        let service = self.clone().into_server();
+        let server = LoopbackServer::start(|listener| {
+            Server::builder()
+                .add_service(service)
+                .serve_with_incoming(TcpListenerStream::new(listener))
+        });
+        RunningBroker { address: server.address.clone(), broker: self, _server: server }
     }
 
-    /// Messages that consumers acknowledged.
+    /// The number of acknowledged messages.
     pub(crate) fn acknowledged(&self) -> u64 {
         self.0.messages.lock().unwrap().acknowledged
     }
 
-    /// Messages that came for each of the two queues.
+    /// The number of messages sent to each of the two queues.
     pub(crate) fn by_queue(&self) -> [u64; 2] {
         self.0.messages.lock().unwrap().by_queue
     }
@@ -121,24 +116,17 @@ fn status(code: v2::Code) -> v2::Status {
     v2::Status { code: code as i32, message: code.as_str_name().into() }
 }
 
-fn no<T>() -> Result<Response<T>, Status> {
-    Err(Status::unimplemented("a shelf cannot do that"))
-}
-
-type Answer<T> = Result<Response<T>, Status>;
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
-
 #[tonic::async_trait]
-impl MessagingService for Shelf {
+impl MessagingMock for FakeBroker {
     async fn query_route(
         &self,
         request: Request<v2::QueryRouteRequest>,
-    ) -> Answer<v2::QueryRouteResponse> {
+    ) -> RpcResult<v2::QueryRouteResponse> {
         let queue = |id| v2::MessageQueue {
             topic: request.get_ref().topic.clone(),
             id,
             permission: v2::Permission::ReadWrite as i32,
-            broker: Some(v2::Broker { name: "shelf".into(), id: 0, endpoints: None }),
+            broker: Some(v2::Broker { name: "broker-a".into(), id: 0, endpoints: None }),
             accept_message_types: vec![v2::MessageType::Normal as i32],
         };
         Ok(Response::new(v2::QueryRouteResponse {
@@ -150,7 +138,7 @@ impl MessagingService for Shelf {
     async fn send_message(
         &self,
         request: Request<SendMessageRequest>,
-    ) -> Answer<v2::SendMessageResponse> {
+    ) -> RpcResult<v2::SendMessageResponse> {
         let mut entries = Vec::new();
         for encoded in request.into_inner().messages {
             let message = v2::Message::decode(encoded).unwrap();
@@ -166,12 +154,10 @@ impl MessagingService for Shelf {
         Ok(Response::new(v2::SendMessageResponse { status, entries }))
     }
 
-    type ReceiveMessageStream = Answers<v2::ReceiveMessageResponse>;
-
     async fn receive_message(
         &self,
         request: Request<v2::ReceiveMessageRequest>,
-    ) -> Answer<Self::ReceiveMessageStream> {
+    ) -> RpcResult<ResponseStream<v2::ReceiveMessageResponse>> {
         use v2::receive_message_response::Content;
         let request = request.into_inner();
         let most = usize::try_from(request.batch_size).unwrap();
@@ -194,7 +180,7 @@ impl MessagingService for Shelf {
     async fn ack_message(
         &self,
         request: Request<v2::AckMessageRequest>,
-    ) -> Answer<v2::AckMessageResponse> {
+    ) -> RpcResult<v2::AckMessageResponse> {
         let entry = |entry: v2::AckMessageEntry| v2::AckMessageResultEntry {
             message_id: entry.message_id,
             receipt_handle: entry.receipt_handle,
@@ -204,94 +190,5 @@ impl MessagingService for Shelf {
         self.0.messages.lock().unwrap().acknowledged += entries.len() as u64;
         let status = Some(status(v2::Code::Ok));
         Ok(Response::new(v2::AckMessageResponse { status, entries }))
-    }
-
-    async fn heartbeat(&self, _: Request<v2::HeartbeatRequest>) -> Answer<v2::HeartbeatResponse> {
-        no()
-    }
-
-    async fn query_assignment(
-        &self,
-        _: Request<v2::QueryAssignmentRequest>,
-    ) -> Answer<v2::QueryAssignmentResponse> {
-        no()
-    }
-
-    async fn forward_message_to_dead_letter_queue(
-        &self,
-        _: Request<v2::ForwardMessageToDeadLetterQueueRequest>,
-    ) -> Answer<v2::ForwardMessageToDeadLetterQueueResponse> {
-        no()
-    }
-
-    type PullMessageStream = Answers<v2::PullMessageResponse>;
-
-    async fn pull_message(
-        &self,
-        _: Request<v2::PullMessageRequest>,
-    ) -> Answer<Self::PullMessageStream> {
-        no()
-    }
-
-    async fn update_offset(
-        &self,
-        _: Request<v2::UpdateOffsetRequest>,
-    ) -> Answer<v2::UpdateOffsetResponse> {
-        no()
-    }
-
-    async fn get_offset(&self, _: Request<v2::GetOffsetRequest>) -> Answer<v2::GetOffsetResponse> {
-        no()
-    }
-
-    async fn query_offset(
-        &self,
-        _: Request<v2::QueryOffsetRequest>,
-    ) -> Answer<v2::QueryOffsetResponse> {
-        no()
-    }
-
-    async fn end_transaction(
-        &self,
-        _: Request<v2::EndTransactionRequest>,
-    ) -> Answer<v2::EndTransactionResponse> {
-        no()
-    }
-
-    type TelemetryStream = Answers<v2::TelemetryCommand>;
-
-    async fn telemetry(
-        &self,
-        _: Request<Streaming<v2::TelemetryCommand>>,
-    ) -> Answer<Self::TelemetryStream> {
-        no()
-    }
-
-    async fn notify_client_termination(
-        &self,
-        _: Request<v2::NotifyClientTerminationRequest>,
-    ) -> Answer<v2::NotifyClientTerminationResponse> {
-        no()
-    }
-
-    async fn change_invisible_duration(
-        &self,
-        _: Request<v2::ChangeInvisibleDurationRequest>,
-    ) -> Answer<v2::ChangeInvisibleDurationResponse> {
-        no()
-    }
-
-    async fn recall_message(
-        &self,
-        _: Request<v2::RecallMessageRequest>,
-    ) -> Answer<v2::RecallMessageResponse> {
-        no()
-    }
-
-    async fn sync_lite_subscription(
-        &self,
-        _: Request<v2::SyncLiteSubscriptionRequest>,
-    ) -> Answer<v2::SyncLiteSubscriptionResponse> {
-        no()
     }
 }

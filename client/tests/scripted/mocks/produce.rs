@@ -3,21 +3,19 @@
 use futures::{StreamExt, stream};
 use proto::{
     SendMessageRequest,
+    mock::{ResponseStream, RpcResult},
     produce::{Result as SendResult, Results, Sends, produce_server::Produce},
     v2,
 };
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Parts, Script, Service, status};
+use super::{Script, Service, status};
 
 #[tonic::async_trait]
 impl Produce for Service {
-    type OpenStream = Parts<Results>;
+    type OpenStream = ResponseStream<Results>;
 
-    async fn open(
-        &self,
-        request: Request<Streaming<Sends>>,
-    ) -> Result<Response<Self::OpenStream>, Status> {
+    async fn open(&self, request: Request<Streaming<Sends>>) -> RpcResult<Self::OpenStream> {
         let service = self.clone();
         let script = self.state.lock().expect("no holder panics").called("open");
         if let Some(Script::Lost(code)) = script {
@@ -47,7 +45,7 @@ impl Produce for Service {
                     state.send(request);
                     return Err(Status::new(code, "scripted"));
                 }
-                Some(Script::Silence) => return Err(Status::aborted("scripted")),
+                Some(Script::NoResponse) => return Err(Status::aborted("scripted")),
             };
             let result = SendResult { id: one.id, response: Some(response) };
             Ok(Results { results: vec![result] })
