@@ -2,64 +2,41 @@
 
 use std::{
     fmt,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
 };
 
+use futures::stream::BoxStream;
 use proto::{
-    forward::forward_server::ForwardServer, limits::GRPC_BYTES,
-    produce::produce_server::ProduceServer, v2::messaging_service_server::MessagingServiceServer,
+    SendMessageRequest,
+    forward::{
+        self,
+        forward_server::{Forward, ForwardServer},
+    },
+    produce::{
+        self,
+        produce_server::{Produce, ProduceServer},
+    },
+    v2::{
+        self,
+        messaging_service_server::{MessagingService, MessagingServiceServer},
+    },
 };
-use tokio::{sync::watch, task::JoinSet};
+use tokio::task::JoinSet;
+use tonic::{Status, Streaming};
 
 use crate::{
-    Config, Directory, Hops, Local, Security,
-    auth::Authorizer,
-    clients::{registry::Registry, session},
-    forward::{answers::Answers, channels::Channels, forwarder::Forwarder},
-    routing::{
-        consumer_groups::ConsumerGroups, queue_configs::QueueConfigCache, suspects::Suspects,
-        topics::Learned,
-    },
+    Config, Directory, Hops, Local, PullStream, ReceiveStream, Security,
+    access_point::{AccessPoint, State},
+    clients::{session, telemetry},
+    delegate::delegate,
+    grpc::limits,
 };
 
 /// An access point. Clones share everything; its sessions end with the last clone.
 pub struct Gateway<L, D> {
-    pub(crate) inner: Arc<Inner<L, D>>,
-    tasks: Arc<JoinSet<()>>,
-}
-
-pub(crate) struct Inner<L, D> {
-    pub(crate) config: Config,
-    pub(crate) authorizer: Option<Arc<Authorizer>>,
-    pub(crate) forwarder: Forwarder<L, D>,
-    pub(crate) registry: Registry,
-    /// Registered connections of classic clients.
-    pub(crate) classic_clients: Arc<AtomicUsize>,
-    pub(crate) answers: Arc<Answers>,
-    pub(crate) topics: Learned,
-    pub(crate) consumer_groups: ConsumerGroups,
-    pub(crate) queue_configs: QueueConfigCache,
-    /// Whose turn it is among the broker groups of a topic, for what has no id.
-    pub(crate) turn: AtomicU64,
-    /// Broker groups that gave no answer lately.
-    pub(crate) suspects: Suspects,
-    closing: watch::Sender<bool>,
-}
-
-impl<L, D> Inner<L, D> {
-    /// Becomes true when this node is about to stop.
-    pub(crate) fn closing(&self) -> watch::Receiver<bool> {
-        self.closing.subscribe()
-    }
-
-    /// Returns when this node is about to stop, or the gateway is gone.
-    pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<L, D> {
-        let mut closing = self.closing();
-        async move { drop(closing.wait_for(|closing| *closing).await) }
-    }
+    pub(crate) access_point: AccessPoint,
+    local: Arc<L>,
+    directory: Arc<D>,
 }
 
 impl<L: Local, D: Directory> Gateway<L, D> {
@@ -72,85 +49,133 @@ impl<L: Local, D: Directory> Gateway<L, D> {
     /// The same with this server's security: it follows the leaders' users too. Serve it behind
     /// [`crate::Admission`].
     pub fn start_secured(security: &Security, config: Config, local: L, directory: D) -> Self {
-        let inner = Arc::new(Inner {
-            authorizer: security.authorizer().cloned(),
-            registry: Registry::new(config.clients_max),
-            classic_clients: Arc::default(),
-            answers: Arc::new(Answers::new(config.boot_id)),
-            config,
-            forwarder: Forwarder {
-                local,
-                directory,
-                channels: Channels::new(security.transport().clone()),
-                hops: Hops::default(),
-            },
-            topics: Learned::default(),
-            consumer_groups: ConsumerGroups::default(),
-            queue_configs: QueueConfigCache::default(),
-            turn: AtomicU64::new(0),
-            suspects: Suspects::default(),
-            closing: watch::Sender::new(false),
-        });
-        let mut tasks = JoinSet::new();
-        tasks.spawn(session::keep_all(Arc::clone(&inner)));
-        tasks.spawn(session::expire(Arc::clone(&inner)));
-        Self { inner, tasks: Arc::new(tasks) }
+        let (local, directory) = (Arc::new(local), Arc::new(directory));
+        let access_point = start(security, config, local.clone(), directory.clone());
+        Self { access_point, local, directory }
     }
 
     /// The service for a tonic server, with its limits set.
     pub fn service(&self) -> MessagingServiceServer<Self> {
-        MessagingServiceServer::new(self.clone())
-            .max_decoding_message_size(GRPC_BYTES)
-            .max_encoding_message_size(GRPC_BYTES)
+        limits::messaging_server(self.clone())
     }
 
     /// The service for sends in a stream.
     pub fn produce_service(&self) -> ProduceServer<Self> {
-        ProduceServer::new(self.clone())
-            .max_decoding_message_size(GRPC_BYTES)
-            .max_encoding_message_size(GRPC_BYTES)
+        limits::produce_server(self.clone())
     }
 
     /// The service for the sends that other access points forward.
     pub fn forward_service(&self) -> ForwardServer<Self> {
-        ForwardServer::new(self.clone()).max_decoding_message_size(GRPC_BYTES)
+        limits::forward_server(self.clone())
     }
 
     /// The operations of the node itself.
     pub fn local(&self) -> &L {
-        &self.inner.forwarder.local
+        &self.local
     }
 
     /// The view that this access point goes by.
     pub fn directory(&self) -> &D {
-        &self.inner.forwarder.directory
+        &self.directory
     }
 
     /// Clients that this access point knows at the moment.
     pub fn clients(&self) -> usize {
-        self.inner.registry.lock().len() + self.inner.classic_clients.load(Ordering::Relaxed)
+        let state = &self.access_point.inner;
+        state.registry.lock().len() + state.classic_clients.load(Ordering::Relaxed)
     }
 
     /// Counts what is sent on to other nodes.
     pub fn hops(&self) -> &Hops {
-        &self.inner.forwarder.hops
+        &self.access_point.inner.forwarder.hops
     }
 
     /// Ends all Telemetry streams, so that a server that waits for its requests can stop. Clients
     /// open them again at another node.
     pub fn close(&self) {
-        self.inner.closing.send_replace(true);
+        self.access_point.inner.close();
     }
+}
+
+/// Not generic, so that the background tasks are compiled in this crate.
+fn start(
+    security: &Security,
+    config: Config,
+    local: Arc<dyn Local>,
+    directory: Arc<dyn Directory>,
+) -> AccessPoint {
+    let state = Arc::new(State::new(security, config, local, directory));
+    let mut tasks = JoinSet::new();
+    tasks.spawn(session::keep_all(Arc::clone(&state)));
+    tasks.spawn(session::expire(Arc::clone(&state)));
+    AccessPoint::new(state, tasks)
+}
+
+macro_rules! rpcs {
+    ($service:ident: $($rpc:ident($request:ty) -> $response:ty;)*) => {
+        delegate! {$(
+            fn $rpc(this, request: $request) -> $response {
+                $service::$rpc(&this.access_point, request)
+            }
+        )*}
+    };
+}
+
+impl<L: Local, D: Directory> MessagingService for Gateway<L, D> {
+    type TelemetryStream = telemetry::Commands;
+    type ReceiveMessageStream = ReceiveStream;
+    type PullMessageStream = PullStream;
+
+    rpcs! { MessagingService:
+        telemetry(Streaming<v2::TelemetryCommand>) -> Self::TelemetryStream;
+        send_message(SendMessageRequest) -> v2::SendMessageResponse;
+        receive_message(v2::ReceiveMessageRequest) -> Self::ReceiveMessageStream;
+        pull_message(v2::PullMessageRequest) -> Self::PullMessageStream;
+        query_route(v2::QueryRouteRequest) -> v2::QueryRouteResponse;
+        query_assignment(v2::QueryAssignmentRequest) -> v2::QueryAssignmentResponse;
+        heartbeat(v2::HeartbeatRequest) -> v2::HeartbeatResponse;
+        notify_client_termination(v2::NotifyClientTerminationRequest)
+            -> v2::NotifyClientTerminationResponse;
+        ack_message(v2::AckMessageRequest) -> v2::AckMessageResponse;
+        change_invisible_duration(v2::ChangeInvisibleDurationRequest)
+            -> v2::ChangeInvisibleDurationResponse;
+        end_transaction(v2::EndTransactionRequest) -> v2::EndTransactionResponse;
+        forward_message_to_dead_letter_queue(v2::ForwardMessageToDeadLetterQueueRequest)
+            -> v2::ForwardMessageToDeadLetterQueueResponse;
+        recall_message(v2::RecallMessageRequest) -> v2::RecallMessageResponse;
+        sync_lite_subscription(v2::SyncLiteSubscriptionRequest) -> v2::SyncLiteSubscriptionResponse;
+        update_offset(v2::UpdateOffsetRequest) -> v2::UpdateOffsetResponse;
+        get_offset(v2::GetOffsetRequest) -> v2::GetOffsetResponse;
+        query_offset(v2::QueryOffsetRequest) -> v2::QueryOffsetResponse;
+    }
+}
+
+impl<L: Local, D: Directory> Produce for Gateway<L, D> {
+    type OpenStream = BoxStream<'static, Result<produce::Results, Status>>;
+
+    rpcs! { Produce: open(Streaming<produce::Sends>) -> Self::OpenStream; }
+}
+
+impl<L: Local, D: Directory> Forward for Gateway<L, D> {
+    type OpenStream = BoxStream<'static, Result<forward::Results, Status>>;
+
+    rpcs! { Forward: open(Streaming<forward::Sends>) -> Self::OpenStream; }
 }
 
 impl<L, D> Clone for Gateway<L, D> {
     fn clone(&self) -> Self {
-        Self { inner: Arc::clone(&self.inner), tasks: Arc::clone(&self.tasks) }
+        Self {
+            access_point: self.access_point.clone(),
+            local: Arc::clone(&self.local),
+            directory: Arc::clone(&self.directory),
+        }
     }
 }
 
 impl<L, D> fmt::Debug for Gateway<L, D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Gateway").field("config", &self.inner.config).finish_non_exhaustive()
+        f.debug_struct("Gateway")
+            .field("config", &self.access_point.inner.config)
+            .finish_non_exhaustive()
     }
 }

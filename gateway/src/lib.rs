@@ -30,12 +30,14 @@
 //! - dropping a client's stream drops what was asked for it.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
+mod access_point;
 pub mod admin;
 mod audit;
 pub mod auth;
 mod caller;
 mod clients;
 mod config;
+mod delegate;
 pub mod directory;
 mod forward;
 mod gateway;

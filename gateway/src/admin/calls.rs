@@ -42,8 +42,8 @@ macro_rules! call {
 
             /// A leader is always called over the network, also when it is this very node: it tells
             /// what it does itself from what it passes on by the mark of the hop.
-            async fn local<L: Local>(
-                _: &L,
+            async fn local(
+                _: &dyn Local,
                 _: &Caller,
                 _: Self::Request,
             ) -> Result<Self::Response, Failure> {

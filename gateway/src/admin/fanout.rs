@@ -1,7 +1,8 @@
 //! Sends administration to the leaders concerned.
 
-use std::{fmt, time::Duration};
+use std::{sync::Arc, time::Duration};
 
+use futures::future::{BoxFuture, join_all};
 use proto::{
     BrokerName, TransactionId,
     admin::{
@@ -27,7 +28,12 @@ use proto::{
 };
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
-use super::{calls, merge, merge::Answers};
+use super::{
+    calls,
+    erased::{self, AnyCall, AnyRequest, AnyResponse},
+    merge,
+    merge::Answers,
+};
 use crate::{
     Caller, Directory, GroupView, HOLD, Hops, NoLocal,
     forward::{
@@ -43,21 +49,15 @@ use crate::{
 /// An administrator waits longer than a producer, but not for ever.
 const CALL_WAIT: Duration = Duration::from_secs(10);
 
-/// `raftmq.admin.v1.Admin` for a node that holds nothing itself.
-pub struct AdminFanout<D> {
-    forwarder: Forwarder<NoLocal, D>,
+/// The implementation of [`super::AdminFanout`].
+pub(crate) struct Fanout {
+    forwarder: Forwarder,
 }
 
-impl<D: Directory> AdminFanout<D> {
-    /// Finds leaders by this directory.
-    pub fn new(directory: D) -> Self {
-        Self::over(Transport::default(), directory)
-    }
-
-    /// The same, with connections of this transport.
-    pub fn over(transport: Transport, directory: D) -> Self {
-        let channels = Channels::new(transport);
-        Self { forwarder: Forwarder { local: NoLocal, directory, channels, hops: Hops::default() } }
+impl Fanout {
+    pub(super) fn new(transport: Transport, directory: Arc<dyn Directory>) -> Self {
+        let (local, channels) = (Arc::new(NoLocal), Channels::new(transport));
+        Self { forwarder: Forwarder { local, directory, channels, hops: Hops::default() } }
     }
 
     /// The broker groups in the caller's scope.
@@ -92,6 +92,44 @@ impl<D: Directory> AdminFanout<D> {
         repeat: Repeat,
         request: O::Request,
     ) -> Result<O::Response, Error> {
+        let response = self.call_erased(caller, group, repeat, erased::request::<O>(request));
+        response.await.map(erased::response::<O>)
+    }
+
+    /// Sends the same repeatable request to each of `groups`, concurrently.
+    pub(super) async fn ask<O: Operation>(
+        &self,
+        caller: &Caller,
+        groups: Vec<BrokerName>,
+        request: O::Request,
+    ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
+        let request = erased::request::<O>(request);
+        let calls =
+            groups.iter().map(|it| self.call_erased(caller, it, Repeat::Safe, request.clone()));
+        let responses = join_all(calls.collect::<Vec<_>>()).await;
+        groups
+            .into_iter()
+            .zip(responses.into_iter().map(|it| it.map(erased::response::<O>)))
+            .collect()
+    }
+
+    fn call_erased<'a>(
+        &'a self,
+        caller: &'a Caller,
+        group: &'a BrokerName,
+        repeat: Repeat,
+        request: AnyRequest,
+    ) -> BoxFuture<'a, Result<AnyResponse, Error>> {
+        Box::pin(self.forward(caller, group, repeat, request))
+    }
+
+    async fn forward(
+        &self,
+        caller: &Caller,
+        group: &BrokerName,
+        repeat: Repeat,
+        request: AnyRequest,
+    ) -> Result<AnyResponse, Error> {
         if let Some(wanted) = &caller.scope.cluster
             && self.cluster_of(group).is_some_and(|other| other != *wanted)
         {
@@ -101,7 +139,10 @@ impl<D: Directory> AdminFanout<D> {
         caller.scope.write(&mut metadata);
         let passage =
             Passage { caller, metadata: &metadata, group, repeat, hold: HOLD, elsewhere: false };
-        self.forwarder.call::<O>(&passage, request).await.map_err(|refusal| refusal.to_admin())
+        self.forwarder
+            .call::<AnyCall>(&passage, request)
+            .await
+            .map_err(|refusal| refusal.to_admin())
     }
 
     /// The same read of every group.
@@ -156,9 +197,7 @@ impl<D: Directory> AdminFanout<D> {
             transactions: answers.good.into_iter().flat_map(|list| list.transactions).collect(),
         })
     }
-}
 
-impl<D: Directory> AdminFanout<D> {
     /// Looks messages up, where this node has found `own` in its own group already.
     pub(super) async fn query_beside(
         &self,
@@ -236,7 +275,7 @@ macro_rules! answer {
 }
 
 #[tonic::async_trait]
-impl<D: Directory> Admin for AdminFanout<D> {
+impl Admin for Fanout {
     async fn put_topic(
         &self,
         request: Request<PutTopicRequest>,
@@ -590,11 +629,5 @@ impl<D: Directory> Admin for AdminFanout<D> {
             self.call::<calls::TransferLeader>(&caller, group, once, request.clone()).await
         };
         answer!(TransferLeaderResponse, answer.await)
-    }
-}
-
-impl<D> fmt::Debug for AdminFanout<D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AdminFanout").finish_non_exhaustive()
     }
 }

@@ -11,10 +11,10 @@ use proto::{
     limits::LITE_TOPICS_LISTED,
 };
 
-use super::{AdminFanout, calls, merge::Answers, settings::above};
-use crate::{Caller, Directory};
+use super::{Fanout, calls, merge::Answers, settings::above};
+use crate::Caller;
 
-impl<D: Directory> AdminFanout<D> {
+impl Fanout {
     /// The highest version of each, sorted by kind and name.
     pub(super) async fn attributes(
         &self,

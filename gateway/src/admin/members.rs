@@ -8,10 +8,10 @@ use proto::{
     },
 };
 
-use super::{AdminFanout, calls, fanout::chosen};
-use crate::{Caller, Directory, forward::retry::Repeat};
+use super::{Fanout, calls, fanout::chosen};
+use crate::{Caller, forward::retry::Repeat};
 
-impl<D: Directory> AdminFanout<D> {
+impl Fanout {
     /// Made twice it is made once, so that a change which its leader did not live to answer is
     /// taken to the next.
     pub(super) async fn change_members(

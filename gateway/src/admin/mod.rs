@@ -2,6 +2,7 @@
 //! and their answers become one.
 
 mod calls;
+mod erased;
 mod fanout;
 mod lite;
 mod members;
@@ -12,12 +13,14 @@ mod protected;
 mod queries;
 mod queue_counts;
 mod queues;
+mod service;
 mod settings;
 mod switch;
 mod topics;
 mod users;
 
+pub(crate) use self::fanout::Fanout;
 pub use self::{
-    fanout::AdminFanout, nodes::NodeAdmin, official::OfficialAdmin, protected::Protected,
+    nodes::NodeAdmin, official::OfficialAdmin, protected::Protected, service::AdminFanout,
     switch::AdminSwitch,
 };

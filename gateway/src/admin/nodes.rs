@@ -13,6 +13,7 @@ use tonic::{Request, Response, Status};
 use super::fanout::caller;
 use crate::{
     auth::Access,
+    delegate::RpcFuture,
     forward::channels::{Channels, Lane},
     status,
     transport::Transport,
@@ -35,6 +36,23 @@ impl NodeAdmin {
     /// # Errors
     /// The caller lacks the permission, or the broker did not respond before the deadline.
     pub async fn broker_stats(
+        &self,
+        address: &str,
+        request: Request<BrokerStatsRequest>,
+    ) -> Result<Response<BrokerStatsResponse>, Status> {
+        self.boxed_broker_stats(address, request).await
+    }
+
+    /// Boxed here, so that the gRPC client is compiled in this crate.
+    fn boxed_broker_stats<'a>(
+        &'a self,
+        address: &'a str,
+        request: Request<BrokerStatsRequest>,
+    ) -> RpcFuture<'a, BrokerStatsResponse> {
+        Box::pin(self.fetch_broker_stats(address, request))
+    }
+
+    async fn fetch_broker_stats(
         &self,
         address: &str,
         request: Request<BrokerStatsRequest>,

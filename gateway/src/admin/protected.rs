@@ -11,6 +11,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     auth::{Access, Declared},
+    delegate::{RpcFuture, delegate},
     status,
 };
 
@@ -23,14 +24,18 @@ pub struct Protected<A>(pub A);
 
 macro_rules! protect {
     ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {
-        #[tonic::async_trait]
+        // Not generic, so that the checks are compiled in this crate.
+        $(fn $rpc(
+            inner: &dyn Admin,
+            request: Request<admin::$request>,
+        ) -> RpcFuture<'_, admin::$response> {
+            Box::pin(protect(request, |request| inner.$rpc(request)))
+        })*
+
         impl<A: Admin> Admin for Protected<A> {
-            $(async fn $rpc(
-                &self,
-                request: Request<admin::$request>,
-            ) -> Result<Response<admin::$response>, Status> {
-                protect(request, |request| self.0.$rpc(request)).await
-            })*
+            delegate! {$(
+                fn $rpc(this, request: admin::$request) -> admin::$response { $rpc(&this.0, request) }
+            )*}
         }
     };
 }

@@ -14,17 +14,13 @@ use proto::{
 };
 
 use super::{
-    AdminFanout, calls,
+    Fanout, calls,
     fanout::{chosen, rejected},
     merge::Answers,
 };
-use crate::{
-    Caller, Directory,
-    forward::{operation::Operation, retry::Repeat},
-    status::Refusal,
-};
+use crate::{Caller, forward::retry::Repeat, status::Refusal};
 
-impl<D: Directory> AdminFanout<D> {
+impl Fanout {
     pub(super) async fn reset(
         &self,
         caller: &Caller,
@@ -140,23 +136,6 @@ impl<D: Directory> AdminFanout<D> {
             (place(a), a.queue_id, a.offset).cmp(&(place(b), b.queue_id, b.offset))
         });
         Ok(ListInFlightResponse { error: None, messages, truncated })
-    }
-
-    /// The same read of each of these groups.
-    pub(super) async fn ask<O: Operation>(
-        &self,
-        caller: &Caller,
-        groups: Vec<BrokerName>,
-        request: O::Request,
-    ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
-        let calls = groups.into_iter().map(|group| {
-            let request = request.clone();
-            async move {
-                let answer = self.call::<O>(caller, &group, Repeat::Safe, request).await;
-                (group, answer)
-            }
-        });
-        join_all(calls).await
     }
 
     /// The broker groups that host the topic, or the one of them that is named.

@@ -13,13 +13,13 @@ use proto::{
     queues::SUBSCRIPTIONS_PER_REQUEST,
 };
 
-use super::{AdminFanout, calls, merge, merge::Answers};
+use super::{Fanout, calls, merge, merge::Answers};
 use crate::{
-    Caller, Directory,
+    Caller,
     forward::{operation::queues::QueueConfigs, retry::Repeat},
 };
 
-impl<D: Directory> AdminFanout<D> {
+impl Fanout {
     pub(super) async fn queue_configs(
         &self,
         caller: &Caller,

@@ -14,8 +14,8 @@ use proto::{
     clock,
 };
 
-use super::{AdminFanout, calls, fanout::chosen, merge, merge::Answers};
-use crate::{Caller, Directory, forward::retry::Repeat};
+use super::{Fanout, calls, fanout::chosen, merge, merge::Answers};
+use crate::{Caller, forward::retry::Repeat};
 
 /// Settings on their way to one new group at a time.
 const SHARED_AT_ONCE: usize = 32;
@@ -25,7 +25,7 @@ pub(super) fn above(known: u64) -> u64 {
     clock::wall_now().0.max(known + 1)
 }
 
-impl<D: Directory> AdminFanout<D> {
+impl Fanout {
     /// Consumer groups as all leaders that answer know them.
     async fn known_groups(&self, caller: &Caller) -> Result<Vec<GroupConfig>, Error> {
         let answers = self

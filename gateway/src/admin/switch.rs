@@ -11,8 +11,12 @@ use proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::AdminFanout;
-use crate::{Directory, transport::Transport};
+use super::{AdminFanout, Fanout};
+use crate::{
+    Directory,
+    delegate::{RpcFuture, delegate},
+    transport::Transport,
+};
 
 /// RPCs that are always about the node that is asked.
 const OF_THIS_NODE: [&str; 5] = ["Drain", "BrokerStats", "GetConfig", "MakeSnapshot", "Digest"];
@@ -35,10 +39,19 @@ impl<A: Admin, D: Directory> AdminSwitch<A, D> {
     pub fn over(transport: Transport, local: A, directory: D) -> Self {
         Self { local, fanout: AdminFanout::over(transport, directory) }
     }
+}
 
+/// An [`AdminSwitch`] without its type parameters.
+#[derive(Clone, Copy)]
+struct Switch<'a> {
+    local: &'a dyn Admin,
+    fanout: &'a Fanout,
+}
+
+impl Switch<'_> {
     /// All groups by the directory, but the own one by the node's own word.
     async fn all_groups(
-        &self,
+        self,
         request: Request<ClusterStatusRequest>,
     ) -> Result<Response<ClusterStatusResponse>, Status> {
         // With what is known of its connection: that decides which addresses are told.
@@ -59,7 +72,7 @@ impl<A: Admin, D: Directory> AdminSwitch<A, D> {
 
     /// What this node may answer of its own group is not asked of the leader.
     async fn query(
-        &self,
+        self,
         request: Request<QueryMessagesRequest>,
     ) -> Result<Response<QueryMessagesResponse>, Status> {
         let own = self.own_answer(request.get_ref()).await?;
@@ -69,7 +82,7 @@ impl<A: Admin, D: Directory> AdminSwitch<A, D> {
     /// This node's group, and what the node itself finds there. `None` where the leader has to be
     /// asked.
     async fn own_answer(
-        &self,
+        self,
         request: &QueryMessagesRequest,
     ) -> Result<Option<(BrokerName, QueryMessagesResponse)>, Status> {
         let own = self.local.cluster_status(Request::new(ClusterStatusRequest {})).await?;
@@ -85,23 +98,27 @@ impl<A: Admin, D: Directory> AdminSwitch<A, D> {
 }
 
 macro_rules! switch {
-    (@route $switch:ident.cluster_status($call:ident)) => { $switch.all_groups($call) };
-    (@route $switch:ident.query_messages($call:ident)) => { $switch.query($call) };
-    (@route $switch:ident.$rpc:ident($call:ident)) => { $switch.fanout.$rpc($call) };
+    (@route $switch:ident.cluster_status($call:ident)) => { Box::pin($switch.all_groups($call)) };
+    (@route $switch:ident.query_messages($call:ident)) => { Box::pin($switch.query($call)) };
+    (@route $switch:ident.$rpc:ident($call:ident)) => { Admin::$rpc($switch.fanout, $call) };
     ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {
-        #[tonic::async_trait]
-        impl<A: Admin, D: Directory> Admin for AdminSwitch<A, D> {
-            $(async fn $rpc(
-                &self,
-                request: Request<admin::$request>,
-            ) -> Result<Response<admin::$response>, Status> {
+        impl<'a> Switch<'a> {
+            $(fn $rpc(self, request: Request<admin::$request>) -> RpcFuture<'a, admin::$response> {
                 let is_forwarded = request.metadata().contains_key(hop::HOP);
                 if is_forwarded || OF_THIS_NODE.contains(&stringify!($name)) {
-                    self.local.$rpc(request).await
+                    self.local.$rpc(request)
                 } else {
-                    switch!(@route self.$rpc(request)).await
+                    switch!(@route self.$rpc(request))
                 }
             })*
+        }
+
+        impl<A: Admin, D: Directory> Admin for AdminSwitch<A, D> {
+            delegate! {$(
+                fn $rpc(this, request: admin::$request) -> admin::$response {
+                    Switch { local: &this.local, fanout: &this.fanout.inner }.$rpc(request)
+                }
+            )*}
         }
     };
 }

@@ -16,14 +16,14 @@ use proto::{
 };
 
 use super::{
-    AdminFanout, calls,
+    Fanout, calls,
     fanout::{chosen, rejected},
     merge,
     merge::Answers,
     queue_counts::{Counts, Edit, Hosts},
 };
 use crate::{
-    Caller, Directory, TopicRoute,
+    Caller, TopicRoute,
     forward::{
         operation::{DescribeTopic, TopicQuestion, queues::QueueConfigs},
         retry::Repeat,
@@ -123,7 +123,7 @@ fn permission(value: i32) -> Result<Permission, Error> {
     known.ok_or_else(|| rejected("permission: must be none, read, write or both".to_owned()))
 }
 
-impl<D: Directory> AdminFanout<D> {
+impl Fanout {
     async fn seen(&self, caller: &Caller, groups: &[BrokerName], topic: &Topic) -> Seen {
         let calls = groups.iter().map(|group| async move {
             let question = TopicQuestion { topic: topic.clone(), create: false };

@@ -26,14 +26,13 @@ use tonic::{Request, Streaming, metadata::MetadataMap};
 use tracing::{debug, info};
 
 use crate::{
-    Directory, Local,
+    access_point::State,
     clients::{
         settings,
         table::News,
         telemetry::{consumer_group, language, settings_command},
     },
     forward::{channels::Lane, forwarder::wait},
-    gateway::Inner,
 };
 
 /// How often leaders are told who is alive.
@@ -61,7 +60,7 @@ const UP_MAX: usize = 64;
 const EXPIRE_EVERY: Duration = Duration::from_secs(5);
 
 /// Gives up silent clients, for ever.
-pub(crate) async fn expire<L: Local, D: Directory>(inner: Arc<Inner<L, D>>) {
+pub(crate) async fn expire(inner: Arc<State>) {
     let mut ticks = interval(EXPIRE_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -71,7 +70,7 @@ pub(crate) async fn expire<L: Local, D: Directory>(inner: Arc<Inner<L, D>>) {
 }
 
 /// Keeps one session with each broker group, for ever.
-pub(crate) async fn keep_all<L: Local, D: Directory>(inner: Arc<Inner<L, D>>) {
+pub(crate) async fn keep_all(inner: Arc<State>) {
     let mut changed = inner.forwarder.directory.changed();
     let mut links = JoinSet::new();
     let mut kept: HashMap<BrokerName, AbortHandle> = HashMap::new();
@@ -96,7 +95,7 @@ pub(crate) async fn keep_all<L: Local, D: Directory>(inner: Arc<Inner<L, D>>) {
 }
 
 /// Keeps a session with one group's leader and follows its users, for ever.
-async fn keep<L: Local, D: Directory>(inner: Arc<Inner<L, D>>, group: BrokerName) {
+async fn keep(inner: Arc<State>, group: BrokerName) {
     let users = async {
         if let Some(authorizer) = &inner.authorizer {
             inner.forwarder.sync_users(&group, authorizer.users()).await;
@@ -105,7 +104,7 @@ async fn keep<L: Local, D: Directory>(inner: Arc<Inner<L, D>>, group: BrokerName
     tokio::join!(keep_session(&inner, &group), users);
 }
 
-async fn keep_session<L: Local, D: Directory>(inner: &Inner<L, D>, group: &BrokerName) {
+async fn keep_session(inner: &State, group: &BrokerName) {
     let mut changed = inner.forwarder.directory.changed();
     loop {
         changed.mark_unchanged();
@@ -119,8 +118,8 @@ async fn keep_session<L: Local, D: Directory>(inner: &Inner<L, D>, group: &Broke
 }
 
 /// One session.
-struct Link<'a, L, D> {
-    inner: &'a Inner<L, D>,
+struct Link<'a> {
+    inner: &'a State,
     group: &'a BrokerName,
     leader: &'a str,
 }
@@ -144,7 +143,7 @@ enum End {
     Behind,
 }
 
-impl<L: Local, D: Directory> Link<'_, L, D> {
+impl Link<'_> {
     async fn run(&self) -> End {
         match self.converse().await {
             Ok(never) => match never {},

@@ -23,13 +23,13 @@ use tonic::{Status, Streaming};
 use tracing::debug;
 
 use crate::{
-    Caller, Directory, Local,
+    Caller,
+    access_point::State,
     auth::{Access, Declared},
     clients::{
         settings,
         table::{Identity, Outbound},
     },
-    gateway::Inner,
     status::{self, Refusal},
 };
 
@@ -45,8 +45,8 @@ const OUTBOUND_MAX: usize = 64;
 const GROUP_WAIT: Duration = Duration::from_millis(1500);
 
 /// Opens the conversation. Returns at once: clients wait for the headers before they speak.
-pub(crate) fn open<L: Local, D: Directory>(
-    inner: &Arc<Inner<L, D>>,
+pub(crate) fn open(
+    inner: &Arc<State>,
     mut caller: Caller,
     inbound: Streaming<TelemetryCommand>,
 ) -> Result<Commands, Status> {
@@ -73,8 +73,8 @@ fn too_many(max: usize) -> Refusal {
     Refusal::TooManyClients { max }
 }
 
-async fn converse<L: Local, D: Directory>(
-    inner: &Inner<L, D>,
+async fn converse(
+    inner: &State,
     caller: &mut Caller,
     id: &ClientId,
     mut inbound: Streaming<TelemetryCommand>,
@@ -117,8 +117,8 @@ async fn converse<L: Local, D: Directory>(
 }
 
 /// Registers the client and tells it what it must know.
-async fn answer<L: Local, D: Directory>(
-    inner: &Inner<L, D>,
+async fn answer(
+    inner: &State,
     caller: &mut Caller,
     id: &ClientId,
     received: Settings,
@@ -176,10 +176,7 @@ fn check_filters(settings: &Settings) -> Result<(), Refusal> {
 
 /// Refuses a lite consumer of a topic that has another type. If the topic cannot be looked up now,
 /// the leader refuses the consumer's calls.
-async fn check_lite_topics<L: Local, D: Directory>(
-    inner: &Inner<L, D>,
-    settings: &Settings,
-) -> Result<(), Refusal> {
+async fn check_lite_topics(inner: &State, settings: &Settings) -> Result<(), Refusal> {
     let (
         ClientType::LitePushConsumer | ClientType::LiteSimpleConsumer,
         Some(PubSub::Subscription(subscription)),

@@ -2,6 +2,7 @@
 
 use std::{
     future::Future,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -39,15 +40,14 @@ pub(crate) struct Passage<'a> {
 }
 
 /// Reaches leaders: this node itself, or others over the network.
-#[derive(Debug)]
-pub(crate) struct Forwarder<L, D> {
-    pub(crate) local: L,
-    pub(crate) directory: D,
+pub(crate) struct Forwarder {
+    pub(crate) local: Arc<dyn Local>,
+    pub(crate) directory: Arc<dyn Directory>,
     pub(crate) channels: Channels,
     pub(crate) hops: Hops,
 }
 
-impl<L: Local, D: Directory> Forwarder<L, D> {
+impl Forwarder {
     /// Performs the operation wherever the group is led. Ends at the caller's deadline at the
     /// latest.
     pub(crate) async fn call<O: Operation>(
@@ -100,7 +100,7 @@ impl<L: Local, D: Directory> Forwarder<L, D> {
             }
             let failure = match &target {
                 Target::Local => {
-                    in_time(attempts.until, O::local(&self.local, caller, request)).await
+                    in_time(attempts.until, O::local(&*self.local, caller, request)).await
                 }
                 Target::Remote(address) => {
                     // Boxed, so that the future of a local request stays small.

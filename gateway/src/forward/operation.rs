@@ -59,8 +59,8 @@ pub(crate) trait Operation: Send + Sync + 'static {
     }
 
     /// Performs it on the node at hand.
-    fn local<L: Local>(
-        local: &L,
+    fn local(
+        local: &dyn Local,
         caller: &Caller,
         request: Self::Request,
     ) -> impl Future<Output = Result<Self::Response, Failure>> + Send;
@@ -152,8 +152,8 @@ macro_rules! unary {
                 crate::status::is_busy(answer.status.as_ref())
             }
 
-            async fn local<L: Local>(
-                local: &L,
+            async fn local(
+                local: &dyn Local,
                 caller: &Caller,
                 request: Self::Request,
             ) -> Result<Self::Response, Failure> {
@@ -246,8 +246,8 @@ impl Operation for ReceiveMessage {
         }
     }
 
-    async fn local<L: Local>(
-        local: &L,
+    async fn local(
+        local: &dyn Local,
         caller: &Caller,
         request: Self::Request,
     ) -> Result<Self::Response, Failure> {
@@ -326,8 +326,8 @@ impl Operation for DescribeTopic {
     type Response = Option<TopicRoute>;
     const LANE: Lane = Lane::Unary;
 
-    async fn local<L: Local>(
-        local: &L,
+    async fn local(
+        local: &dyn Local,
         _: &Caller,
         request: Self::Request,
     ) -> Result<Self::Response, Failure> {
@@ -362,8 +362,8 @@ impl Operation for DescribeGroup {
     type Response = GroupSettings;
     const LANE: Lane = Lane::Unary;
 
-    async fn local<L: Local>(
-        local: &L,
+    async fn local(
+        local: &dyn Local,
         _: &Caller,
         request: Self::Request,
     ) -> Result<Self::Response, Failure> {

@@ -14,12 +14,12 @@ use super::{
     channels::Lane,
     forwarder::{Forwarder, wait},
 };
-use crate::{Directory, GroupView, Local, auth::UserStore};
+use crate::{GroupView, auth::UserStore};
 
 /// Before the next attempt, unless the directory changes first.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-impl<L: Local, D: Directory> Forwarder<L, D> {
+impl Forwarder {
     /// Runs until dropped. While the group has no leader, its last records stay in use.
     pub(crate) async fn sync_users(&self, group: &BrokerName, users: &UserStore) {
         let mut changed = self.directory.changed();

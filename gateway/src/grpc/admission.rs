@@ -30,7 +30,7 @@ const METHOD_CHARS: usize = 64;
 
 /// See the module. Passes everything while `auth.mode` is off.
 #[derive(Debug, Clone)]
-pub struct Admission(Option<Arc<Authorizer>>);
+pub struct Admission(pub(super) Option<Arc<Authorizer>>);
 
 impl Admission {
     /// Admits by this server's settings.

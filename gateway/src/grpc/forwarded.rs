@@ -18,7 +18,7 @@ use proto::{
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
-    Caller, Directory, Gateway, Local, auth::Denial, caller::DEADLINE_MAX, listener::Arrival,
+    Caller, access_point::AccessPoint, auth::Denial, caller::DEADLINE_MAX, listener::Arrival,
     status,
 };
 
@@ -28,7 +28,7 @@ const IN_FLIGHT: usize = 16_384;
 const FRAME_RESULTS: usize = 256;
 
 #[tonic::async_trait]
-impl<L: Local, D: Directory> Forward for Gateway<L, D> {
+impl Forward for AccessPoint {
     type OpenStream = BoxStream<'static, Result<Results, Status>>;
 
     async fn open(
@@ -56,11 +56,7 @@ impl<L: Local, D: Directory> Forward for Gateway<L, D> {
     }
 }
 
-async fn result<L: Local, D: Directory>(
-    gateway: Gateway<L, D>,
-    node: Caller,
-    send: forward::Send,
-) -> forward::Result {
+async fn result(gateway: AccessPoint, node: Caller, send: forward::Send) -> forward::Result {
     let id = send.id;
     let outcome = match serve(&gateway, node, send).await {
         Ok(response) => Outcome::Response(response),
@@ -69,8 +65,8 @@ async fn result<L: Local, D: Directory>(
     forward::Result { id, outcome: Some(outcome) }
 }
 
-async fn serve<L: Local, D: Directory>(
-    gateway: &Gateway<L, D>,
+async fn serve(
+    gateway: &AccessPoint,
     mut caller: Caller,
     send: forward::Send,
 ) -> Result<SendMessageResponse, Status> {

@@ -27,7 +27,8 @@ use proto::{
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use crate::{
-    Caller, Directory, Gateway, Local, Miss, PullStream, ReceiveStream,
+    Caller, Miss, PullStream, ReceiveStream,
+    access_point::AccessPoint,
     auth::{Access, Declared, Denial},
     clients::telemetry,
     status::{self, Refusal},
@@ -81,7 +82,7 @@ macro_rules! unary {
     };
 }
 
-impl<L: Local, D: Directory> Gateway<L, D> {
+impl AccessPoint {
     /// Whether a forwarded request is for this node's group at all.
     fn check_hop(&self, metadata: &MetadataMap) -> Result<(), Status> {
         let asked: Option<BrokerName> =
@@ -119,7 +120,7 @@ fn refused(miss: &Miss) -> Status {
 }
 
 #[tonic::async_trait]
-impl<L: Local, D: Directory> MessagingService for Gateway<L, D> {
+impl MessagingService for AccessPoint {
     async fn query_route(
         &self,
         request: Request<QueryRouteRequest>,
@@ -366,7 +367,7 @@ fn only(refusal: &Refusal) -> ReceiveStream {
     Box::pin(stream::iter(parts))
 }
 
-impl<L: Local, D: Directory> Gateway<L, D> {
+impl AccessPoint {
     fn heartbeat_status(&self, message: &HeartbeatRequest) -> v2::Status {
         let named = message.group.as_ref().filter(|group| !group.name.is_empty());
         match named.map(|group| proto::ConsumerGroup::from_resource(Some(group))) {

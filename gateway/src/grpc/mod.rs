@@ -3,7 +3,10 @@
 
 pub(crate) mod admission;
 mod forwarded;
+mod http2;
+pub(crate) mod limits;
 mod messaging;
 mod produce;
 pub(crate) mod rules;
 pub mod server;
+mod services;

@@ -12,7 +12,8 @@ use proto::{
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use crate::{
-    Caller, Directory, Gateway, Local,
+    Caller,
+    access_point::AccessPoint,
     status::{self, Refusal},
 };
 
@@ -26,7 +27,7 @@ const WAIT: Duration = Duration::from_secs(10);
 type Answers = Pin<Box<dyn Stream<Item = Result<Results, Status>> + Send + 'static>>;
 
 #[tonic::async_trait]
-impl<L: Local, D: Directory> produce_server::Produce for Gateway<L, D> {
+impl produce_server::Produce for AccessPoint {
     type OpenStream = Answers;
 
     async fn open(
@@ -54,8 +55,8 @@ impl<L: Local, D: Directory> produce_server::Produce for Gateway<L, D> {
     }
 }
 
-async fn send<L: Local, D: Directory>(
-    gateway: Gateway<L, D>,
+async fn send(
+    gateway: AccessPoint,
     mut caller: Caller,
     metadata: Arc<MetadataMap>,
     one: SendOne,

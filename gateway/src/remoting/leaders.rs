@@ -1,10 +1,11 @@
-//! The adapter's interface to a gateway, without the gateway's type parameters.
+//! The adapter's interface to the directory and to the leaders of broker groups.
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
+use futures::future::BoxFuture;
 use proto::{
     BrokerName, Topic,
     admin::QueueConfig,
@@ -13,7 +14,8 @@ use proto::{
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller, Directory, Gateway, Local, TopicRoute,
+    Caller, Directory, TopicRoute,
+    access_point::AccessPoint,
     forward::{forwarder::Passage, operation::classic::Classic, retry::Repeat},
     status::{Refusal, remoting::Rejection},
 };
@@ -21,60 +23,53 @@ use crate::{
 /// Of a request's time, what is left for the response when no leader was found.
 const RESPONSE_RESERVE: Duration = Duration::from_millis(300);
 
-#[tonic::async_trait]
-pub(super) trait Leaders: Send + Sync {
+pub(super) struct Leaders(pub(super) AccessPoint);
+
+impl Leaders {
     /// The broker group of this node; none on a NameServer.
-    fn own_group(&self) -> Option<&BrokerName>;
+    pub(super) fn own_group(&self) -> Option<&BrokerName> {
+        self.0.local().broker_name()
+    }
 
-    fn boot_id(&self) -> u64;
+    pub(super) fn boot_id(&self) -> u64 {
+        self.0.inner.config.boot_id
+    }
 
-    fn view(&self) -> &dyn Directory;
+    pub(super) fn view(&self) -> &dyn Directory {
+        self.0.directory()
+    }
 
     /// The broker groups, once there is one; never empty.
-    async fn groups(&self, caller: &Caller) -> Result<Vec<BrokerName>, Refusal>;
+    pub(super) async fn groups(&self, caller: &Caller) -> Result<Vec<BrokerName>, Refusal> {
+        self.0.inner.forwarder.some_groups(caller, self.0.inner.config.hold).await
+    }
 
     /// Never creates the topic.
-    async fn find_topic(&self, caller: &Caller, topic: &Topic) -> Result<Arc<TopicRoute>, Refusal>;
-
-    /// See [`Gateway::queue_configs`].
-    async fn queue_configs_of(&self, route: &TopicRoute) -> Vec<Option<QueueConfig>>;
-
-    /// Runs an operation on a group's leader, and waits for one as long as the caller does.
-    async fn call(
+    pub(super) async fn find_topic(
         &self,
         caller: &Caller,
-        group: &BrokerName,
+        topic: &Topic,
+    ) -> Result<Arc<TopicRoute>, Refusal> {
+        self.0.topic(caller, topic, false).await
+    }
+
+    /// The queue configuration on each broker group of the route, where it is known.
+    pub(super) async fn queue_configs_of(&self, route: &TopicRoute) -> Vec<Option<QueueConfig>> {
+        self.0.inner.queue_configs.get_all(&self.0.inner.forwarder, route).await
+    }
+
+    /// Runs an operation on a group's leader, waiting for a leader until the caller's deadline.
+    /// Boxed, so that the futures of the handlers stay small.
+    pub(super) fn call<'a>(
+        &'a self,
+        caller: &'a Caller,
+        group: &'a BrokerName,
         operation: Operation,
-    ) -> Result<Response, Rejection>;
-}
-
-#[tonic::async_trait]
-impl<L: Local, D: Directory> Leaders for Gateway<L, D> {
-    fn own_group(&self) -> Option<&BrokerName> {
-        self.local().broker_name()
+    ) -> BoxFuture<'a, Result<Response, Rejection>> {
+        Box::pin(self.forward(caller, group, operation))
     }
 
-    fn boot_id(&self) -> u64 {
-        self.inner.config.boot_id
-    }
-
-    fn view(&self) -> &dyn Directory {
-        self.directory()
-    }
-
-    async fn groups(&self, caller: &Caller) -> Result<Vec<BrokerName>, Refusal> {
-        self.inner.forwarder.some_groups(caller, self.inner.config.hold).await
-    }
-
-    async fn find_topic(&self, caller: &Caller, topic: &Topic) -> Result<Arc<TopicRoute>, Refusal> {
-        self.topic(caller, topic, false).await
-    }
-
-    async fn queue_configs_of(&self, route: &TopicRoute) -> Vec<Option<QueueConfig>> {
-        self.queue_configs(route).await
-    }
-
-    async fn call(
+    async fn forward(
         &self,
         caller: &Caller,
         group: &BrokerName,
@@ -89,7 +84,8 @@ impl<L: Local, D: Directory> Leaders for Gateway<L, D> {
         let metadata = &MetadataMap::new();
         let passage =
             Passage { caller, metadata, group, repeat: Repeat::Safe, hold, elsewhere: false };
-        let (forwarder, request) = (&self.inner.forwarder, Request { operation: Some(operation) });
+        let (forwarder, request) =
+            (&self.0.inner.forwarder, Request { operation: Some(operation) });
         let mut response = match bulk {
             true => forwarder.call::<Classic<true>>(&passage, request).await?,
             false => forwarder.call::<Classic<false>>(&passage, request).await?,

@@ -29,12 +29,12 @@ use futures::{Stream, StreamExt};
 use proto::{admin::admin_server::Admin, users::users_server::Users};
 use tokio::task::JoinSet;
 
-use self::{clients::Clients, server::Server};
+use self::{clients::Clients, leaders::Leaders, server::Server};
 pub use self::{
     compression::{decompress, gunzip},
     config::{ADVERTISE_KEY, ROUTE_KEY, RemotingConfig, RemotingRoute, VIP_KEY},
 };
-use crate::{Directory, Gateway, Io, Local, Protected};
+use crate::{Directory, Gateway, Io, Local, Protected, access_point::AccessPoint};
 
 /// Serves classic clients on the ports of a gateway.
 pub struct Remoting {
@@ -49,15 +49,22 @@ impl Remoting {
         admin: Arc<Protected<impl Admin>>,
         users: Arc<impl Users>,
     ) -> Self {
+        Self::erased(config, &gateway.access_point, admin, users)
+    }
+
+    fn erased(
+        config: RemotingConfig,
+        access_point: &AccessPoint,
+        admin: Arc<dyn Admin>,
+        users: Arc<dyn Users>,
+    ) -> Self {
+        let state = &access_point.inner;
         let server = Server {
             config,
-            authorizer: gateway.inner.authorizer.clone(),
-            closing: gateway.inner.closing(),
-            clients: Clients::new(
-                gateway.inner.config.clients_max,
-                Arc::clone(&gateway.inner.classic_clients),
-            ),
-            leaders: Box::new(gateway.clone()),
+            authorizer: state.authorizer.clone(),
+            closing: state.closing(),
+            clients: Clients::new(state.config.clients_max, Arc::clone(&state.classic_clients)),
+            leaders: Leaders(access_point.clone()),
             admin,
             users,
         };
@@ -70,18 +77,28 @@ impl Remoting {
         self,
         incoming: S,
     ) -> impl Stream<Item = io::Result<Io>> + use<S> {
-        let mut links = JoinSet::new();
-        links.spawn(links::keep_all(Arc::clone(&self.server)));
+        let links = self.spawn_links();
         incoming.filter_map(move |accepted| {
             let _until_the_stream_is_dropped = &links;
             std::future::ready(match accepted {
                 Ok(io) if io.is_remoting() => {
-                    tokio::spawn(socket::serve(Arc::clone(&self.server), io));
+                    self.spawn_connection(io);
                     None
                 }
                 other => Some(other),
             })
         })
+    }
+
+    // These two are not generic, so that the tasks are compiled in this crate.
+    fn spawn_links(&self) -> JoinSet<()> {
+        let mut links = JoinSet::new();
+        links.spawn(links::keep_all(Arc::clone(&self.server)));
+        links
+    }
+
+    fn spawn_connection(&self, io: Io) {
+        tokio::spawn(socket::serve(Arc::clone(&self.server), io));
     }
 }
 

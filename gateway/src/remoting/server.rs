@@ -10,7 +10,7 @@ use crate::auth::Authorizer;
 
 pub(super) struct Server {
     pub(super) config: RemotingConfig,
-    pub(super) leaders: Box<dyn Leaders>,
+    pub(super) leaders: Leaders,
     /// Authorizes each call itself.
     pub(super) admin: Arc<dyn Admin>,
     /// So does this.

@@ -10,7 +10,7 @@ use proto::{ConsumerGroup, session::GroupSettings};
 use tracing::warn;
 
 use crate::{
-    Caller, Directory, Local,
+    Caller,
     forward::{forwarder::Forwarder, operation::DescribeGroup},
     status::Refusal,
 };
@@ -43,7 +43,7 @@ impl ConsumerGroups {
     }
 }
 
-impl<L: Local, D: Directory> Forwarder<L, D> {
+impl Forwarder {
     /// The group's settings within this time. When no leader answers by then: the last answer, or
     /// `None` when there never was one.
     pub(crate) async fn group_settings(

@@ -11,13 +11,14 @@ use proto::{
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller, Directory, Gateway, Local,
+    Caller,
+    access_point::AccessPoint,
     forward::operation::SyncLiteSubscription,
     routing::placement::fifo_queue,
     status::{self, Refusal},
 };
 
-impl<L: Local, D: Directory> Gateway<L, D> {
+impl AccessPoint {
     /// A partial change goes to the broker groups that store its lite topics, and so does not
     /// depend on the others. A complete set goes to all: after the placement has changed, older
     /// messages are in another group.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    Directory, Gateway, Local,
+    access_point::AccessPoint,
     forward::{forwarder::Passage, operation::Operation},
     status::Refusal,
 };
@@ -11,7 +11,7 @@ use crate::{
 /// How long a node that stops looks for a leader on behalf of a poll.
 const LAST_LOOK: Duration = Duration::from_millis(500);
 
-impl<L: Local, D: Directory> Gateway<L, D> {
+impl AccessPoint {
     /// Waits for messages until this node stops: its server does not wait for every poll to end. But
     /// "nothing is there" has to be true, so that it asks once more then, with a request that
     /// `at_once` has told not to wait.

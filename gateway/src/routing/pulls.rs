@@ -10,7 +10,8 @@ use proto::{
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller, Directory, Gateway, Local, PullStream, TopicRoute,
+    Caller, PullStream, TopicRoute,
+    access_point::AccessPoint,
     forward::{
         forwarder::Passage,
         operation::offsets::{GetOffset, ListMembers, PullMessage, QueryOffset, UpdateOffset},
@@ -20,7 +21,7 @@ use crate::{
     status::Refusal,
 };
 
-impl<L: Local, D: Directory> Gateway<L, D> {
+impl AccessPoint {
     pub(crate) async fn pull(
         &self,
         caller: &Caller,
@@ -111,7 +112,8 @@ impl<L: Local, D: Directory> Gateway<L, D> {
         let (hold, forwarder) = (self.inner.config.hold, &self.inner.forwarder);
         let question = (group.clone(), route.topic.clone());
         let members = forwarder.ask_any::<ListMembers>(caller, &hosts, question, hold).await?;
-        Ok(Some(share(&self.read_counts(route).await, members, own)))
+        let read_counts = self.inner.queue_configs.read_counts(forwarder, route).await;
+        Ok(Some(share(&read_counts, members, own)))
     }
 }
 

@@ -15,8 +15,12 @@ use proto::{
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller, Directory, Gateway, Local, TopicRoute,
-    forward::{forwarder::Passage, operation::queues::QueueConfigs, retry::Repeat},
+    Caller, TopicRoute,
+    forward::{
+        forwarder::{Forwarder, Passage},
+        operation::queues::QueueConfigs,
+        retry::Repeat,
+    },
 };
 
 /// How long a route waits for a leader. Without its response, the last one counts.
@@ -30,33 +34,46 @@ const ENTRIES: usize = 65_536;
 #[derive(Debug, Default)]
 pub(crate) struct QueueConfigCache(Mutex<HashMap<(Topic, BrokerName), (Instant, QueueConfig)>>);
 
-impl<L: Local, D: Directory> Gateway<L, D> {
+impl QueueConfigCache {
     /// One for each broker group of the route, in its order. `None` for a group that never
     /// responded, or that runs an earlier release.
-    pub(crate) async fn queue_configs(&self, route: &TopicRoute) -> Vec<Option<QueueConfig>> {
-        join_all(route.placement.iter().map(|(group, _)| self.queue_config(route, group))).await
+    pub(crate) async fn get_all(
+        &self,
+        forwarder: &Forwarder,
+        route: &TopicRoute,
+    ) -> Vec<Option<QueueConfig>> {
+        join_all(route.placement.iter().map(|(group, _)| self.get(forwarder, route, group))).await
     }
 
     /// The route's placement with read counts instead of write counts.
-    pub(crate) async fn read_counts(&self, route: &TopicRoute) -> Vec<(BrokerName, u32)> {
-        let hosts = route.placement.iter().zip(self.queue_configs(route).await);
+    pub(crate) async fn read_counts(
+        &self,
+        forwarder: &Forwarder,
+        route: &TopicRoute,
+    ) -> Vec<(BrokerName, u32)> {
+        let hosts = route.placement.iter().zip(self.get_all(forwarder, route).await);
         let count = |((group, write), config): (&(BrokerName, u32), Option<QueueConfig>)| {
             (group.clone(), config.map_or(*write, |config| config.read_queues))
         };
         hosts.map(count).collect()
     }
 
-    async fn queue_config(&self, route: &TopicRoute, group: &BrokerName) -> Option<QueueConfig> {
-        let cache = || self.inner.queue_configs.0.lock().expect("no holder panics");
+    async fn get(
+        &self,
+        forwarder: &Forwarder,
+        route: &TopicRoute,
+        group: &BrokerName,
+    ) -> Option<QueueConfig> {
+        let cache = || self.0.lock().expect("no holder panics");
         let key = (route.topic.clone(), group.clone());
         let known = cache().get(&key).cloned();
         let is_fresh = known.as_ref().is_some_and(|(at, config)| {
             config.version == route.version && at.elapsed() < FRESH_FOR
         });
-        let has_leader = self.directory().group(group).is_some_and(|view| view.leader.is_some());
+        let has_leader = forwarder.directory.group(group).is_some_and(|view| view.leader.is_some());
         if !is_fresh
             && has_leader
-            && let Some(config) = self.ask_leader(&route.topic, group).await
+            && let Some(config) = fetch(forwarder, &route.topic, group).await
         {
             let mut cache = cache();
             if cache.len() >= ENTRIES {
@@ -67,15 +84,15 @@ impl<L: Local, D: Directory> Gateway<L, D> {
         }
         known.map(|(_, config)| config)
     }
+}
 
-    async fn ask_leader(&self, topic: &Topic, group: &BrokerName) -> Option<QueueConfig> {
-        let (caller, metadata) =
-            (&Caller::this_node(Instant::now() + LEADER_TIMEOUT), &MetadataMap::new());
-        let (repeat, hold) = (Repeat::Safe, LEADER_TIMEOUT);
-        let passage = Passage { caller, metadata, group, repeat, hold, elsewhere: true };
-        let mut request = ListQueueConfigsRequest::default();
-        request.topic = topic.to_string();
-        let call = Box::pin(self.inner.forwarder.call::<QueueConfigs>(&passage, request));
-        tokio::time::timeout(LEADER_TIMEOUT, call).await.ok()?.ok()?.queues.pop()
-    }
+async fn fetch(forwarder: &Forwarder, topic: &Topic, group: &BrokerName) -> Option<QueueConfig> {
+    let (caller, metadata) =
+        (&Caller::this_node(Instant::now() + LEADER_TIMEOUT), &MetadataMap::new());
+    let (repeat, hold) = (Repeat::Safe, LEADER_TIMEOUT);
+    let passage = Passage { caller, metadata, group, repeat, hold, elsewhere: true };
+    let mut request = ListQueueConfigsRequest::default();
+    request.topic = topic.to_string();
+    let call = Box::pin(forwarder.call::<QueueConfigs>(&passage, request));
+    tokio::time::timeout(LEADER_TIMEOUT, call).await.ok()?.ok()?.queues.pop()
 }

@@ -16,7 +16,8 @@ use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller, Directory, Gateway, Local, ReceiveStream,
+    Caller, ReceiveStream,
+    access_point::AccessPoint,
     forward::{
         forwarder::Passage,
         operation::{ReceiveMessage, ReceiveRequest},
@@ -29,7 +30,7 @@ use crate::{
 /// How long the named broker group has the call to itself.
 const FAN_OUT_DELAY: Duration = Duration::from_millis(100);
 
-impl<L: Local, D: Directory> Gateway<L, D> {
+impl AccessPoint {
     pub(crate) async fn receive(
         &self,
         caller: &Caller,

@@ -22,7 +22,8 @@ use proto::{
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller, Dialled, Directory, Gateway, Local, RouteMode, TopicRoute,
+    Caller, Dialled, RouteMode, TopicRoute,
+    access_point::AccessPoint,
     forward::{
         forwarder::Passage,
         operation::{
@@ -43,7 +44,7 @@ use crate::{
 /// How long QueryAssignment waits to learn whether a group keeps order.
 const GROUP_WAIT: Duration = Duration::from_millis(1500);
 
-impl<L: Local, D: Directory> Gateway<L, D> {
+impl AccessPoint {
     pub(crate) async fn route(
         &self,
         caller: &Caller,
@@ -55,7 +56,7 @@ impl<L: Local, D: Directory> Gateway<L, D> {
         let create = caller.may(&Permission::topic(topic.as_str(), Actions::PUB.or(Actions::SUB)));
         let route = self.topic(caller, &topic, create).await?;
         let dialled = endpoints::dialled(request.endpoints.as_ref(), authority, caller.local);
-        let read_counts = self.read_counts(&route).await;
+        let read_counts = self.inner.queue_configs.read_counts(&self.inner.forwarder, &route).await;
         let group = |name: &BrokerName| self.directory().group(name);
         let asker = self.asker(caller, dialled, request.topic, &group);
         let mut message_queues = asker.queues(&route);

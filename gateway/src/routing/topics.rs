@@ -11,7 +11,7 @@ use proto::{BrokerName, Topic};
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller, Directory, Local, TopicRoute,
+    Caller, TopicRoute,
     forward::{
         forwarder::{Forwarder, Passage, wait},
         operation::{DescribeTopic, TopicQuestion},
@@ -50,7 +50,7 @@ impl Learned {
     }
 }
 
-impl<L: Local, D: Directory> Forwarder<L, D> {
+impl Forwarder {
     /// The topic's route; `None` when it certainly does not exist. With `create` the brokers may
     /// create it on the way, where they are set so.
     pub(crate) async fn find_topic(

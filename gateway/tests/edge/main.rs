@@ -8,4 +8,5 @@ mod clients;
 mod forwarding;
 mod listener;
 mod routes;
+mod services;
 mod several_groups;

@@ -20,11 +20,11 @@ use proto::{
 use tonic::{Request, Response, Status};
 
 use super::{
-    AdminFanout, calls,
+    Fanout, calls,
     fanout::{caller, rejected},
 };
 use crate::{
-    Caller, Directory,
+    Caller,
     auth::{Access, Declared},
     forward::retry::Repeat,
     status,
@@ -43,7 +43,7 @@ struct Found {
     failures: Vec<String>,
 }
 
-impl<D: Directory> AdminFanout<D> {
+impl Fanout {
     async fn read_users(&self, caller: &Caller, name: &str) -> Result<Found, Error> {
         let groups = self.groups(caller).await?;
         let clusters: BTreeSet<String> =
@@ -158,7 +158,7 @@ fn authorized<R: Declared>(request: &Request<R>) -> Result<(Caller, Access), Sta
 }
 
 #[tonic::async_trait]
-impl<D: Directory> Users for AdminFanout<D> {
+impl Users for Fanout {
     async fn change_user(
         &self,
         request: Request<ChangeUserRequest>,

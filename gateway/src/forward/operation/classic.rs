@@ -29,8 +29,8 @@ impl<const BULK: bool> Operation for Classic<BULK> {
         sends.chain([&response.status]).any(|status| crate::status::is_busy(status.as_ref()))
     }
 
-    async fn local<L: Local>(
-        local: &L,
+    async fn local(
+        local: &dyn Local,
         caller: &Caller,
         request: Request,
     ) -> Result<Response, Failure> {

@@ -29,8 +29,8 @@ impl Operation for PullMessage {
     /// Leaders end an empty pull 100 ms before the deadline; that answer must get through.
     const MARGIN: Duration = Duration::from_millis(30);
 
-    async fn local<L: Local>(
-        local: &L,
+    async fn local(
+        local: &dyn Local,
         caller: &Caller,
         request: Self::Request,
     ) -> Result<Self::Response, Failure> {
@@ -60,8 +60,8 @@ impl Operation for ListMembers {
     type Response = Vec<ClientId>;
     const LANE: Lane = Lane::Unary;
 
-    async fn local<L: Local>(
-        local: &L,
+    async fn local(
+        local: &dyn Local,
         _: &Caller,
         (group, topic): Self::Request,
     ) -> Result<Self::Response, Failure> {

@@ -21,8 +21,8 @@ impl Operation for QueueConfigs {
     type Response = ListQueueConfigsResponse;
     const LANE: Lane = Lane::Unary;
 
-    async fn local<L: Local>(
-        local: &L,
+    async fn local(
+        local: &dyn Local,
         _: &Caller,
         request: Self::Request,
     ) -> Result<Self::Response, Failure> {

@@ -1,8 +1,11 @@
 //! A node with a port and a runtime of its own, so that it can die at once.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use gateway::{Directory, Gateway, Local, TlsConfig, listener};
+use gateway::{
+    AdminFanout, Directory, Gateway, Local, LogLevel, Protected, Shared, TlsConfig, listener,
+    server::Services,
+};
 use proto::session::sessions_server::SessionsServer;
 use tokio::{net::TcpListener, runtime::Runtime, sync::oneshot};
 
@@ -35,13 +38,14 @@ impl Node {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
             told.send(listener.local_addr().expect("bound")).expect("the test waits");
             let tls = TlsConfig::self_signed(&["localhost".into()]).expect("a certificate");
-            let gateway = build();
-            gateway::server::builder()
-                .add_service(gateway.service())
-                .add_service(gateway.produce_service())
-                .add_service(gateway.forward_service())
-                .add_optional_service(broker.map(SessionsServer::new))
-                .serve_with_incoming(listener::incoming(vec![listener], tls))
+            let admin = || AdminFanout::new(Shared::default());
+            let protected = Arc::new(Protected(admin()));
+            let mut services = Services::new(&build(), protected, &admin(), LogLevel::default());
+            if let Some(broker) = broker {
+                services = services.add_service(SessionsServer::new(broker));
+            }
+            services
+                .serve(listener::incoming(vec![listener], tls), std::future::pending())
                 .await
                 .expect("it serves until it dies");
         });
@@ -53,7 +57,7 @@ impl Node {
     pub async fn broker(broker: &ScriptedBroker) -> Self {
         let (local, sessions) = (broker.clone(), broker.clone());
         let build = move || {
-            let directory = gateway::Shared::default();
+            let directory = Shared::default();
             Gateway::start(gateway::Config::new("broker", 1), local, directory)
         };
         Self::start(build, Some(sessions)).await

@@ -2,7 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use gateway::{AdminSwitch, Gateway, Shared, TlsConfig, listener};
+use gateway::{
+    AdminFanout, AdminSwitch, Gateway, LogLevel, Protected, Shared, TlsConfig, listener,
+    server::Services,
+};
 use proto::{
     admin::{
         BrokerStatsRequest, BrokerStatsResponse, ChangeMembershipRequest, ChangeMembershipResponse,
@@ -19,10 +22,7 @@ use proto::{
         RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResetOffsetsRequest,
         ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse, TimerStretch,
         TrackMessageRequest, TrackMessageResponse, Transaction, TransferLeaderRequest,
-        TransferLeaderResponse,
-        admin_server::{Admin, AdminServer},
-        change_request::Change,
-        error::Fate,
+        TransferLeaderResponse, admin_server::Admin, change_request::Change, error::Fate,
     },
     session::sessions_server::SessionsServer,
 };
@@ -259,12 +259,11 @@ pub async fn broker(name: &'static str, directory: &Arc<Shared>) -> (String, Not
     let config = gateway::Config::new(name, 1);
     let gateway = Gateway::start(config, scripted.clone(), Arc::clone(directory));
     let admin = AdminSwitch::new(noted.clone(), Arc::clone(directory));
+    let users = AdminFanout::new(Arc::clone(directory));
     tokio::spawn(
-        gateway::server::builder()
-            .add_service(gateway.service())
+        Services::new(&gateway, Arc::new(Protected(admin)), &users, LogLevel::default())
             .add_service(SessionsServer::new(scripted))
-            .add_service(AdminServer::new(admin))
-            .serve_with_incoming(listener::incoming(vec![port], tls)),
+            .serve(listener::incoming(vec![port], tls), std::future::pending()),
     );
     (address, noted)
 }

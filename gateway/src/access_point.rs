@@ -1,0 +1,105 @@
+//! The state of an access point, without the type parameters of [`crate::Gateway`].
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, AtomicUsize},
+};
+
+use tokio::{sync::watch, task::JoinSet};
+
+use crate::{
+    Config, Directory, Hops, Local, Security,
+    auth::Authorizer,
+    clients::registry::Registry,
+    forward::{answers::Answers, channels::Channels, forwarder::Forwarder},
+    routing::{
+        consumer_groups::ConsumerGroups, queue_configs::QueueConfigCache, suspects::Suspects,
+        topics::Learned,
+    },
+};
+
+/// A handle to a running access point. `routing` and `grpc` implement its operations.
+#[derive(Clone)]
+pub(crate) struct AccessPoint {
+    pub(crate) inner: Arc<State>,
+    /// Aborted when the last handle is dropped. Kept outside [`State`], which the tasks hold.
+    _tasks: Arc<JoinSet<()>>,
+}
+
+impl AccessPoint {
+    pub(crate) fn new(inner: Arc<State>, tasks: JoinSet<()>) -> Self {
+        Self { inner, _tasks: Arc::new(tasks) }
+    }
+
+    pub(crate) fn local(&self) -> &dyn Local {
+        &*self.inner.forwarder.local
+    }
+
+    pub(crate) fn directory(&self) -> &dyn Directory {
+        &*self.inner.forwarder.directory
+    }
+}
+
+/// State shared by requests and background tasks.
+pub(crate) struct State {
+    pub(crate) config: Config,
+    pub(crate) authorizer: Option<Arc<Authorizer>>,
+    pub(crate) forwarder: Forwarder,
+    pub(crate) registry: Registry,
+    /// Registered connections of classic clients.
+    pub(crate) classic_clients: Arc<AtomicUsize>,
+    pub(crate) answers: Arc<Answers>,
+    pub(crate) topics: Learned,
+    pub(crate) consumer_groups: ConsumerGroups,
+    pub(crate) queue_configs: QueueConfigCache,
+    /// Whose turn it is among the broker groups of a topic, for what has no id.
+    pub(crate) turn: AtomicU64,
+    /// Broker groups that gave no answer lately.
+    pub(crate) suspects: Suspects,
+    closing: watch::Sender<bool>,
+}
+
+impl State {
+    pub(crate) fn new(
+        security: &Security,
+        config: Config,
+        local: Arc<dyn Local>,
+        directory: Arc<dyn Directory>,
+    ) -> Self {
+        Self {
+            authorizer: security.authorizer().cloned(),
+            registry: Registry::new(config.clients_max),
+            classic_clients: Arc::default(),
+            answers: Arc::new(Answers::new(config.boot_id)),
+            config,
+            forwarder: Forwarder {
+                local,
+                directory,
+                channels: Channels::new(security.transport().clone()),
+                hops: Hops::default(),
+            },
+            topics: Learned::default(),
+            consumer_groups: ConsumerGroups::default(),
+            queue_configs: QueueConfigCache::default(),
+            turn: AtomicU64::new(0),
+            suspects: Suspects::default(),
+            closing: watch::Sender::new(false),
+        }
+    }
+
+    /// Signals that this node is about to stop.
+    pub(crate) fn close(&self) {
+        self.closing.send_replace(true);
+    }
+
+    /// Becomes true when this node is about to stop.
+    pub(crate) fn closing(&self) -> watch::Receiver<bool> {
+        self.closing.subscribe()
+    }
+
+    /// Returns when this node is about to stop, or the gateway is gone.
+    pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<> {
+        let mut closing = self.closing();
+        async move { drop(closing.wait_for(|closing| *closing).await) }
+    }
+}

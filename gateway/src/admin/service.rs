@@ -1,0 +1,70 @@
+//! The public, generic handle of the admin fan-out.
+
+use std::{
+    fmt,
+    marker::PhantomData,
+    panic::{RefUnwindSafe, UnwindSafe},
+    sync::Arc,
+};
+
+use proto::{
+    admin::{self, admin_server::Admin},
+    users::{self, users_server::Users},
+};
+
+use super::Fanout;
+use crate::{Directory, delegate::delegate, transport::Transport};
+
+/// Implements `raftmq.admin.v1.Admin` and `raftmq.users.v1.Users` by calling the leaders of the
+/// broker groups. It needs no local broker.
+pub struct AdminFanout<D> {
+    pub(crate) inner: Arc<Fanout>,
+    directory: PhantomData<D>,
+}
+
+impl<D: Directory> AdminFanout<D> {
+    /// Finds leaders in `directory`.
+    pub fn new(directory: D) -> Self {
+        Self::over(Transport::default(), directory)
+    }
+
+    /// Like [`Self::new`], but connects through `transport`.
+    pub fn over(transport: Transport, directory: D) -> Self {
+        let inner = Arc::new(Fanout::new(transport, Arc::new(directory)));
+        Self { inner, directory: PhantomData }
+    }
+}
+
+macro_rules! admin_fanout {
+    ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {
+        impl<D: Directory> Admin for AdminFanout<D> {
+            delegate! {$(
+                fn $rpc(this, request: admin::$request) -> admin::$response {
+                    Admin::$rpc(&*this.inner, request)
+                }
+            )*}
+        }
+    };
+}
+proto::with_admin_rpcs!(admin_fanout);
+
+impl<D: Directory> Users for AdminFanout<D> {
+    delegate! {
+        fn change_user(this, request: users::ChangeUserRequest) -> users::ChangeUserResponse {
+            this.inner.change_user(request)
+        }
+        fn list_users(this, request: users::ListUsersRequest) -> users::ListUsersResponse {
+            this.inner.list_users(request)
+        }
+    }
+}
+
+// `inner` holds the `D` as a trait object, which hides these auto traits.
+impl<D: UnwindSafe> UnwindSafe for AdminFanout<D> {}
+impl<D: RefUnwindSafe> RefUnwindSafe for AdminFanout<D> {}
+
+impl<D> fmt::Debug for AdminFanout<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AdminFanout").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,127 @@
+//! Assembles and runs the gRPC server. Types are erased at this boundary, so that the services and
+//! the HTTP/2 stack are compiled in this crate and not again in each server.
+
+use std::{convert::Infallible, fmt, io, sync::Arc};
+
+use futures::{Stream, future::BoxFuture, stream::BoxStream};
+use http::{Request, Response};
+use proto::{
+    admin::{
+        self,
+        admin_server::{Admin, AdminServer},
+    },
+    users::users_server::UsersServer,
+};
+use tonic::{body::Body, server::NamedService, service::Routes, transport::Error};
+use tower::{Layer, Service, util::BoxCloneSyncService};
+
+use super::{admission::Admission, http2, limits};
+use crate::{
+    AdminFanout, Directory, Gateway, Io, Local, LogLevel, OfficialAdmin, Protected,
+    access_point::AccessPoint, admin::Fanout, delegate::delegate,
+};
+
+type BoxService = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
+type BoxLayer = Box<dyn FnOnce(BoxService) -> BoxService + Send>;
+
+/// The gRPC services of a server, all behind [`Admission`].
+pub struct Services {
+    routes: Routes,
+    admission: Admission,
+    /// Innermost first.
+    layers: Vec<BoxLayer>,
+}
+
+impl Services {
+    /// The services that every access point has: `MessagingService`, `Produce`, both `Admin`
+    /// services, `Users` and, on a broker, `Forward`.
+    pub fn new<L: Local, D: Directory>(
+        gateway: &Gateway<L, D>,
+        admin: Arc<Protected<impl Admin>>,
+        users: &AdminFanout<impl Directory>,
+        log: LogLevel,
+    ) -> Self {
+        Self::erased(&gateway.access_point, admin, Arc::clone(&users.inner), log)
+    }
+
+    fn erased(
+        access_point: &AccessPoint,
+        admin: Arc<dyn Admin>,
+        users: Arc<Fanout>,
+        log: LogLevel,
+    ) -> Self {
+        let admin = Arc::new(DynAdmin(admin));
+        let mut routes = Routes::new(limits::messaging_server(access_point.clone()))
+            .add_service(limits::produce_server(access_point.clone()))
+            .add_service(OfficialAdmin::new(Arc::clone(&admin), log).into_service())
+            .add_service(UsersServer::from_arc(users))
+            .add_service(AdminServer::from_arc(admin));
+        if access_point.local().broker_name().is_some() {
+            routes = routes.add_service(limits::forward_server(access_point.clone()));
+        }
+        let admission = Admission(access_point.inner.authorizer.clone());
+        Self { routes, admission, layers: Vec::new() }
+    }
+
+    /// Adds one of the server's own services.
+    #[must_use]
+    pub fn add_service<S>(self, service: S) -> Self
+    where
+        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+        S: NamedService + Clone + Send + Sync + 'static,
+        S::Future: Send + 'static,
+    {
+        Self { routes: self.routes.add_service(service), ..self }
+    }
+
+    /// Adds a layer that sees each call before [`Admission`] and before the layers added earlier.
+    #[must_use]
+    pub fn layer<S>(mut self, layer: impl Layer<BoxService, Service = S> + Send + 'static) -> Self
+    where
+        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+        S: Clone + Send + Sync + 'static,
+        S::Future: Send + 'static,
+    {
+        self.layers.push(Box::new(move |inner| BoxService::new(layer.layer(inner))));
+        self
+    }
+
+    /// Serves `incoming` until `shutdown` completes, then waits for the calls in flight.
+    pub fn serve(
+        self,
+        incoming: impl Stream<Item = io::Result<Io>> + Send + 'static,
+        shutdown: impl Future<Output = ()> + Send + 'static,
+    ) -> BoxFuture<'static, Result<(), Error>> {
+        self.serve_erased(Box::pin(incoming), Box::pin(shutdown))
+    }
+
+    fn serve_erased(
+        self,
+        incoming: BoxStream<'static, io::Result<Io>>,
+        shutdown: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, Result<(), Error>> {
+        let admitted = BoxService::new(self.admission.layer(self.routes.prepare()));
+        let service = self.layers.into_iter().fold(admitted, |inner, layer| layer(inner));
+        Box::pin(http2::builder().serve_with_incoming_shutdown(service, incoming, shutdown))
+    }
+}
+
+impl fmt::Debug for Services {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Services").finish_non_exhaustive()
+    }
+}
+
+/// tonic's generated server needs a sized service.
+struct DynAdmin(Arc<dyn Admin>);
+
+macro_rules! dyn_admin {
+    ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {
+        impl Admin for DynAdmin {
+            delegate! {$(
+                fn $rpc(this, request: admin::$request) -> admin::$response { this.0.$rpc(request) }
+            )*}
+        }
+    };
+}
+proto::with_admin_rpcs!(dyn_admin);
