@@ -36,6 +36,7 @@ mod audit;
 pub mod auth;
 mod caller;
 mod clients;
+mod compat;
 mod config;
 mod delegate;
 pub mod directory;
@@ -55,6 +56,7 @@ pub use self::{
     admin::{AdminFanout, AdminSwitch, OfficialAdmin, Protected},
     caller::{Caller, DEADLINE_MAX, NO_DEADLINE},
     clients::settings,
+    compat::*,
     config::{CLIENTS_MAX, Config, HOLD, RouteMode, UnknownRouteMode},
     directory::{Directory, GroupView, MemberView, RemoteDirectory, Shared, TopicRoute},
     forward::hops::Hops,
@@ -62,7 +64,7 @@ pub use self::{
     grpc::{admission::Admission, rules::is_administrative_change, server},
     listener::{Io, TlsConfig},
     local::{Local, Miss, NoLocal, PullStream, ReceiveStream},
-    process::{layers, log_level::LogLevel, logging, off_thread::off_thread, otlp, pages},
+    process::{blocking::run_blocking, http_endpoints, layers, log_level::LogLevel, logging, otlp},
     routing::{endpoints::Dialled, placement::fifo_queue},
     security::{Security, SecurityConfig, SecurityError},
 };

@@ -1,7 +1,7 @@
-//! The log level of this very process, changed while it runs.
+//! Changes the log level of this process at run time.
 //!
-//! The level is that of our own crates; what libraries log stays as `tracing.filter` says. It lasts
-//! until it is changed again or the process ends.
+//! The level applies to our own crates; libraries keep the level from `tracing.filter`. It lasts
+//! until the next change or the end of the process.
 
 use std::{fmt, sync::Arc};
 
@@ -9,13 +9,13 @@ use proto::v2::{ChangeLogLevelRequest, ChangeLogLevelResponse, change_log_level_
 use tonic::Status;
 use tracing::info;
 
-/// The crates whose lines are ours.
-const OURS: [&str; 7] = ["broker", "cli", "commitlog", "gateway", "namesrv", "proto", "raft"];
+/// The crates that the level applies to.
+const OWN_CRATES: [&str; 7] = ["broker", "cli", "commitlog", "gateway", "namesrv", "proto", "raft"];
 
-/// Replaces the filter of the process's log lines by these directives.
+/// Replaces the process's log filter with the given directives.
 type Reload = dyn Fn(&str) -> Result<(), String> + Send + Sync;
 
-/// How the log level of the process is changed, if it can be.
+/// A handle that changes the log level of the process. The default handle refuses changes.
 #[derive(Clone, Default)]
 pub struct LogLevel {
     configured: String,
@@ -32,7 +32,7 @@ impl LogLevel {
         Self { configured: configured.to_owned(), reload: Some(Arc::new(reload)) }
     }
 
-    /// Performs the call of the official protocol.
+    /// Handles the `ChangeLogLevel` RPC.
     pub(crate) fn answer(
         &self,
         request: ChangeLogLevelRequest,
@@ -70,10 +70,10 @@ fn name(level: Level) -> &'static str {
     }
 }
 
-/// The configured directives for others, and this level for us: of two directives for one module
-/// the later counts.
+/// The configured directives, followed by `level` for our crates: the last directive for a module
+/// wins.
 fn directives(configured: &str, level: &str) -> String {
-    let ours = OURS.map(|name| format!("{name}={level}")).join(",");
+    let ours = OWN_CRATES.map(|name| format!("{name}={level}")).join(",");
     match configured {
         "" => ours,
         configured => format!("{configured},{ours}"),
@@ -86,20 +86,20 @@ mod tests {
 
     use super::*;
 
-    fn asking(level: i32) -> ChangeLogLevelRequest {
+    fn request(level: i32) -> ChangeLogLevelRequest {
         ChangeLogLevelRequest { level }
     }
 
     #[test]
     fn each_level_is_ours_and_libraries_keep_theirs() {
         let seen = Arc::new(Mutex::new(Vec::new()));
-        let noted = Arc::clone(&seen);
+        let recorded = Arc::clone(&seen);
         let level = LogLevel::new("info,openraft=error", move |directives| {
-            noted.lock().unwrap().push(directives.to_owned());
+            recorded.lock().unwrap().push(directives.to_owned());
             Ok(())
         });
-        let answer = level.answer(asking(Level::Debug.into())).unwrap();
-        assert!(answer.remark.contains("debug"));
+        let response = level.answer(request(Level::Debug.into())).unwrap();
+        assert!(response.remark.contains("debug"));
         let seen = seen.lock().unwrap();
         assert!(seen[0].starts_with("info,openraft=error,"), "{seen:?}");
         assert!(seen[0].contains("broker=debug") && seen[0].contains("namesrv=debug"));
@@ -108,10 +108,10 @@ mod tests {
     #[test]
     fn what_cannot_be_is_refused() {
         let fixed = LogLevel::default();
-        let refused = fixed.answer(asking(Level::Info.into())).unwrap_err();
+        let refused = fixed.answer(request(Level::Info.into())).unwrap_err();
         assert_eq!(refused.code(), tonic::Code::FailedPrecondition);
         let level = LogLevel::new("", |_| Ok(()));
-        let refused = level.answer(asking(99)).unwrap_err();
+        let refused = level.answer(request(99)).unwrap_err();
         assert_eq!(refused.code(), tonic::Code::InvalidArgument);
     }
 }

@@ -5,7 +5,8 @@ use std::io::{self, Write};
 use proto::text::escaped;
 use tracing_subscriber::{EnvFilter, filter::ParseError, reload};
 
-use crate::{LogLevel, audit};
+use super::log_level::LogLevel;
+use crate::audit;
 
 /// Starts the process's log, as text or JSON, and returns the handle that changes its level.
 ///
@@ -21,11 +22,11 @@ pub fn start(filter: &str, json: bool) -> Result<LogLevel, ParseError> {
     let level;
     if json {
         let lines = lines.json().with_filter_reloading();
-        level = changeable(filter, lines.reload_handle());
+        level = reloadable(filter, lines.reload_handle());
         lines.init();
     } else {
         let lines = lines.with_filter_reloading();
-        level = changeable(filter, lines.reload_handle());
+        level = reloadable(filter, lines.reload_handle());
         lines.init();
     }
     Ok(level)
@@ -36,7 +37,7 @@ fn with_audit(directives: &str) -> Result<EnvFilter, ParseError> {
     EnvFilter::try_new(format!("{}=info,{directives}", audit::TARGET))
 }
 
-fn changeable<S: 'static>(filter: &str, handle: reload::Handle<EnvFilter, S>) -> LogLevel {
+fn reloadable<S: 'static>(filter: &str, handle: reload::Handle<EnvFilter, S>) -> LogLevel {
     LogLevel::new(filter, move |directives| {
         let filter = with_audit(directives).map_err(|error| error.to_string())?;
         handle.reload(filter).map_err(|error| error.to_string())

@@ -1,8 +1,8 @@
 //! Process plumbing that both servers share: settings, logging and metrics endpoints.
 
+pub(crate) mod blocking;
+pub mod http_endpoints;
 pub mod layers;
 pub(crate) mod log_level;
 pub mod logging;
-pub(crate) mod off_thread;
 pub mod otlp;
-pub mod pages;

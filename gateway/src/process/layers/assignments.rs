@@ -1,10 +1,10 @@
-//! Settings that are given one by one, each as text: in the environment, by `--set`, by flags.
+//! Single `key = value` assignments from the environment, `--set` and flags.
 
 use std::collections::BTreeMap;
 
-/// Environment variables of ours start so; `__` separates table and key.
+/// The prefix of our environment variables; `__` separates table and key.
 const PREFIX: &str = "RAFTMQ_";
-/// Ours by prefix, but not settings: the name of the file, and the variables of mqadmin.
+/// Variables with our prefix that are not settings: the config file's path, and those of mqadmin.
 const NOT_SETTINGS: [&str; 10] = [
     "RAFTMQ_TLS_UNVERIFIED",
     "RAFTMQ_CONFIG",
@@ -20,7 +20,7 @@ const NOT_SETTINGS: [&str; 10] = [
 /// RocketMQ's own variable, honoured everywhere: all NameServers of the cluster.
 const NAME_SERVERS: &str = "NAMESRV_ADDR";
 
-/// One `key = value` and where it was given.
+/// One `key = value` and its origin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Assignment {
     pub key: String,
@@ -42,16 +42,16 @@ pub fn environment() -> impl Iterator<Item = (String, String)> {
     })
 }
 
-/// What was given to `--set` and is not `KEY=VALUE`.
+/// An argument of `--set` that is not `KEY=VALUE`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("--set {0:?} is not KEY=VALUE")]
 pub struct NotAnAssignment(pub String);
 
-/// All of them, from the weakest to the strongest: RocketMQ's variable, whose setting is
-/// `name_servers` here, our variables, `--set`, flags.
+/// Collects all assignments in rising precedence: RocketMQ's variable (assigned to the key
+/// `name_servers`), our variables, `--set`, flags.
 ///
 /// # Errors
-/// What `--set` was given is no assignment.
+/// An argument of `--set` is not `KEY=VALUE`.
 pub fn assignments(
     environment: impl IntoIterator<Item = (String, String)>,
     name_servers: &str,

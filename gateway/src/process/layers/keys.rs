@@ -1,4 +1,4 @@
-//! The keys that a program knows, each with its meaning.
+//! The keys of a binary's settings, with their help texts.
 
 use std::{collections::BTreeMap, fmt::Write};
 
@@ -6,67 +6,66 @@ use serde_json::Value;
 
 use super::LayerError;
 
-/// Farther than this, a suggestion would only confuse.
-const LARGEST_DISTANCE: usize = 6;
+/// Maximum edit distance of a suggested key; a more distant one would only confuse.
+const DISTANCE_MAX: usize = 6;
 
-/// Pairs of names for one setting; every program accepts both.
+/// Pairs of names for one setting; every binary accepts both.
 const SYNONYMS: [[&str; 2]; 2] =
     [["tls.certificate_file", "tls.certificates"], ["tls.key_file", "tls.key"]];
 
-/// A setting and what it means.
+/// The name and help text of a setting.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Key {
     /// Dotted path.
     pub name: &'static str,
-    /// For the reader of `--print-config`.
+    /// The help text that `--print-config` shows.
     pub doc: &'static str,
 }
 
-/// A key, for tables of them.
+/// Creates a [`Key`]; shorthand for key tables.
 pub const fn key(name: &'static str, doc: &'static str) -> Key {
     Key { name, doc }
 }
 
-/// All of a program, in the order in which they are printed: plain keys first, then tables.
+/// All keys of a binary, in print order: plain keys first, then tables.
 #[derive(Debug, Clone, Copy)]
 pub struct Keys(pub &'static [Key]);
 
 impl Keys {
-    /// True for a setting's full path.
+    /// Whether `name` is the full path of a setting.
     pub fn has(self, name: &str) -> bool {
         self.0.iter().any(|key| key.name == name)
     }
 
-    /// This program's name for a setting that has several.
+    /// This binary's name for a setting that has synonyms.
     pub(super) fn canonical(self, name: &str) -> &str {
         let mut synonyms = SYNONYMS.into_iter().filter(|pair| pair.contains(&name)).flatten();
         synonyms.find(|synonym| self.has(synonym)).unwrap_or(name)
     }
 
-    /// True for a table of settings.
+    /// Whether `name` is a table of settings.
     pub(super) fn has_table(self, name: &str) -> bool {
         self.0.iter().any(|key| key.name.split_once('.').is_some_and(|(table, _)| table == name))
     }
 
-    /// That no setting has this key, and which one may have been meant.
+    /// The error for an unknown key, with a suggestion if a known key is similar.
     pub fn unknown(self, key: String, origin: String) -> LayerError {
         let nearest = self.nearest(&key).map(str::to_owned);
         LayerError::UnknownKey { key, origin, nearest }
     }
 
-    /// The known key that looks most like `unknown`, by its full path or its last part.
+    /// The known key most similar to `unknown`, by its full path or its last part.
     fn nearest(self, unknown: &str) -> Option<&'static str> {
         let distance = |name: &str| {
             let leaf = name.rsplit('.').next().unwrap_or(name);
             strsim::levenshtein(unknown, name).min(strsim::levenshtein(unknown, leaf))
         };
-        let farthest = LARGEST_DISTANCE.min(unknown.chars().count().div_ceil(2));
+        let distance_max = DISTANCE_MAX.min(unknown.chars().count().div_ceil(2));
         let nearest = self.0.iter().map(|key| (distance(key.name), key.name)).min();
-        nearest.filter(|(distance, _)| *distance <= farthest).map(|(_, name)| name)
+        nearest.filter(|(distance, _)| *distance <= distance_max).map(|(_, name)| name)
     }
 
-    /// The settings whose values are given, each below its meaning, as a file that could be read as
-    /// a layer.
+    /// Formats `values` as a loadable TOML file, with the help text above each setting.
     pub fn print(self, values: &BTreeMap<String, Value>) -> String {
         let mut text = String::new();
         let mut table = "";
@@ -80,7 +79,7 @@ impl Keys {
             for line in doc.lines() {
                 writeln!(text, "# {line}").expect("a String takes any text");
             }
-            // JSON's text of strings, numbers and booleans is TOML's too.
+            // JSON strings, numbers and booleans are also valid TOML.
             writeln!(text, "{leaf} = {value}\n").expect("a String takes any text");
         }
         text

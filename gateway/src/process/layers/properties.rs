@@ -17,7 +17,7 @@ const TLS_FILES: [(&str, &str); 3] = [
 #[derive(Debug)]
 pub struct Properties {
     file: String,
-    /// By lower-case key; of several entries the last one counts, as in Java.
+    /// By lower-case key; the last duplicate wins, as in Java.
     entries: BTreeMap<String, Assignment>,
 }
 
@@ -54,7 +54,7 @@ impl Properties {
         self.entries.remove(&key.to_lowercase())
     }
 
-    /// Removes the entries that use this program's own keys.
+    /// Removes and returns the entries that use this binary's own keys.
     pub fn take_native(&mut self, keys: Keys) -> Vec<Assignment> {
         let native = self.entries.extract_if(.., |_, entry| keys.has(keys.canonical(&entry.key)));
         native.map(|(_, entry)| entry).collect()
@@ -86,12 +86,12 @@ impl Properties {
         Ok(settings)
     }
 
-    /// A setting that follows from the file as a whole.
+    /// An assignment whose origin is the file rather than one entry.
     pub fn implied(&self, key: &str, value: impl Into<String>) -> Assignment {
         Assignment { key: key.to_owned(), value: value.into(), origin: self.file.clone() }
     }
 
-    /// One line that lists the entries that are left.
+    /// A warning that lists the remaining entries, if any.
     pub fn ignored(&self) -> Option<String> {
         let keys: Vec<&str> = self.entries.values().map(|entry| entry.key.as_str()).collect();
         (!keys.is_empty()).then(|| format!("{}: ignored keys: {}", self.file, keys.join(", ")))
@@ -109,10 +109,10 @@ fn is_properties(path: &Path, text: &str) -> bool {
 }
 
 impl Assignment {
-    /// The value as a boolean or a number; `wanted` describes the accepted values.
+    /// Parses the value as a boolean or a number; `wanted` describes the accepted values.
     ///
     /// # Errors
-    /// It is none of them.
+    /// The value cannot be parsed.
     pub fn parse<T: FromStr>(&self, wanted: &'static str) -> Result<T, LayerError> {
         self.value.to_lowercase().parse().map_err(|_| self.expected(wanted))
     }

@@ -1,10 +1,10 @@
-//! A node's metrics for an OpenTelemetry collector: the same figures as on `/metrics`, pushed by
-//! OTLP over HTTP with protobuf bodies.
+//! Pushes the metrics of `/metrics` to an OpenTelemetry collector, as OTLP over HTTP with protobuf
+//! bodies.
 //!
-//! A collector that is away costs nothing but its figures of that time: counters are cumulative, so
-//! the next push that arrives has everything.
+//! An unreachable collector only misses the samples of that period: counters are cumulative, so the
+//! next successful push has the full totals.
 
-mod page;
+mod convert;
 mod push;
 mod wire;
 
@@ -14,42 +14,44 @@ use prost::Message as _;
 use proto::clock::wall_now;
 use tracing::{info, warn};
 
-use crate::off_thread;
+use super::blocking::run_blocking;
 
+#[doc(hidden)]
+pub use RenderMetrics as Page;
 pub use push::{Endpoint, PushError};
 
-/// There are no shorter pauses between pushes: making a page costs what a scrape of it costs.
+/// Minimum time between pushes: each costs as much as a scrape.
 pub const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// What tells this node's figures from those of others.
+/// The resource attributes that identify this node's metrics.
 #[derive(Debug, Clone)]
 pub struct Node {
-    /// What it is: `raftmq-broker`.
+    /// `service.name`, such as `raftmq-broker`.
     pub service: &'static str,
-    /// The cluster's name; empty for a node that is of none.
+    /// `service.namespace`: the cluster's name, or empty if the node belongs to none.
     pub cluster: String,
-    /// Which one it is.
+    /// `service.instance.id`.
     pub instance: String,
 }
 
-/// Makes the page that `/metrics` shows.
-pub type Page = Arc<dyn Fn() -> String + Send + Sync>;
+/// Renders the body of `/metrics`.
+pub type RenderMetrics = Arc<dyn Fn() -> String + Send + Sync>;
 
 /// Pushes until dropped.
-pub async fn run(endpoint: Endpoint, interval: Duration, node: Node, page: Page) {
+pub async fn run(endpoint: Endpoint, interval: Duration, node: Node, render: RenderMetrics) {
     let started = nanos();
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut failing = false;
     loop {
         ticks.tick().await;
-        // Away from the threads that serve clients, like a page that is asked for.
-        let made = off_thread({
-            let (page, node) = (Arc::clone(&page), node.clone());
-            move || request(&page(), &node, started, nanos()).encode_to_vec()
+        // On the blocking pool, like a scrape.
+        let encoded = run_blocking({
+            let (render, node) = (Arc::clone(&render), node.clone());
+            move || request(&render(), &node, started, nanos()).encode_to_vec()
         });
-        let body = made.await;
-        // One line when it stops to arrive, and one when it arrives again.
+        let body = encoded.await;
+        // Log only the first failure and the recovery.
         match (push::push(&endpoint, body).await, failing) {
             (Ok(()), true) => info!(%endpoint, "OTLP export works again"),
             (Err(error), false) => {
@@ -65,8 +67,8 @@ fn nanos() -> u64 {
     wall_now().0.saturating_mul(1_000_000)
 }
 
-/// A page of metrics as OTLP has it.
-fn request(page: &str, node: &Node, started: u64, now: u64) -> wire::ExportMetricsServiceRequest {
+/// Builds the export request from OpenMetrics text.
+fn request(text: &str, node: &Node, started: u64, now: u64) -> wire::ExportMetricsServiceRequest {
     let mut attributes = vec![
         wire::attribute("service.name", node.service),
         wire::attribute("service.instance.id", &node.instance),
@@ -80,7 +82,7 @@ fn request(page: &str, node: &Node, started: u64, now: u64) -> wire::ExportMetri
         name: "raftmq".into(),
         version: env!("CARGO_PKG_VERSION").into(),
     };
-    let metrics = page::metrics(page, started, now);
+    let metrics = convert::metrics(text, started, now);
     wire::ExportMetricsServiceRequest {
         resource_metrics: vec![wire::ResourceMetrics {
             resource: Some(resource),

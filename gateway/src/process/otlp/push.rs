@@ -1,4 +1,4 @@
-//! One push: a connection, a request, an answer.
+//! Sends one export request on a new HTTP connection.
 
 use std::{fmt, str::FromStr, time::Duration};
 
@@ -10,12 +10,12 @@ use tokio::{net::TcpStream, time::timeout};
 
 use crate::routing::endpoints;
 
-/// RocketMQ's.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// Where collectors take metrics.
+/// RocketMQ's default.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// The standard OTLP path for metrics.
 const PATH: &str = "/v1/metrics";
 
-/// Where a collector listens: `http://HOST:PORT`, with a path if it is not the usual one.
+/// A collector's URL: `http://HOST:PORT`, with an optional path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     host: String,
@@ -45,25 +45,25 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// Why a push did not arrive.
+/// The reason a push failed.
 #[derive(Debug, thiserror::Error)]
 pub enum PushError {
-    /// Nobody accepts.
+    /// The connection could not be established.
     #[error("connect: {0}")]
     Connect(std::io::Error),
-    /// It broke off.
+    /// The HTTP exchange failed.
     #[error("send: {0}")]
     Send(#[from] hyper::Error),
-    /// It did not want it.
+    /// The collector responded with a status other than 2xx.
     #[error("the collector responded with {0}")]
     Refused(StatusCode),
-    /// No answer within 3 s.
-    #[error("no response within {PATIENCE:?}")]
+    /// No response within 3 s.
+    #[error("no response within {TIMEOUT:?}")]
     TimedOut,
 }
 
 pub(super) async fn push(endpoint: &Endpoint, body: Vec<u8>) -> Result<(), PushError> {
-    timeout(PATIENCE, try_push(endpoint, body)).await.unwrap_or(Err(PushError::TimedOut))
+    timeout(TIMEOUT, try_push(endpoint, body)).await.unwrap_or(Err(PushError::TimedOut))
 }
 
 async fn try_push(endpoint: &Endpoint, body: Vec<u8>) -> Result<(), PushError> {
@@ -74,9 +74,9 @@ async fn try_push(endpoint: &Endpoint, body: Vec<u8>) -> Result<(), PushError> {
         .header(header::CONTENT_TYPE, "application/x-protobuf")
         .body(Full::new(Bytes::from(body)))
         .expect("an endpoint is a valid header");
-    // The connection works for as long as somebody polls it. It may end with the answer.
-    let told = async move { sender.send_request(request).await.map(|answer| answer.status()) };
-    let (status, _) = tokio::join!(told, connection);
+    // The connection makes progress only while it is polled. It may close with the response.
+    let send = async move { sender.send_request(request).await.map(|response| response.status()) };
+    let (status, _) = tokio::join!(send, connection);
     let status = status?;
     if status.is_success() { Ok(()) } else { Err(PushError::Refused(status)) }
 }

@@ -1,5 +1,4 @@
-//! From the page that `/metrics` shows to OTLP's metrics: whatever is on the page is pushed, under
-//! the same name.
+//! Converts the OpenMetrics text of `/metrics` to OTLP metrics with the same names.
 
 use std::collections::BTreeMap;
 
@@ -10,21 +9,21 @@ use super::wire::{
 
 const CUMULATIVE: i32 = AggregationTemporality::Cumulative as i32;
 
-/// One line with a figure.
+/// One sample line.
 struct Sample<'a> {
     name: &'a str,
     labels: Vec<(&'a str, String)>,
     value: f64,
 }
 
-/// What the lines of one metric add up to.
+/// The data points collected for one metric.
 enum Kind {
     Counter(Vec<NumberDataPoint>),
     Gauge(Vec<NumberDataPoint>),
     Histogram(BTreeMap<String, Buckets>),
 }
 
-/// A histogram with certain labels. Cumulative, as on the page.
+/// The histogram of one label set. Counts are cumulative, as in OpenMetrics.
 #[derive(Default)]
 struct Buckets {
     attributes: Vec<KeyValue>,
@@ -32,11 +31,11 @@ struct Buckets {
     sum: f64,
 }
 
-/// Everything on a page in the OpenMetrics text format.
-pub(super) fn metrics(page: &str, started: u64, now: u64) -> Vec<Metric> {
+/// Converts all metrics in `text`.
+pub(super) fn metrics(text: &str, started: u64, now: u64) -> Vec<Metric> {
     let mut found: Vec<(String, String, Kind)> = Vec::new();
     let mut help = BTreeMap::new();
-    for line in page.lines() {
+    for line in text.lines() {
         if let Some(rest) = line.strip_prefix("# HELP ") {
             if let Some((name, text)) = rest.split_once(' ') {
                 help.insert(name.to_owned(), text.to_owned());
@@ -48,10 +47,10 @@ pub(super) fn metrics(page: &str, started: u64, now: u64) -> Vec<Metric> {
                 "histogram" => Kind::Histogram(BTreeMap::new()),
                 _ => Kind::Gauge(Vec::new()),
             };
-            let about = help.get(name).cloned().unwrap_or_default();
-            found.push((name.to_owned(), about, kind));
+            let description = help.get(name).cloned().unwrap_or_default();
+            found.push((name.to_owned(), description, kind));
         } else if let (Some(sample), Some((name, _, kind))) = (sample(line), found.last_mut()) {
-            take(kind, name, sample, (started, now));
+            add_sample(kind, name, sample, (started, now));
         }
     }
     let metric = |(name, description, kind): (String, String, Kind)| Metric {
@@ -62,7 +61,7 @@ pub(super) fn metrics(page: &str, started: u64, now: u64) -> Vec<Metric> {
     found.into_iter().map(metric).collect()
 }
 
-fn take(kind: &mut Kind, name: &str, sample: Sample<'_>, (started, now): (u64, u64)) {
+fn add_sample(kind: &mut Kind, name: &str, sample: Sample<'_>, (started, now): (u64, u64)) {
     let number = |sample: &Sample<'_>, start| NumberDataPoint {
         start_time_unix_nano: start,
         time_unix_nano: now,
@@ -114,10 +113,10 @@ fn histogram(mut buckets: Buckets, started: u64, now: u64) -> HistogramDataPoint
     buckets.counts.sort_by(|a, b| a.0.total_cmp(&b.0));
     let mut before = 0;
     let mut bucket_counts = Vec::with_capacity(buckets.counts.len());
-    for (_, upto) in &buckets.counts {
-        let upto = whole(*upto);
-        bucket_counts.push(upto.saturating_sub(before));
-        before = upto;
+    for (_, cumulative) in &buckets.counts {
+        let cumulative = to_count(*cumulative);
+        bucket_counts.push(cumulative.saturating_sub(before));
+        before = cumulative;
     }
     let bounds = buckets.counts.iter().map(|(bound, _)| *bound);
     HistogramDataPoint {
@@ -131,13 +130,13 @@ fn histogram(mut buckets: Buckets, started: u64, now: u64) -> HistogramDataPoint
     }
 }
 
-/// A count that was written as text.
+/// Converts a count that was parsed as a float.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
     reason = "counts are whole, positive and far below 2^53"
 )]
-fn whole(count: f64) -> u64 {
+fn to_count(count: f64) -> u64 {
     count as u64
 }
 
@@ -154,7 +153,7 @@ fn sample(line: &str) -> Option<Sample<'_>> {
     Some(Sample { name, labels, value })
 }
 
-/// Labels up to the closing brace, and what follows it.
+/// Parses labels up to the closing brace, and returns them with the rest of the line.
 fn labels(mut rest: &str) -> Option<(Vec<(&str, String)>, &str)> {
     let mut found = Vec::new();
     loop {
@@ -169,7 +168,7 @@ fn labels(mut rest: &str) -> Option<(Vec<(&str, String)>, &str)> {
     }
 }
 
-/// A label's value up to the closing quotation mark, and what follows it.
+/// Parses a label value up to the closing quote, and returns it with the rest of the line.
 fn unquoted(text: &str) -> Option<(String, &str)> {
     let mut value = String::new();
     let mut chars = text.char_indices();
@@ -190,7 +189,7 @@ fn unquoted(text: &str) -> Option<(String, &str)> {
 mod tests {
     use super::*;
 
-    const PAGE: &str = "\
+    const TEXT: &str = "\
 # HELP a_calls Calls.
 # TYPE a_calls counter
 a_calls_total{rpc=\"send\",topic=\"a \\\"b\\\", {c}\"} 7
@@ -208,8 +207,8 @@ a_seconds_bucket{le=\"+Inf\",rpc=\"send\"} 6
 ";
 
     #[test]
-    fn what_is_on_the_page_is_pushed_under_its_name() {
-        let all = metrics(PAGE, 5, 9);
+    fn every_metric_is_pushed_under_its_name() {
+        let all = metrics(TEXT, 5, 9);
         let names: Vec<&str> = all.iter().map(|metric| metric.name.as_str()).collect();
         assert_eq!(names, ["a_calls", "a_level", "a_seconds"]);
         assert_eq!(all[0].description, "Calls.");

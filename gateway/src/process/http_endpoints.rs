@@ -1,5 +1,5 @@
-//! What operators and their machines look at, over HTTP: `/metrics`, `/health`, `/ready`, `/status`,
-//! and with a NameServer the list that RocketMQ's clients fetch.
+//! The HTTP endpoints of the metrics port: `/metrics`, `/health`, `/ready`, `/status` and, on a
+//! NameServer, the address list that RocketMQ's clients fetch.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -8,38 +8,42 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{net::TcpListener, sync::Semaphore};
 use tracing::debug;
 
-use super::off_thread::off_thread;
+use super::blocking::run_blocking;
 use crate::transport::{Stream, Transport};
 
-/// Scrapers and probes need few; more wait in the kernel's queue.
-const CONNECTIONS: usize = 64;
-/// A connection that does not ask for so long is closed.
-const HEADER_WAIT: Duration = Duration::from_secs(30);
+/// Maximum concurrent connections. Scrapers and probes need few; more wait in the listen backlog.
+const CONNECTIONS_MAX: usize = 64;
+/// Timeout for the TLS handshake, and for the headers of each request.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause after a failed `accept`, so that running out of descriptors is not a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What the pages show.
-pub trait Pages: Send + Sync + 'static {
-    /// Prometheus text.
+/// The content of the endpoints.
+pub trait HttpEndpoints: Send + Sync + 'static {
+    /// The metrics in Prometheus text format.
     fn metrics(&self) -> String;
-    /// Why the node cannot serve requests, if so: no leader is known, or it is stopping.
+    /// The reason the node cannot serve requests, if any: no leader is known, or it is stopping.
     fn not_ready(&self) -> Option<String>;
-    /// JSON.
+    /// The node's status as JSON.
     fn status(&self) -> String;
-    /// `host:port;host:port` of all NameServers, where this is one.
+    /// On a NameServer, the `host:port;host:port` list of all NameServers.
     fn name_servers(&self) -> Option<String> {
         None
     }
 }
 
-/// Serves until dropped.
-pub async fn serve(listener: TcpListener, pages: Arc<dyn Pages>) {
-    serve_over(Transport::default(), listener, pages).await;
+/// Serves plain HTTP until dropped.
+pub async fn serve(listener: TcpListener, endpoints: Arc<dyn HttpEndpoints>) {
+    serve_with_transport(Transport::default(), listener, endpoints).await;
 }
 
-/// The same over HTTPS as well. Plain HTTP stays in every TLS mode, for probes.
-pub async fn serve_over(transport: Transport, listener: TcpListener, pages: Arc<dyn Pages>) {
-    let slots = Arc::new(Semaphore::new(CONNECTIONS));
+/// Serves HTTP and HTTPS until dropped. Plain HTTP stays available in every TLS mode, for probes.
+pub async fn serve_with_transport(
+    transport: Transport,
+    listener: TcpListener,
+    endpoints: Arc<dyn HttpEndpoints>,
+) {
+    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let slot = Arc::clone(&slots).acquire_owned().await.expect("never closed");
         let stream = match listener.accept().await {
@@ -50,7 +54,7 @@ pub async fn serve_over(transport: Transport, listener: TcpListener, pages: Arc<
                 continue;
             }
         };
-        let (pages, keys) = (Arc::clone(&pages), transport.keys());
+        let (endpoints, keys) = (Arc::clone(&endpoints), transport.keys());
         tokio::spawn(async move {
             let _slot = slot;
             let secured = async {
@@ -61,14 +65,16 @@ pub async fn serve_over(transport: Transport, listener: TcpListener, pages: Arc<
                     _ => Ok(Stream::Plain(stream)),
                 }
             };
-            let Ok(Ok(stream)) = tokio::time::timeout(HEADER_WAIT, secured).await else { return };
+            let Ok(Ok(stream)) = tokio::time::timeout(HEADER_TIMEOUT, secured).await else {
+                return;
+            };
             let service = service_fn(move |request| {
-                let pages = Arc::clone(&pages);
-                async move { Ok::<_, Infallible>(answer(request, pages).await) }
+                let endpoints = Arc::clone(&endpoints);
+                async move { Ok::<_, Infallible>(handle(request, endpoints).await) }
             });
             let served = hyper::server::conn::http1::Builder::new()
                 .timer(TokioTimer::new())
-                .header_read_timeout(HEADER_WAIT)
+                .header_read_timeout(HEADER_TIMEOUT)
                 .serve_connection(TokioIo::new(stream), service)
                 .await;
             if let Err(error) = served {
@@ -82,34 +88,36 @@ const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-const KNOWN: &str = "/metrics, /health, /ready, /status";
-/// Where RocketMQ's clients look.
-const NAME_SERVERS: &str = "/rocketmq/nsaddr";
+const KNOWN_PATHS: &str = "/metrics, /health, /ready, /status";
+/// The path from which RocketMQ's clients fetch the NameServer list.
+const NAME_SERVERS_PATH: &str = "/rocketmq/nsaddr";
 
-/// Away from the threads that serve clients: a page may read the state of every consumer group.
-async fn answer(request: Request<Incoming>, pages: Arc<dyn Pages>) -> Response<String> {
-    off_thread(move || page(request.method(), request.uri().path(), pages.as_ref())).await
+/// Runs on the blocking pool: an endpoint may read the state of every consumer group.
+async fn handle(request: Request<Incoming>, endpoints: Arc<dyn HttpEndpoints>) -> Response<String> {
+    run_blocking(move || respond(request.method(), request.uri().path(), endpoints.as_ref())).await
 }
 
-fn page(method: &Method, path: &str, pages: &dyn Pages) -> Response<String> {
-    let (status, kind, body) = match (method, path) {
-        (&Method::GET, "/metrics") => (StatusCode::OK, OPEN_METRICS, pages.metrics()),
+fn respond(method: &Method, path: &str, endpoints: &dyn HttpEndpoints) -> Response<String> {
+    let (status, content_type, body) = match (method, path) {
+        (&Method::GET, "/metrics") => (StatusCode::OK, OPEN_METRICS, endpoints.metrics()),
         (&Method::GET, "/health") => (StatusCode::OK, TEXT, "live\n".to_owned()),
-        (&Method::GET, "/ready") => match pages.not_ready() {
+        (&Method::GET, "/ready") => match endpoints.not_ready() {
             None => (StatusCode::OK, TEXT, "ready\n".to_owned()),
             Some(why) => (StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{why}\n")),
         },
-        (&Method::GET, "/status") => (StatusCode::OK, JSON, pages.status()),
-        (&Method::GET, path) => match pages.name_servers() {
-            Some(list) if path == NAME_SERVERS => (StatusCode::OK, TEXT, list),
-            Some(_) => (StatusCode::NOT_FOUND, TEXT, format!("{KNOWN}, {NAME_SERVERS}\n")),
-            None => (StatusCode::NOT_FOUND, TEXT, format!("{KNOWN}\n")),
+        (&Method::GET, "/status") => (StatusCode::OK, JSON, endpoints.status()),
+        (&Method::GET, path) => match endpoints.name_servers() {
+            Some(list) if path == NAME_SERVERS_PATH => (StatusCode::OK, TEXT, list),
+            Some(_) => {
+                (StatusCode::NOT_FOUND, TEXT, format!("{KNOWN_PATHS}, {NAME_SERVERS_PATH}\n"))
+            }
+            None => (StatusCode::NOT_FOUND, TEXT, format!("{KNOWN_PATHS}\n")),
         },
         _ => (StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET\n".to_owned()),
     };
     Response::builder()
         .status(status)
-        .header(header::CONTENT_TYPE, kind)
+        .header(header::CONTENT_TYPE, content_type)
         .body(body)
         .expect("constant headers are valid")
 }
@@ -122,7 +130,7 @@ mod tests {
 
     struct NameServer;
 
-    impl Pages for Fixed {
+    impl HttpEndpoints for Fixed {
         fn metrics(&self) -> String {
             "raftmq_up 1\n".into()
         }
@@ -136,7 +144,7 @@ mod tests {
         }
     }
 
-    impl Pages for NameServer {
+    impl HttpEndpoints for NameServer {
         fn metrics(&self) -> String {
             String::new()
         }
@@ -156,28 +164,28 @@ mod tests {
 
     #[test]
     fn the_address_list_is_what_rocketmq_clients_expect() {
-        let list = page(&Method::GET, "/rocketmq/nsaddr", &NameServer);
+        let list = respond(&Method::GET, "/rocketmq/nsaddr", &NameServer);
         assert_eq!(
             (list.status(), list.body().as_str()),
             (StatusCode::OK, "10.0.0.1:9876;10.0.0.2:9876")
         );
-        let broker = page(&Method::GET, "/rocketmq/nsaddr", &Fixed(None));
+        let broker = respond(&Method::GET, "/rocketmq/nsaddr", &Fixed(None));
         assert_eq!(broker.status(), StatusCode::NOT_FOUND);
     }
 
     #[test]
     fn readiness_says_why_not() {
-        let ready = page(&Method::GET, "/ready", &Fixed(None));
+        let ready = respond(&Method::GET, "/ready", &Fixed(None));
         assert_eq!(ready.status(), StatusCode::OK);
-        let waiting = page(&Method::GET, "/ready", &Fixed(Some("no leader".into())));
+        let waiting = respond(&Method::GET, "/ready", &Fixed(Some("no leader".into())));
         assert_eq!(waiting.status(), StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(waiting.body(), "no leader\n");
     }
 
     #[test]
-    fn other_pages_and_methods_are_refused() {
-        assert_eq!(page(&Method::GET, "/", &Fixed(None)).status(), StatusCode::NOT_FOUND);
-        let post = page(&Method::POST, "/status", &Fixed(None));
+    fn other_paths_and_methods_are_refused() {
+        assert_eq!(respond(&Method::GET, "/", &Fixed(None)).status(), StatusCode::NOT_FOUND);
+        let post = respond(&Method::POST, "/status", &Fixed(None));
         assert_eq!(post.status(), StatusCode::METHOD_NOT_ALLOWED);
     }
 }

@@ -1,6 +1,5 @@
-//! The settings of a program in layers, later ones winning: a file, the environment, `--set`,
-//! flags. A key that no setting has is refused, except in the environment, which other programs
-//! write to as well.
+//! Layered settings, in rising precedence: a file, the environment, `--set`, flags. An unknown key
+//! is an error, except in the environment, which other programs also write to.
 
 mod assignments;
 mod keys;
@@ -25,42 +24,42 @@ pub use self::{
     properties::Properties,
 };
 
-/// What was set, and where.
+/// The configured values and their origins.
 #[derive(Debug, Default)]
 pub struct Layers {
-    /// All of it, to be laid over defaults.
+    /// All configured values, to be merged over the defaults.
     pub figment: Figment,
     /// For each key that was set: the file, variable or flag that won.
     pub origins: BTreeMap<String, String>,
-    /// The same for error messages, with line numbers.
+    /// Like `origins`, with line numbers, for error messages.
     pub locations: BTreeMap<String, String>,
-    /// What was ignored.
+    /// Warnings about ignored input.
     pub warnings: Vec<String>,
 }
 
-/// Something is wrong with a layer.
+/// A layer is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum LayerError {
-    /// A key that no setting has.
+    /// An unknown key.
     #[error("unknown key {key:?} in {origin}{}", nearest.as_ref().map(|n| format!(": did you mean {n:?}?")).unwrap_or_default())]
     UnknownKey {
-        /// As it was written.
+        /// As written in the layer.
         key: String,
-        /// The layer that holds it.
+        /// The file, variable or flag that set it.
         origin: String,
-        /// The known key that looks most like it.
+        /// The most similar known key.
         nearest: Option<String>,
     },
-    /// A value of the wrong kind.
+    /// A value of the wrong type.
     #[error("{key} = {value:?} in {origin}: expected {wanted}")]
     BadValue {
         /// The setting.
         key: String,
-        /// As it was written.
+        /// As written in the layer.
         value: String,
-        /// What would do.
+        /// A description of the accepted values.
         wanted: &'static str,
-        /// The layer that holds it.
+        /// The file, variable or flag that set it.
         origin: String,
     },
     /// `--set` without `=`.
@@ -71,10 +70,10 @@ pub enum LayerError {
     File {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// The file is malformed, or asks for something that cannot be done.
+    /// The file is malformed, or has an unsupported entry.
     #[error("{0}")]
     Parse(Box<figment::Error>),
 }
@@ -87,11 +86,11 @@ impl LayerError {
 }
 
 impl Layers {
-    /// The file, and over it what was given one by one. `defaults` are [`flat`] and tell what kind
-    /// of value each setting has.
+    /// Reads `file` and merges `given` over it. `defaults` are [`flat`] and determine the type of
+    /// each setting.
     ///
     /// # Errors
-    /// A layer cannot be read, or has something that no setting answers to.
+    /// A layer cannot be read, or has an unknown key or a value of the wrong type.
     pub fn new(
         keys: Keys,
         defaults: &BTreeMap<String, Value>,
@@ -144,10 +143,11 @@ impl Layers {
         Ok(())
     }
 
-    /// The settings: these layers over `defaults`.
+    /// Merges these layers over `defaults`.
     ///
     /// # Errors
-    /// A value does not fit its setting. The error names key, location and accepted values.
+    /// A value does not fit its setting. The error names the key, its location and the accepted
+    /// values.
     pub fn extract<T: Serialize + DeserializeOwned>(
         &self,
         defaults: &T,
@@ -174,7 +174,7 @@ impl Layers {
         })
     }
 
-    /// An error text about `key`, with the place where it was set.
+    /// Appends the location where `key` was set to the error text `why`.
     pub fn located(&self, key: &str, why: String) -> String {
         match self.locations.get(key) {
             Some(location) => format!("{why} (set in {location})"),
@@ -192,10 +192,11 @@ fn read_text(path: &Path) -> Result<String, LayerError> {
     Ok(encoding.decode(&bytes).0.into_owned())
 }
 
-/// Text becomes what the setting's default is: a name such as `007` stays text.
+/// Converts an assignment to the type of the setting's default, so a name such as `007` stays a
+/// string.
 ///
 /// # Errors
-/// No setting has the key, or the text is of another kind.
+/// The key is unknown, or the value does not have that type.
 pub fn typed(
     keys: Keys,
     defaults: &BTreeMap<String, Value>,
@@ -216,10 +217,10 @@ pub fn typed(
     }
 }
 
-/// Settings by their dotted keys: `{a: {b: 1}}` becomes `a.b = 1`.
+/// Flattens settings to dotted keys: `{a: {b: 1}}` becomes `a.b = 1`.
 ///
 /// # Panics
-/// They are nothing that JSON can say, such as a map whose keys are no text.
+/// They cannot be serialized as JSON, such as a map with keys that are not strings.
 pub fn flat(settings: &impl Serialize) -> BTreeMap<String, Value> {
     let value = serde_json::to_value(settings).expect("settings have text keys and plain values");
     let mut flat = BTreeMap::new();

@@ -1,12 +1,12 @@
-//! Work that waits for disks or takes long, away from the threads that serve clients.
+//! Runs blocking or long work outside the threads that serve clients.
 
 use std::{future::pending, panic::resume_unwind};
 
 use tokio::task::spawn_blocking;
 
-/// Does `work` where it may take its time. A panic there is one here. While the process ends,
-/// nothing new is begun, and whoever waits for it ends with everything else.
-pub async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+/// Runs `work` on tokio's blocking pool and propagates its panic. During runtime shutdown no new
+/// work starts, and the future stays pending until it is dropped with the runtime.
+pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match spawn_blocking(work).await {
         Ok(done) => done,
         Err(ended) => match ended.try_into_panic() {
@@ -27,8 +27,8 @@ mod tests {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let handle = runtime.handle().clone();
         runtime.shutdown_background();
-        // As a page that is asked for by now.
+        // Like a scrape that arrives during shutdown.
         let _late = handle.enter();
-        assert_eq!(off_thread(|| "made").now_or_never(), None);
+        assert_eq!(run_blocking(|| "made").now_or_never(), None);
     }
 }
