@@ -1,17 +1,20 @@
-//! The NameServer: who leads what, in memory, refreshed by the brokers' heartbeats.
+//! The NameServer: an in-memory registry of leaders and topic routes, refreshed by broker
+//! heartbeats.
 //!
-//! | module | does |
+//! | module | purpose |
 //! |---|---|
-//! | [`registry`] | decides what the reports of brokers mean; no clock, no network |
-//! | [`state`] | the registry with its clock, and the view that all is served from |
-//! | `grpc` | the Registry service for brokers, other access points and tools |
-//! | `metrics` | what it measures |
-//! | [`config`], [`server`] | settings; everything built and wired |
+//! | [`registry`] | derives leaders and routes from broker reports; no clock, no network |
+//! | [`state`] | the registry with its clock, and the view that requests are served from |
+//! | [`grpc`] | the Registry service for brokers, other access points and tools |
+//! | [`metrics`] | Prometheus metrics |
+//! | [`config`], [`server`] | settings; startup and shutdown |
 //!
-//! To clients it is an access point like any broker, by the `gateway` crate. It writes nothing to
-//! disk and talks to no other NameServer: all of them hear the same from the brokers.
+//! For clients it is an access point like any broker, through the `gateway` crate. It writes
+//! nothing
+//! to disk and does not contact other NameServers: brokers report to each of them.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
+mod compat;
 pub mod config;
 pub mod grpc;
 pub mod metrics;

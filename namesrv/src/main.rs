@@ -1,4 +1,4 @@
-//! The `namesrv` program.
+//! The `namesrv` binary.
 
 use std::{io::Write, process::ExitCode};
 
@@ -17,7 +17,7 @@ fn main() -> ExitCode {
     match start(&args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // Nothing is left to do when even this cannot be written.
+            // A failed write to stderr cannot be reported anywhere.
             writeln!(std::io::stderr(), "namesrv: {error:#}").unwrap_or(());
             ExitCode::FAILURE
         }
@@ -49,7 +49,7 @@ async fn run(config: Config, log: LogLevel) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
     let server = NameServer::bind(config).await?.logging(log);
-    info!(listen = ?server.addresses()?, metrics = ?server.pages_address(), "serving");
+    info!(listen = ?server.addresses()?, metrics = ?server.metrics_address(), "serving");
     server
         .run(async {
             tokio::select! {

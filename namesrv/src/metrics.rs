@@ -1,4 +1,4 @@
-//! What a NameServer measures.
+//! The NameServer's Prometheus metrics.
 
 use std::sync::Mutex;
 
@@ -8,7 +8,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-/// Values that are looked up when the page is asked for.
+/// Values that are sampled at each scrape.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Sample {
     pub(crate) groups: usize,
@@ -24,7 +24,7 @@ pub(crate) struct Sample {
 #[derive(Debug)]
 pub struct Metrics {
     registry: Mutex<Registry>,
-    taken: Counter,
+    accepted: Counter,
     refused: Counter,
     groups: Gauge,
     leaders: Gauge,
@@ -38,11 +38,11 @@ pub struct Metrics {
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("raftmq_namesrv");
-        let (taken, refused) = (Counter::default(), Counter::default());
+        let (accepted, refused) = (Counter::default(), Counter::default());
         let forwarded = Counter::default();
         let help = "Client requests forwarded to brokers";
         registry.register("forwarded_calls", help, forwarded.clone());
-        registry.register("reports", "Broker reports accepted", taken.clone());
+        registry.register("reports", "Broker reports accepted", accepted.clone());
         registry.register("reports_refused", "Broker reports rejected", refused.clone());
         let mut gauge = |name: &str, help: &str| {
             let gauge: Gauge = Gauge::default();
@@ -57,7 +57,7 @@ impl Default for Metrics {
         let clients = gauge("clients", "Clients of this access point");
         Self {
             registry: Mutex::new(registry),
-            taken,
+            accepted,
             refused,
             groups,
             leaders,
@@ -76,14 +76,14 @@ impl Metrics {
         security.register_metrics(&mut self.registry.lock().expect("no holder panics"));
     }
 
-    /// A broker reported.
-    pub(crate) fn reported(&self, taken: bool) {
-        let counter = if taken { &self.taken } else { &self.refused };
+    /// Counts a broker report.
+    pub(crate) fn count_report(&self, accepted: bool) {
+        let counter = if accepted { &self.accepted } else { &self.refused };
         counter.inc();
     }
 
-    /// The page, in the OpenMetrics text format.
-    pub(crate) fn page(&self, sample: Sample) -> String {
+    /// Encodes all metrics in the OpenMetrics text format.
+    pub(crate) fn encode_text(&self, sample: Sample) -> String {
         let gauges = [
             (&self.groups, sample.groups),
             (&self.leaders, sample.leaders),
@@ -95,12 +95,12 @@ impl Metrics {
         for (gauge, value) in gauges {
             gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
         }
-        let mut page = String::new();
+        let mut text = String::new();
         let registry = self.registry.lock().expect("no holder panics");
-        // One page after the other, or it would grow twice.
+        // Under the lock, so that concurrent scrapes do not add the same increase twice.
         self.forwarded.inc_by(sample.forwarded.saturating_sub(self.forwarded.get()));
-        encode(&mut page, &registry).expect("a String takes any text");
-        page
+        encode(&mut text, &registry).expect("a String takes any text");
+        text
     }
 }
 
@@ -109,11 +109,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_shows_counts_and_samples() {
+    fn the_text_has_counts_and_samples() {
         let metrics = Metrics::default();
-        metrics.reported(true);
-        metrics.reported(false);
-        let page = metrics.page(Sample { groups: 2, nodes: 5, forwarded: 7, ..Sample::default() });
+        metrics.count_report(true);
+        metrics.count_report(false);
+        let text =
+            metrics.encode_text(Sample { groups: 2, nodes: 5, forwarded: 7, ..Sample::default() });
         for line in [
             "raftmq_namesrv_reports_total 1",
             "raftmq_namesrv_reports_refused_total 1",
@@ -121,7 +122,7 @@ mod tests {
             "raftmq_namesrv_nodes 5",
             "raftmq_namesrv_forwarded_calls_total 7",
         ] {
-            assert!(page.contains(line), "{line} is missing in {page}");
+            assert!(text.contains(line), "{line} is missing in {text}");
         }
     }
 }

@@ -1,10 +1,11 @@
-//! What brokers said last, and what follows from it. No clock, no network, no disk.
+//! Leaders and routes, derived from each broker's latest report. No clock, network or disk.
 //!
-//! - The claim of the highest Raft term names the leader; a claim without a leader hides none.
-//! - A node is dead when it was silent for [`DEAD_AFTER`]. A group without living nodes stays known
-//!   as long as it has topics: they exist, so they are in routes, and nobody may say that they do not.
-//! - A second group under a known broker name is refused as long as the first one lives.
-//! - Topics are those of the leader.
+//! - The claim with the highest Raft term names the leader; a claim without a leader does not
+//!   override one that has a leader.
+//! - A node is dead after [`DEAD_AFTER`] without a report. A group without live nodes is kept while
+//!   it has topics: they still exist, so they stay in routes and are never reported as missing.
+//! - A second group under a known broker name is refused while the first one has a live node.
+//! - A group's topics are taken from its leader.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -22,17 +23,19 @@ use proto::{
     wire,
 };
 
+#[doc(hidden)]
+pub use self::RegisterError as Refused;
 use crate::routes::{self, Routes};
 
-/// A node that says nothing for this long is dead. Three heartbeats.
+/// Time without a report after which a node is considered dead: three heartbeats.
 pub const DEAD_AFTER: Duration = Duration::from_secs(15);
 
-/// Nodes that may be registered at once; a cluster has a few hundred.
+/// Maximum number of registered nodes; a cluster has a few hundred.
 const NODES_MAX: usize = 10_000;
 
-/// Why a report was refused. The node's earlier report, if any, stays.
+/// The reason a report was refused. The node's earlier report, if any, is kept.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum RegisterError {
     #[error("broker name {0:?} is not valid")]
     BrokerName(String),
     #[error("the report has no group id: the group has not formed yet")]
@@ -51,12 +54,12 @@ pub enum Refused {
     Wire { node_id: u64, mismatch: wire::Mismatch },
 }
 
-/// Everything a NameServer knows.
+/// The registered broker groups, with their nodes and topics.
 #[derive(Debug, Default)]
 pub struct Registry {
     groups: BTreeMap<BrokerName, Group>,
     nodes: usize,
-    /// Of all groups, as long as none of them changed.
+    /// The merged routes of all groups, cached until one of them changes.
     topics: Option<Arc<HashMap<Topic, Arc<TopicRoute>>>>,
 }
 
@@ -65,14 +68,14 @@ struct Group {
     cluster: String,
     group_id: String,
     nodes: BTreeMap<u64, Node>,
-    /// Nodes that left, and the boot that did.
-    left: BTreeMap<u64, u64>,
+    /// The boot id with which each node deregistered, by node id.
+    deregistered: BTreeMap<u64, u64>,
     topics: Topics,
-    /// What was known of it when its last node went; of use while there is none.
+    /// The group's view when its last node was removed; served while it has no nodes.
     last: Option<GroupView>,
 }
 
-/// A group's topics, as its leader of this term reported them.
+/// A group's topics, as reported by the leader of `term`.
 #[derive(Debug, Default)]
 struct Topics {
     term: u64,
@@ -84,7 +87,7 @@ struct Topics {
 /// One node's last report.
 #[derive(Debug)]
 struct Node {
-    heard: Instant,
+    last_report: Instant,
     boot_id: u64,
     role: Role,
     client_address: String,
@@ -93,7 +96,7 @@ struct Node {
 }
 
 impl Registry {
-    /// Takes a report in.
+    /// Records a broker's report.
     pub fn register(&mut self, now: Instant, report: &RegisterRequest) -> RegisterResponse {
         match self.try_register(now, report) {
             Ok(topics_wanted) => RegisterResponse { topics_wanted, refused: String::new() },
@@ -101,32 +104,36 @@ impl Registry {
         }
     }
 
-    fn try_register(&mut self, now: Instant, report: &RegisterRequest) -> Result<bool, Refused> {
-        let theirs = wire::Versions::told(report.wire_oldest, report.wire_newest);
-        wire::ours()
-            .meet(theirs)
-            .map_err(|mismatch| Refused::Wire { node_id: report.node_id, mismatch })?;
+    fn try_register(
+        &mut self,
+        now: Instant,
+        report: &RegisterRequest,
+    ) -> Result<bool, RegisterError> {
+        let theirs = wire::Versions::advertised(report.wire_oldest, report.wire_newest);
+        wire::supported()
+            .negotiate(theirs)
+            .map_err(|mismatch| RegisterError::Wire { node_id: report.node_id, mismatch })?;
         let name: BrokerName = report
             .broker_name
             .parse()
-            .map_err(|_| Refused::BrokerName(report.broker_name.clone()))?;
+            .map_err(|_| RegisterError::BrokerName(report.broker_name.clone()))?;
         if report.group_id.is_empty() {
-            return Err(Refused::NoGroup);
+            return Err(RegisterError::NoGroup);
         }
         if report.node_id == 0 {
-            return Err(Refused::NoNode);
+            return Err(RegisterError::NoNode);
         }
         if let Some(group) = self.groups.get(&name) {
             group.check(&name, report)?;
         }
         let known = self.groups.get(&name).is_some_and(|g| g.nodes.contains_key(&report.node_id));
         if !known && self.nodes >= NODES_MAX {
-            return Err(Refused::TooManyNodes { max: NODES_MAX });
+            return Err(RegisterError::TooManyNodes { max: NODES_MAX });
         }
         self.nodes += usize::from(!known);
         let group = self.groups.entry(name.clone()).or_default();
         if group.group_id != report.group_id {
-            // Nobody of the earlier group lives, so the name is free and its topics are gone.
+            // The earlier group has no live node, so the name is free and its topics are dropped.
             *group = Group::default();
             self.topics = None;
         }
@@ -135,33 +142,35 @@ impl Registry {
             self.topics = None;
         }
         group.group_id.clone_from(&report.group_id);
-        group.left.remove(&report.node_id);
-        group.nodes.insert(report.node_id, Node::of(name, now, report));
+        group.deregistered.remove(&report.node_id);
+        group.nodes.insert(report.node_id, Node::from_report(name, now, report));
         let version = group.topics.version;
-        let wanted = group.take_topics(report);
+        let wanted = group.update_topics(report);
         if group.topics.version != version {
             self.topics = None;
         }
         Ok(wanted)
     }
 
-    /// A planned stop: the node is out of the routes at once.
+    /// Removes a node from the routes immediately, on a planned shutdown.
     pub fn unregister(&mut self, request: &UnregisterRequest) {
         let Some(group) = self.groups.get_mut(request.broker_name.as_str()) else { return };
         let same_boot = |node: &Node| node.boot_id == request.boot_id;
         if group.nodes.get(&request.node_id).is_some_and(same_boot) {
-            group.keep(|id, _| id != request.node_id);
-            group.left.insert(request.node_id, request.boot_id);
+            group.retain_nodes(|id, _| id != request.node_id);
+            group.deregistered.insert(request.node_id, request.boot_id);
             self.nodes -= 1;
         }
         self.drop_empty_groups();
     }
 
-    /// Gives up the silent. Returns how many.
+    /// Removes the nodes that have timed out, and returns their number.
     pub fn expire(&mut self, now: Instant) -> usize {
         let before = self.nodes;
         for group in self.groups.values_mut() {
-            group.keep(|_, node| now.saturating_duration_since(node.heard) < DEAD_AFTER);
+            group.retain_nodes(|_, node| {
+                now.saturating_duration_since(node.last_report) < DEAD_AFTER
+            });
         }
         self.nodes = self.groups.values().map(|group| group.nodes.len()).sum();
         self.drop_empty_groups();
@@ -176,7 +185,7 @@ impl Registry {
         }
     }
 
-    /// What clients and brokers are told.
+    /// The leaders and routes to serve to clients and brokers.
     pub fn view(&mut self) -> View {
         let groups = self.groups.values().filter_map(Group::view);
         let groups = groups.map(|group| (group.broker_name.clone(), Arc::new(group))).collect();
@@ -204,37 +213,37 @@ impl Registry {
         })
     }
 
-    /// Nodes heard of within [`DEAD_AFTER`].
+    /// The number of nodes that reported within [`DEAD_AFTER`].
     pub fn nodes(&self) -> usize {
         self.nodes
     }
 }
 
 impl Group {
-    fn check(&self, name: &BrokerName, report: &RegisterRequest) -> Result<(), Refused> {
+    fn check(&self, name: &BrokerName, report: &RegisterRequest) -> Result<(), RegisterError> {
         if self.group_id != report.group_id && !self.nodes.is_empty() {
-            return Err(Refused::SecondGroup {
+            return Err(RegisterError::SecondGroup {
                 name: name.clone(),
                 known: self.group_id.clone(),
                 reported: report.group_id.clone(),
             });
         }
         let node_id = report.node_id;
-        if self.left.get(&node_id) == Some(&report.boot_id) {
-            return Err(Refused::Left { node_id });
+        if self.deregistered.get(&node_id) == Some(&report.boot_id) {
+            return Err(RegisterError::Left { node_id });
         }
-        // Reports of one process that overtook each other.
+        // Reports of one process can arrive out of order.
         match self.nodes.get(&node_id) {
             Some(node) if node.boot_id == report.boot_id && report.term < node.claim.term => {
                 let (known, reported) = (node.claim.term, report.term);
-                Err(Refused::StaleTerm { node_id, known, reported })
+                Err(RegisterError::StaleTerm { node_id, known, reported })
             }
             Some(_) | None => Ok(()),
         }
     }
 
-    /// Returns whether this node should send its topics.
-    fn take_topics(&mut self, report: &RegisterRequest) -> bool {
+    /// Stores the topics of a leader's report. Returns whether the node should send its topics.
+    fn update_topics(&mut self, report: &RegisterRequest) -> bool {
         if report.role() != Role::Leader || report.term < self.topics.term {
             return false;
         }
@@ -260,9 +269,10 @@ impl Group {
         false
     }
 
-    /// Drops the other nodes. With the last one goes the leader, but not the group.
-    fn keep(&mut self, keeps: impl Fn(u64, &Node) -> bool) {
-        if !self.nodes.is_empty() && !self.nodes.iter().any(|(id, node)| keeps(*id, node)) {
+    /// Removes the nodes that fail `predicate`. Removing the last node clears the leader but keeps
+    /// the group.
+    fn retain_nodes(&mut self, predicate: impl Fn(u64, &Node) -> bool) {
+        if !self.nodes.is_empty() && !self.nodes.iter().any(|(id, node)| predicate(*id, node)) {
             let mut last = self.view();
             if let Some(view) = &mut last {
                 (view.leader_id, view.leader) = (None, None);
@@ -270,23 +280,23 @@ impl Group {
             }
             self.last = last;
         }
-        self.nodes.retain(|id, node| keeps(*id, node));
+        self.nodes.retain(|id, node| predicate(*id, node));
     }
 
-    /// The best claim, with what the registry itself knows of the members.
+    /// The highest claim, completed with the members' own reports.
     fn view(&self) -> Option<GroupView> {
         let best = self.nodes.values().max_by_key(|node| {
-            // Among equals the leader's own word counts: it knows its address best.
+            // On a tie the leader's report wins: it is the authority on its own address.
             (Claim::of(&node.claim), node.role == Role::Leader)
         });
         let Some(best) = best else { return self.last.clone() };
         let mut view = best.claim.clone();
-        // One that said good-bye leads nothing any more.
-        if view.leader_id.is_some_and(|id| self.left.contains_key(&id)) {
+        // A node that has deregistered is no longer the leader.
+        if view.leader_id.is_some_and(|id| self.deregistered.contains_key(&id)) {
             view.leader_id = None;
         }
         view.cluster.clone_from(&self.cluster);
-        self.complete(&mut view.members);
+        self.merge_members(&mut view.members);
         view.leader = view.leader_id.and_then(|id| {
             let leader = view.members.iter().find(|member| member.node_id == id)?;
             (!leader.client_address.is_empty()).then(|| leader.client_address.clone())
@@ -294,7 +304,7 @@ impl Group {
         Some(view)
     }
 
-    fn complete(&self, members: &mut Vec<MemberView>) {
+    fn merge_members(&self, members: &mut Vec<MemberView>) {
         for (id, node) in &self.nodes {
             match members.iter_mut().find(|member| member.node_id == *id) {
                 Some(member) => {
@@ -317,7 +327,7 @@ impl Group {
 }
 
 impl Node {
-    fn of(name: BrokerName, now: Instant, report: &RegisterRequest) -> Self {
+    fn from_report(name: BrokerName, now: Instant, report: &RegisterRequest) -> Self {
         let leader_id = match report.role() {
             Role::Leader => Some(report.node_id),
             Role::Unspecified | Role::Follower | Role::Learner | Role::Candidate => {
@@ -333,7 +343,7 @@ impl Node {
             alive: false,
         });
         Self {
-            heard: now,
+            last_report: now,
             boot_id: report.boot_id,
             role: report.role(),
             client_address: report.client_address.clone(),

@@ -46,7 +46,7 @@ fn with_topics(mut report: RegisterRequest, version: u64, topics: &[&str]) -> Re
     report
 }
 
-fn taken(registry: &mut Registry, now: Instant, report: &RegisterRequest) -> bool {
+fn accepted(registry: &mut Registry, now: Instant, report: &RegisterRequest) -> bool {
     let response = registry.register(now, report);
     assert_eq!(response.refused, "");
     response.topics_wanted
@@ -65,7 +65,7 @@ fn a_broker_that_speaks_only_newer_versions_is_told_so() {
     let text = refused(&mut registry, now, &newer);
     assert!(text.contains("2 to 3") && text.contains("this release 1"), "{text}");
     let both = RegisterRequest { wire_oldest: 1, wire_newest: 3, ..report(1, 1, 1) };
-    taken(&mut registry, now, &both);
+    accepted(&mut registry, now, &both);
 }
 
 fn group(registry: &mut Registry) -> GroupView {
@@ -84,10 +84,10 @@ fn topics(registry: &mut Registry) -> Vec<String> {
 fn the_highest_term_names_the_leader() {
     let now = Instant::now();
     let mut registry = Registry::default();
-    taken(&mut registry, now, &report(1, 4, 1));
-    taken(&mut registry, now, &report(2, 5, 2));
-    // The old leader does not know yet.
-    taken(&mut registry, now, &report(1, 4, 1));
+    accepted(&mut registry, now, &report(1, 4, 1));
+    accepted(&mut registry, now, &report(2, 5, 2));
+    // The old leader has not seen the new term yet.
+    accepted(&mut registry, now, &report(1, 4, 1));
     let group = group(&mut registry);
     assert_eq!((group.term, group.leader_id, group.leader.as_deref()), (5, Some(2), Some("c2")));
 }
@@ -96,7 +96,7 @@ fn the_highest_term_names_the_leader() {
 fn followers_know_the_leader_before_it_has_registered() {
     let now = Instant::now();
     let mut registry = Registry::default();
-    taken(&mut registry, now, &report(3, 5, 2));
+    accepted(&mut registry, now, &report(3, 5, 2));
     assert_eq!(group(&mut registry).leader.as_deref(), Some("c2"));
 }
 
@@ -104,8 +104,8 @@ fn followers_know_the_leader_before_it_has_registered() {
 fn an_election_does_not_hide_the_leader() {
     let now = Instant::now();
     let mut registry = Registry::default();
-    taken(&mut registry, now, &report(1, 4, 1));
-    taken(&mut registry, now, &report(2, 9, 0));
+    accepted(&mut registry, now, &report(1, 4, 1));
+    accepted(&mut registry, now, &report(2, 9, 0));
     assert_eq!(group(&mut registry).leader_id, Some(1));
 }
 
@@ -113,9 +113,9 @@ fn an_election_does_not_hide_the_leader() {
 fn a_silent_node_is_dead_after_15_seconds() {
     let start = Instant::now();
     let mut registry = Registry::default();
-    taken(&mut registry, start, &report(1, 4, 1));
+    accepted(&mut registry, start, &report(1, 4, 1));
     let later = start + Duration::from_secs(10);
-    taken(&mut registry, later, &report(2, 4, 1));
+    accepted(&mut registry, later, &report(2, 4, 1));
     assert_eq!(registry.expire(start + DEAD_AFTER - Duration::from_millis(1)), 0);
     assert_eq!(registry.expire(start + DEAD_AFTER), 1);
     let alive: Vec<_> =
@@ -130,7 +130,7 @@ fn a_silent_node_is_dead_after_15_seconds() {
 fn a_group_that_is_down_stays_known_with_its_topics_until_it_comes_back() {
     let start = Instant::now();
     let mut registry = Registry::default();
-    taken(&mut registry, start, &with_topics(report(1, 4, 1), 1, &["orders"]));
+    accepted(&mut registry, start, &with_topics(report(1, 4, 1), 1, &["orders"]));
     assert_eq!(registry.expire(start + DEAD_AFTER), 1);
     let down = group(&mut registry);
     assert_eq!((down.term, down.leader_id, down.leader), (4, None, None));
@@ -138,7 +138,7 @@ fn a_group_that_is_down_stays_known_with_its_topics_until_it_comes_back() {
     assert_eq!((topics(&mut registry), registry.nodes()), (vec!["orders".into()], 0));
     let mut again = report(2, 5, 2);
     again.topics_version = 1;
-    assert!(!taken(&mut registry, start + DEAD_AFTER, &again), "its topics are known");
+    assert!(!accepted(&mut registry, start + DEAD_AFTER, &again), "its topics are known");
     assert_eq!(group(&mut registry).leader_id, Some(2));
 }
 
@@ -146,8 +146,8 @@ fn a_group_that_is_down_stays_known_with_its_topics_until_it_comes_back() {
 fn a_group_that_left_with_its_topics_drained_is_gone() {
     let now = Instant::now();
     let mut registry = Registry::default();
-    taken(&mut registry, now, &with_topics(report(1, 4, 1), 1, &["orders"]));
-    taken(&mut registry, now, &with_topics(report(1, 4, 1), 2, &[]));
+    accepted(&mut registry, now, &with_topics(report(1, 4, 1), 1, &["orders"]));
+    accepted(&mut registry, now, &with_topics(report(1, 4, 1), 2, &[]));
     registry.expire(now + DEAD_AFTER);
     assert!(registry.view().groups.is_empty());
 }
@@ -156,11 +156,11 @@ fn a_group_that_left_with_its_topics_drained_is_gone() {
 fn another_group_under_the_name_of_a_dead_one_begins_without_its_topics() {
     let now = Instant::now();
     let mut registry = Registry::default();
-    taken(&mut registry, now, &with_topics(report(1, 4, 1), 1, &["orders"]));
+    accepted(&mut registry, now, &with_topics(report(1, 4, 1), 1, &["orders"]));
     registry.expire(now + DEAD_AFTER);
     let mut other = report(1, 1, 1);
     other.group_id = "other".into();
-    assert!(taken(&mut registry, now + DEAD_AFTER, &other), "it is asked for its own");
+    assert!(accepted(&mut registry, now + DEAD_AFTER, &other), "it is asked for its own");
     assert!(topics(&mut registry).is_empty());
     assert_eq!(group(&mut registry).group_id, "other");
 }
@@ -169,22 +169,22 @@ fn another_group_under_the_name_of_a_dead_one_begins_without_its_topics() {
 fn a_node_that_leaves_is_out_at_once_and_its_late_reports_are_refused() {
     let now = Instant::now();
     let mut registry = Registry::default();
-    taken(&mut registry, now, &report(1, 4, 1));
-    taken(&mut registry, now, &report(2, 4, 1));
-    let goodbye = UnregisterRequest {
+    accepted(&mut registry, now, &report(1, 4, 1));
+    accepted(&mut registry, now, &report(2, 4, 1));
+    let deregistration = UnregisterRequest {
         cluster: "DefaultCluster".into(),
         broker_name: "broker-a".into(),
         node_id: 1,
         boot_id: 1,
     };
-    registry.unregister(&goodbye);
+    registry.unregister(&deregistration);
     let left = group(&mut registry);
     assert_eq!(left.leader_id, None, "the others' word about it is old");
     assert!(left.members.iter().all(|member| member.node_id != 1 || !member.alive));
     assert!(refused(&mut registry, now, &report(1, 4, 1)).contains("deregistered"));
     let mut again = report(1, 6, 1);
     again.boot_id = 2;
-    taken(&mut registry, now, &again);
+    accepted(&mut registry, now, &again);
     assert_eq!(group(&mut registry).leader_id, Some(1));
 }
 
@@ -192,7 +192,7 @@ fn a_node_that_leaves_is_out_at_once_and_its_late_reports_are_refused() {
 fn a_good_bye_of_an_earlier_start_changes_nothing() {
     let now = Instant::now();
     let mut registry = Registry::default();
-    taken(&mut registry, now, &report(1, 4, 1));
+    accepted(&mut registry, now, &report(1, 4, 1));
     let old = UnregisterRequest {
         broker_name: "broker-a".into(),
         node_id: 1,
@@ -207,25 +207,25 @@ fn a_good_bye_of_an_earlier_start_changes_nothing() {
 fn a_second_group_under_a_known_name_is_refused_while_the_first_lives() {
     let now = Instant::now();
     let mut registry = Registry::default();
-    taken(&mut registry, now, &report(1, 4, 1));
+    accepted(&mut registry, now, &report(1, 4, 1));
     let mut other = report(1, 40, 1);
     other.group_id = "other".into();
     let text = refused(&mut registry, now, &other);
     assert!(text.contains("broker-a") && text.contains("other"), "{text}");
     assert_eq!(group(&mut registry).group_id, "g");
     registry.expire(now + DEAD_AFTER);
-    taken(&mut registry, now + DEAD_AFTER, &other);
+    accepted(&mut registry, now + DEAD_AFTER, &other);
 }
 
 #[test]
 fn reports_that_overtook_each_other_are_refused() {
     let now = Instant::now();
     let mut registry = Registry::default();
-    taken(&mut registry, now, &report(1, 5, 1));
+    accepted(&mut registry, now, &report(1, 5, 1));
     assert!(refused(&mut registry, now, &report(1, 4, 1)).contains("term"));
     let mut restarted = report(1, 4, 0);
     restarted.boot_id = 2;
-    taken(&mut registry, now, &restarted);
+    accepted(&mut registry, now, &restarted);
 }
 
 #[test]
@@ -246,16 +246,16 @@ fn reports_without_a_name_a_group_or_a_node_are_refused() {
 fn topics_are_those_of_the_leader_and_asked_for_when_they_differ() {
     let now = Instant::now();
     let mut registry = Registry::default();
-    taken(&mut registry, now, &with_topics(report(2, 4, 1), 1, &["from-a-follower"]));
+    accepted(&mut registry, now, &with_topics(report(2, 4, 1), 1, &["from-a-follower"]));
     assert!(topics(&mut registry).is_empty());
     let mut leader = report(1, 4, 1);
     leader.topics_version = 1;
-    assert!(taken(&mut registry, now, &leader), "they are not known yet");
-    assert!(!taken(&mut registry, now, &with_topics(leader.clone(), 1, &["orders"])));
+    assert!(accepted(&mut registry, now, &leader), "they are not known yet");
+    assert!(!accepted(&mut registry, now, &with_topics(leader.clone(), 1, &["orders"])));
     assert_eq!(topics(&mut registry), ["orders"]);
-    assert!(!taken(&mut registry, now, &leader), "this version is known");
+    assert!(!accepted(&mut registry, now, &leader), "this version is known");
     leader.topics_version = 2;
-    assert!(taken(&mut registry, now, &leader));
+    assert!(accepted(&mut registry, now, &leader));
     assert_eq!(topics(&mut registry), ["orders"], "the old ones count until the new ones are here");
 }
 
@@ -263,8 +263,8 @@ fn topics_are_those_of_the_leader_and_asked_for_when_they_differ() {
 fn a_deposed_leaders_topics_are_ignored() {
     let now = Instant::now();
     let mut registry = Registry::default();
-    taken(&mut registry, now, &with_topics(report(2, 5, 2), 7, &["new"]));
-    taken(&mut registry, now, &with_topics(report(1, 4, 1), 6, &["old"]));
+    accepted(&mut registry, now, &with_topics(report(2, 5, 2), 7, &["new"]));
+    accepted(&mut registry, now, &with_topics(report(1, 4, 1), 6, &["old"]));
     assert_eq!(topics(&mut registry), ["new"]);
 }
 
@@ -272,10 +272,10 @@ fn a_deposed_leaders_topics_are_ignored() {
 fn a_new_leader_with_the_same_topics_need_not_send_them() {
     let now = Instant::now();
     let mut registry = Registry::default();
-    taken(&mut registry, now, &with_topics(report(1, 4, 1), 7, &["orders"]));
+    accepted(&mut registry, now, &with_topics(report(1, 4, 1), 7, &["orders"]));
     let mut next = report(2, 5, 2);
     next.topics_version = 7;
-    assert!(!taken(&mut registry, now, &next));
-    taken(&mut registry, now, &with_topics(report(1, 4, 1), 6, &["old"]));
+    assert!(!accepted(&mut registry, now, &next));
+    accepted(&mut registry, now, &with_topics(report(1, 4, 1), 6, &["old"]));
     assert_eq!(topics(&mut registry), ["orders"]);
 }

@@ -13,7 +13,8 @@ use proto::{BrokerName, Topic, v2::Permission};
 
 pub(crate) type Routes = HashMap<Topic, Arc<TopicRoute>>;
 
-/// Merges the routes of each cluster. A cluster has no say about brokers that `is_foreign` to it.
+/// Merges the routes of all clusters, ignoring a cluster's entries for brokers that are foreign to
+/// it.
 pub(crate) fn merge(
     clusters: &BTreeMap<&str, Routes>,
     is_foreign: impl Fn(&str, &BrokerName) -> bool,

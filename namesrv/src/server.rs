@@ -1,11 +1,12 @@
-//! Builds a NameServer and runs it until it is told to stop.
+//! Startup and shutdown of a NameServer.
 
 use std::{future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
 use gateway::{
     AdminFanout, Admission, Gateway, LogLevel, NoLocal, OfficialAdmin, Protected, Security,
-    SecurityError, Shared, listener, otlp,
-    pages::{self, Pages},
+    SecurityError, Shared,
+    http_endpoints::{self, HttpEndpoints},
+    listener, otlp,
     remoting::Remoting,
     transport::TransportError,
 };
@@ -25,10 +26,10 @@ use crate::{
     state::State,
 };
 
-/// On a stop: how long requests in progress may take.
-const FINISH_WITHIN: Duration = Duration::from_secs(3);
+/// Grace period for in-flight requests at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Why a NameServer cannot run.
+/// A NameServer failed to start or to serve.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("listen at {address}: {source}")]
@@ -65,9 +66,9 @@ impl From<listener::TlsError> for Error {
 #[derive(Debug)]
 pub struct NameServer {
     config: Config,
-    /// Each in its place.
+    /// In the order of the `listen` setting.
     listeners: Vec<TcpListener>,
-    pages: Option<TcpListener>,
+    metrics_listener: Option<TcpListener>,
     console: Option<Console>,
     security: Security,
     log: LogLevel,
@@ -80,7 +81,7 @@ impl NameServer {
         for address in config.listeners() {
             listeners.push(listen(address).await?);
         }
-        let pages = match config.metrics.as_str() {
+        let metrics_listener = match config.metrics.as_str() {
             "" => None,
             address => Some(listen(address).await?),
         };
@@ -90,27 +91,33 @@ impl NameServer {
         };
         let addresses = config.listeners().into_iter().map(str::to_owned).collect();
         let security = Security::load(config.security(), addresses)?;
-        Ok(Self { config, listeners, pages, console, security, log: LogLevel::default() })
+        Ok(Self {
+            config,
+            listeners,
+            metrics_listener,
+            console,
+            security,
+            log: LogLevel::default(),
+        })
     }
 
-    /// In a process whose log level can be changed.
+    /// Sets the handle through which the process's log level is changed.
     #[must_use]
     pub fn logging(self, log: LogLevel) -> Self {
         Self { log, ..self }
     }
 
-    /// Where clients and brokers reach it, for each listener; tells the port when port 0 was asked
-    /// for.
+    /// The bound address of each listener, with the actual port if port 0 was configured.
     pub fn addresses(&self) -> std::io::Result<Vec<SocketAddr>> {
         self.listeners.iter().map(TcpListener::local_addr).collect()
     }
 
-    /// Where the pages are.
-    pub fn pages_address(&self) -> Option<SocketAddr> {
-        self.pages.as_ref().and_then(|pages| pages.local_addr().ok())
+    /// The bound address of the HTTP endpoints, if `metrics` is set.
+    pub fn metrics_address(&self) -> Option<SocketAddr> {
+        self.metrics_listener.as_ref().and_then(|listener| listener.local_addr().ok())
     }
 
-    /// Serves until `stop` is done, then lets requests in progress finish for a bounded time.
+    /// Serves until `stop` completes, then gives in-flight requests a bounded time to finish.
     pub async fn run(self, stop: impl Future<Output = ()>) -> Result<(), Error> {
         let boot_id: u64 = rand::random();
         let state = Arc::new(State::new(boot_id));
@@ -124,7 +131,7 @@ impl NameServer {
             let state = Arc::clone(&state);
             async move { state.expire().await }
         });
-        let shown = Arc::new(Shown {
+        let endpoints = Arc::new(NameServerEndpoints {
             state: Arc::clone(&state),
             metrics: Arc::clone(&metrics),
             gateway: gateway.clone(),
@@ -138,14 +145,18 @@ impl NameServer {
                 cluster: String::new(),
                 instance: instance.unwrap_or_else(|| self.config.listen.clone()),
             };
-            let page = Arc::new({
-                let shown = Arc::clone(&shown);
-                move || shown.metrics()
+            let render = Arc::new({
+                let endpoints = Arc::clone(&endpoints);
+                move || endpoints.metrics()
             });
-            tasks.spawn(otlp::run(endpoint, self.config.otlp.interval, node, page));
+            tasks.spawn(otlp::run(endpoint, self.config.otlp.interval, node, render));
         }
-        if let Some(pages) = self.pages {
-            tasks.spawn(pages::serve_over(transport.clone(), pages, shown));
+        if let Some(listener) = self.metrics_listener {
+            tasks.spawn(http_endpoints::serve_with_transport(
+                transport.clone(),
+                listener,
+                endpoints,
+            ));
         }
         let registry = RegistryServer::new(RegistryService::new(Arc::clone(&state), metrics))
             .max_decoding_message_size(GRPC_BYTES);
@@ -176,7 +187,7 @@ impl NameServer {
             .add_service(UsersServer::from_arc(users))
             .add_service(AdminServer::from_arc(admin))
             .serve_with_incoming_shutdown(incoming, async {
-                // An error means that the sender is gone, which is a reason to stop, too.
+                // Dropping the sender also signals shutdown.
                 stopped.await.unwrap_or(());
             });
         let mut serve = std::pin::pin!(serve);
@@ -188,10 +199,10 @@ impl NameServer {
         state.close();
         gateway.close();
         drop(stopping);
-        match timeout(FINISH_WITHIN, serve).await {
+        match timeout(SHUTDOWN_TIMEOUT, serve).await {
             Ok(ended) => ended?,
             Err(_) => {
-                warn!(after = ?FINISH_WITHIN, "requests in progress were aborted by the shutdown");
+                warn!(after = ?SHUTDOWN_TIMEOUT, "requests in progress were aborted by the shutdown");
             }
         }
         Ok(())
@@ -220,18 +231,18 @@ async fn listen(address: &str) -> Result<TcpListener, Error> {
         .map_err(|source| Error::Listen { address: address.to_owned(), source })
 }
 
-/// What the pages are made of.
-struct Shown {
+/// The NameServer's HTTP endpoints.
+struct NameServerEndpoints {
     state: Arc<State>,
     metrics: Arc<Metrics>,
     gateway: Gateway<NoLocal, Arc<Shared>>,
     addresses: String,
 }
 
-impl Pages for Shown {
+impl HttpEndpoints for NameServerEndpoints {
     fn metrics(&self) -> String {
         let view = self.state.directory().view();
-        self.metrics.page(Sample {
+        self.metrics.encode_text(Sample {
             groups: view.groups.len(),
             leaders: view.groups.values().filter(|group| group.leader_id.is_some()).count(),
             nodes: self.state.nodes(),
@@ -285,7 +296,7 @@ impl Pages for Shown {
         Some(self.addresses.clone())
     }
 
-    /// It has nothing to wait for: what it does not know yet, it holds requests for.
+    /// Always ready: requests are held until the routes that they need are known.
     fn not_ready(&self) -> Option<String> {
         None
     }

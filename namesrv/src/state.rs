@@ -1,4 +1,4 @@
-//! The registry, its clock, and the view that everything here is served from.
+//! The registry with its clock, and the published view that requests are served from.
 
 use std::{
     collections::HashMap,
@@ -17,14 +17,16 @@ use tokio::{
 };
 use tracing::info;
 
+#[doc(hidden)]
+pub use self::WatchCursor as Told;
 use crate::registry::Registry;
 
-/// How often the silent are looked for.
-const EXPIRE_EVERY: Duration = Duration::from_millis(500);
+/// Interval between checks for timed-out nodes.
+const EXPIRE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What a watcher was told last.
+/// The version and topics that were last sent to a watcher.
 #[derive(Debug)]
-pub struct Told {
+pub struct WatchCursor {
     version: u64,
     topics: Arc<HashMap<Topic, Arc<TopicRoute>>>,
 }
@@ -33,7 +35,7 @@ fn is_wanted(cluster: &str, name: &str) -> bool {
     cluster.is_empty() || cluster == name
 }
 
-/// What one NameServer holds in memory; nothing of it is on disk.
+/// The in-memory state of a NameServer; nothing is persisted.
 #[derive(Debug)]
 pub struct State {
     registry: Mutex<Registry>,
@@ -43,7 +45,7 @@ pub struct State {
 }
 
 impl State {
-    /// Empty, for this start of the process.
+    /// Creates an empty state. `boot_id` identifies this start of the process.
     pub fn new(boot_id: u64) -> Self {
         Self {
             registry: Mutex::default(),
@@ -76,18 +78,18 @@ impl State {
         self.change(|registry| registry.unregister(request));
     }
 
-    /// Publishes under the lock, so that views follow each other in the order of the changes.
+    /// Publishes under the lock, so that views are published in the order of the changes.
     fn change<T>(&self, change: impl FnOnce(&mut Registry) -> T) -> T {
         let mut registry = self.registry.lock().expect("no holder panics");
-        let answer = change(&mut registry);
+        let result = change(&mut registry);
         self.directory.publish(registry.view());
-        answer
+        result
     }
 
-    /// Everything about one cluster, or about all when the name is empty, for who came in on the
-    /// listener of this number.
+    /// The groups and topics of `cluster`, or of all clusters if it is empty, with the addresses
+    /// for the listener at index `listener`.
     pub fn snapshot(&self, cluster: &str, listener: usize) -> SnapshotResponse {
-        // The version first: a change in between is then told again, not missed.
+        // Read the version first: a concurrent change is then sent again instead of missed.
         let version = *self.directory.changed().borrow();
         let view = self.directory.view();
         let mut snapshot = self.groups(cluster, listener, version, &view);
@@ -95,26 +97,26 @@ impl State {
         snapshot
     }
 
-    /// What is new to a watcher that was told `told` last; the first time it was told nothing.
-    pub fn news(
+    /// The changes since `cursor`, and the next cursor. Without a cursor, a full snapshot.
+    pub fn changes_since(
         &self,
         cluster: &str,
         listener: usize,
-        told: Option<&Told>,
-    ) -> (SnapshotResponse, Told) {
+        cursor: Option<&WatchCursor>,
+    ) -> (SnapshotResponse, WatchCursor) {
         let version = *self.directory.changed().borrow();
         let view = self.directory.view();
-        let topics_same = told.is_some_and(|told| Arc::ptr_eq(&told.topics, &view.topics));
-        let mut news = if told.is_some_and(|told| told.version == version) {
+        let topics_same = cursor.is_some_and(|cursor| Arc::ptr_eq(&cursor.topics, &view.topics));
+        let mut changes = if cursor.is_some_and(|cursor| cursor.version == version) {
             SnapshotResponse { version, boot_id: self.boot_id, ..SnapshotResponse::default() }
         } else {
             self.groups(cluster, listener, version, &view)
         };
-        news.topics_same = topics_same;
+        changes.topics_same = topics_same;
         if !topics_same {
-            news.topics = self.topics(cluster, &view);
+            changes.topics = self.topics(cluster, &view);
         }
-        (news, Told { version, topics: Arc::clone(&view.topics) })
+        (changes, WatchCursor { version, topics: Arc::clone(&view.topics) })
     }
 
     /// The topics of a cluster, or of all when the name is empty.
@@ -149,14 +151,14 @@ impl State {
         }
     }
 
-    /// Nodes heard of lately.
+    /// The number of live nodes.
     pub fn nodes(&self) -> usize {
         self.registry.lock().expect("no holder panics").nodes()
     }
 
-    /// Gives up silent nodes, for ever.
+    /// Removes timed-out nodes periodically. Never returns.
     pub async fn expire(&self) {
-        let mut ticks = interval(EXPIRE_EVERY);
+        let mut ticks = interval(EXPIRE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;

@@ -1,4 +1,4 @@
-//! The program: its exit codes and its words.
+//! Exit codes and output of the `namesrv` binary.
 #![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
 
 use std::{
@@ -14,7 +14,7 @@ use tokio::{
     time::timeout,
 };
 
-const BUDGET: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 fn namesrv(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_namesrv"));
@@ -23,19 +23,19 @@ fn namesrv(arguments: &[&str]) -> Command {
     command
 }
 
-async fn to_end(arguments: &[&str]) -> (Output, String) {
-    let output = timeout(BUDGET, namesrv(arguments).output()).await;
+async fn run_to_exit(arguments: &[&str]) -> (Output, String) {
+    let output = timeout(TIMEOUT, namesrv(arguments).output()).await;
     let output = output.expect("it ends in time").expect("it starts");
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     (output, text)
 }
 
-/// Starts it and waits until it says that it serves.
+/// Starts the binary and waits for its "serving" log line.
 async fn serving(arguments: &[&str]) -> Child {
     let mut child = namesrv(arguments).spawn().expect("it starts");
     let stderr = child.stderr.take().expect("piped");
     let mut lines = BufReader::new(stderr).lines();
-    timeout(BUDGET, async {
+    timeout(TIMEOUT, async {
         while let Some(line) = lines.next_line().await.expect("text") {
             if line.contains("serving") {
                 return;
@@ -45,7 +45,7 @@ async fn serving(arguments: &[&str]) -> Child {
     })
     .await
     .expect("it serves in time");
-    // Whoever closes the other end of a pipe kills the writer's next line.
+    // Keep draining stderr: a closed pipe would fail the child's next write.
     tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
     child
 }
@@ -55,7 +55,7 @@ async fn sigterm_ends_it_well() {
     let mut child = serving(&["--listen", "127.0.0.1:0"]).await;
     let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)).expect("it runs");
     kill_process(pid, Signal::TERM).expect("it is there");
-    let status = timeout(BUDGET, child.wait()).await.expect("in time").expect("a status");
+    let status = timeout(TIMEOUT, child.wait()).await.expect("in time").expect("a status");
     assert_eq!(status.code(), Some(0));
 }
 
@@ -66,7 +66,7 @@ async fn a_port_in_use_is_named() {
     for arguments in
         [&["--listen", &address][..], &["--listen", "127.0.0.1:0", "--metrics", &address]]
     {
-        let (output, text) = to_end(arguments).await;
+        let (output, text) = run_to_exit(arguments).await;
         assert!(!output.status.success());
         assert!(text.contains(&address) && text.contains("in use"), "{text}");
     }
@@ -83,7 +83,7 @@ async fn settings_that_cannot_be_used_are_named() {
         (&["--set", "tracing.filter=][", "--listen", "127.0.0.1:0"], "tracing.filter"),
     ];
     for (arguments, expected) in cases {
-        let (output, text) = to_end(arguments).await;
+        let (output, text) = run_to_exit(arguments).await;
         assert!(!output.status.success(), "{arguments:?}");
         assert!(text.contains(expected), "{arguments:?}: {expected:?} is not in: {text}");
     }
@@ -91,7 +91,7 @@ async fn settings_that_cannot_be_used_are_named() {
 
 #[tokio::test]
 async fn its_settings_are_printed_with_their_meaning() {
-    let (output, text) = to_end(&["--print-config", "--listen", "127.0.0.1:7777"]).await;
+    let (output, text) = run_to_exit(&["--print-config", "--listen", "127.0.0.1:7777"]).await;
     assert!(output.status.success(), "{text}");
     let printed = String::from_utf8(output.stdout).expect("text");
     assert!(printed.contains("listen = \"127.0.0.1:7777\"") && printed.contains("[route]"));

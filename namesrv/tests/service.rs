@@ -1,4 +1,4 @@
-//! A NameServer in this process: brokers report, clients and watchers are told.
+//! An in-process NameServer: broker reports, client routes and watch streams.
 #![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
 
 use std::time::{Duration, Instant};
@@ -24,12 +24,12 @@ use tokio::{
 };
 use tonic::transport::Channel;
 
-/// Nothing here takes longer.
-const BUDGET: Duration = Duration::from_secs(10);
+/// Upper bound for every wait in these tests.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Running {
     address: String,
-    pages: String,
+    metrics: String,
     stop: oneshot::Sender<()>,
     ended: JoinHandle<Result<(), namesrv::server::Error>>,
 }
@@ -44,10 +44,10 @@ impl Running {
         };
         let server = NameServer::bind(config).await.expect("free ports");
         let address = server.addresses().expect("bound")[0].to_string();
-        let pages = server.pages_address().expect("asked for").to_string();
+        let metrics = server.metrics_address().expect("asked for").to_string();
         let (stop, stopped) = oneshot::channel();
         let ended = tokio::spawn(server.run(async { drop(stopped.await) }));
-        Self { address, pages, stop, ended }
+        Self { address, metrics, stop, ended }
     }
 
     async fn registry(&self) -> RegistryClient<Channel> {
@@ -64,18 +64,21 @@ impl Running {
         client.query_route(request).await.expect("an answer").into_inner()
     }
 
-    async fn page(&self, path: &str) -> String {
-        let mut socket = TcpStream::connect(&self.pages).await.expect("it listens");
+    async fn get(&self, path: &str) -> String {
+        let mut socket = TcpStream::connect(&self.metrics).await.expect("it listens");
         let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
         socket.write_all(request.as_bytes()).await.expect("open");
-        let mut page = String::new();
-        timeout(BUDGET, socket.read_to_string(&mut page)).await.expect("in time").expect("text");
-        page
+        let mut response = String::new();
+        timeout(TIMEOUT, socket.read_to_string(&mut response))
+            .await
+            .expect("in time")
+            .expect("text");
+        response
     }
 
     async fn stop(self) {
         self.stop.send(()).expect("it runs");
-        let ended = timeout(BUDGET, self.ended).await.expect("it stops in time");
+        let ended = timeout(TIMEOUT, self.ended).await.expect("it stops in time");
         ended.expect("no panic").expect("no error");
     }
 }
@@ -112,7 +115,7 @@ fn leader(term: u64) -> RegisterRequest {
     }
 }
 
-fn goodbye() -> UnregisterRequest {
+fn deregistration() -> UnregisterRequest {
     UnregisterRequest {
         cluster: "DefaultCluster".into(),
         broker_name: "broker-a".into(),
@@ -125,14 +128,14 @@ fn goodbye() -> UnregisterRequest {
 async fn what_a_leader_reports_is_in_the_routes() {
     let server = Running::start("127.0.0.1:0").await;
     let mut registry = server.registry().await;
-    let answer = registry.register(leader(3)).await.expect("an answer").into_inner();
-    assert_eq!((answer.topics_wanted, answer.refused.as_str()), (false, ""));
+    let response = registry.register(leader(3)).await.expect("an answer").into_inner();
+    assert_eq!((response.topics_wanted, response.refused.as_str()), (false, ""));
     let route = server.route("orders").await;
     assert_eq!(route.message_queues.len(), 4);
     let mut second = leader(4);
     second.group_id = "another".into();
-    let answer = registry.register(second).await.expect("an answer").into_inner();
-    assert!(answer.refused.contains("another"), "{}", answer.refused);
+    let response = registry.register(second).await.expect("an answer").into_inner();
+    assert!(response.refused.contains("another"), "{}", response.refused);
     server.stop().await;
 }
 
@@ -146,7 +149,7 @@ async fn a_question_that_came_too_early_is_held_until_a_broker_reports() {
         registry.register(leader(3)).await.expect("an answer");
     };
     let (route, ()) = tokio::join!(asked, reported);
-    // Found in the routes or, had the question come first, asked of the leader, which is not there.
+    // Served from the routes or, if the query came first, forwarded to the unreachable leader.
     let code = route.status.expect("set").code;
     assert!(code == 20000 || code == 50002, "{code}");
     assert_eq!(server.route("orders").await.status.expect("set").code, 20000);
@@ -160,18 +163,18 @@ async fn watchers_are_told_of_changes_and_that_the_name_server_lives() {
     let watch = registry.watch(SnapshotRequest::default()).await.expect("an answer");
     let mut watch = watch.into_inner();
     let mut next = async || {
-        let told = timeout(BUDGET, watch.message()).await.expect("in time");
-        told.expect("no error").expect("it goes on")
+        let update = timeout(TIMEOUT, watch.message()).await.expect("in time");
+        update.expect("no error").expect("it goes on")
     };
     let first = next().await;
     assert!(first.groups.is_empty() && first.boot_id != 0);
     registry.register(leader(3)).await.expect("an answer");
-    let told = next().await;
-    assert_eq!((told.groups[0].leader_id, told.topics.len()), (1, 1));
+    let update = next().await;
+    assert_eq!((update.groups[0].leader_id, update.topics.len()), (1, 1));
     let alive = next().await;
-    assert_eq!((alive.version, alive.groups.len()), (told.version, 0), "a sign of life");
-    registry.unregister(goodbye()).await.expect("an answer");
-    assert!(next().await.version > told.version);
+    assert_eq!((alive.version, alive.groups.len()), (update.version, 0), "a sign of life");
+    registry.unregister(deregistration()).await.expect("an answer");
+    assert!(next().await.version > update.version);
     let elsewhere = SnapshotRequest { cluster: "another".into() };
     registry.register(leader(3)).await.expect("an answer");
     let snapshot = registry.snapshot(elsewhere).await.expect("an answer").into_inner();
@@ -192,7 +195,7 @@ async fn brokers_that_follow_it_keep_the_routes_over_its_restart() {
     let mut changed = directory.changed();
     let mut reached = directory.reached();
     let known = |directory: &RemoteDirectory| directory.group(&name).is_some();
-    timeout(BUDGET, async {
+    timeout(TIMEOUT, async {
         while !known(&directory) {
             changed.changed().await.expect("it lives");
         }
@@ -204,8 +207,8 @@ async fn brokers_that_follow_it_keep_the_routes_over_its_restart() {
     assert!(known(&directory), "a NameServer that is away changes nothing");
     reached.mark_unchanged();
     let server = Running::start(&address).await;
-    timeout(BUDGET, reached.changed()).await.expect("reached again in time").expect("it lives");
-    // The first snapshot of the new start is empty; it takes a moment to be taken in.
+    timeout(TIMEOUT, reached.changed()).await.expect("reached again in time").expect("it lives");
+    // The first snapshot after the restart is empty; allow time for it to be applied.
     let end = Instant::now() + Duration::from_millis(300);
     while Instant::now() < end {
         assert!(known(&directory), "it has only just started");
@@ -215,18 +218,18 @@ async fn brokers_that_follow_it_keep_the_routes_over_its_restart() {
 }
 
 #[tokio::test]
-async fn the_pages_show_groups_and_leaders_and_the_address_list() {
+async fn the_endpoints_show_groups_and_leaders_and_the_address_list() {
     let server = Running::start("127.0.0.1:0").await;
     server.registry().await.register(leader(3)).await.expect("an answer");
-    let status = server.page("/status").await;
+    let status = server.get("/status").await;
     let (_, body) = status.split_once("\r\n\r\n").expect("a body");
     let status: serde_json::Value = serde_json::from_str(body).expect("JSON");
     assert_eq!(status["groups"][0]["broker_name"], "broker-a");
     assert_eq!(status["groups"][0]["leader"], "127.0.0.1:1");
-    assert!(server.page("/metrics").await.contains("raftmq_namesrv_leaders 1"));
-    assert!(server.page("/health").await.starts_with("HTTP/1.1 200"));
-    assert!(server.page("/ready").await.starts_with("HTTP/1.1 200"));
-    assert!(server.page("/rocketmq/nsaddr").await.ends_with("10.0.0.1:9876;10.0.0.2:9876"));
+    assert!(server.get("/metrics").await.contains("raftmq_namesrv_leaders 1"));
+    assert!(server.get("/health").await.starts_with("HTTP/1.1 200"));
+    assert!(server.get("/ready").await.starts_with("HTTP/1.1 200"));
+    assert!(server.get("/rocketmq/nsaddr").await.ends_with("10.0.0.1:9876;10.0.0.2:9876"));
     server.stop().await;
 }
 

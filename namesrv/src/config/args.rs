@@ -34,7 +34,7 @@ pub struct Args {
 }
 
 impl Args {
-    /// The flags that were given, as keys and values.
+    /// The flags that were set, as keys and values.
     pub(super) fn assignments(&self) -> impl Iterator<Item = (&'static str, String)> {
         let listen = (!self.listen.is_empty()).then(|| self.listen.join(","));
         let given = [

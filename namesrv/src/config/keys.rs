@@ -1,4 +1,4 @@
-//! The documentation of every key.
+//! The keys of all settings, with their help texts.
 
 use gateway::{
     auth::keys as security,

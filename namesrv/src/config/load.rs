@@ -1,10 +1,10 @@
-//! Lays what the NameServer was set to over its defaults.
+//! Loads the settings from all layers and validates them.
 
 use gateway::layers::{Assignment, LayerError, Layers, Properties, assignments, flat};
 
 use super::{Args, Config, ConfigError, keys::KEYS};
 
-/// The checked settings from all layers. `environment` is the process's, or a test's.
+/// Loads and validates the settings. `environment` holds the variables of the process or of a test.
 pub fn load(
     args: &Args,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -36,7 +36,7 @@ pub fn load_with_warnings(
     }
 }
 
-/// The settings in RocketMQ's file, whose NameServer listens on all interfaces by default.
+/// Translates RocketMQ's properties file. Its NameServer listens on all interfaces by default.
 fn translate(properties: &mut Properties) -> Result<Vec<Assignment>, LayerError> {
     let host = properties.take("bindAddress").map_or("0.0.0.0".to_owned(), |entry| entry.value);
     let port: u16 =

@@ -1,8 +1,9 @@
-//! Everything an operator can set, checked before anything starts.
+//! The NameServer's settings, validated before anything starts.
 //!
 //! Layers, later ones win: defaults, the file (`--config`, `RAFTMQ_CONFIG`), the environment
-//! (`NAMESRV_ADDR`, then `RAFTMQ_...`), `--set KEY=VALUE`, flags. A key that nobody knows is an
-//! error; in the environment it is a warning.
+//! (`NAMESRV_ADDR`, then `RAFTMQ_...`), `--set KEY=VALUE`, flags. An unknown key is an error,
+//! except
+//! in the environment, where it is a warning.
 
 mod args;
 mod keys;
@@ -21,7 +22,8 @@ pub use self::{
     load::{load, load_with_warnings, print},
 };
 
-/// The settings. `keys.rs` documents each; a test holds the two together.
+/// The settings, documented in `keys.rs`. This struct is released and can gain no field: a new
+/// setting is a [`gateway::server_config::Setting`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
@@ -46,7 +48,7 @@ pub struct RouteConfig {
     pub mode: String,
 }
 
-/// Empty paths: a certificate made at start.
+/// With empty paths, a self-signed certificate is generated at startup.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsFiles {
@@ -98,7 +100,7 @@ impl Default for Config {
     }
 }
 
-/// The settings cannot be used. Nothing was started.
+/// The settings are invalid. Nothing was started.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error(transparent)]
@@ -118,7 +120,7 @@ impl From<figment::Error> for ConfigError {
 }
 
 impl Config {
-    /// What must hold of each value, and among them.
+    /// Checks each value, and the constraints between them.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let invalid = |key, value: &str, why: &str| {
             Err(ConfigError::Invalid { key, value: value.to_owned(), why: why.to_owned() })
@@ -177,12 +179,12 @@ impl Config {
         SecurityConfig { auth: &self.auth, tls_mode: *mode, certificate_file, key_file, ca_file }
     }
 
-    /// How routes are presented.
+    /// The parsed `route.mode`.
     pub fn route_mode(&self) -> Result<RouteMode, gateway::UnknownRouteMode> {
         self.route.mode.parse()
     }
 
-    /// Where metrics are pushed to, if anywhere.
+    /// The parsed `otlp.endpoint`; `None` if export is off.
     pub fn otlp_endpoint(&self) -> Result<Option<otlp::Endpoint>, String> {
         match self.otlp.endpoint.as_str() {
             "" => Ok(None),
@@ -190,15 +192,15 @@ impl Config {
         }
     }
 
-    /// Where to listen, each in its place.
+    /// The addresses of `listen`, in order.
     pub fn listeners(&self) -> Vec<&str> {
         self.listen.split([',', ';']).map(str::trim).collect()
     }
 
-    /// Every NameServer of the cluster, for those who ask; this one alone unless told otherwise.
+    /// All NameServers of the cluster; only this one if `addresses` is empty.
     pub fn address_list(&self) -> Vec<String> {
-        let said = self.addresses.split([';', ',']).map(str::trim).filter(|a| !a.is_empty());
-        let list: Vec<String> = said.map(str::to_owned).collect();
+        let listed = self.addresses.split([';', ',']).map(str::trim).filter(|a| !a.is_empty());
+        let list: Vec<String> = listed.map(str::to_owned).collect();
         if list.is_empty() { vec![self.listeners()[0].to_owned()] } else { list }
     }
 }

@@ -1,4 +1,4 @@
-//! What the NameServer serves besides clients.
+//! The NameServer's gRPC services, apart from the access point.
 
 mod registry;
 

@@ -1,4 +1,4 @@
-//! `raftmq.registry.v1.Registry`: brokers report, and brokers and tools look.
+//! `raftmq.registry.v1.Registry`: registration for brokers, snapshots for brokers and tools.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -15,13 +15,13 @@ use tracing::{debug, warn};
 
 use crate::{
     metrics::Metrics,
-    state::{State, Told},
+    state::{State, WatchCursor},
 };
 
-/// Watchers hear something at least this often.
-const WATCH_EVERY: Duration = Duration::from_secs(4);
+/// Maximum time between two responses on a watch stream.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(4);
 
-/// The service over the shared state.
+/// The Registry service.
 #[derive(Debug)]
 pub struct RegistryService {
     state: Arc<State>,
@@ -43,13 +43,13 @@ impl registry_server::Registry for RegistryService {
     ) -> Result<Response<RegisterResponse>, Status> {
         let report = request.into_inner();
         let response = self.state.register(&report);
-        self.metrics.reported(response.refused.is_empty());
+        self.metrics.count_report(response.refused.is_empty());
         let (broker_name, node_id) = (&report.broker_name, report.node_id);
         let reason = &response.refused;
         if reason.is_empty() {
             debug!(%broker_name, node_id, term = report.term, "report taken");
         } else if report.group_id.is_empty() {
-            // Every node says so until its group has formed.
+            // Expected from every node until its group has formed.
             debug!(%broker_name, node_id, %reason, "broker registration refused");
         } else {
             warn!(%broker_name, node_id, %reason, "broker registration refused");
@@ -87,13 +87,13 @@ impl registry_server::Registry for RegistryService {
             state: Arc::clone(&self.state),
             caller: Caller::of(&request),
             cluster: request.into_inner().cluster,
-            told: None,
+            cursor: None,
         };
         Ok(Response::new(Box::pin(stream::unfold(watcher, Watcher::next))))
     }
 }
 
-/// Every user may know the leaders; the list of all topics takes Get on the cluster.
+/// Any user may see the leaders; listing all topics requires Get on the cluster.
 fn visible(caller: &Caller, mut snapshot: SnapshotResponse) -> SnapshotResponse {
     if !caller.may(&Permission::cluster(Actions::GET)) {
         snapshot.topics.clear();
@@ -107,23 +107,24 @@ struct Watcher {
     closing: watch::Receiver<bool>,
     caller: Caller,
     cluster: String,
-    told: Option<Told>,
+    cursor: Option<WatchCursor>,
 }
 
 impl Watcher {
-    /// The next answer: at once the first time, then after each change, and now and then a sign of
-    /// life that carries nothing. Ends when the NameServer stops.
+    /// The next response: immediately the first time, then after each change, with empty keepalives
+    /// in between. Ends when the NameServer stops.
     async fn next(mut self) -> Option<(Result<SnapshotResponse, Status>, Self)> {
-        if self.told.is_some() {
+        if self.cursor.is_some() {
             tokio::select! {
-                // Silence is worth a sign of life, and so is nothing else.
-                _ = timeout(WATCH_EVERY, self.changed.changed()) => {}
+                // A timeout yields a keepalive, so the result does not matter.
+                _ = timeout(KEEPALIVE_INTERVAL, self.changed.changed()) => {}
                 _ = self.closing.wait_for(|closing| *closing) => return None,
             }
         }
         self.changed.mark_unchanged();
-        let (news, told) = self.state.news(&self.cluster, self.caller.listener, self.told.as_ref());
-        self.told = Some(told);
-        Some((Ok(visible(&self.caller, news)), self))
+        let (changes, cursor) =
+            self.state.changes_since(&self.cluster, self.caller.listener, self.cursor.as_ref());
+        self.cursor = Some(cursor);
+        Some((Ok(visible(&self.caller, changes)), self))
     }
 }
