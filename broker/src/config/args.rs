@@ -84,7 +84,7 @@ pub enum Command {
 }
 
 impl Args {
-    /// The flags that were given, as keys and values.
+    /// The flags that were set, as keys and values.
     pub(super) fn assignments(&self) -> Vec<(&'static str, String)> {
         let several = |given: &Vec<String>| (!given.is_empty()).then(|| given.join(","));
         let (listen, advertise) = (several(&self.listen), several(&self.advertise));

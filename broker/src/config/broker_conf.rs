@@ -238,7 +238,7 @@ impl Translation {
     }
 }
 
-/// Where to listen in order to be reached at `host`.
+/// The host to bind in order to be reachable at `host`.
 fn bind_host(host: &str) -> &str {
     match host.parse::<IpAddr>() {
         Ok(ip) if ip.is_loopback() => host,

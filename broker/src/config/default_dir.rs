@@ -1,5 +1,5 @@
-//! The data directory of a broker that was given none. It does not depend on the working directory,
-//! or a restart from elsewhere would start an empty broker.
+//! The default data directory. It does not depend on the working directory, or a restart from
+//! elsewhere would start an empty broker.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,5 @@
-//! The settings of a node, what administrators laid over them while it runs, and where each comes
-//! from.
+//! A node's effective settings: its startup settings, the replicated overrides that administrators
+//! set at run time, and the origin of each value.
 
 use std::collections::BTreeMap;
 
@@ -8,75 +8,76 @@ use serde_json::Value;
 
 use super::{Config, ConfigError, Loaded, keys, load};
 
-/// Where a value comes from that nobody set.
+/// The origin of a value that was not set.
 const DEFAULT: &str = "default";
-/// Where a value comes from that all replicas share.
+/// The origin of a replicated override.
 const REPLICATED: &str = "replicated";
-/// Where the value comes from that a program chose.
+/// The origin of a value that was set in code.
 const PROGRAM: &str = "program";
 
-/// What a node was started with.
+/// A node's startup settings, over which replicated overrides are merged.
 #[derive(Debug, Clone)]
-pub struct Book {
-    own: Loaded,
+pub struct EffectiveConfig {
+    startup: Loaded,
 }
 
-/// Settings after those that all replicas share were laid over.
+/// The startup settings with the replicated overrides applied.
 #[derive(Debug)]
-pub struct LaidOver {
-    /// In force.
+pub struct MergedConfig {
+    /// The settings in effect.
     pub config: Config,
-    /// Keys that do not go with this node's own settings, and why; these keep their own value.
+    /// Overrides that conflict with this node's startup settings, with the reason; they are not
+    /// applied.
     pub refused: Vec<(String, ConfigError)>,
 }
 
-/// A setting as an operator sees it.
+/// A setting as it is listed to operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     /// Dotted path.
     pub key: &'static str,
     /// As in the file, without quotation marks.
     pub value: String,
-    /// `default`, `replicated`, or what set it.
+    /// `default`, `replicated`, or the file, variable or flag that set it.
     pub origin: String,
-    /// It can be changed while the broker runs.
+    /// Whether it can be changed at run time.
     pub live: bool,
-    /// As `--print-config` says it.
+    /// The help text, as in `--print-config`.
     pub meaning: &'static str,
 }
 
-impl Book {
+impl EffectiveConfig {
     /// Whether `admin.secret_file` is set.
     pub(crate) fn has_admin_secret(&self) -> bool {
-        !self.own.config.admin.secret_file.as_os_str().is_empty()
+        !self.startup.config.admin.secret_file.as_os_str().is_empty()
     }
 
-    /// The address that stands for the group in the routes of classic clients; may be empty.
+    /// The group's address in the routes of classic clients; may be empty.
     pub(crate) fn remoting_address(&self) -> &str {
-        self.own.config.remoting.group_address().unwrap_or_default()
+        self.startup.config.remoting.group_address().unwrap_or_default()
     }
 
-    /// Of a node that was started so.
-    pub fn new(own: Loaded) -> Self {
-        Book { own }
+    /// Wraps startup settings. Those that [`Config`] has no field for keep their defaults.
+    pub fn new(startup: Loaded) -> Self {
+        EffectiveConfig { startup }
     }
 
-    /// The settings in force when these are laid over.
-    pub fn with(&self, live: &BTreeMap<String, String>) -> LaidOver {
-        let mut laid_over = LaidOver { config: self.own.config.clone(), refused: Vec::new() };
+    /// Applies the overrides `live` to the startup settings.
+    pub fn merge(&self, live: &BTreeMap<String, String>) -> MergedConfig {
+        let mut merged = MergedConfig { config: self.startup.config.clone(), refused: Vec::new() };
         for (key, value) in live {
-            match set(&laid_over.config, key, value) {
-                Ok(config) => laid_over.config = config,
-                Err(why) => laid_over.refused.push((key.clone(), why)),
+            match set(&merged.config, key, value) {
+                Ok(config) => merged.config = config,
+                Err(why) => merged.refused.push((key.clone(), why)),
             }
         }
-        laid_over
+        merged
     }
 
-    /// Whether a setting may be set so on top of these, or be each node's own again.
+    /// Checks an override on top of `live`. A `value` of `None` removes the override.
     ///
     /// # Errors
-    /// The key is unknown, or cannot be changed while brokers run; or the value is wrong.
+    /// The key is unknown or cannot be changed at run time, or the value is invalid.
     pub fn check(
         &self,
         live: &BTreeMap<String, String>,
@@ -84,21 +85,21 @@ impl Book {
         value: Option<&str>,
     ) -> Result<(), ConfigError> {
         match value {
-            Some(value) => set(&self.with(live).config, key, value).map(drop),
+            Some(value) => set(&self.merge(live).config, key, value).map(drop),
             None => check_live(key),
         }
     }
 
     /// Every setting, in the order of `--print-config`.
     pub fn entries(&self, live: &BTreeMap<String, String>) -> Vec<Entry> {
-        let laid_over = self.with(live);
-        let (values, defaults) = (flat(&laid_over.config), flat(&Config::default()));
-        let refused = |key: &str| laid_over.refused.iter().any(|(refused, _)| refused == key);
+        let merged = self.merge(live);
+        let (values, defaults) = (flat(&merged.config), flat(&Config::default()));
+        let refused = |key: &str| merged.refused.iter().any(|(refused, _)| refused == key);
         let origin = |key: &str| {
             if live.contains_key(key) && !refused(key) {
                 return REPLICATED.to_owned();
             }
-            let set = self.own.origins.get(key).cloned();
+            let set = self.startup.origins.get(key).cloned();
             let unset = if values.get(key) == defaults.get(key) { DEFAULT } else { PROGRAM };
             set.unwrap_or_else(|| unset.to_owned())
         };
@@ -166,8 +167,8 @@ mod tests {
         let args = ["broker", "--dev", "--config", &path, "--set", "limits.clients=7"];
         let args = Args::parse_from([&args[..], &["--listen", "127.0.0.1:1"]].concat());
         let environment = [("RAFTMQ_WORKERS".to_owned(), "3".to_owned())];
-        let book = Book::new(load_from(&args, environment).expect("good settings"));
-        let entries = book.entries(&live(&[("log.retention_time", "9h")]));
+        let effective = EffectiveConfig::new(load_from(&args, environment).expect("good settings"));
+        let entries = effective.entries(&live(&[("log.retention_time", "9h")]));
         let of = |key| origin(&entries, key);
         let pair = |value: &str, origin: &str| (value.to_owned(), origin.to_owned());
         assert_eq!(of("cluster"), pair("DefaultCluster", "default"));
@@ -182,10 +183,10 @@ mod tests {
 
     #[test]
     fn what_is_laid_over_is_checked_like_everything_else() {
-        let book = Book::new(Config::dev().into());
-        assert!(book.check(&none(), "max_delay", Some("1h")).is_ok());
-        assert!(book.check(&none(), "max_delay", None).is_ok());
-        for (key, value, said) in [
+        let effective = EffectiveConfig::new(Config::dev().into());
+        assert!(effective.check(&none(), "max_delay", Some("1h")).is_ok());
+        assert!(effective.check(&none(), "max_delay", None).is_ok());
+        for (key, value, expected) in [
             ("max_delya", "1h", "max_delay"),
             ("max_delay", "soon", "max_delay"),
             ("transaction.check_max", "many", "whole number"),
@@ -193,8 +194,8 @@ mod tests {
             ("listen", "h:1", "restart"),
             ("fault.hold", "after Fire 1s", "restart"),
         ] {
-            let refused = book.check(&none(), key, Some(value)).expect_err(key).to_string();
-            assert!(refused.contains(said), "{key}: {refused}");
+            let refused = effective.check(&none(), key, Some(value)).expect_err(key).to_string();
+            assert!(refused.contains(expected), "{key}: {refused}");
         }
     }
 
@@ -202,13 +203,13 @@ mod tests {
     fn what_does_not_go_with_a_nodes_own_settings_leaves_them_as_they_are() {
         let mut config = Config::dev();
         config.log.segment_size.0 = 1 << 30;
-        let book = Book::new(config.into());
+        let effective = EffectiveConfig::new(config.into());
         let all = live(&[("log.retention_bytes", "1GiB"), ("max_delay", "1h")]);
-        let laid_over = book.with(&all);
-        assert_eq!(laid_over.refused.len(), 1);
-        assert_eq!(laid_over.config.log.retention_bytes.0, 0);
-        assert_eq!(laid_over.config.max_delay, Duration::from_hours(1));
-        assert_eq!(origin(&book.entries(&all), "log.retention_bytes").1, "default");
+        let merged = effective.merge(&all);
+        assert_eq!(merged.refused.len(), 1);
+        assert_eq!(merged.config.log.retention_bytes.0, 0);
+        assert_eq!(merged.config.max_delay, Duration::from_hours(1));
+        assert_eq!(origin(&effective.entries(&all), "log.retention_bytes").1, "default");
     }
 
     #[test]

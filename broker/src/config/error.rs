@@ -1,26 +1,26 @@
-//! What can be wrong with the settings.
+//! Errors in the settings.
 
 use gateway::layers::LayerError;
 
 use super::rocketmq;
 
-/// The settings cannot be used. Nothing was started.
+/// The settings are invalid. Nothing was started.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The file, a variable, `--set` or a flag cannot be used.
+    /// The file, a variable, `--set` or a flag is invalid.
     #[error(transparent)]
     Layer(LayerError),
-    /// A key that RocketMQ has.
+    /// A key of RocketMQ's was used in place of ours.
     #[error("{key} in {origin} is a setting of RocketMQ's: {instead}")]
     RocketMq {
-        /// As it was written.
+        /// As written in the layer.
         key: String,
-        /// The layer that holds it.
+        /// The file, variable or flag that set it.
         origin: String,
-        /// What it is here.
+        /// The equivalent setting, or why there is none.
         instead: String,
     },
-    /// A setting that is read once, at the start.
+    /// The setting cannot be changed at run time.
     #[error(
         "{key} is read when the broker starts: change it in the startup configuration and do a \
          rolling restart; settings that can be changed at run time: {live}"
@@ -28,31 +28,31 @@ pub enum ConfigError {
     NotLive {
         /// The setting.
         key: String,
-        /// Those that are not.
+        /// The settings that can be changed at run time.
         live: String,
     },
-    /// A value breaks the grammar of its setting.
+    /// A value cannot be parsed.
     #[error("{0}")]
     Parse(Box<figment::Error>),
-    /// A setting that has no default is absent.
+    /// A required setting is missing.
     #[error("{key} is needed: {hint}")]
     Missing {
         /// The setting.
         key: &'static str,
-        /// How to give it.
+        /// How to set it.
         hint: &'static str,
     },
-    /// One value that cannot work.
+    /// An invalid value.
     #[error("{key} = {value:?}: {why}")]
     Invalid {
         /// The setting.
         key: &'static str,
         /// Its value.
         value: String,
-        /// What is wrong.
+        /// The reason.
         why: String,
     },
-    /// Two values that cannot work together.
+    /// Two values conflict.
     #[error("{left} = {left_value:?} and {right} = {right_value:?}: {why}")]
     Conflict {
         /// One setting.

@@ -1,4 +1,4 @@
-//! The documentation of every key.
+//! The keys of all settings, with their help texts.
 
 use gateway::{
     auth::keys as security,
@@ -190,6 +190,6 @@ pub(super) const LIVE: &[&str] = &[
     "transaction.max_age",
 ];
 
-/// Settings that operators are not shown while they have their defaults.
+/// Settings that are listed only when they differ from their defaults.
 pub(super) const HIDDEN: &[&str] =
     &["fault.hold", "fault.disk", "fault.bug", "fault.level", "fault.wire"];

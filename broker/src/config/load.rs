@@ -1,4 +1,4 @@
-//! Lays what the broker was set to over its defaults, or over those of `--dev`.
+//! Loads the settings from all layers, over the defaults or the `--dev` preset, and validates them.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use gateway::{
 
 use super::{Args, Config, ConfigError, broker_conf, default_dir, keys::KEYS, units::dledger_id};
 
-/// The checked settings from all layers. `environment` is the process's, or a test's.
+/// Loads and validates the settings. `environment` holds the variables of the process or of a test.
 pub fn load(
     args: &Args,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -17,17 +17,17 @@ pub fn load(
     Ok(load_from(args, environment)?.config)
 }
 
-/// Settings, and where they come from.
+/// Settings and their origins.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Loaded {
-    /// Checked.
+    /// The validated settings.
     pub config: Config,
-    /// Of those that are not the default: a file, a variable, `--set` or a flag.
+    /// For each key that was set: the file, variable, `--set` or flag that set it.
     pub origins: BTreeMap<String, String>,
 }
 
 impl From<Config> for Loaded {
-    /// Made by a program, not by an operator.
+    /// For settings built in code, which have no origins.
     fn from(config: Config) -> Self {
         Loaded { config, origins: BTreeMap::new() }
     }

@@ -1,13 +1,14 @@
-//! Everything an operator can set, in one place, checked before anything starts.
+//! The broker's settings, validated before anything starts.
 //!
 //! Layers, later ones win: built-in defaults, the `--dev` preset, the file (`--config`,
 //! `RAFTMQ_CONFIG`), the environment (`NAMESRV_ADDR`, then `RAFTMQ_…`), `--set KEY=VALUE`, flags.
-//! A key that nobody knows is an error in each of them.
+//! An unknown key is an error, except in the environment, where it is a warning.
 
 mod args;
-mod book;
 mod broker_conf;
+mod compat;
 mod default_dir;
+mod effective;
 mod error;
 mod keys;
 mod load;
@@ -17,7 +18,8 @@ mod units;
 mod validate;
 
 pub use args::{Args, Command};
-pub use book::{Book, Entry, LaidOver};
+pub use compat::*;
+pub use effective::{EffectiveConfig, Entry, MergedConfig};
 pub use error::ConfigError;
 pub use load::{Loaded, load, load_from, load_with_warnings};
 pub use print::print;
@@ -34,10 +36,11 @@ use gateway::{
 };
 use raft::DiskFault;
 
-/// Queues of a topic that comes into being by its first use.
+/// Default number of queues of an auto-created topic.
 const AUTO_CREATED_QUEUES: u32 = 8;
 
-/// The broker's settings. `keys.rs` documents each; a test holds the two together.
+/// The broker's settings, documented in `keys.rs`. This struct is released and can gain no field: a
+/// new setting is a [`gateway::server_config::Setting`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[allow(missing_docs, reason = "the documentation users read is in keys.rs, one line a key")]
@@ -90,7 +93,7 @@ pub enum Flush {
     Async,
 }
 
-/// What a route answer names.
+/// The addresses in a route response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RouteMode {
@@ -102,13 +105,13 @@ pub enum RouteMode {
     Direct,
 }
 
-/// Who answers what takes nothing.
+/// The replica that serves pulls and queries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReadMode {
-    /// The leader: what was stored before is found.
+    /// The leader: a read sees every earlier write.
     Leader,
-    /// The replica that is asked, as far as it has come.
+    /// The replica that receives the request, up to its applied index.
     Follower,
 }
 
@@ -240,13 +243,13 @@ pub struct OtlpConfig {
     pub interval: Duration,
 }
 
-/// How log lines look on stderr.
+/// The format of the log on stderr.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TracingFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -288,11 +291,11 @@ impl Default for Config {
             },
             log: LogConfig {
                 segment_size: Size::mib(256),
-                // RocketMQ's.
+                // RocketMQ's default.
                 retention_time: Duration::from_hours(72),
                 dead_letter_retention_time: Duration::from_hours(7 * 24),
                 retention_bytes: Size(0),
-                // RocketMQ's bounds for cleaning at any cost and for refusing.
+                // RocketMQ's thresholds for forced cleanup and for refusing writes.
                 disk_high: 85,
                 disk_full: 90,
                 disk_reserve: Size::mib(16 << 10),
@@ -309,7 +312,7 @@ impl Default for Config {
                 invisible_min: proto::limits::INVISIBLE_MIN,
                 clients: 100_000,
             },
-            // RocketMQ's, but for the last, which it does not have.
+            // RocketMQ's defaults, except for `max_age`, which it does not have.
             transaction: TransactionConfig {
                 timeout: Duration::from_secs(6),
                 check_interval: Duration::from_secs(30),
@@ -332,7 +335,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// The preset of `--dev`: a group of one that needs nothing else.
+    /// The `--dev` preset: a self-contained single-node group.
     pub fn dev() -> Self {
         let mut remoting = RemotingConfig::default();
         remoting.vip = true;
@@ -348,7 +351,7 @@ impl Config {
         }
     }
 
-    /// Where a test wants this node to hold still.
+    /// The parsed `fault.hold`: the point at which a test pauses this node.
     pub fn hold(&self) -> Result<Option<Hold>, String> {
         match self.fault.hold.as_str() {
             "" => Ok(None),
@@ -357,7 +360,7 @@ impl Config {
         }
     }
 
-    /// What a test wants to fail on the log's disk.
+    /// The parsed `fault.disk`: the disk operation of the log that a test makes fail.
     pub fn disk_fault(&self) -> Result<Option<DiskFault>, String> {
         match self.fault.disk.as_str() {
             "" => Ok(None),
@@ -366,7 +369,7 @@ impl Config {
         }
     }
 
-    /// The bug that a test wants this process to have.
+    /// The parsed `fault.bug`: the bug that a test injects.
     pub fn bug(&self) -> Result<Option<Bug>, String> {
         match self.fault.bug.as_str() {
             "" => Ok(None),
@@ -375,7 +378,7 @@ impl Config {
         }
     }
 
-    /// Where metrics are pushed to, if anywhere.
+    /// The parsed `otlp.endpoint`; `None` if export is off.
     pub fn otlp_endpoint(&self) -> Result<Option<Endpoint>, String> {
         match self.otlp.endpoint.as_str() {
             "" => Ok(None),
@@ -388,7 +391,7 @@ impl Config {
         SecurityConfig { auth: &self.auth, tls_mode: *mode, certificate_file, key_file, ca_file }
     }
 
-    /// The address that others are told to reach each listener at.
+    /// The advertised address of each listener.
     pub fn advertised(&self) -> &[String] {
         if self.advertise.0.is_empty() { &self.listen.0 } else { &self.advertise.0 }
     }

@@ -12,12 +12,12 @@ pub struct Size(pub u64);
 const UNITS: [(&str, u64); 3] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
 
 impl Size {
-    /// So many mebibytes.
+    /// A size of `count` MiB.
     pub const fn mib(count: u64) -> Self {
         Size(count << 20)
     }
 
-    /// The size in memory's own type; saturates where that is narrower.
+    /// The size as a `usize`, saturating.
     pub fn bytes(self) -> usize {
         usize::try_from(self.0).unwrap_or(usize::MAX)
     }
@@ -94,14 +94,14 @@ impl From<Addresses> for String {
     }
 }
 
-/// An address for each of several listeners: `host:port`, separated by `,` or `;`. The place in the
-/// list says which listener it is about, so nothing is left out.
+/// One `host:port` per listener, separated by `,` or `;`. The position identifies the listener, so
+/// duplicates are kept and empty entries are refused.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct PerListener(pub Vec<String>);
 
 impl PerListener {
-    /// Of the listener that other nodes use; empty if there is none.
+    /// The address of the listener that other nodes use; empty if there is none.
     pub fn first(&self) -> &str {
         self.0.first().map_or("", String::as_str)
     }
@@ -143,7 +143,7 @@ impl From<PerListener> for String {
 pub struct Peers(pub BTreeMap<u64, String>);
 
 impl Peers {
-    /// A group of one.
+    /// A single-node group.
     pub fn one(node_id: u64, address: &str) -> Self {
         Peers(BTreeMap::from([(node_id, address.to_owned())]))
     }

@@ -1,4 +1,4 @@
-//! Relations between settings, each refused with the values that break it.
+//! Validation of the settings. Each error names the offending values.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -7,21 +7,21 @@ use proto::{BrokerName, limits::AUTO_RENEW_INVISIBLE};
 
 use super::{Config, ConfigError, Size, units::check_address};
 
-/// Fewer heartbeats than this within an election timeout, and one lost packet costs an election.
+/// With fewer heartbeats per election timeout, one lost packet causes an election.
 const HEARTBEATS_PER_ELECTION: u32 = 2;
-const MOST_WORKERS: usize = 1024;
-/// Longer is a slip of the pen.
-const LONGEST_DELAY: Duration = Duration::from_hours(10 * 365 * 24);
-const MOST_QUEUES: u32 = 1024;
-/// Slower than this, a replica that is brought back would hardly ever arrive.
-const SLOWEST_SNAPSHOT: Size = Size(64 << 10);
-/// The file that is written, the one before it, and one to go.
-const LEAST_SEGMENTS: u64 = 3;
-/// Every question is a record in the log.
-const SHORTEST_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const WORKERS_MAX: usize = 1024;
+/// A longer delay is assumed to be a typo.
+const DELAY_MAX: Duration = Duration::from_hours(10 * 365 * 24);
+const QUEUES_MAX: u32 = 1024;
+/// At a lower rate a recovering replica would hardly ever catch up.
+const SNAPSHOT_RATE_MIN: Size = Size(64 << 10);
+/// The active segment, the one before it, and one to delete.
+const SEGMENTS_MIN: u64 = 3;
+/// Every transaction check writes a log record.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 impl Config {
-    /// Checks what a single field's type cannot say.
+    /// Checks the constraints that the fields' types do not enforce.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.check_identity()?;
         self.check_addresses()?;
@@ -62,7 +62,7 @@ impl Config {
             let hint = "give --node-id, this replica's number in --raft-peers";
             return Err(ConfigError::Missing { key: "node_id", hint });
         }
-        self.check_arrival()?;
+        self.check_bootstrap_or_join()?;
         if self.join.0.is_empty() && !self.raft_peers.0.contains_key(&self.node_id) {
             return Err(ConfigError::Conflict {
                 left: "node_id",
@@ -109,7 +109,7 @@ impl Config {
         Ok(())
     }
 
-    /// Each listener has its own port and one address that others reach it at.
+    /// Each listener needs its own port and one advertised address.
     fn check_listeners(&self) -> Result<(), ConfigError> {
         let (listen, advertise) = (&self.listen.0, &self.advertise.0);
         if listen.is_empty() {
@@ -118,7 +118,7 @@ impl Config {
         }
         // Port 0 is another one each time.
         let taken =
-            |(place, at): &(usize, &String)| !at.ends_with(":0") && listen[..*place].contains(at);
+            |(index, at): &(usize, &String)| !at.ends_with(":0") && listen[..*index].contains(at);
         if let Some((_, twice)) = listen.iter().enumerate().find(taken) {
             return Err(invalid("listen", twice, "is listed twice".to_owned()));
         }
@@ -129,10 +129,10 @@ impl Config {
             right_value: self.advertise.clone().into(),
             why,
         };
-        let everywhere = |address: &String| {
+        let wildcard = |address: &String| {
             address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
         };
-        if advertise.is_empty() && listen.iter().any(everywhere) {
+        if advertise.is_empty() && listen.iter().any(wildcard) {
             let why = "a node that listens on every interface needs an advertised address";
             return Err(conflict(why));
         }
@@ -143,8 +143,8 @@ impl Config {
         Ok(())
     }
 
-    /// A node founds its group with others, or comes to one that exists.
-    fn check_arrival(&self) -> Result<(), ConfigError> {
+    /// A node either bootstraps a group with its peers or joins an existing one.
+    fn check_bootstrap_or_join(&self) -> Result<(), ConfigError> {
         let addresses =
             [("raft_listen", &self.raft_listen), ("raft_advertise", &self.raft_advertise)];
         for (key, address) in addresses.into_iter().filter(|(_, address)| !address.is_empty()) {
@@ -171,8 +171,8 @@ impl Config {
             let hint = "give --raft-listen HOST:PORT, where the peers of the new replica reach it";
             return Err(ConfigError::Missing { key: "raft_listen", hint });
         }
-        let everywhere = self.raft_listen.parse::<SocketAddr>();
-        if everywhere.is_ok_and(|at| at.ip().is_unspecified()) && self.raft_advertise.is_empty() {
+        let wildcard = self.raft_listen.parse::<SocketAddr>();
+        if wildcard.is_ok_and(|at| at.ip().is_unspecified()) && self.raft_advertise.is_empty() {
             let why = "a replica that listens on every interface needs an advertised Raft address";
             let listen = self.raft_listen.clone();
             return conflict("raft_listen", listen, "raft_advertise", String::new(), why);
@@ -181,9 +181,9 @@ impl Config {
     }
 
     fn check_timing(&self) -> Result<(), ConfigError> {
-        if self.transaction.check_interval < SHORTEST_CHECK_INTERVAL {
+        if self.transaction.check_interval < CHECK_INTERVAL_MIN {
             let found = format!("{:?}", self.transaction.check_interval);
-            let why = format!("must be at least {SHORTEST_CHECK_INTERVAL:?}");
+            let why = format!("must be at least {CHECK_INTERVAL_MIN:?}");
             return Err(invalid("transaction.check_interval", &found, why));
         }
         let raft = &self.raft;
@@ -212,25 +212,26 @@ impl Config {
     }
 
     fn check_bounds(&self) -> Result<(), ConfigError> {
-        if !(1..=MOST_WORKERS).contains(&self.workers) {
-            let why = format!("must be 1 to {MOST_WORKERS}");
+        if !(1..=WORKERS_MAX).contains(&self.workers) {
+            let why = format!("must be 1 to {WORKERS_MAX}");
             return Err(invalid("workers", &self.workers.to_string(), why));
         }
-        if !(1..=MOST_QUEUES).contains(&self.auto_create_queues) {
-            let why = format!("must be 1 to {MOST_QUEUES}");
+        if !(1..=QUEUES_MAX).contains(&self.auto_create_queues) {
+            let why = format!("must be 1 to {QUEUES_MAX}");
             return Err(invalid("auto_create_queues", &self.auto_create_queues.to_string(), why));
         }
-        if self.max_delay > LONGEST_DELAY {
+        if self.max_delay > DELAY_MAX {
             let why = "must be at most 10 years".to_owned();
             return Err(invalid("max_delay", &format!("{:?}", self.max_delay), why));
         }
-        if self.raft.snapshot_rate < SLOWEST_SNAPSHOT {
+        if self.raft.snapshot_rate < SNAPSHOT_RATE_MIN {
             let found = self.raft.snapshot_rate.to_string();
-            let why = format!("must be at least {SLOWEST_SNAPSHOT}");
+            let why = format!("must be at least {SNAPSHOT_RATE_MIN}");
             return Err(invalid("raft.snapshot_rate", &found, why));
         }
         self.check_retention()?;
-        // Zero would be no lease at all, and more than the server's own renewal gives is odd.
+        // Zero would mean no invisibility, and a minimum above the server's own auto-renewal makes
+        // no sense.
         let shortest = self.limits.invisible_min;
         if shortest.is_zero() || AUTO_RENEW_INVISIBLE < shortest {
             let why = format!("must be more than 0 and at most {AUTO_RENEW_INVISIBLE:?}");
@@ -272,8 +273,8 @@ impl Config {
             }
         }
         let bytes = log.retention_bytes.0;
-        if bytes > 0 && bytes < LEAST_SEGMENTS * log.segment_size.0 {
-            let why = format!("must be at least {LEAST_SEGMENTS} files of log.segment_size");
+        if bytes > 0 && bytes < SEGMENTS_MIN * log.segment_size.0 {
+            let why = format!("must be at least {SEGMENTS_MIN} files of log.segment_size");
             return Err(invalid("log.retention_bytes", &log.retention_bytes.to_string(), why));
         }
         Ok(())
@@ -392,7 +393,7 @@ mod tests {
         assert!(with("h:1,h:2", "").validate().is_ok());
         assert!(with("h:1,h:2", "a:1,b:1").validate().is_ok());
         assert!(with("h:0,h:0", "").validate().is_ok());
-        for (listen, advertise, said) in [
+        for (listen, advertise, expected) in [
             ("", "", "--listen"),
             ("h:1,h:2", "a:1", "in the same order"),
             ("h:1", "a:1,b:1", "in the same order"),
@@ -400,7 +401,7 @@ mod tests {
             ("h:1,h:2,h:1", "", "listed twice"),
         ] {
             let refused = refused(&with(listen, advertise));
-            assert!(refused.contains(said), "{listen} {advertise}: {refused}");
+            assert!(refused.contains(expected), "{listen} {advertise}: {refused}");
         }
     }
 }
