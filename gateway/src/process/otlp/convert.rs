@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::wire::{
-    AggregationTemporality, Data, Gauge, Histogram, HistogramDataPoint, KeyValue, Metric,
-    NumberDataPoint, Sum, attribute,
+use opentelemetry_proto::tonic::{
+    common::v1::{AnyValue, KeyValue, any_value},
+    metrics::v1::{
+        AggregationTemporality, Gauge, Histogram, HistogramDataPoint, Metric, NumberDataPoint, Sum,
+        metric::Data, number_data_point::Value,
+    },
 };
 
 const CUMULATIVE: i32 = AggregationTemporality::Cumulative as i32;
@@ -57,6 +60,7 @@ pub(super) fn metrics(text: &str, started: u64, now: u64) -> Vec<Metric> {
         name,
         description,
         data: Some(data(kind, started, now)),
+        ..Metric::default()
     };
     found.into_iter().map(metric).collect()
 }
@@ -65,8 +69,9 @@ fn add_sample(kind: &mut Kind, name: &str, sample: Sample<'_>, (started, now): (
     let number = |sample: &Sample<'_>, start| NumberDataPoint {
         start_time_unix_nano: start,
         time_unix_nano: now,
-        as_double: Some(sample.value),
+        value: Some(Value::AsDouble(sample.value)),
         attributes: attributes(&sample.labels),
+        ..NumberDataPoint::default()
     };
     match kind {
         Kind::Counter(points) => points.push(number(&sample, started)),
@@ -89,6 +94,11 @@ fn add_sample(kind: &mut Kind, name: &str, sample: Sample<'_>, (started, now): (
             }
         }
     }
+}
+
+pub(super) fn attribute(key: &str, value: &str) -> KeyValue {
+    let value = AnyValue { value: Some(any_value::Value::StringValue(value.to_owned())) };
+    KeyValue { key: key.to_owned(), value: Some(value), ..KeyValue::default() }
 }
 
 fn attributes(labels: &[(&str, String)]) -> Vec<KeyValue> {
@@ -127,6 +137,7 @@ fn histogram(mut buckets: Buckets, started: u64, now: u64) -> HistogramDataPoint
         bucket_counts,
         explicit_bounds: bounds.filter(|bound| bound.is_finite()).collect(),
         attributes: buckets.attributes,
+        ..HistogramDataPoint::default()
     }
 }
 
@@ -187,6 +198,8 @@ fn unquoted(text: &str) -> Option<(String, &str)> {
 
 #[cfg(test)]
 mod tests {
+    use prost::Message;
+
     use super::*;
 
     const TEXT: &str = "\
@@ -215,15 +228,31 @@ a_seconds_bucket{le=\"+Inf\",rpc=\"send\"} 6
         let Some(Data::Sum(sum)) = &all[0].data else { panic!("{all:?}") };
         assert!(sum.is_monotonic);
         let point = &sum.data_points[0];
-        assert_eq!((point.as_double, point.start_time_unix_nano), (Some(7.0), 5));
+        assert_eq!((point.value, point.start_time_unix_nano), (Some(Value::AsDouble(7.0)), 5));
         assert_eq!(point.attributes[1], attribute("topic", "a \"b\", {c}"));
         let Some(Data::Gauge(gauge)) = &all[1].data else { panic!("{all:?}") };
-        assert_eq!(gauge.data_points[0].as_double, Some(-3.0));
+        assert_eq!(gauge.data_points[0].value, Some(Value::AsDouble(-3.0)));
         let Some(Data::Histogram(histogram)) = &all[2].data else { panic!("{all:?}") };
         let point = &histogram.data_points[0];
         assert_eq!((point.count, point.sum), (6, Some(1.5)));
         assert_eq!(point.bucket_counts, [2, 3, 1]);
         assert_eq!(point.explicit_bounds, [0.5, 1.0]);
         assert_eq!(point.attributes, [attribute("rpc", "send")]);
+    }
+
+    /// A zero value and an empty label are encoded, not left out.
+    #[test]
+    fn the_encoding_matches_the_golden_bytes() {
+        let text = "# HELP c C.\n# TYPE c counter\nc_total{k=\"\"} 0\n# TYPE g gauge\ng -3\n\
+            # TYPE h histogram\nh_sum 1.5\nh_bucket{le=\"0.5\"} 2\nh_bucket{le=\"+Inf\"} 6\n";
+        let encoded = metrics(text, 5, 9).into_iter().map(|one| hex::encode(one.encode_to_vec()));
+        let golden = [
+            "0a01631202432e3a2a0a241105000000000000001909000000000000002100000000000000003a07\
+             0a016b12020a0010021801",
+            "0a01672a140a121909000000000000002100000000000008c0",
+            "0a01684a440a40110500000000000000190900000000000000210600000000000000290000000000\
+             00f83f3210020000000000000004000000000000003a08000000000000e03f1002",
+        ];
+        assert_eq!(encoded.collect::<Vec<_>>(), golden);
     }
 }

@@ -6,14 +6,20 @@
 
 mod convert;
 mod push;
-mod wire;
 
 use std::{sync::Arc, time::Duration};
 
+use opentelemetry_proto::tonic::{
+    collector::metrics::v1::ExportMetricsServiceRequest,
+    common::v1::InstrumentationScope,
+    metrics::v1::{ResourceMetrics, ScopeMetrics},
+    resource::v1::Resource,
+};
 use prost::Message as _;
 use proto::clock::wall_now;
 use tracing::{info, warn};
 
+use self::convert::attribute;
 use super::blocking::run_blocking;
 
 #[doc(hidden)]
@@ -68,25 +74,31 @@ fn nanos() -> u64 {
 }
 
 /// Builds the export request from OpenMetrics text.
-fn request(text: &str, node: &Node, started: u64, now: u64) -> wire::ExportMetricsServiceRequest {
+fn request(text: &str, node: &Node, started: u64, now: u64) -> ExportMetricsServiceRequest {
     let mut attributes = vec![
-        wire::attribute("service.name", node.service),
-        wire::attribute("service.instance.id", &node.instance),
-        wire::attribute("service.version", env!("CARGO_PKG_VERSION")),
+        attribute("service.name", node.service),
+        attribute("service.instance.id", &node.instance),
+        attribute("service.version", env!("CARGO_PKG_VERSION")),
     ];
     if !node.cluster.is_empty() {
-        attributes.push(wire::attribute("service.namespace", &node.cluster));
+        attributes.push(attribute("service.namespace", &node.cluster));
     }
-    let resource = wire::Resource { attributes };
-    let scope = wire::InstrumentationScope {
+    let resource = Resource { attributes, ..Resource::default() };
+    let scope = InstrumentationScope {
         name: "raftmq".into(),
         version: env!("CARGO_PKG_VERSION").into(),
+        ..InstrumentationScope::default()
     };
     let metrics = convert::metrics(text, started, now);
-    wire::ExportMetricsServiceRequest {
-        resource_metrics: vec![wire::ResourceMetrics {
+    ExportMetricsServiceRequest {
+        resource_metrics: vec![ResourceMetrics {
             resource: Some(resource),
-            scope_metrics: vec![wire::ScopeMetrics { scope: Some(scope), metrics }],
+            scope_metrics: vec![ScopeMetrics {
+                scope: Some(scope),
+                metrics,
+                ..ScopeMetrics::default()
+            }],
+            ..ResourceMetrics::default()
         }],
     }
 }
