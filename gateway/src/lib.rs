@@ -64,7 +64,10 @@ pub use self::{
     grpc::{admission::Admission, rules::is_administrative_change, server},
     listener::{Io, TlsConfig},
     local::{Local, Miss, NoLocal, PullStream, ReceiveStream},
-    process::{blocking::run_blocking, http_endpoints, layers, log_level::LogLevel, logging, otlp},
+    process::{
+        blocking::run_blocking, http_endpoints, layers, log_level::LogLevel, logging, otlp,
+        server_config,
+    },
     routing::{endpoints::Dialled, placement::fifo_queue},
     security::{Security, SecurityConfig, SecurityError},
 };

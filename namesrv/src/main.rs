@@ -6,7 +6,7 @@ use anyhow::Context;
 use clap::Parser;
 use gateway::{LogLevel, layers, listener, logging};
 use namesrv::{
-    config::{self, Args, Config},
+    config::{Args, EffectiveConfig},
     server::NameServer,
 };
 use tokio::signal::unix::{SignalKind, signal};
@@ -25,7 +25,8 @@ fn main() -> ExitCode {
 }
 
 fn start(args: &Args) -> anyhow::Result<()> {
-    let (config, warnings) = config::load_with_warnings(args, layers::environment())?;
+    let (effective, warnings) = EffectiveConfig::load(args, layers::environment())?;
+    let config = &effective.config;
     let filter = &config.tracing.filter;
     let log = logging::start(filter, config.tracing.format == "json")
         .with_context(|| format!("tracing.filter = {filter:?}"))?;
@@ -33,7 +34,7 @@ fn start(args: &Args) -> anyhow::Result<()> {
         tracing::warn!("{warning}");
     }
     if args.print_config {
-        let printed = std::io::stdout().write_all(config::print(&config).as_bytes());
+        let printed = std::io::stdout().write_all(effective.print().as_bytes());
         return printed.context("print the settings");
     }
     listener::raise_open_file_limit();
@@ -42,13 +43,13 @@ fn start(args: &Args) -> anyhow::Result<()> {
         .enable_all()
         .build()
         .context("start the runtime")?
-        .block_on(run(config, log))
+        .block_on(run(effective, log))
 }
 
-async fn run(config: Config, log: LogLevel) -> anyhow::Result<()> {
+async fn run(effective: EffectiveConfig, log: LogLevel) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
-    let server = NameServer::bind(config).await?.logging(log);
+    let server = NameServer::bind_with(effective).await?.logging(log);
     info!(listen = ?server.addresses()?, metrics = ?server.metrics_address(), "serving");
     server
         .run(async {

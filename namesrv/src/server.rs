@@ -8,6 +8,7 @@ use gateway::{
     http_endpoints::{self, HttpEndpoints},
     listener, otlp,
     remoting::Remoting,
+    server_config::SettingValues,
     transport::TransportError,
 };
 use proto::{
@@ -20,7 +21,7 @@ use tokio::{net::TcpListener, sync::oneshot, task::JoinSet, time::timeout};
 use tracing::{info, warn};
 
 use crate::{
-    config::Config,
+    config::{Config, EffectiveConfig},
     grpc::RegistryService,
     metrics::{Metrics, Sample},
     state::State,
@@ -66,6 +67,7 @@ impl From<listener::TlsError> for Error {
 #[derive(Debug)]
 pub struct NameServer {
     config: Config,
+    values: SettingValues,
     /// In the order of the `listen` setting.
     listeners: Vec<TcpListener>,
     metrics_listener: Option<TcpListener>,
@@ -75,8 +77,14 @@ pub struct NameServer {
 }
 
 impl NameServer {
-    /// Opens the ports. Nothing is served yet.
+    /// Like [`Self::bind_with`], with defaults for the settings that are not fields of `config`.
     pub async fn bind(config: Config) -> Result<Self, Error> {
+        Self::bind_with(config.into()).await
+    }
+
+    /// Opens the ports. Nothing is served yet.
+    pub async fn bind_with(effective: EffectiveConfig) -> Result<Self, Error> {
+        let EffectiveConfig { config, values } = effective;
         let mut listeners = Vec::new();
         for address in config.listeners() {
             listeners.push(listen(address).await?);
@@ -93,6 +101,7 @@ impl NameServer {
         let security = Security::load(config.security(), addresses)?;
         Ok(Self {
             config,
+            values,
             listeners,
             metrics_listener,
             console,

@@ -10,7 +10,7 @@ use gateway::{
 
 use super::{
     Config,
-    keys::KEYS,
+    keys::SCHEMA,
     units::{Peers, dledger_id},
 };
 
@@ -47,7 +47,7 @@ pub(super) fn translate(
     mut file: Properties,
     mut given: Vec<Assignment>,
 ) -> Result<(Vec<Assignment>, Vec<String>), LayerError> {
-    given.splice(..0, file.take_native(KEYS));
+    given.splice(..0, file.take_native(SCHEMA.keys()));
     let is_given = |key: &str| given.iter().any(|setting| setting.key == key);
     let mut translation = Translation { file, settings: Vec::new(), warnings: Vec::new() };
     translation.access_control(is_given("auth.mode"))?;

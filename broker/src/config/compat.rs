@@ -2,9 +2,39 @@
 
 use std::collections::BTreeMap;
 
-use super::{EffectiveConfig, MergedConfig};
+use super::{Args, Config, ConfigError, EffectiveConfig, Loaded, MergedConfig};
 #[doc(hidden)]
 pub use super::{EffectiveConfig as Book, MergedConfig as LaidOver};
+
+#[doc(hidden)]
+pub fn load(
+    args: &Args,
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<Config, ConfigError> {
+    Ok(load_from(args, environment)?.config)
+}
+
+#[doc(hidden)]
+pub fn load_from(
+    args: &Args,
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<Loaded, ConfigError> {
+    Ok(load_with_warnings(args, environment)?.0)
+}
+
+#[doc(hidden)]
+pub fn load_with_warnings(
+    args: &Args,
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<(Loaded, Vec<String>), ConfigError> {
+    let (effective, warnings) = EffectiveConfig::load(args, environment)?;
+    Ok((effective.startup().clone(), warnings))
+}
+
+#[doc(hidden)]
+pub fn print(config: &Config) -> String {
+    EffectiveConfig::new(config.clone().into()).print()
+}
 
 impl EffectiveConfig {
     #[doc(hidden)]

@@ -3,10 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use gateway::layers::{Key, flat};
+use gateway::{layers::Key, server_config::SettingValues};
 use serde_json::Value;
 
-use super::{Config, ConfigError, Loaded, keys, load};
+use super::{
+    Args, Config, ConfigError, Loaded,
+    keys::{self, SCHEMA},
+    load,
+};
 
 /// The origin of a value that was not set.
 const DEFAULT: &str = "default";
@@ -19,6 +23,7 @@ const PROGRAM: &str = "program";
 #[derive(Debug, Clone)]
 pub struct EffectiveConfig {
     startup: Loaded,
+    values: SettingValues,
 }
 
 /// The startup settings with the replicated overrides applied.
@@ -59,19 +64,57 @@ impl EffectiveConfig {
 
     /// Wraps startup settings. Those that [`Config`] has no field for keep their defaults.
     pub fn new(startup: Loaded) -> Self {
-        EffectiveConfig { startup }
+        EffectiveConfig { startup, values: SettingValues::default() }
+    }
+
+    /// Loads and validates the startup settings, and returns them with warnings about ignored input.
+    /// `environment` holds the variables of the process or of a test.
+    ///
+    /// # Errors
+    /// A layer cannot be read, or a key or a value is invalid.
+    pub fn load(
+        args: &Args,
+        environment: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<(Self, Vec<String>), ConfigError> {
+        let (startup, values, warnings) = load::load_layers(args, environment)?;
+        Ok((EffectiveConfig { startup, values }, warnings))
+    }
+
+    /// The startup settings that are fields of [`Config`], with the origins of all.
+    pub fn startup(&self) -> &Loaded {
+        &self.startup
+    }
+
+    /// The startup settings that are not fields of [`Config`].
+    pub fn values(&self) -> &SettingValues {
+        &self.values
+    }
+
+    /// The startup settings with their help texts, as a file that `--config` reads.
+    pub fn print(&self) -> String {
+        let (mut values, defaults) = (SCHEMA.flat(&self.startup.config, &self.values), defaults());
+        values.retain(|key, value| {
+            !keys::HIDDEN.contains(&key.as_str()) || defaults.get(key) != Some(value)
+        });
+        SCHEMA.keys().print(&values)
     }
 
     /// Applies the overrides `live` to the startup settings.
     pub fn merge(&self, live: &BTreeMap<String, String>) -> MergedConfig {
+        self.merge_all(live).0
+    }
+
+    /// Like [`Self::merge`], and also returns the settings that are not fields of [`Config`].
+    pub fn merge_all(&self, live: &BTreeMap<String, String>) -> (MergedConfig, SettingValues) {
+        let mut values = self.values.clone();
         let mut merged = MergedConfig { config: self.startup.config.clone(), refused: Vec::new() };
         for (key, value) in live {
-            match set(&merged.config, key, value) {
-                Ok(config) => merged.config = config,
+            match set(&merged.config, &values, key, value) {
+                Ok(changed) => (merged.config, values) = changed,
                 Err(why) => merged.refused.push((key.clone(), why)),
             }
         }
-        merged
+        (merged, values)
     }
 
     /// Checks an override on top of `live`. A `value` of `None` removes the override.
@@ -85,15 +128,18 @@ impl EffectiveConfig {
         value: Option<&str>,
     ) -> Result<(), ConfigError> {
         match value {
-            Some(value) => set(&self.merge(live).config, key, value).map(drop),
+            Some(value) => {
+                let (merged, values) = self.merge_all(live);
+                set(&merged.config, &values, key, value).map(drop)
+            }
             None => check_live(key),
         }
     }
 
     /// Every setting, in the order of `--print-config`.
     pub fn entries(&self, live: &BTreeMap<String, String>) -> Vec<Entry> {
-        let merged = self.merge(live);
-        let (values, defaults) = (flat(&merged.config), flat(&Config::default()));
+        let (merged, values) = self.merge_all(live);
+        let (values, defaults) = (SCHEMA.flat(&merged.config, &values), defaults());
         let refused = |key: &str| merged.refused.iter().any(|(refused, _)| refused == key);
         let origin = |key: &str| {
             if live.contains_key(key) && !refused(key) {
@@ -111,18 +157,27 @@ impl EffectiveConfig {
             meaning: key.doc,
         };
         let hidden = |key: &Key| keys::HIDDEN.contains(&key.name) && origin(key.name) == DEFAULT;
-        keys::KEYS.0.iter().filter(|key| !hidden(key)).map(entry).collect()
+        SCHEMA.keys().0.iter().filter(|key| !hidden(key)).map(entry).collect()
     }
 }
 
-fn set(config: &Config, key: &str, value: &str) -> Result<Config, ConfigError> {
+fn defaults() -> BTreeMap<String, Value> {
+    SCHEMA.flat(&Config::default(), &SettingValues::default())
+}
+
+fn set(
+    config: &Config,
+    values: &SettingValues,
+    key: &str,
+    value: &str,
+) -> Result<(Config, SettingValues), ConfigError> {
     check_live(key)?;
-    load::set(config, key, value)
+    load::set(config, values, key, value)
 }
 
 fn check_live(key: &str) -> Result<(), ConfigError> {
-    if !keys::KEYS.has(key) {
-        return Err(keys::KEYS.unknown(key.to_owned(), "the change".to_owned()).into());
+    if !SCHEMA.keys().has(key) {
+        return Err(SCHEMA.keys().unknown(key.to_owned(), "the change".to_owned()).into());
     }
     if !keys::LIVE.contains(&key) {
         return Err(ConfigError::NotLive { key: key.to_owned(), live: keys::LIVE.join(", ") });
@@ -144,7 +199,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::config::{Args, load_from};
+    use crate::config::keys::TEST_SETTING;
 
     fn none() -> BTreeMap<String, String> {
         BTreeMap::new()
@@ -167,7 +222,7 @@ mod tests {
         let args = ["broker", "--dev", "--config", &path, "--set", "limits.clients=7"];
         let args = Args::parse_from([&args[..], &["--listen", "127.0.0.1:1"]].concat());
         let environment = [("RAFTMQ_WORKERS".to_owned(), "3".to_owned())];
-        let effective = EffectiveConfig::new(load_from(&args, environment).expect("good settings"));
+        let (effective, _) = EffectiveConfig::load(&args, environment).expect("good settings");
         let entries = effective.entries(&live(&[("log.retention_time", "9h")]));
         let of = |key| origin(&entries, key);
         let pair = |value: &str, origin: &str| (value.to_owned(), origin.to_owned());
@@ -212,8 +267,49 @@ mod tests {
         assert_eq!(origin(&effective.entries(&all), "log.retention_bytes").1, "default");
     }
 
+    fn load(arguments: &[&str]) -> Result<EffectiveConfig, ConfigError> {
+        Ok(EffectiveConfig::load(&Args::parse_from([&["broker"], arguments].concat()), [])?.0)
+    }
+
+    #[test]
+    fn a_declared_setting_is_loaded_validated_printed_listed_and_overridden() {
+        assert_eq!(load(&["--dev"]).expect("good settings").values().get(&TEST_SETTING), 4096);
+        let error = load(&["--dev", "--set", "limits.test=big"]).expect_err("no size").to_string();
+        assert!(error.starts_with("limits.test = ") && error.ends_with("--set)"), "{error}");
+
+        let effective = load(&["--dev", "--set", "limits.test=512"]).expect("good settings");
+        assert_eq!(effective.values().get(&TEST_SETTING), 512);
+        assert!(effective.print().contains("# For tests.\ntest = 512\n\n[transaction]"));
+        let listed = |live| origin(&effective.entries(live), "limits.test");
+        let (none, overrides) = (none(), live(&[("limits.test", "1MiB"), ("max_delay", "1h")]));
+        assert_eq!(listed(&none), ("512".into(), "--set".into()));
+
+        assert!(effective.check(&none, "limits.test", Some("big")).is_err());
+        assert_eq!(effective.merge_all(&overrides).1.get(&TEST_SETTING), 1 << 20);
+        assert_eq!(listed(&overrides), ("1MiB".into(), "replicated".into()));
+    }
+
+    #[test]
+    fn printed_settings_can_be_loaded_again() {
+        let config = Config { cluster: "a \"quoted\" name".into(), ..Config::dev() };
+        let printed = EffectiveConfig::new(config.clone().into()).print();
+        let mut file = tempfile::NamedTempFile::new().expect("a file");
+        file.write_all(printed.as_bytes()).expect("write");
+        let path = file.path().to_str().expect("a path");
+        assert_eq!(load(&["--config", path]).expect("good settings").startup().config, config);
+    }
+
+    #[test]
+    fn fault_settings_are_printed_only_when_set() {
+        let print = |config: &Config| EffectiveConfig::new(config.clone().into()).print();
+        let mut config = Config::dev();
+        assert!(!print(&config).contains("[fault]"));
+        config.fault.hold = "after Fire 1s".into();
+        assert!(print(&config).contains("hold = \"after Fire 1s\""));
+    }
+
     #[test]
     fn every_key_that_can_be_changed_exists() {
-        assert!(keys::LIVE.iter().all(|key| keys::KEYS.has(key)));
+        assert!(keys::LIVE.iter().all(|key| SCHEMA.keys().has(key)));
     }
 }

@@ -1,6 +1,6 @@
 //! Errors in the settings.
 
-use gateway::layers::LayerError;
+use gateway::{auth::InvalidSetting, layers::LayerError};
 
 use super::rocketmq;
 
@@ -71,6 +71,12 @@ pub enum ConfigError {
 impl From<figment::Error> for ConfigError {
     fn from(error: figment::Error) -> Self {
         ConfigError::Parse(Box::new(error))
+    }
+}
+
+impl From<InvalidSetting> for ConfigError {
+    fn from(InvalidSetting { key, value, why }: InvalidSetting) -> Self {
+        Self::Invalid { key, value, why }
     }
 }
 

@@ -1,177 +1,192 @@
 //! The keys of all settings, with their help texts.
 
+use std::sync::LazyLock;
+
 use gateway::{
     auth::keys as security,
-    layers::{Keys, key},
-    remoting,
+    layers::{Key, key},
+    remoting::RemotingConfig,
+    server_config::{self as shared, AnySetting, Schema},
 };
 
-/// All settings, in the order in which `--print-config` shows them: plain keys first, then tables.
-pub(super) const KEYS: Keys = Keys(&[
-    key("cluster", "The cluster that this broker group belongs to."),
-    key("broker_name", "The broker group's name. Equal on all its replicas."),
-    key("node_id", "This replica's number within the group, at least 1."),
-    key(
-        "raft_peers",
-        "Initial voters, this node included: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT.\nOnce the group exists, its replicated membership is used instead.",
-    ),
-    key(
-        "join",
-        "Raft addresses of any members of an existing group: HOST:PORT,HOST:PORT. Replaces raft_peers\nfor a new replica, which waits to be added (mqadmin addLearner).",
-    ),
-    key(
-        "raft_listen",
-        "Address for Raft traffic. Empty: this node's in raft_peers. Required with join.",
-    ),
-    key(
-        "raft_advertise",
-        "The address of `raft_listen` as the peers reach it. Empty: as `raft_listen`. Only with join.",
-    ),
-    key(
-        "raft_secret_file",
-        "File with the secret that the group's replicas share.\nWithout one, and with auth.mode off, only peers on the loopback interface are accepted.",
-    ),
-    key("dev", "Run a single broker that needs no NameServer and creates topics on use."),
-    key(
-        "listen",
-        "Address for clients: gRPC and remoting, plaintext and TLS. HOST:PORT,HOST:PORT for several\nnetworks; other nodes use the first.",
-    ),
-    key(
-        "advertise",
-        "The externally reachable address of each listener, in the same order. A client gets every\nnode's address for the listener that it connected to. Empty: as `listen`.",
-    ),
-    key("namesrv", "NameServers to register with: HOST:PORT,HOST:PORT. Empty: none."),
-    key("metrics", "HTTP address for /metrics, /health, /ready and /status. Empty: off."),
-    raftmq_console::CONSOLE_KEY,
-    raftmq_console::HOSTS_KEY,
-    key(
-        "data_dir",
-        "Directory of the log and the state. One process at a time can use it. If not set, ./data\nis used with --dev, or if it holds a broker's data.",
-    ),
-    key(
-        "flush",
-        "sync: acknowledge once a quorum has fsynced the message.\nasync: once a quorum has written it; a power loss may lose acknowledged messages.",
-    ),
-    key("workers", "Threads that serve requests."),
-    key(
-        "auto_create_topics",
-        "Create an unknown topic when it is first used, for any message type.",
-    ),
-    key("auto_create_queues", "Queues of a topic that is created on use."),
-    key("max_delay", "Maximum delay of a message; at most 10 years."),
-    key(
-        "route.mode",
-        "Addresses in the routes of gRPC clients. access-point: the one that the client dialled.\nsplit: producers are spread over the replicas. direct: the leader's.",
-    ),
-    key(
-        "read.mode",
-        "The replica that serves pulls and queries. leader: linearizable reads. follower: the replica\nthat is asked, which may lack the newest messages.",
-    ),
-    key(
-        "admin.secret_file",
-        "File with the operators' secret, required for administrative changes and backups.\nIt applies in addition to auth.mode.",
-    ),
-    security::MODE,
-    security::SECRET_FILE,
-    security::INITIAL_USER_FILE,
-    security::MAX_CLOCK_SKEW,
-    security::CLIENT_UTC_OFFSETS,
-    security::TRUSTED_PROXIES,
-    remoting::ROUTE_KEY,
-    remoting::ADVERTISE_KEY,
-    remoting::VIP_KEY,
-    key("raft.heartbeat_interval", "Time between the leader's heartbeats."),
-    key(
-        "raft.election_timeout_min",
-        "Minimum time without a heartbeat before a follower starts an election.",
-    ),
-    key(
-        "raft.election_timeout_max",
-        "Maximum time without a heartbeat before a follower starts an election.",
-    ),
-    key("raft.snapshot_rate", "Bytes per second that a replica sends for snapshots and repairs."),
-    key(
-        "raft.scrub_rate",
-        "Bytes per second at which segments, snapshot and state are checked for corruption. 0: off.",
-    ),
-    key("raft.scrub_interval", "Time between the starts of two scrubs."),
-    key("raft.preferred_leader", "Transfer leadership to this replica once it has caught up."),
-    key("log.segment_size", "Size of a log segment. Fixed when the group is created."),
-    key("log.retention_time", "Retention time of topics without their own. 0s: forever."),
-    key("log.dead_letter_retention_time", "Retention time of dead letters."),
-    key(
-        "log.retention_bytes",
-        "Maximum size of the log on each replica, in whole segments; the oldest messages are evicted.\n0: unlimited.",
-    ),
-    key(
-        "log.disk_high",
-        "Percent used of the disks of a majority above which the oldest messages are evicted.\n100: never.",
-    ),
-    key(
-        "log.disk_full",
-        "Percent used of the leader's disk, or of a majority's, from which sends get\nTOO_MANY_REQUESTS. 100: only when writes fail.",
-    ),
-    key(
-        "log.disk_reserve",
-        "With this much free space, log.disk_high does not apply. For log.disk_full the amount is\nsmaller, in the ratio of their free percentages, so that eviction comes first.",
-    ),
-    key(
-        "tls.certificate_file",
-        "PEM file with the certificate chain. Empty: self-signed at each start.",
-    ),
-    key("tls.key_file", "PEM private key of the certificate."),
-    security::TLS_CA_FILE,
-    security::TLS_MODE,
-    key("limits.connections", "Client connections; further ones are closed at once."),
-    key("limits.long_polls", "Concurrent long polls; more get TOO_MANY_REQUESTS."),
-    key("limits.send_bytes", "Bytes of sends in progress; more get TOO_MANY_REQUESTS."),
-    key("limits.receive_bytes", "Bytes of deliveries in progress; more get TOO_MANY_REQUESTS."),
-    key("limits.timers_per_second", "Delayed messages that fire per second; the rest are late."),
-    key(
-        "limits.invisible_min",
-        "Minimum invisible duration of a gRPC receive call; at most 1 minute.",
-    ),
-    key("limits.clients", "Clients that can be registered with the leader."),
-    key(
-        "transaction.timeout",
-        "Time until the first check of an open transaction. A message may set its own.",
-    ),
-    key("transaction.check_interval", "Time between the checks of a transaction."),
-    key(
-        "transaction.check_max",
-        "Checks of a transaction before it is parked for an administrator.",
-    ),
-    key("transaction.max_age", "Age at which an open transaction is parked, checked or not."),
-    key(
-        "shutdown.forward_for",
-        "On SIGTERM: time to keep forwarding requests after the leadership transfer.",
-    ),
-    key("shutdown.finish_within", "On SIGTERM: how long calls in progress may take."),
-    key("tracing.filter", "Log level: error, warn, info, debug or trace; or one per module."),
-    key("tracing.format", "Format of the log on stderr: text or json."),
-    key(
-        "otlp.endpoint",
-        "http://HOST:PORT of an OpenTelemetry collector to push metrics to (OTLP over HTTP).\nEmpty: off.",
-    ),
-    key("otlp.interval", "Time between pushes; at least 1 s."),
-    key(
-        "fault.hold",
-        "For tests of the broker itself, refused by release builds: a moment to hold still at.",
-    ),
-    key("fault.disk", "The same: a call to the log's disk that fails: read N, write N or sync N."),
-    key(
-        "fault.bug",
-        "For tests of the fault suite, refused by release builds: a bug to have, B01.",
-    ),
-    key(
-        "fault.level",
-        "For tests of upgrades, refused by release builds: the feature level that this build\npretends to understand. 0: its own.",
-    ),
-    key(
-        "fault.wire",
-        "The same: the only wire version that this build pretends to speak. 0: its own.",
-    ),
-]);
+/// All settings.
+pub(super) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(FIELDS, SETTINGS));
+
+/// The settings of this server alone that are not fields of `Config`. New ones go here.
+const SETTINGS: &[&dyn AnySetting] = &[
+    #[cfg(test)]
+    &TEST_SETTING,
+];
+
+#[cfg(test)]
+pub(super) const TEST_SETTING: shared::Setting<u64> =
+    shared::Setting::new("limits.test", "4KiB", "For tests.", proto::units::parse_size);
+
+/// The keys of the fields of `Config`, in print order: plain keys first, then tables.
+const FIELDS: &[&[Key]] = &[
+    &[
+        key("cluster", "The cluster that this broker group belongs to."),
+        key("broker_name", "The broker group's name. Equal on all its replicas."),
+        key("node_id", "This replica's number within the group, at least 1."),
+        key(
+            "raft_peers",
+            "Initial voters, this node included: 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT.\nOnce the group exists, its replicated membership is used instead.",
+        ),
+        key(
+            "join",
+            "Raft addresses of any members of an existing group: HOST:PORT,HOST:PORT. Replaces raft_peers\nfor a new replica, which waits to be added (mqadmin addLearner).",
+        ),
+        key(
+            "raft_listen",
+            "Address for Raft traffic. Empty: this node's in raft_peers. Required with join.",
+        ),
+        key(
+            "raft_advertise",
+            "The address of `raft_listen` as the peers reach it. Empty: as `raft_listen`. Only with join.",
+        ),
+        key(
+            "raft_secret_file",
+            "File with the secret that the group's replicas share.\nWithout one, and with auth.mode off, only peers on the loopback interface are accepted.",
+        ),
+        key("dev", "Run a single broker that needs no NameServer and creates topics on use."),
+        key(
+            "listen",
+            "Address for clients: gRPC and remoting, plaintext and TLS. HOST:PORT,HOST:PORT for several\nnetworks; other nodes use the first.",
+        ),
+        key(
+            "advertise",
+            "The externally reachable address of each listener, in the same order. A client gets every\nnode's address for the listener that it connected to. Empty: as `listen`.",
+        ),
+        key("namesrv", "NameServers to register with: HOST:PORT,HOST:PORT. Empty: none."),
+        key("metrics", "HTTP address for /metrics, /health, /ready and /status. Empty: off."),
+        raftmq_console::CONSOLE_KEY,
+        raftmq_console::HOSTS_KEY,
+        key(
+            "data_dir",
+            "Directory of the log and the state. One process at a time can use it. If not set, ./data\nis used with --dev, or if it holds a broker's data.",
+        ),
+        key(
+            "flush",
+            "sync: acknowledge once a quorum has fsynced the message.\nasync: once a quorum has written it; a power loss may lose acknowledged messages.",
+        ),
+        shared::WORKERS_KEY,
+        key(
+            "auto_create_topics",
+            "Create an unknown topic when it is first used, for any message type.",
+        ),
+        key("auto_create_queues", "Queues of a topic that is created on use."),
+        key("max_delay", "Maximum delay of a message; at most 10 years."),
+    ],
+    shared::ROUTE_KEYS,
+    &[
+        key(
+            "read.mode",
+            "The replica that serves pulls and queries. leader: linearizable reads. follower: the replica\nthat is asked, which may lack the newest messages.",
+        ),
+        key(
+            "admin.secret_file",
+            "File with the operators' secret, required for administrative changes and backups.\nIt applies in addition to auth.mode.",
+        ),
+    ],
+    security::AUTH_KEYS,
+    RemotingConfig::KEYS,
+    &[
+        key("raft.heartbeat_interval", "Time between the leader's heartbeats."),
+        key(
+            "raft.election_timeout_min",
+            "Minimum time without a heartbeat before a follower starts an election.",
+        ),
+        key(
+            "raft.election_timeout_max",
+            "Maximum time without a heartbeat before a follower starts an election.",
+        ),
+        key(
+            "raft.snapshot_rate",
+            "Bytes per second that a replica sends for snapshots and repairs.",
+        ),
+        key(
+            "raft.scrub_rate",
+            "Bytes per second at which segments, snapshot and state are checked for corruption. 0: off.",
+        ),
+        key("raft.scrub_interval", "Time between the starts of two scrubs."),
+        key("raft.preferred_leader", "Transfer leadership to this replica once it has caught up."),
+        key("log.segment_size", "Size of a log segment. Fixed when the group is created."),
+        key("log.retention_time", "Retention time of topics without their own. 0s: forever."),
+        key("log.dead_letter_retention_time", "Retention time of dead letters."),
+        key(
+            "log.retention_bytes",
+            "Maximum size of the log on each replica, in whole segments; the oldest messages are evicted.\n0: unlimited.",
+        ),
+        key(
+            "log.disk_high",
+            "Percent used of the disks of a majority above which the oldest messages are evicted.\n100: never.",
+        ),
+        key(
+            "log.disk_full",
+            "Percent used of the leader's disk, or of a majority's, from which sends get\nTOO_MANY_REQUESTS. 100: only when writes fail.",
+        ),
+        key(
+            "log.disk_reserve",
+            "With this much free space, log.disk_high does not apply. For log.disk_full the amount is\nsmaller, in the ratio of their free percentages, so that eviction comes first.",
+        ),
+        key("tls.certificate_file", shared::CERTIFICATE_HELP),
+        key("tls.key_file", "PEM private key of the certificate."),
+        security::TLS_CA_FILE,
+        security::TLS_MODE,
+        key("limits.connections", "Client connections; further ones are closed at once."),
+        key("limits.long_polls", "Concurrent long polls; more get TOO_MANY_REQUESTS."),
+        key("limits.send_bytes", "Bytes of sends in progress; more get TOO_MANY_REQUESTS."),
+        key("limits.receive_bytes", "Bytes of deliveries in progress; more get TOO_MANY_REQUESTS."),
+        key(
+            "limits.timers_per_second",
+            "Delayed messages that fire per second; the rest are late.",
+        ),
+        key(
+            "limits.invisible_min",
+            "Minimum invisible duration of a gRPC receive call; at most 1 minute.",
+        ),
+        key("limits.clients", "Clients that can be registered with the leader."),
+        key(
+            "transaction.timeout",
+            "Time until the first check of an open transaction. A message may set its own.",
+        ),
+        key("transaction.check_interval", "Time between the checks of a transaction."),
+        key(
+            "transaction.check_max",
+            "Checks of a transaction before it is parked for an administrator.",
+        ),
+        key("transaction.max_age", "Age at which an open transaction is parked, checked or not."),
+        key(
+            "shutdown.forward_for",
+            "On SIGTERM: time to keep forwarding requests after the leadership transfer.",
+        ),
+        key("shutdown.finish_within", "On SIGTERM: how long calls in progress may take."),
+    ],
+    shared::TRACING_KEYS,
+    shared::OTLP_KEYS,
+    &[
+        key(
+            "fault.hold",
+            "For tests of the broker itself, refused by release builds: a moment to hold still at.",
+        ),
+        key(
+            "fault.disk",
+            "The same: a call to the log's disk that fails: read N, write N or sync N.",
+        ),
+        key(
+            "fault.bug",
+            "For tests of the fault suite, refused by release builds: a bug to have, B01.",
+        ),
+        key(
+            "fault.level",
+            "For tests of upgrades, refused by release builds: the feature level that this build\npretends to understand. 0: its own.",
+        ),
+        key(
+            "fault.wire",
+            "The same: the only wire version that this build pretends to speak. 0: its own.",
+        ),
+    ],
+];
 
 /// Settings that can be changed while the broker runs, the same on all replicas of a group.
 pub(super) const LIVE: &[&str] = &[
@@ -188,6 +203,8 @@ pub(super) const LIVE: &[&str] = &[
     "transaction.check_interval",
     "transaction.check_max",
     "transaction.max_age",
+    #[cfg(test)]
+    "limits.test",
 ];
 
 /// Settings that are listed only when they differ from their defaults.

@@ -5,17 +5,10 @@ use std::collections::BTreeMap;
 use gateway::{
     layers::{Assignment, LayerError, Layers, Properties, assignments, flat},
     remoting::VIP_KEY,
+    server_config::SettingValues,
 };
 
-use super::{Args, Config, ConfigError, broker_conf, default_dir, keys::KEYS, units::dledger_id};
-
-/// Loads and validates the settings. `environment` holds the variables of the process or of a test.
-pub fn load(
-    args: &Args,
-    environment: impl IntoIterator<Item = (String, String)>,
-) -> Result<Config, ConfigError> {
-    Ok(load_from(args, environment)?.config)
-}
+use super::{Args, Config, ConfigError, broker_conf, default_dir, keys::SCHEMA, units::dledger_id};
 
 /// Settings and their origins.
 #[derive(Debug, Clone, PartialEq)]
@@ -33,26 +26,11 @@ impl From<Config> for Loaded {
     }
 }
 
-/// The same, and the layer that each setting is from.
-///
-/// # Errors
-/// As for [`load`].
-pub fn load_from(
+/// Loads and validates the settings, and returns them with warnings about ignored input.
+pub(super) fn load_layers(
     args: &Args,
     environment: impl IntoIterator<Item = (String, String)>,
-) -> Result<Loaded, ConfigError> {
-    Ok(load_with_warnings(args, environment)?.0)
-}
-
-/// The same, with a warning for what was ignored.
-///
-/// # Errors
-/// As for [`load`].
-pub fn load_with_warnings(
-    args: &Args,
-    environment: impl IntoIterator<Item = (String, String)>,
-) -> Result<(Loaded, Vec<String>), ConfigError> {
-    let kinds = flat(&Config::default());
+) -> Result<(Loaded, SettingValues, Vec<String>), ConfigError> {
     let environment: Vec<_> = environment.into_iter().collect();
     let home = default_dir::home(&environment);
     let given = assignments(environment, "namesrv", &args.set, args.assignments());
@@ -67,16 +45,16 @@ pub fn load_with_warnings(
             node_id.value = id.to_string();
         }
     }
-    let layers = Layers::new(KEYS, &kinds, toml, given)?;
+    let mut layers = Layers::new(SCHEMA.keys(), &SCHEMA.types(&Config::default()), toml, given)?;
     let preset = match layers.figment.extract_inner::<bool>("dev") {
         Ok(true) => Config::dev(),
         Ok(false) | Err(_) => Config::default(),
     };
-    let mut config = checked(&layers, &preset)?;
+    let (mut config, values) = apply(&mut layers, &preset, SettingValues::default())?;
     let mut origins = layers.origins;
     warnings.extend(layers.warnings);
     if config.dev {
-        let (plain, preset) = (&kinds, flat(&Config::dev()));
+        let (plain, preset) = (flat(&Config::default()), flat(&Config::dev()));
         let set = preset.into_iter().filter(|(key, value)| plain.get(key) != Some(value));
         for (key, _) in set {
             origins.entry(key).or_insert_with(|| "--dev".to_owned());
@@ -85,7 +63,7 @@ pub fn load_with_warnings(
     if !config.dev && !origins.contains_key("data_dir") {
         config.data_dir = default_dir::choose(&config.data_dir, home.as_deref(), &mut warnings)?;
     }
-    // Elsewhere the VIP port may be another broker's: that of 8083 is 8081.
+    // On other ports the VIP port may be another broker's: that of 8083 is 8081.
     let rocketmq_port = format!(":{}", broker_conf::DEFAULT_PORT);
     if !origins.contains_key(VIP_KEY.name)
         && config.listen.0.first().is_some_and(|first| first.ends_with(&rocketmq_port))
@@ -93,24 +71,39 @@ pub fn load_with_warnings(
         config.remoting.vip = true;
         origins.insert(VIP_KEY.name.to_owned(), "listen".to_owned());
     }
-    Ok((Loaded { config, origins }, warnings))
+    Ok((Loaded { config, origins }, values, warnings))
 }
 
-fn checked(layers: &Layers, defaults: &Config) -> Result<Config, ConfigError> {
-    let config = layers.extract(defaults).map_err(ConfigError::Parse)?;
-    match config.validate() {
+/// Applies `layers` to `config` and `values`, and validates the result.
+fn apply(
+    layers: &mut Layers,
+    config: &Config,
+    mut values: SettingValues,
+) -> Result<(Config, SettingValues), ConfigError> {
+    let mut extract = || {
+        SCHEMA.take(layers, &mut values)?;
+        let config = layers.extract(config).map_err(ConfigError::Parse)?;
+        config.validate().map(|()| config)
+    };
+    match extract() {
         Err(ConfigError::Invalid { key, value, why }) => {
             Err(ConfigError::Invalid { key, value, why: layers.located(key, why) })
         }
-        checked => checked.map(|()| config),
+        result => Ok((result?, values)),
     }
 }
 
-/// The settings with one of them set to this text.
-pub(super) fn set(config: &Config, key: &str, value: &str) -> Result<Config, ConfigError> {
+/// Returns the settings with `key` set to `value`.
+pub(super) fn set(
+    config: &Config,
+    values: &SettingValues,
+    key: &str,
+    value: &str,
+) -> Result<(Config, SettingValues), ConfigError> {
     let (key, value, origin) = (key.to_owned(), value.to_owned(), "the change".to_owned());
     let given = vec![Assignment { key, value, origin }];
-    checked(&Layers::new(KEYS, &flat(&Config::default()), None, given)?, config)
+    let mut layers = Layers::new(SCHEMA.keys(), &SCHEMA.types(&Config::default()), None, given)?;
+    apply(&mut layers, config, values.clone())
 }
 
 #[cfg(test)]
@@ -125,6 +118,13 @@ mod tests {
         Args::parse_from([&["broker"], list].concat())
     }
 
+    fn load(
+        args: &Args,
+        environment: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Config, ConfigError> {
+        Ok(load_layers(args, environment)?.0.config)
+    }
+
     fn of_three() -> Vec<&'static str> {
         vec!["--broker-name", "b", "--node-id", "2", "--raft-peers", "1=h:1,2=h:2,3=h:3"]
     }
@@ -135,8 +135,8 @@ mod tests {
 
     #[test]
     fn documentation_and_settings_name_the_same_keys() {
-        let documented: BTreeSet<&str> = KEYS.0.iter().map(|key| key.name).collect();
-        let config = flat(&Config::default());
+        let documented: BTreeSet<&str> = SCHEMA.keys().0.iter().map(|key| key.name).collect();
+        let config = SCHEMA.types(&Config::default());
         assert_eq!(documented, config.keys().map(String::as_str).collect());
     }
 
@@ -177,7 +177,7 @@ mod tests {
         assert!(error.contains("listne") && error.contains("\"listen\""), "{error}");
 
         let environment = variables(&[("RAFTMQ_RAFT__HARTBEAT_INTERVAL", "1s")]);
-        let (_, warnings) = load_with_warnings(&args(&of_three()), environment).expect("a warning");
+        let (_, _, warnings) = load_layers(&args(&of_three()), environment).expect("a warning");
         assert!(warnings[0].contains("raft.heartbeat_interval"), "{warnings:?}");
 
         let mut file = tempfile::NamedTempFile::new().expect("a file");

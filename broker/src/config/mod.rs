@@ -12,7 +12,6 @@ mod effective;
 mod error;
 mod keys;
 mod load;
-mod print;
 mod rocketmq;
 mod units;
 mod validate;
@@ -21,8 +20,7 @@ pub use args::{Args, Command};
 pub use compat::*;
 pub use effective::{EffectiveConfig, Entry, MergedConfig};
 pub use error::ConfigError;
-pub use load::{Loaded, load, load_from, load_with_warnings};
-pub use print::print;
+pub use load::Loaded;
 pub use units::{Addresses, Peers, PerListener, Size, check_address};
 
 use std::{path::PathBuf, time::Duration};
@@ -32,7 +30,8 @@ use serde::{Deserialize, Serialize};
 use crate::fault::Hold;
 use commitlog::Bug;
 use gateway::{
-    SecurityConfig, auth::AuthConfig, otlp::Endpoint, remoting::RemotingConfig, transport::TlsMode,
+    SecurityConfig, auth::AuthConfig, otlp::Endpoint, remoting::RemotingConfig, server_config,
+    transport::TlsMode,
 };
 use raft::DiskFault;
 
@@ -273,7 +272,7 @@ impl Default for Config {
             console_hosts: String::new(),
             data_dir: "./data".into(),
             flush: Flush::Sync,
-            workers: 2,
+            workers: server_config::WORKERS_DEFAULT,
             auto_create_topics: false,
             auto_create_queues: AUTO_CREATED_QUEUES,
             max_delay: proto::limits::DELAY,
@@ -327,8 +326,10 @@ impl Default for Config {
                 filter: "info,openraft=error".into(),
                 format: TracingFormat::Text,
             },
-            // RocketMQ's interval.
-            otlp: OtlpConfig { endpoint: String::new(), interval: Duration::from_secs(60) },
+            otlp: OtlpConfig {
+                endpoint: String::new(),
+                interval: server_config::OTLP_INTERVAL_DEFAULT,
+            },
             fault: FaultConfig::default(),
         }
     }
@@ -380,10 +381,7 @@ impl Config {
 
     /// The parsed `otlp.endpoint`; `None` if export is off.
     pub fn otlp_endpoint(&self) -> Result<Option<Endpoint>, String> {
-        match self.otlp.endpoint.as_str() {
-            "" => Ok(None),
-            text => text.parse().map(Some),
-        }
+        server_config::parse_otlp_endpoint(&self.otlp.endpoint)
     }
 
     pub(crate) fn security(&self) -> SecurityConfig<'_> {

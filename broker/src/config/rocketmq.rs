@@ -108,7 +108,7 @@ mod tests {
         assert_eq!(instead("listen"), None);
         for (theirs, equivalent) in KEYS {
             if let Key(ours) = equivalent {
-                assert!(keys::KEYS.has(ours), "{theirs}: there is no {ours}");
+                assert!(keys::SCHEMA.keys().has(ours), "{theirs}: there is no {ours}");
             }
         }
     }

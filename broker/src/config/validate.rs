@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use gateway::otlp;
+use gateway::server_config;
 use proto::{BrokerName, limits::AUTO_RENEW_INVISIBLE};
 
 use super::{Config, ConfigError, Size, units::check_address};
@@ -27,9 +27,9 @@ impl Config {
         self.check_addresses()?;
         self.check_timing()?;
         self.check_bounds()?;
-        self.check_otlp()?;
-        self.remoting.validate().map_err(|error| invalid(error.key, &error.value, error.why))?;
-        self.security().validate().map_err(|error| invalid(error.key, &error.value, error.why))?;
+        server_config::check_otlp(&self.otlp.endpoint, self.otlp.interval)?;
+        self.remoting.validate()?;
+        self.security().validate()?;
         self.disk_fault().map_err(|why| invalid("fault.disk", &self.fault.disk, why))?;
         self.bug().map_err(|why| invalid("fault.bug", &self.fault.bug, why))?;
         for (key, pretended) in [("fault.level", self.fault.level), ("fault.wire", self.fault.wire)]
@@ -116,12 +116,7 @@ impl Config {
             let hint = "give --listen HOST:PORT, where clients connect";
             return Err(ConfigError::Missing { key: "listen", hint });
         }
-        // Port 0 is another one each time.
-        let taken =
-            |(index, at): &(usize, &String)| !at.ends_with(":0") && listen[..*index].contains(at);
-        if let Some((_, twice)) = listen.iter().enumerate().find(taken) {
-            return Err(invalid("listen", twice, "is listed twice".to_owned()));
-        }
+        server_config::check_distinct_listeners(listen.iter().map(String::as_str))?;
         let conflict = |why| ConfigError::Conflict {
             left: "listen",
             left_value: self.listen.clone().into(),
@@ -247,19 +242,6 @@ impl Config {
             if value == 0 {
                 return Err(invalid(key, "0", "must be greater than 0".into()));
             }
-        }
-        Ok(())
-    }
-}
-
-impl Config {
-    fn check_otlp(&self) -> Result<(), ConfigError> {
-        let endpoint = self.otlp_endpoint();
-        endpoint.map_err(|why| invalid("otlp.endpoint", &self.otlp.endpoint, why))?;
-        if self.otlp.interval < otlp::INTERVAL_MIN {
-            let found = format!("{:?}", self.otlp.interval);
-            let why = format!("must be at least {:?}", otlp::INTERVAL_MIN);
-            return Err(invalid("otlp.interval", &found, why));
         }
         Ok(())
     }

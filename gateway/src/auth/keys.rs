@@ -2,6 +2,10 @@
 
 use crate::layers::{Key, key};
 
+/// The keys of the `auth` table, in print order.
+pub const AUTH_KEYS: &[Key] =
+    &[MODE, SECRET_FILE, INITIAL_USER_FILE, MAX_CLOCK_SKEW, CLIENT_UTC_OFFSETS, TRUSTED_PROXIES];
+
 pub const MODE: Key = key(
     "auth.mode",
     "off: no users. audit: log what would be refused. enforce: refuse it.\nA running cluster changes node by node from off to audit, then to enforce.",

@@ -6,3 +6,4 @@ pub mod layers;
 pub(crate) mod log_level;
 pub mod logging;
 pub mod otlp;
+pub mod server_config;

@@ -49,6 +49,9 @@ pub struct RemotingConfig {
 }
 
 impl RemotingConfig {
+    /// The keys of the table, in print order.
+    pub const KEYS: &[Key] = &[ROUTE_KEY, ADVERTISE_KEY, VIP_KEY];
+
     /// # Errors
     /// The advertised address is not `host:port`.
     pub fn validate(&self) -> Result<(), InvalidSetting> {

@@ -1,54 +1,56 @@
 //! The keys of all settings, with their help texts.
 
+use std::sync::LazyLock;
+
 use gateway::{
     auth::keys as security,
-    layers::{Keys, key},
-    remoting,
+    layers::{Key, key},
+    remoting::RemotingConfig,
+    server_config::{self as shared, AnySetting, Schema},
 };
 
-/// All settings in the order in which they are printed: plain keys first, then tables.
-pub(super) const KEYS: Keys = Keys(&[
-    key(
-        "listen",
-        "Address for brokers and clients: gRPC and remoting, plaintext and TLS. HOST:PORT,HOST:PORT\nfor several networks: a client gets the brokers' addresses for the listener in that position.",
-    ),
-    key(
-        "metrics",
-        "HTTP address for /metrics, /health, /ready, /status and /rocketmq/nsaddr. Empty: off.",
-    ),
-    raftmq_console::CONSOLE_KEY,
-    raftmq_console::HOSTS_KEY,
-    key(
-        "addresses",
-        "All NameServers of the cluster, for /rocketmq/nsaddr: HOST:PORT;HOST:PORT.\nEmpty: this one.",
-    ),
-    key("workers", "Threads that serve requests."),
-    key(
-        "route.mode",
-        "Addresses in the routes of gRPC clients. access-point: the one that the client dialled.\nsplit: producers are spread over the replicas. direct: the leader's.",
-    ),
-    security::MODE,
-    security::SECRET_FILE,
-    security::INITIAL_USER_FILE,
-    security::MAX_CLOCK_SKEW,
-    security::CLIENT_UTC_OFFSETS,
-    security::TRUSTED_PROXIES,
-    remoting::ROUTE_KEY,
-    remoting::ADVERTISE_KEY,
-    remoting::VIP_KEY,
-    key(
-        "tls.certificates",
-        "PEM file with the certificate chain. Empty: self-signed at each start.",
-    ),
-    key("tls.key", "PEM file with its private key."),
-    security::TLS_CA_FILE,
-    security::TLS_MODE,
-    key("limits.clients", "Clients that can be registered with this access point."),
-    key("tracing.filter", "Log level: error, warn, info, debug or trace; or one per module."),
-    key("tracing.format", "Format of the log on stderr: text or json."),
-    key(
-        "otlp.endpoint",
-        "http://HOST:PORT of an OpenTelemetry collector to push metrics to (OTLP over HTTP).\nEmpty: off.",
-    ),
-    key("otlp.interval", "Time between pushes; at least 1 s."),
-]);
+/// All settings.
+pub(super) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(FIELDS, SETTINGS));
+
+/// The settings of this server alone that are not fields of `Config`. New ones go here.
+const SETTINGS: &[&dyn AnySetting] = &[
+    #[cfg(test)]
+    &TEST_SETTING,
+];
+
+#[cfg(test)]
+pub(super) const TEST_SETTING: shared::Setting<u64> =
+    shared::Setting::new("limits.test", "4KiB", "For tests.", proto::units::parse_size);
+
+/// The keys of the fields of `Config`, in print order: plain keys first, then tables.
+const FIELDS: &[&[Key]] = &[
+    &[
+        key(
+            "listen",
+            "Address for brokers and clients: gRPC and remoting, plaintext and TLS. HOST:PORT,HOST:PORT\nfor several networks: a client gets the brokers' addresses for the listener in that position.",
+        ),
+        key(
+            "metrics",
+            "HTTP address for /metrics, /health, /ready, /status and /rocketmq/nsaddr. Empty: off.",
+        ),
+        raftmq_console::CONSOLE_KEY,
+        raftmq_console::HOSTS_KEY,
+        key(
+            "addresses",
+            "All NameServers of the cluster, for /rocketmq/nsaddr: HOST:PORT;HOST:PORT.\nEmpty: this one.",
+        ),
+        shared::WORKERS_KEY,
+    ],
+    shared::ROUTE_KEYS,
+    security::AUTH_KEYS,
+    RemotingConfig::KEYS,
+    &[
+        key("tls.certificates", shared::CERTIFICATE_HELP),
+        key("tls.key", "PEM file with its private key."),
+        security::TLS_CA_FILE,
+        security::TLS_MODE,
+        key("limits.clients", "Clients that can be registered with this access point."),
+    ],
+    shared::TRACING_KEYS,
+    shared::OTLP_KEYS,
+];

@@ -1,38 +1,66 @@
 //! Loads the settings from all layers and validates them.
 
-use gateway::layers::{Assignment, LayerError, Layers, Properties, assignments, flat};
+use gateway::{
+    layers::{Assignment, LayerError, Layers, Properties, assignments},
+    server_config::SettingValues,
+};
 
-use super::{Args, Config, ConfigError, keys::KEYS};
+use super::{Args, Config, ConfigError, keys::SCHEMA};
 
-/// Loads and validates the settings. `environment` holds the variables of the process or of a test.
-pub fn load(
-    args: &Args,
-    environment: impl IntoIterator<Item = (String, String)>,
-) -> Result<Config, ConfigError> {
-    Ok(load_with_warnings(args, environment)?.0)
+/// All settings of a NameServer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EffectiveConfig {
+    pub config: Config,
+    /// The settings that are not fields of `config`.
+    pub values: SettingValues,
 }
 
-/// The same, with a warning for what was ignored.
-pub fn load_with_warnings(
-    args: &Args,
-    environment: impl IntoIterator<Item = (String, String)>,
-) -> Result<(Config, Vec<String>), ConfigError> {
-    let defaults = Config::default();
-    let given = assignments(environment, "addresses", &args.set, args.assignments());
-    let mut given = given.map_err(LayerError::from)?;
-    let mut properties = args.config.as_deref().map(Properties::read).transpose()?.flatten();
-    if let Some(properties) = &mut properties {
-        given.splice(..0, translate(properties)?);
+impl From<Config> for EffectiveConfig {
+    fn from(config: Config) -> Self {
+        Self { config, values: SettingValues::default() }
     }
-    let toml = args.config.as_ref().filter(|_| properties.is_none());
-    let mut layers = Layers::new(KEYS, &flat(&defaults), toml, given)?;
-    layers.warnings.extend(properties.and_then(|properties| properties.ignored()));
-    let config = layers.extract(&defaults).map_err(ConfigError::Parse)?;
-    match config.validate() {
-        Err(ConfigError::Invalid { key, value, why }) => {
-            Err(ConfigError::Invalid { key, value, why: layers.located(key, why) })
+}
+
+impl EffectiveConfig {
+    /// Loads and validates the settings, and returns them with warnings about ignored input.
+    /// `environment` holds the variables of the process or of a test.
+    ///
+    /// # Errors
+    /// A layer cannot be read, or a key or a value is invalid.
+    pub fn load(
+        args: &Args,
+        environment: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<(Self, Vec<String>), ConfigError> {
+        let given = assignments(environment, "addresses", &args.set, args.assignments());
+        let mut given = given.map_err(LayerError::from)?;
+        let mut properties = args.config.as_deref().map(Properties::read).transpose()?.flatten();
+        if let Some(properties) = &mut properties {
+            given.splice(..0, translate(properties)?);
         }
-        checked => checked.map(|()| (config, layers.warnings)),
+        let toml = args.config.as_ref().filter(|_| properties.is_none());
+        let types = SCHEMA.types(&Config::default());
+        let mut layers = Layers::new(SCHEMA.keys(), &types, toml, given)?;
+        layers.warnings.extend(properties.and_then(|properties| properties.ignored()));
+        match Self::extract(&mut layers) {
+            Err(ConfigError::Invalid { key, value, why }) => {
+                Err(ConfigError::Invalid { key, value, why: layers.located(key, why) })
+            }
+            result => Ok((result?, layers.warnings)),
+        }
+    }
+
+    fn extract(layers: &mut Layers) -> Result<Self, ConfigError> {
+        let mut values = SettingValues::default();
+        SCHEMA.take(layers, &mut values)?;
+        let config = layers.extract(&Config::default()).map_err(ConfigError::Parse)?;
+        config.validate()?;
+        Ok(Self { config, values })
+    }
+
+    /// Every setting with its value and help text, as a file that `--config` reads.
+    pub fn print(&self) -> String {
+        SCHEMA.keys().print(&SCHEMA.flat(&self.config, &self.values))
     }
 }
 
@@ -43,30 +71,29 @@ fn translate(properties: &mut Properties) -> Result<Vec<Assignment>, LayerError>
         properties.take("listenPort").map_or(Ok(9876), |entry| entry.parse("a port number"))?;
     let mut settings = vec![properties.implied("listen", format!("{host}:{port}"))];
     settings.extend(properties.take_tls()?);
-    settings.extend(properties.take_native(KEYS));
+    settings.extend(properties.take_native(SCHEMA.keys()));
     Ok(settings)
-}
-
-/// Every setting with its value and its meaning, as a file that `--config` reads.
-pub fn print(config: &Config) -> String {
-    KEYS.print(&flat(config))
 }
 
 #[cfg(test)]
 mod tests {
     use clap::Parser;
-    use figment::{
-        Figment,
-        providers::{Format, Toml},
-    };
 
     use super::*;
+    use crate::config::keys::TEST_SETTING;
 
-    fn load_with(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Config, ConfigError> {
+    fn load(
+        arguments: &[&str],
+        environment: &[(&str, &str)],
+    ) -> Result<EffectiveConfig, ConfigError> {
         let arguments = std::iter::once(&"namesrv").chain(arguments);
         let args = Args::try_parse_from(arguments).expect("known flags");
         let environment = environment.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
-        load(&args, environment)
+        Ok(EffectiveConfig::load(&args, environment)?.0)
+    }
+
+    fn load_with(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Config, ConfigError> {
+        Ok(load(arguments, environment)?.config)
     }
 
     fn error(arguments: &[&str], environment: &[(&str, &str)]) -> String {
@@ -75,16 +102,28 @@ mod tests {
 
     #[test]
     fn every_setting_is_documented_and_every_documented_key_is_one() {
-        let mut keys: Vec<&str> = KEYS.0.iter().map(|key| key.name).collect();
+        let mut keys: Vec<&str> = SCHEMA.keys().0.iter().map(|key| key.name).collect();
         keys.sort_unstable();
-        assert_eq!(keys, flat(&Config::default()).keys().collect::<Vec<_>>());
+        assert_eq!(keys, SCHEMA.types(&Config::default()).keys().collect::<Vec<_>>());
     }
 
     #[test]
     fn what_is_printed_can_be_read_again() {
-        let config = Config::default();
-        let read: Config = Figment::from(Toml::string(&print(&config))).extract().expect("valid");
-        assert_eq!(read, config);
+        let loaded = load(&["--set", "limits.test=1MiB"], &[]).expect("valid");
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, loaded.print()).expect("written");
+        let path = file.path().to_str().expect("a path");
+        assert_eq!(load(&["--config", path], &[]).expect("valid"), loaded);
+    }
+
+    #[test]
+    fn a_declared_setting_is_loaded_validated_and_printed() {
+        assert_eq!(load(&[], &[]).expect("valid").values.get(&TEST_SETTING), 4096);
+        let loaded = load(&[], &[("RAFTMQ_LIMITS__TEST", "512")]).expect("valid");
+        assert_eq!(loaded.values.get(&TEST_SETTING), 512);
+        assert!(loaded.print().contains("# For tests.\ntest = 512\n\n[tracing]"));
+        let text = error(&["--set", "limits.test=big"], &[]);
+        assert!(text.starts_with("limits.test = ") && text.ends_with("(set in --set)"), "{text}");
     }
 
     #[test]
@@ -112,7 +151,8 @@ mod tests {
             "{text}"
         );
         let variable = [("RAFTMQ_LISTNE".to_owned(), "a:1".to_owned())];
-        let (_, warnings) = load_with_warnings(&Args::default(), variable).expect("only a warning");
+        let (_, warnings) =
+            EffectiveConfig::load(&Args::default(), variable).expect("only a warning");
         assert!(warnings[0].contains("RAFTMQ_LISTNE"), "{warnings:?}");
     }
 

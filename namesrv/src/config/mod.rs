@@ -12,15 +12,19 @@ mod load;
 use std::{path::PathBuf, time::Duration};
 
 use gateway::{
-    RouteMode, SecurityConfig, auth::AuthConfig, layers::LayerError, otlp,
-    remoting::RemotingConfig, transport::TlsMode,
+    RouteMode, SecurityConfig,
+    auth::{AuthConfig, InvalidSetting},
+    layers::LayerError,
+    otlp,
+    remoting::RemotingConfig,
+    server_config,
+    transport::TlsMode,
 };
 use serde::{Deserialize, Serialize};
 
-pub use self::{
-    args::Args,
-    load::{load, load_with_warnings, print},
-};
+pub use self::{args::Args, load::EffectiveConfig};
+#[doc(hidden)]
+pub use crate::compat::{load, load_with_warnings, print};
 
 /// The settings, documented in `keys.rs`. This struct is released and can gain no field: a new
 /// setting is a [`gateway::server_config::Setting`].
@@ -87,15 +91,17 @@ impl Default for Config {
             console: String::new(),
             console_hosts: String::new(),
             addresses: String::new(),
-            workers: 2,
+            workers: server_config::WORKERS_DEFAULT,
             route: RouteConfig { mode: RouteMode::default().to_string() },
             auth: AuthConfig::default(),
             remoting: RemotingConfig::default(),
             tls: TlsFiles::default(),
             limits: Limits { clients: gateway::CLIENTS_MAX },
             tracing: TracingConfig { filter: "info".to_owned(), format: "text".to_owned() },
-            // RocketMQ's interval.
-            otlp: OtlpConfig { endpoint: String::new(), interval: Duration::from_mins(1) },
+            otlp: OtlpConfig {
+                endpoint: String::new(),
+                interval: server_config::OTLP_INTERVAL_DEFAULT,
+            },
         }
     }
 }
@@ -119,6 +125,12 @@ impl From<figment::Error> for ConfigError {
     }
 }
 
+impl From<InvalidSetting> for ConfigError {
+    fn from(InvalidSetting { key, value, why }: InvalidSetting) -> Self {
+        Self::Invalid { key, value, why }
+    }
+}
+
 impl Config {
     /// Checks each value, and the constraints between them.
     pub fn validate(&self) -> Result<(), ConfigError> {
@@ -129,12 +141,7 @@ impl Config {
         if !listeners.iter().all(|address| is_address(address)) {
             return invalid("listen", &self.listen, "expected HOST:PORT, or HOST:PORT,HOST:PORT");
         }
-        // Port 0 is another one each time.
-        let taken =
-            |(place, at): &(usize, &&str)| !at.ends_with(":0") && listeners[..*place].contains(at);
-        if let Some((_, twice)) = listeners.iter().enumerate().find(taken) {
-            return invalid("listen", twice, "is listed twice");
-        }
+        server_config::check_distinct_listeners(listeners)?;
         if !self.metrics.is_empty() && !is_address(&self.metrics) {
             return invalid("metrics", &self.metrics, "expected HOST:PORT");
         }
@@ -159,19 +166,13 @@ impl Config {
         if !matches!(self.tracing.format.as_str(), "text" | "json") {
             return invalid("tracing.format", &self.tracing.format, "expected text or json");
         }
-        if let Err(why) = self.otlp_endpoint() {
-            return invalid("otlp.endpoint", &self.otlp.endpoint, &why);
-        }
-        if self.otlp.interval < otlp::INTERVAL_MIN {
-            let why = format!("must be at least {:?}", otlp::INTERVAL_MIN);
-            return invalid("otlp.interval", &format!("{:?}", self.otlp.interval), &why);
-        }
+        server_config::check_otlp(&self.otlp.endpoint, self.otlp.interval)?;
         let files = [&self.tls.certificates, &self.tls.key];
         if files.iter().filter(|path| path.as_os_str().is_empty()).count() == 1 {
             return Err(ConfigError::HalfTls);
         }
-        let tables = self.security().validate().and_then(|()| self.remoting.validate());
-        tables.or_else(|error| invalid(error.key, &error.value, &error.why))
+        self.security().validate()?;
+        Ok(self.remoting.validate()?)
     }
 
     pub(crate) fn security(&self) -> SecurityConfig<'_> {
@@ -186,10 +187,7 @@ impl Config {
 
     /// The parsed `otlp.endpoint`; `None` if export is off.
     pub fn otlp_endpoint(&self) -> Result<Option<otlp::Endpoint>, String> {
-        match self.otlp.endpoint.as_str() {
-            "" => Ok(None),
-            text => text.parse().map(Some),
-        }
+        server_config::parse_otlp_endpoint(&self.otlp.endpoint)
     }
 
     /// The addresses of `listen`, in order.

@@ -14,7 +14,7 @@ const SYNONYMS: [[&str; 2]; 2] =
     [["tls.certificate_file", "tls.certificates"], ["tls.key_file", "tls.key"]];
 
 /// The name and help text of a setting.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Key {
     /// Dotted path.
     pub name: &'static str,
@@ -44,7 +44,7 @@ impl Keys {
     }
 
     /// Whether `name` is a table of settings.
-    pub(super) fn has_table(self, name: &str) -> bool {
+    pub(crate) fn has_table(self, name: &str) -> bool {
         self.0.iter().any(|key| key.name.split_once('.').is_some_and(|(table, _)| table == name))
     }
 
