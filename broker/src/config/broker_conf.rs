@@ -1,12 +1,13 @@
 //! Translates RocketMQ's `broker.conf` into settings. No translation weakens durability, and an
 //! entry that would be unsafe to ignore is refused. docs/migration.md lists the keys.
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 
 use gateway::{
     layers::{Assignment, LayerError, Properties},
     remoting::VIP_KEY,
 };
+use proto::address::{join_address, split_address, strip_brackets};
 
 use super::{
     Config,
@@ -212,10 +213,10 @@ impl Translation {
     fn dledger(&mut self, entry: &Assignment, own: &Assignment) -> Result<String, LayerError> {
         let peers: Peers = entry.value.parse().map_err(|why: String| refuse(entry, &why))?;
         let (host, port) = dledger_id(&own.value)
-            .and_then(|id| peers.0.get(&id)?.rsplit_once(':'))
+            .and_then(|id| split_address(peers.0.get(&id)?))
             .ok_or_else(|| own.expected("one of the ids in dLegerPeers"))?;
         self.settings.push(entry.translated("raft_peers", &entry.value));
-        let host = host.trim_matches(['[', ']']);
+        let host = strip_brackets(host);
         // A machine's own name often resolves to a loopback address.
         self.set("raft_listen", address(bind_host(host), port));
         Ok(host.to_owned())
@@ -248,12 +249,9 @@ fn bind_host(host: &str) -> &str {
     }
 }
 
-fn address(host: &str, port: impl std::fmt::Display) -> String {
-    if host.parse::<Ipv6Addr>().is_ok() {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    }
+/// A host that is already in brackets keeps them.
+fn address(host: &str, port: u16) -> String {
+    join_address(strip_brackets(host), port)
 }
 
 fn about(entry: &Assignment, advice: &str) -> String {

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+#[doc(hidden)]
+pub use proto::address::check_address;
+
 use super::{Args, Config, ConfigError, EffectiveConfig, Loaded, MergedConfig};
 #[doc(hidden)]
 pub use super::{EffectiveConfig as Book, MergedConfig as LaidOver};

@@ -21,7 +21,7 @@ pub use compat::*;
 pub use effective::{EffectiveConfig, Entry, MergedConfig};
 pub use error::ConfigError;
 pub use load::Loaded;
-pub use units::{Addresses, Peers, PerListener, Size, check_address};
+pub use units::{Addresses, Peers, PerListener, Size};
 
 use std::{path::PathBuf, time::Duration};
 

@@ -2,14 +2,16 @@
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
+use proto::{
+    address::check_address,
+    units::{format_size, parse_size},
+};
 use serde::{Deserialize, Serialize};
 
 /// A number of bytes; written `512`, `64KiB`, `4MiB` or `1GiB`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Size(pub u64);
-
-const UNITS: [(&str, u64); 3] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
 
 impl Size {
     /// A size of `count` MiB.
@@ -25,10 +27,7 @@ impl Size {
 
 impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match UNITS.iter().find(|(_, unit)| self.0 > 0 && self.0.is_multiple_of(*unit)) {
-            Some((name, unit)) => write!(f, "{}{name}", self.0 / unit),
-            None => write!(f, "{}", self.0),
-        }
+        f.write_str(&format_size(self.0))
     }
 }
 
@@ -36,13 +35,7 @@ impl FromStr for Size {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wanted = || format!("{text:?} is not a size: write 512, 64KiB, 4MiB or 1GiB");
-        let (digits, unit) = UNITS
-            .iter()
-            .find_map(|(name, unit)| text.strip_suffix(name).map(|digits| (digits, *unit)))
-            .unwrap_or((text, 1));
-        let count: u64 = digits.trim().parse().map_err(|_| wanted())?;
-        count.checked_mul(unit).map(Size).ok_or_else(wanted)
+        parse_size(text).map(Size)
     }
 }
 
@@ -194,14 +187,6 @@ impl From<Peers> for String {
     fn from(peers: Peers) -> String {
         let parts: Vec<String> = peers.0.iter().map(|(id, at)| format!("{id}={at}")).collect();
         parts.join(",")
-    }
-}
-
-/// `host:port` with a host and a port number. Names are resolved when they are dialled.
-pub fn check_address(text: &str) -> Result<(), String> {
-    match text.rsplit_once(':') {
-        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(()),
-        Some(_) | None => Err(format!("{text:?} is not HOST:PORT")),
     }
 }
 

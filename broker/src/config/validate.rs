@@ -3,9 +3,9 @@
 use std::{net::SocketAddr, time::Duration};
 
 use gateway::server_config;
-use proto::{BrokerName, limits::AUTO_RENEW_INVISIBLE};
+use proto::{BrokerName, address::check_address, limits::AUTO_RENEW_INVISIBLE};
 
-use super::{Config, ConfigError, Size, units::check_address};
+use super::{Config, ConfigError, Size};
 
 /// With fewer heartbeats per election timeout, one lost packet causes an election.
 const HEARTBEATS_PER_ELECTION: u32 = 2;

@@ -20,6 +20,7 @@ use gateway::{
     server_config,
     transport::TlsMode,
 };
+use proto::address::split_address;
 use serde::{Deserialize, Serialize};
 
 pub use self::{args::Args, load::EffectiveConfig};
@@ -137,6 +138,7 @@ impl Config {
         let invalid = |key, value: &str, why: &str| {
             Err(ConfigError::Invalid { key, value: value.to_owned(), why: why.to_owned() })
         };
+        let is_address = |text: &str| split_address(text).is_some();
         let listeners = self.listeners();
         if !listeners.iter().all(|address| is_address(address)) {
             return invalid("listen", &self.listen, "expected HOST:PORT, or HOST:PORT,HOST:PORT");
@@ -201,9 +203,4 @@ impl Config {
         let list: Vec<String> = listed.map(str::to_owned).collect();
         if list.is_empty() { vec![self.listeners()[0].to_owned()] } else { list }
     }
-}
-
-fn is_address(text: &str) -> bool {
-    text.rsplit_once(':')
-        .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
 }

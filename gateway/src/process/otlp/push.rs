@@ -6,9 +6,8 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::{Request, StatusCode, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
+use proto::address::{split_address, strip_brackets};
 use tokio::{net::TcpStream, time::timeout};
-
-use crate::routing::endpoints;
 
 /// RocketMQ's default.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -33,7 +32,9 @@ impl FromStr for Endpoint {
             Some(at) => rest.split_at(at),
             None => (rest, ""),
         };
-        endpoints::of_text(host).ok_or_else(|| format!("{host:?} is not HOST:PORT"))?;
+        split_address(host)
+            .filter(|(host, port)| !strip_brackets(host).is_empty() && *port != 0)
+            .ok_or_else(|| format!("{host:?} is not HOST:PORT"))?;
         let path = if path.len() > 1 { path } else { PATH };
         Ok(Endpoint { host: host.to_owned(), path: path.to_owned() })
     }
