@@ -3,6 +3,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use hyper::{Method, Request, Response, StatusCode, body::Incoming, header, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{net::TcpListener, sync::Semaphore};
@@ -43,6 +44,18 @@ pub async fn serve_with_transport(
     listener: TcpListener,
     endpoints: Arc<dyn HttpEndpoints>,
 ) {
+    /// Boxed here, so that the HTTP server is compiled once and not in each caller's crate.
+    fn boxed(
+        transport: Transport,
+        listener: TcpListener,
+        endpoints: Arc<dyn HttpEndpoints>,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(accept(transport, listener, endpoints))
+    }
+    boxed(transport, listener, endpoints).await;
+}
+
+async fn accept(transport: Transport, listener: TcpListener, endpoints: Arc<dyn HttpEndpoints>) {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let slot = Arc::clone(&slots).acquire_owned().await.expect("never closed");

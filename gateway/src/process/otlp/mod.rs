@@ -9,6 +9,7 @@ mod push;
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use opentelemetry_proto::tonic::{
     collector::metrics::v1::ExportMetricsServiceRequest,
     common::v1::InstrumentationScope,
@@ -45,6 +46,24 @@ pub type RenderMetrics = Arc<dyn Fn() -> String + Send + Sync>;
 
 /// Pushes until dropped.
 pub async fn run(endpoint: Endpoint, interval: Duration, node: Node, render: RenderMetrics) {
+    /// Boxed here, so that the HTTP client is compiled once and not in each caller's crate.
+    fn boxed(
+        endpoint: Endpoint,
+        interval: Duration,
+        node: Node,
+        render: RenderMetrics,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(push_periodically(endpoint, interval, node, render))
+    }
+    boxed(endpoint, interval, node, render).await;
+}
+
+async fn push_periodically(
+    endpoint: Endpoint,
+    interval: Duration,
+    node: Node,
+    render: RenderMetrics,
+) {
     let started = nanos();
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
