@@ -16,6 +16,7 @@ use crate::{
         consumer_groups::ConsumerGroups, queue_configs::QueueConfigCache, suspects::Suspects,
         topics::Learned,
     },
+    server_config::SettingValues,
 };
 
 /// A handle to a running access point. `routing` and `grpc` implement its operations.
@@ -43,6 +44,7 @@ impl AccessPoint {
 /// State shared by requests and background tasks.
 pub(crate) struct State {
     pub(crate) config: Config,
+    pub(crate) settings: SettingValues,
     pub(crate) authorizer: Option<Arc<Authorizer>>,
     pub(crate) forwarder: Forwarder,
     pub(crate) registry: Registry,
@@ -63,6 +65,7 @@ impl State {
     pub(crate) fn new(
         security: &Security,
         config: Config,
+        settings: SettingValues,
         local: Arc<dyn Local>,
         directory: Arc<dyn Directory>,
     ) -> Self {
@@ -72,6 +75,7 @@ impl State {
             classic_clients: Arc::default(),
             answers: Arc::new(Answers::new(config.boot_id)),
             config,
+            settings,
             forwarder: Forwarder {
                 local,
                 directory,

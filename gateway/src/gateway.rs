@@ -30,6 +30,7 @@ use crate::{
     clients::{session, telemetry},
     delegate::delegate,
     grpc::limits,
+    server_config::SettingValues,
 };
 
 /// An access point. Clones share everything; its sessions end with the last clone.
@@ -49,8 +50,19 @@ impl<L: Local, D: Directory> Gateway<L, D> {
     /// The same with this server's security: it follows the leaders' users too. Serve it behind
     /// [`crate::Admission`].
     pub fn start_secured(security: &Security, config: Config, local: L, directory: D) -> Self {
+        Self::start_with(security, config, SettingValues::default(), local, directory)
+    }
+
+    /// Like [`Self::start_secured`], with the server's values of the [`crate::server_config`] settings.
+    pub fn start_with(
+        security: &Security,
+        config: Config,
+        settings: SettingValues,
+        local: L,
+        directory: D,
+    ) -> Self {
         let (local, directory) = (Arc::new(local), Arc::new(directory));
-        let access_point = start(security, config, local.clone(), directory.clone());
+        let access_point = start(security, config, settings, local.clone(), directory.clone());
         Self { access_point, local, directory }
     }
 
@@ -101,10 +113,11 @@ impl<L: Local, D: Directory> Gateway<L, D> {
 fn start(
     security: &Security,
     config: Config,
+    settings: SettingValues,
     local: Arc<dyn Local>,
     directory: Arc<dyn Directory>,
 ) -> AccessPoint {
-    let state = Arc::new(State::new(security, config, local, directory));
+    let state = Arc::new(State::new(security, config, settings, local, directory));
     let mut tasks = JoinSet::new();
     tasks.spawn(session::keep_all(Arc::clone(&state)));
     tasks.spawn(session::expire(Arc::clone(&state)));
@@ -176,6 +189,7 @@ impl<L, D> fmt::Debug for Gateway<L, D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Gateway")
             .field("config", &self.access_point.inner.config)
+            .field("settings", &self.access_point.inner.settings)
             .finish_non_exhaustive()
     }
 }

@@ -222,7 +222,8 @@ impl NameServer {
         let mut config = gateway::Config::new(format!("namesrv {listen} {boot_id:016x}"), boot_id);
         config.route_mode = self.config.route_mode()?;
         config.clients_max = self.config.limits.clients;
-        Ok(Gateway::start_secured(&self.security, config, NoLocal, Arc::clone(state.directory())))
+        let (values, directory) = (self.values.clone(), Arc::clone(state.directory()));
+        Ok(Gateway::start_with(&self.security, config, values, NoLocal, directory))
     }
 }
 

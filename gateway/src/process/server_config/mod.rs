@@ -5,7 +5,8 @@
 //!
 //! 1. Declare it and add it to `SETTINGS`: in `shared.rs` here for both servers, or in one server's
 //!    `config/keys.rs`.
-//! 2. Read it with [`SettingValues::get`].
+//! 2. Read it with [`SettingValues::get`]. The values are in the access point's `State::settings`, and
+//!    in each server's `EffectiveConfig`.
 //! 3. Regenerate `docs/operations/configuration.md`.
 //!
 //! The server's [`Schema`] then loads it from every layer, validates it and prints it.
