@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::Context;
 use broker::{
-    config::{self, Args, Command, Loaded, TracingFormat},
+    config::{Args, Command, EffectiveConfig, TracingFormat},
     server::{Server, ServerError},
 };
 use clap::Parser;
@@ -63,9 +63,9 @@ fn end(ended: anyhow::Result<()>) -> ! {
 }
 
 fn serve(args: &Args) -> anyhow::Result<()> {
-    let (loaded, warnings) =
-        config::load_with_warnings(args, layers::environment()).context("settings")?;
-    let config = &loaded.config;
+    let (effective, warnings) =
+        EffectiveConfig::load(args, layers::environment()).context("settings")?;
+    let config = &effective.startup().config;
     let filter = &config.tracing.filter;
     let log = logging::start(filter, config.tracing.format == TracingFormat::Json)
         .with_context(|| format!("tracing.filter = {filter:?}"))?;
@@ -74,7 +74,7 @@ fn serve(args: &Args) -> anyhow::Result<()> {
     }
     if args.print_config {
         use std::io::Write;
-        return Ok(io::stdout().write_all(config::print(config).as_bytes())?);
+        return Ok(io::stdout().write_all(effective.print().as_bytes())?);
     }
     listener::raise_open_file_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -84,7 +84,7 @@ fn serve(args: &Args) -> anyhow::Result<()> {
         .build()
         .context("start threads")?;
     let told_to_end = Arc::new(AtomicBool::new(false));
-    let ended = runtime.block_on(run(loaded, log, &told_to_end));
+    let ended = runtime.block_on(run(effective, log, &told_to_end));
     // Whoever still uses the store lets go of it: it must be closed before the process ends.
     runtime.shutdown_timeout(LAST_TASKS_WAIT);
     match ended {
@@ -119,7 +119,11 @@ fn start_over(error: anyhow::Error) -> anyhow::Error {
 }
 
 /// Sets `told_to_end` when this process is told so, also while nothing here waits for it.
-async fn run(loaded: Loaded, log: LogLevel, told_to_end: &Arc<AtomicBool>) -> anyhow::Result<()> {
+async fn run(
+    effective: EffectiveConfig,
+    log: LogLevel,
+    told_to_end: &Arc<AtomicBool>,
+) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("wait for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("wait for SIGINT")?;
     for number in [SIGTERM, SIGINT] {
@@ -127,7 +131,7 @@ async fn run(loaded: Loaded, log: LogLevel, told_to_end: &Arc<AtomicBool>) -> an
     }
     // It may wait for other replicas, and is as good as killed when it is told to end meanwhile.
     let started = tokio::select! {
-        started = Server::start_logging(loaded, log) => Some(started?),
+        started = Server::start_with(effective, log) => Some(started?),
         _ = terminate.recv() => None,
         _ = interrupt.recv() => None,
     };

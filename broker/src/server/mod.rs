@@ -44,7 +44,7 @@ pub use self::error::ServerError;
 use self::listeners::{Listeners, bind, bind_console, local_addr};
 use crate::{
     command::level,
-    config::{Config, Flush, Loaded, RouteMode},
+    config::{Config, EffectiveConfig, Flush, Loaded, RouteMode},
     data_dir::{self, DataDir},
     delivery::{Readers, Waiting},
     directory,
@@ -111,6 +111,18 @@ impl Server {
     /// # Errors
     /// See [`ServerError`].
     pub async fn start_logging(loaded: Loaded, log: LogLevel) -> Result<Server, ServerError> {
+        Box::pin(Server::start_with(EffectiveConfig::new(loaded), log)).await
+    }
+
+    /// Like [`Self::start_logging`], including the settings that are not fields of [`Config`].
+    ///
+    /// # Errors
+    /// See [`ServerError`].
+    pub async fn start_with(
+        effective: EffectiveConfig,
+        log: LogLevel,
+    ) -> Result<Server, ServerError> {
+        let loaded = effective.startup().clone();
         let config = loaded.config.clone();
         let started = Instant::now();
         if commitlog::FAULT_INJECTION
@@ -174,7 +186,8 @@ impl Server {
         }));
         metrics.add_security(&security);
         security::publish_users(&view, &security, &config);
-        let settings = Settings::new(loaded, advertised.clone());
+        let settings =
+            Settings { book: effective.clone(), ..Settings::new(loaded, advertised.clone()) };
         let broker = Broker::new(settings, group, view, waiting, metrics);
 
         let directory = Arc::new(RemoteDirectory::start_over(
@@ -185,9 +198,10 @@ impl Server {
             },
         ));
         let boot_id = rand::random();
-        let gateway = Gateway::start_secured(
+        let gateway = Gateway::start_with(
             &security,
             gateway_config(&config, advertised, boot_id),
+            effective.values().clone(),
             Edge::new(Arc::clone(&broker)),
             Arc::clone(&directory),
         );
