@@ -2,19 +2,17 @@
 
 use std::{future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use gateway::{
-    AdminFanout, Admission, Gateway, LogLevel, NoLocal, OfficialAdmin, Protected, Security,
-    SecurityError, Shared,
+    AdminFanout, Gateway, LogLevel, NoLocal, Protected, Security, SecurityError, Shared,
     http_endpoints::{self, HttpEndpoints},
     listener, otlp,
     remoting::Remoting,
+    server::Services,
     server_config::SettingValues,
     transport::TransportError,
 };
-use proto::{
-    admin::admin_server::AdminServer, limits::GRPC_BYTES,
-    registry::registry_server::RegistryServer, users::users_server::UsersServer,
-};
+use proto::{limits::GRPC_BYTES, registry::registry_server::RegistryServer};
 use raftmq_console::Console;
 use serde_json::json;
 use tokio::{net::TcpListener, sync::oneshot, task::JoinSet, time::timeout};
@@ -128,6 +126,22 @@ impl NameServer {
 
     /// Serves until `stop` completes, then gives in-flight requests a bounded time to finish.
     pub async fn run(self, stop: impl Future<Output = ()>) -> Result<(), Error> {
+        let (stopping, stopped) = oneshot::channel();
+        let mut serve = self.serve_boxed(stopped);
+        tokio::select! {
+            ended = &mut serve => return ended,
+            () = stop => drop(stopping),
+        }
+        serve.await
+    }
+
+    /// Not generic and boxed, so that the server is compiled here and not in the caller's crate.
+    fn serve_boxed(self, stop: oneshot::Receiver<()>) -> BoxFuture<'static, Result<(), Error>> {
+        Box::pin(self.serve(stop))
+    }
+
+    /// Serves until the sender of `stop` is dropped.
+    async fn serve(self, stop: oneshot::Receiver<()>) -> Result<(), Error> {
         let boot_id: u64 = rand::random();
         let state = Arc::new(State::new(boot_id));
         let metrics = Arc::new(Metrics::default());
@@ -187,22 +201,15 @@ impl NameServer {
         }
         let incoming = remoting.divert(security.incoming(listeners, listener::CONNECTIONS_MAX));
         let (stopping, stopped) = oneshot::channel::<()>();
-        let serve = gateway::server::builder()
-            .layer(Admission::new(security))
-            .add_service(gateway.service())
-            .add_service(gateway.produce_service())
-            .add_service(OfficialAdmin::new(Arc::clone(&admin), self.log).into_service())
+        let mut serve = Services::new(&gateway, admin, &users, self.log)
             .add_service(registry)
-            .add_service(UsersServer::from_arc(users))
-            .add_service(AdminServer::from_arc(admin))
-            .serve_with_incoming_shutdown(incoming, async {
+            .serve(incoming, async {
                 // Dropping the sender also signals shutdown.
                 stopped.await.unwrap_or(());
             });
-        let mut serve = std::pin::pin!(serve);
         tokio::select! {
             ended = &mut serve => return Ok(ended?),
-            () = stop => {}
+            _ = stop => {}
         }
         info!("stopping");
         state.close();
