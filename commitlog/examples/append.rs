@@ -1,4 +1,4 @@
-//! How fast the log appends, next to what the disk gives for the bare writes and syncs, in one run.
+//! Compares the log's append rate with raw writes and syncs on the same disk, in one run.
 //!
 //! `cargo run -p commitlog --example append -- [DIR] [SECONDS]`
 #![allow(clippy::print_stdout, reason = "its output is its purpose")]
@@ -16,7 +16,7 @@ use commitlog::{BootId, CommitLog, Config, FileDisk, GroupId, Identity, Kind, Re
 type Failure = Box<dyn std::error::Error>;
 
 const BODIES: [usize; 3] = [4 << 10, 64 << 10, 256 << 10];
-/// Appends that wait for their sync at the same time.
+/// Numbers of appends that wait for their sync concurrently.
 const IN_FLIGHT: [u64; 2] = [1, 4];
 
 /// Sorted latencies of one run.
@@ -49,7 +49,7 @@ impl Run {
     }
 }
 
-/// One write and one sync after the other, in a file with reserved space, wrapping at its end.
+/// Alternates writes and syncs in a preallocated file, wrapping at its end.
 fn raw(dir: &Path, body: usize, time: Duration) -> Result<Run, Failure> {
     let path = dir.join("raw");
     let file = OpenOptions::new().create(true).truncate(true).write(true).open(&path)?;
@@ -73,7 +73,7 @@ fn identity() -> Identity {
     Identity { node_id: 1, group_id: Some(GroupId(1)), boot_id: BootId::current() }
 }
 
-/// Appends of one entry, `in_flight` of them waiting.
+/// Appends single entries, with `in_flight` appends outstanding.
 fn log(dir: &Path, body: usize, in_flight: u64, time: Duration) -> Result<Run, Failure> {
     let dir = dir.join("log");
     let (log, _) = CommitLog::open(Config::default(), FileDisk::new(&dir)?, identity())?;

@@ -1,22 +1,22 @@
-//! Makes a copied segment of one group a segment of another, which begins with that group's log.
+//! Reassigns a copied segment to a new group that starts from the original group's log.
 
 use std::io::IoSlice;
 use std::sync::Arc;
 
-use crate::config::GroupId;
 use crate::disk::Disk;
 use crate::error::Error;
 use crate::header::SegmentHeader;
-use crate::open::segment_header;
+use crate::identity::GroupId;
 use crate::position::LogOffset;
+use crate::verify::segment_header;
 
-/// Gives the segment file `name` in `disk`, whose first byte has the log offset `base`, from group
-/// `from` to group `to`. Entries stay as they are: only the header names a group. Durable when this
-/// returns; a crash on the way leaves a header that may be damaged, so work on a copy.
+/// Reassigns the segment file `name`, which starts at log offset `base`, from group `from` to group
+/// `to`. Entries are unchanged, since only the header holds the group id. The change is durable on
+/// return. A crash may corrupt the header, so work on a copy.
 ///
 /// # Errors
-/// `ForeignGroup`, `SegmentSize`, `NewerVersion`, `Corrupt`, `Io`; nothing was changed but by the
-/// last.
+/// `ForeignGroup`, `SegmentSize`, `NewerVersion`, `Corrupt`, `Io`. Only `Io` can leave the file
+/// modified.
 pub fn adopt_segment(
     disk: &Arc<dyn Disk>,
     name: &str,

@@ -1,16 +1,17 @@
-//! The end of the log in memory.
+//! In-memory cache of the log's tail.
 //!
-//! Invariants: frames stand in the order of the log; whatever is not written yet is here.
+//! Invariants: frames are in log order, and every frame that is not written yet is cached.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use crate::frame::{FRAME_HEADER, frame_len};
+use crate::frame::frame_len;
+use crate::layout::FRAME_HEADER;
 use crate::position::{LogIndex, LogOffset};
 use crate::record::Frame;
 
-/// What a frame takes besides its body, about.
+/// Approximate memory per frame, excluding its body.
 const OVERHEAD: u64 = 128;
 
 #[derive(Debug)]
@@ -43,7 +44,7 @@ impl TailCache {
         self.frames.push_back(frame);
     }
 
-    /// Forgets the oldest frames until the bound holds, but none that is not written.
+    /// Evicts the oldest frames until the limit is met. Unwritten frames are never evicted.
     pub(crate) fn evict(&mut self, written: LogOffset) {
         while self.bytes > self.limit {
             let Some(frame) = self.frames.pop_front_if(|frame| end_of(frame) <= written) else {
@@ -53,24 +54,24 @@ impl TailCache {
         }
     }
 
-    /// Forgets what stands at `end` and behind.
+    /// Drops everything at or after `end`.
     pub(crate) fn truncate(&mut self, end: LogOffset) {
         while let Some(frame) = self.frames.pop_back_if(|frame| start_of(frame) >= end) {
             self.bytes -= cost(&frame);
         }
     }
 
-    /// Frames from the one with this index on; `None` if that one is not here.
+    /// Frames from `index` on; `None` if that frame is not cached.
     pub(crate) fn starting_at(&self, index: LogIndex) -> Option<impl Iterator<Item = &Frame>> {
         let at = self.frames.partition_point(|frame| frame.record.log_id.index < index);
         let found = self.frames.get(at).is_some_and(|frame| frame.record.log_id.index == index);
         found.then(|| self.frames.range(at..))
     }
 
-    /// A part of a body; `None` if it is not here.
+    /// A slice of a body; `None` if it is not cached.
     pub(crate) fn slice(&self, offset: LogOffset, len: u64) -> Option<Bytes> {
-        let behind = self.frames.partition_point(|frame| frame.position <= offset);
-        let frame = self.frames.get(behind.checked_sub(1)?)?;
+        let upper = self.frames.partition_point(|frame| frame.position <= offset);
+        let frame = self.frames.get(upper.checked_sub(1)?)?;
         let from = usize::try_from(offset - frame.position).ok()?;
         let to = from.checked_add(usize::try_from(len).ok()?)?;
         (to <= frame.record.body.len()).then(|| frame.record.body.slice(from..to))

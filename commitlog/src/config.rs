@@ -1,52 +1,50 @@
-//! What an operator or an embedding program may choose, and who the log belongs to.
+//! Log settings and their validation.
 
-use std::fmt;
 use std::time::Duration;
 
-use crate::frame::FRAME_HEADER;
-use crate::header::SEGMENT_HEADER;
+use crate::layout::{FRAME_HEADER, SEGMENT_HEADER};
 
-/// Segments are multiples of this, so that they are multiples of every page and sector size.
+/// Segment sizes are multiples of this, and so of every page and sector size.
 pub const SEGMENT_UNIT: u64 = 4096;
 /// Positions inside a segment fit 32 bits.
 pub const SEGMENT_SIZE_MAX: u64 = 2 << 30;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Bytes of a segment file. Part of the format: the same on all replicas of a group and fixed
-    /// for its life. Default 256 MiB.
+    /// Size of a segment file in bytes. Part of the format: equal on all replicas of a group and
+    /// fixed for its lifetime. Default 256 MiB.
     pub segment_size: u64,
     /// Largest body of one entry in bytes. Default 16 MiB.
     pub max_body: u32,
-    /// When an append counts as done. Default `Sync`.
+    /// When an append completes. Default `Sync`.
     pub flush: Flush,
-    /// Bytes written before they are synced, even if more is queued. Default 8 MiB.
+    /// Maximum bytes written before a sync, even if more is queued. Default 8 MiB.
     pub sync_group_bytes: u64,
-    /// Bytes of the log's end that are kept in memory. What is not written yet is always kept, on
-    /// top of this bound. Default 16 MiB.
+    /// Bytes of the log's tail cached in memory. Unwritten entries are always cached, in addition
+    /// to this limit. Default 16 MiB.
     pub tail_cache_bytes: u64,
-    /// Segments reserved ahead of need. Default 1.
+    /// Number of preallocated spare segments. Default 1.
     pub spare_segments: u32,
-    /// Fill reserved segments with zeros instead of only allocating them: syncs get cheaper on
-    /// some file systems, every byte is written twice. Default off.
+    /// Fill spare segments with zeros instead of only allocating them. Syncs get cheaper on some
+    /// file systems, but every byte is written twice. Default off.
     pub zero_fill: bool,
-    /// The synced mark is made durable at least every so many bytes, and when the log is idle. It
-    /// costs two more syncs. Default 32 MiB.
+    /// The synced mark is persisted after at most this many bytes, and when the log is idle. Each
+    /// time costs two extra syncs. Default 32 MiB.
     pub mark_every_bytes: u64,
-    /// Damage in the last segment ends the log there, even in what was synced: what was behind it
-    /// is lost here. Only for a node that has noted that it may lack what it acknowledged. Default
-    /// off: damage is refused.
+    /// Truncate the log at corruption in the last segment, even in synced data; later entries are
+    /// lost on this node. Only for a node that has recorded that it may lack acknowledged entries.
+    /// Default off: corruption is an error.
     pub cut_damage: bool,
 }
 
-/// When an append is done.
+/// When an append completes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flush {
     /// Once it is durable. Many appends share one sync.
     Sync,
-    /// Once the operating system has it. It is synced in the background, when `max_bytes` or
-    /// `max_delay` are reached; a power failure may take what was not. Membership entries, votes
-    /// and purges are synced nevertheless.
+    /// Once it is in the page cache. It is synced in the background when `max_bytes` or `max_delay`
+    /// is reached; a power failure may lose unsynced data. Membership entries, votes and purges are
+    /// always synced.
     Async { max_bytes: u64, max_delay: Duration },
 }
 
@@ -72,7 +70,7 @@ impl Default for Config {
     }
 }
 
-/// A configuration that contradicts itself.
+/// An invalid or inconsistent configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidConfig {
     #[error(
@@ -100,7 +98,7 @@ impl Config {
     }
 
     /// # Errors
-    /// The first relation between fields that does not hold.
+    /// The first violated constraint.
     pub fn validate(&self) -> Result<(), InvalidConfig> {
         let size = self.segment_size;
         let sizes = 2 * SEGMENT_UNIT..=SEGMENT_SIZE_MAX;
@@ -126,8 +124,8 @@ impl Config {
         }
     }
 
-    /// Most bytes that can be written and not yet synced at any moment. Recovery relies on it: a
-    /// valid frame that lies further behind a damaged place proves that the place was synced.
+    /// Maximum bytes that can be written but unsynced at any time. Recovery relies on this: a valid
+    /// frame further than this past a corrupt location proves that the location was synced.
     pub(crate) fn unsynced_bound(&self) -> u64 {
         let group = self.sync_group_bytes + u64::from(self.max_body) + 2 * FRAME_HEADER;
         match self.flush {
@@ -135,40 +133,4 @@ impl Config {
             Flush::Async { max_bytes, .. } => 2 * max_bytes + group,
         }
     }
-}
-
-/// Names a broker group for ever. Drawn when the group is initialised.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct GroupId(pub u128);
-
-/// 32 hexadecimal digits.
-impl fmt::Display for GroupId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", self.0)
-    }
-}
-
-/// Names one run of the operating system.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct BootId(pub u128);
-
-impl BootId {
-    /// The running kernel's boot id; `None` where the kernel does not tell. Without it every start
-    /// counts as one after a power failure.
-    #[must_use]
-    pub fn current() -> Option<Self> {
-        let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-        let digits: String = text.chars().filter(char::is_ascii_hexdigit).collect();
-        u128::from_str_radix(&digits, 16).ok().map(Self)
-    }
-}
-
-/// Who opens the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Identity {
-    pub node_id: u64,
-    /// `None` while the group has not been initialised; then whatever the directory holds counts.
-    pub group_id: Option<GroupId>,
-    /// See [`BootId::current`].
-    pub boot_id: Option<BootId>,
 }

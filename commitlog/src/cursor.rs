@@ -1,4 +1,4 @@
-//! Walks the frames of one segment, reading its file piece by piece.
+//! Iterates over the frames of one segment, reading its file in chunks.
 
 use std::io;
 use std::sync::Arc;
@@ -7,16 +7,17 @@ use bytes::Bytes;
 
 use crate::disk::DiskFile;
 use crate::error::{Check, Error};
-use crate::frame::{FRAME_HEADER, FrameHeader, FrameKind, HEADER_LEN, Mismatch};
+use crate::frame::{FrameHeader, FrameKind, HEADER_LEN, Mismatch};
 use crate::header::segment_name;
+use crate::layout::FRAME_HEADER;
 use crate::position::LogOffset;
 
-/// Bytes read at once from a file.
+/// Bytes per file read.
 const CHUNK: u64 = 256 << 10;
-/// So much is read at once if it is all that is left: the head of a large entry is not read twice.
+/// A remainder up to this size is read at once, so the start of a large entry is not read twice.
 const LAST_CHUNK: u64 = 1 << 20;
 
-/// An entry as it was found. Its header is sound; its body is checked by [`Entry::check`].
+/// An entry read from a file. Its header is valid; [`Entry::check`] verifies its body.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) header: FrameHeader,
@@ -25,29 +26,29 @@ pub(crate) struct Entry {
     pub(crate) body: Bytes,
 }
 
-/// Why a walk stopped before the segment's end.
+/// Why a scan stopped before the segment's end.
 #[derive(Debug)]
-pub(crate) enum Stop {
+pub(crate) enum ScanError {
     Io(io::Error),
-    /// What stands at the cursor's place is not a sound frame.
-    Damage(Mismatch),
+    /// The bytes at the cursor are not a valid frame.
+    Corrupt(Mismatch),
 }
 
-/// Stands at `at` and moves on by whole frames.
+/// A position in a segment that advances frame by frame.
 #[derive(Debug)]
 pub(crate) struct Cursor {
     base: LogOffset,
     file: Arc<dyn DiskFile>,
     bytes: Bytes,
-    /// Log offset of the first of `bytes`.
+    /// Log offset of `bytes[0]`.
     start: LogOffset,
     at: LogOffset,
-    /// Frames end here at the latest.
+    /// Upper bound for the end of a frame.
     end: LogOffset,
 }
 
 impl Cursor {
-    /// Over a segment's file.
+    /// Creates a cursor over a segment file.
     pub(crate) fn reading(
         file: Arc<dyn DiskFile>,
         base: LogOffset,
@@ -57,26 +58,26 @@ impl Cursor {
         Self { base, file, bytes: Bytes::new(), start: at, at, end }
     }
 
-    /// Where the next frame stands.
+    /// Offset of the next frame.
     pub(crate) fn at(&self) -> LogOffset {
         self.at
     }
 
-    /// The next entry; `None` behind the last one, when only filling follows.
-    pub(crate) fn next(&mut self) -> Result<Option<Entry>, Stop> {
+    /// The next entry; `None` when only padding follows.
+    pub(crate) fn next(&mut self) -> Result<Option<Entry>, ScanError> {
         if self.at + FRAME_HEADER > self.end {
             return Ok(None);
         }
         let bytes = self.ahead(FRAME_HEADER)?;
         let raw: [u8; HEADER_LEN] = bytes[..].try_into().expect("as long as asked for");
-        let header = FrameHeader::decode(&raw).map_err(Stop::Damage)?;
+        let header = FrameHeader::decode(&raw).map_err(ScanError::Corrupt)?;
         if header.offset != self.at {
             let mismatch = Mismatch::new(Check::Offset, self.at.0, header.offset.0);
-            return Err(Stop::Damage(mismatch));
+            return Err(ScanError::Corrupt(mismatch));
         }
         let room = self.end - self.at;
         if header.frame_len() > room {
-            return Err(Stop::Damage(Mismatch::new(Check::Length, room, header.frame_len())));
+            return Err(ScanError::Corrupt(Mismatch::new(Check::Length, room, header.frame_len())));
         }
         if header.kind == FrameKind::Pad {
             return Ok(None);
@@ -87,22 +88,22 @@ impl Cursor {
         Ok(Some(Entry { header, chain: FrameHeader::chain_of(&raw), body }))
     }
 
-    /// The next entry, every kind of stop being an error of the log.
-    pub(crate) fn next_sound(&mut self) -> Result<Option<Entry>, Error> {
+    /// Like [`Self::next`], with every [`ScanError`] converted to an [`Error`].
+    pub(crate) fn next_checked(&mut self) -> Result<Option<Entry>, Error> {
         let at = self.at;
-        self.next().map_err(|stop| self.error(at, stop))
+        self.next().map_err(|error| self.error(at, error))
     }
 
-    /// What a stop means where there must be no damage.
-    pub(crate) fn error(&self, at: LogOffset, stop: Stop) -> Error {
-        match stop {
-            Stop::Io(source) => Error::io("read", &segment_name(self.base), source),
-            Stop::Damage(m) => corrupt(self.base, at, m),
+    /// Converts a scan error in a range that must be intact.
+    pub(crate) fn error(&self, at: LogOffset, error: ScanError) -> Error {
+        match error {
+            ScanError::Io(source) => Error::io("read", &segment_name(self.base), source),
+            ScanError::Corrupt(m) => corrupt(self.base, at, m),
         }
     }
 
-    /// The next `len` bytes from where the cursor stands.
-    fn ahead(&mut self, len: u64) -> Result<Bytes, Stop> {
+    /// The next `len` bytes, without advancing.
+    fn ahead(&mut self, len: u64) -> Result<Bytes, ScanError> {
         let have = (self.start + self.bytes.len() as u64).0.saturating_sub(self.at.0);
         if have < len {
             self.refill(len)?;
@@ -111,11 +112,11 @@ impl Cursor {
         Ok(self.bytes.slice(from..from + size(len)))
     }
 
-    fn refill(&mut self, len: u64) -> Result<(), Stop> {
+    fn refill(&mut self, len: u64) -> Result<(), ScanError> {
         let left = self.end - self.at;
         let len = if left <= LAST_CHUNK { left } else { len.max(CHUNK).min(left) };
         let mut buf = vec![0; size(len)];
-        self.file.read_at(&mut buf, self.at - self.base).map_err(Stop::Io)?;
+        self.file.read_at(&mut buf, self.at - self.base).map_err(ScanError::Io)?;
         self.bytes = buf.into();
         self.start = self.at;
         Ok(())
@@ -132,7 +133,7 @@ pub(crate) fn corrupt(segment: LogOffset, offset: LogOffset, m: Mismatch) -> Err
     Error::Corrupt { segment, offset, check: m.check, expected: m.expected, found: m.found }
 }
 
-/// Lengths inside one segment.
+/// Converts a length within one segment.
 pub(crate) fn size(len: u64) -> usize {
     usize::try_from(len).expect("segments fit the address space")
 }

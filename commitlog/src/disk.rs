@@ -1,6 +1,6 @@
-//! What the log asks of a disk: one flat directory of files, written in place.
+//! The storage interface of the log: one flat directory of files, written in place.
 //!
-//! Synchronous on purpose: the log thread waits for its disk, and a simulated disk needs no
+//! It is synchronous on purpose: the log thread waits for its disk, and a simulated disk needs no
 //! runtime. Implemented by [`FileDisk`](crate::FileDisk) and [`SimDisk`](crate::SimDisk).
 
 use std::fmt::Debug;
@@ -12,65 +12,63 @@ use bytes::Bytes;
 
 /// One directory.
 pub trait Disk: Debug + Send + Sync {
-    /// Takes the directory for this process until the guard is dropped.
+    /// Locks the directory for this process until the guard is dropped.
     ///
     /// # Errors
-    /// `WouldBlock` if another process, or another handle in this one, holds it.
+    /// `WouldBlock` if another process, or another handle in this one, holds the lock.
     fn lock(&self) -> io::Result<Box<dyn DirLock>>;
 
     /// Creates an empty file. Its name is durable only after [`sync_dir`](Self::sync_dir).
     ///
     /// # Errors
-    /// `AlreadyExists`, or what the disk answers.
+    /// `AlreadyExists`, or another I/O error.
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Opens an existing file for reading and writing.
     ///
     /// # Errors
-    /// `NotFound`, or what the disk answers.
+    /// `NotFound`, or another I/O error.
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Names of all files, sorted.
     ///
     /// # Errors
-    /// What the disk answers.
+    /// Any I/O error.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Gives a file another name; a file that had it is gone, at once and for good with the next
-    /// [`sync_dir`](Self::sync_dir). Open handles and maps of both stay valid.
+    /// Renames a file, replacing any file named `to`. The change is visible at once and durable
+    /// after the next [`sync_dir`](Self::sync_dir). Open handles and maps of both files stay valid.
     ///
     /// # Errors
-    /// What the disk answers.
+    /// Any I/O error.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Removes a name. Open handles and maps stay valid.
+    /// Unlinks a file. Open handles and maps stay valid.
     ///
     /// # Errors
-    /// What the disk answers.
+    /// Any I/O error.
     fn remove(&self, name: &str) -> io::Result<()>;
 
     /// Makes all creates, renames and removes so far durable.
     ///
     /// # Errors
-    /// What the disk answers.
+    /// Any I/O error.
     fn sync_dir(&self) -> io::Result<()>;
 
-    /// Takes in a file from elsewhere on this machine, which nobody writes to any more, in the place
-    /// of any that has the name. Without a copy where the disk can.
+    /// Links an immutable file from elsewhere on this machine into the directory, replacing any
+    /// file of that name. Avoids a copy where possible.
     ///
     /// # Errors
-    /// What the disk answers.
+    /// Any I/O error.
     fn link_in(&self, from: &Path, name: &str) -> io::Result<()>;
 
-    /// Gives a file that nobody writes to any more a second name elsewhere on this machine. Without
-    /// a copy where the disk can.
+    /// Links an immutable file to a path elsewhere on this machine. Avoids a copy where possible.
     ///
     /// # Errors
-    /// `NotFound`, or what the disk answers.
+    /// `NotFound`, or another I/O error.
     fn link_out(&self, name: &str, to: &Path) -> io::Result<()>;
 }
 
-/// A shared disk is one.
 impl<D: Disk + ?Sized> Disk for Arc<D> {
     fn lock(&self) -> io::Result<Box<dyn DirLock>> {
         (**self).lock()
@@ -114,42 +112,42 @@ pub trait DiskFile: Debug + Send + Sync {
     /// Length in bytes.
     ///
     /// # Errors
-    /// What the disk answers.
+    /// Any I/O error.
     fn size(&self) -> io::Result<u64>;
 
     /// Fills `buf` from `position`.
     ///
     /// # Errors
-    /// `UnexpectedEof` if the file is shorter, or what the disk answers.
+    /// `UnexpectedEof` if the file is shorter, or another I/O error.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<()>;
 
-    /// Writes all parts one behind the other, starting at `position`. After an error any part of
-    /// them may have been written. `parts` is used up.
+    /// Writes all parts contiguously from `position`, consuming `parts`. After an error any portion
+    /// may have been written.
     ///
     /// # Errors
-    /// What the disk answers.
+    /// Any I/O error.
     fn write_at(&self, parts: &mut [IoSlice<'_>], position: u64) -> io::Result<()>;
 
-    /// Reserves space so that writes below `len` need none. New bytes read as zeros.
+    /// Allocates space so that writes below `len` need no more. New bytes read as zeros.
     ///
     /// # Errors
-    /// `StorageFull`, or what the disk answers.
+    /// `StorageFull`, or another I/O error.
     fn preallocate(&self, len: u64) -> io::Result<()>;
 
-    /// Makes everything written so far durable, the length included, the name not.
+    /// Makes all writes and the file's length durable, but not its name.
     ///
     /// # Errors
-    /// What the disk answers. After an error the fate of unsynced writes is unknown, and asking
-    /// again proves nothing.
+    /// Any I/O error. The outcome of unsynced writes is then unknown, and a successful retry proves
+    /// nothing.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// The whole file as memory, without a copy where the disk can. Only for files that nobody
-    /// writes to any more.
+    /// Maps the entire file, without a copy where possible. Only for files that are no longer
+    /// written.
     ///
     /// # Errors
-    /// What the disk answers.
+    /// Any I/O error.
     fn map(&self) -> io::Result<Bytes>;
 }
 
-/// Holds a directory; dropping it lets go.
+/// A directory lock, released on drop.
 pub trait DirLock: Debug + Send + Sync {}

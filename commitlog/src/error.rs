@@ -1,16 +1,16 @@
-//! What can go wrong, with what a reader needs to know about it.
+//! Errors of the log.
 
 use std::fmt;
 use std::io;
 use std::sync::Arc;
 
-use crate::config::GroupId;
+use crate::identity::GroupId;
 use crate::position::{LogId, LogIndex, LogOffset};
 
-/// Cloned freely: one failed write answers every caller that was waiting for it.
+/// A log error. It is `Clone` because one failed write is reported to every waiting caller.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// The disk refused an operation. On the write path this is final: the log is poisoned.
+    /// A disk operation failed. On the write path this is fatal: the log is poisoned.
     #[error("{action} {file}")]
     Io {
         action: &'static str,
@@ -18,14 +18,14 @@ pub enum Error {
         #[source]
         source: Arc<io::Error>,
     },
-    /// Bytes that were once written and synced are not what they were. Never mistaken for the end
-    /// of the log. The replica must be repaired from a peer.
+    /// Synced data has changed. This is never treated as the end of the log; the replica must be
+    /// repaired from a peer.
     #[error(
         "log is corrupt: segment {segment}, offset {offset}: {check} is {found:#x}, expected \
          {expected:#x}"
     )]
     Corrupt { segment: LogOffset, offset: LogOffset, check: Check, expected: u64, found: u64 },
-    /// A file that must be there is not.
+    /// A required file is missing.
     #[error("{file} is missing")]
     Missing { file: String },
     /// Neither copy of the hard state can be read, so the vote is unknown.
@@ -34,17 +34,17 @@ pub enum Error {
          node from the group, and let it join under a new id with an empty data directory"
     )]
     HardStateDamaged,
-    /// Entries before `first` are gone.
+    /// Entries before `first` are purged.
     #[error("entry is purged, the log starts at {first}")]
     Purged { first: LogIndex },
-    /// The position is outside of what the log holds.
+    /// The position is outside the log.
     #[error("offset {offset} (+{len}) is outside of the log, which holds {start}..{end}")]
     OutOfRange { offset: LogOffset, len: u64, start: LogOffset, end: LogOffset },
-    /// No space for the next segment. Nothing was written; reads go on, and appends are accepted
+    /// No space for the next segment. Nothing was written. Reads continue, and appends are accepted
     /// again once there is space.
     #[error("disk is full: no space for the next segment")]
     DiskFull,
-    /// An earlier write or sync failed, so what is on disk is unknown. Only a restart helps.
+    /// An earlier write or sync failed, so the disk's contents are unknown. A restart is required.
     #[error("log stopped after a failed write")]
     Poisoned {
         #[source]
@@ -71,13 +71,13 @@ pub enum Error {
     /// The segment size of a group never changes.
     #[error("log has segments of {found} bytes, but log.segment_size is {expected}")]
     SegmentSize { expected: u64, found: u64 },
-    /// Entries were appended before the group had a name.
+    /// Entries were appended before the group had an id.
     #[error("the group has no id yet")]
     NoGroup,
-    /// Entries must follow each other without a gap.
+    /// Entry indexes must be consecutive.
     #[error("entry {found} does not follow the log, expected {expected}")]
     NotContiguous { expected: LogIndex, found: LogIndex },
-    /// Terms never fall along the log.
+    /// Terms never decrease along the log.
     #[error("entry {found} has a lower term than {last}, which it follows")]
     TermFell { last: LogId, found: LogId },
     /// The body does not match the checksum that came with it.
@@ -86,24 +86,24 @@ pub enum Error {
     /// The body is larger than `Config::max_body`.
     #[error("body of {len} bytes is too large, limit {limit}")]
     TooLarge { len: u64, limit: u64 },
-    /// Committed entries are never cut.
+    /// Committed entries are never truncated.
     #[error("cannot cut the log after {after:?}: {committed} is committed")]
     TruncateCommitted { after: Option<LogId>, committed: LogIndex },
-    /// The entry to cut after is not in the log.
+    /// The entry to truncate after is not in the log.
     #[error("entry {wanted} is not in the log, found {found:?} there")]
     UnknownEntry { wanted: LogId, found: Option<LogId> },
-    /// The configuration contradicts itself.
+    /// The configuration is invalid.
     #[error("configuration: {0}")]
     Config(#[from] crate::config::InvalidConfig),
 }
 
-/// What was compared when damage was found.
+/// The check that detected corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {
     Magic,
     HeaderCrc,
     BodyCrc,
-    /// Checksum of the frame before.
+    /// Checksum of the previous frame.
     Chain,
     Offset,
     Index,
@@ -111,7 +111,7 @@ pub enum Check {
     Kind,
     /// Length of a body or of a file.
     Length,
-    /// Where the log ends, against how far it is known to have been synced.
+    /// The end of the log, compared with the synced mark.
     SyncedMark,
     /// Base offset of the segment that must follow.
     Base,
@@ -142,7 +142,7 @@ impl Error {
         Self::Io { action, file: file.to_owned(), source: Arc::new(source) }
     }
 
-    /// Whether the log goes on after this error. All others on the write path are final.
+    /// Whether this is `DiskFull`, the only disk error on the write path that is not fatal.
     #[must_use]
     pub fn is_disk_full(&self) -> bool {
         matches!(self, Self::DiskFull)

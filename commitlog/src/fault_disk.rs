@@ -1,4 +1,4 @@
-//! The real disk with one fault in it, for tests of whole processes: what a broken disk answers.
+//! Wraps a disk and injects one I/O error, for tests of entire processes.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use crate::disk::{DirLock, Disk, DiskFile};
 use crate::hard_state::FILE;
 
-/// What fails.
+/// The kind of call that fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Read,
@@ -53,7 +53,7 @@ struct Armed {
 }
 
 impl Armed {
-    fn meet(&self, kind: Kind) -> io::Result<()> {
+    fn check_call(&self, kind: Kind) -> io::Result<()> {
         if self.fault.kind != kind
             || self.calls.fetch_add(1, Ordering::Relaxed) + 1 != self.fault.nth
         {
@@ -64,7 +64,7 @@ impl Armed {
     }
 }
 
-/// A disk, with a fault if one is asked for.
+/// A disk with an optional injected fault.
 #[derive(Clone, Debug)]
 pub struct FaultDisk {
     disk: Arc<dyn Disk>,
@@ -80,7 +80,7 @@ impl FaultDisk {
 
     fn wrap(&self, name: &str, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
         match &self.armed {
-            // Segments, and spares that become some.
+            // Faults apply to segments and spares, not to the hard state.
             Some(armed) if name != FILE => Arc::new(FaultFile { file, armed: armed.clone() }),
             _ => file,
         }
@@ -137,12 +137,12 @@ impl DiskFile for FaultFile {
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
-        self.armed.meet(Kind::Read)?;
+        self.armed.check_call(Kind::Read)?;
         self.file.read_at(buf, position)
     }
 
     fn write_at(&self, parts: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
-        self.armed.meet(Kind::Write)?;
+        self.armed.check_call(Kind::Write)?;
         self.file.write_at(parts, position)
     }
 
@@ -151,7 +151,7 @@ impl DiskFile for FaultFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.armed.meet(Kind::Sync)?;
+        self.armed.check_call(Kind::Sync)?;
         self.file.sync_data()
     }
 

@@ -1,4 +1,4 @@
-//! A directory of the operating system.
+//! [`Disk`] implemented on a file system directory.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
@@ -26,10 +26,10 @@ pub struct FileDisk {
 }
 
 impl FileDisk {
-    /// Uses `dir`, which is created with its parents if it is missing.
+    /// Uses `dir`, creating it and its parents if missing.
     ///
     /// # Errors
-    /// What the operating system answers.
+    /// Any I/O error.
     pub fn new(dir: impl Into<PathBuf>) -> io::Result<Self> {
         let dir = dir.into();
         let missing: Vec<&Path> = dir.ancestors().take_while(|path| !path.exists()).collect();
@@ -77,7 +77,7 @@ impl Disk for FileDisk {
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let path = self.path(name);
         let file = match OpenOptions::new().read(true).write(true).open(&path) {
-            // A copy that is only looked at. Who wants to write is told so by the first write.
+            // A read-only copy can still be inspected. A writer gets its error on the first write.
             Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => File::open(&path)?,
             opened => opened?,
         };
@@ -87,7 +87,7 @@ impl Disk for FileDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in std::fs::read_dir(&self.dir)? {
-            // A name that is not text is none of ours.
+            // The log's own file names are all UTF-8.
             if let Ok(name) = entry?.file_name().into_string() {
                 names.push(name);
             }
@@ -121,8 +121,8 @@ impl Disk for FileDisk {
     }
 }
 
-/// Gives a file a second name. Where that one is on another file system it becomes a durable copy,
-/// which a crash may leave incomplete.
+/// Hard-links a file. Across file systems it makes a durable copy instead, which a crash may leave
+/// incomplete.
 fn link_file(from: &Path, to: &Path) -> io::Result<()> {
     match std::fs::hard_link(from, to) {
         Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
@@ -148,7 +148,7 @@ impl DiskFile for RealFile {
     }
 
     fn write_at(&self, mut parts: &mut [IoSlice<'_>], mut position: u64) -> io::Result<()> {
-        // Empty parts would make a write of nothing look like a full disk.
+        // Skip empty parts, or a zero-length write would look like a full disk.
         IoSlice::advance_slices(&mut parts, 0);
         while !parts.is_empty() {
             let now = &parts[..parts.len().min(PARTS_PER_WRITE)];
@@ -186,7 +186,7 @@ impl DiskFile for RealFile {
 }
 
 impl RealFile {
-    /// Reserves space on file systems without `fallocate`, by writing it.
+    /// Allocates space by writing zeros, on file systems without `fallocate`.
     fn fill_up_to(&self, len: u64) -> io::Result<()> {
         let size = self.size()?;
         write_zeros(self, size, len.saturating_sub(size))

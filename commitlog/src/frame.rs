@@ -1,17 +1,14 @@
 //! The frame: one entry in a segment. See `docs/protocol/log-format.md`.
 //!
-//! A frame's header is covered by its own checksum, which covers the body's checksum and the
-//! header checksum of the frame before. So the header checksums form a chain, and stale bytes in a
-//! recycled file never join it.
+//! A frame header has its own checksum, which covers the body's checksum and the previous frame's
+//! header checksum. The header checksums thus form a chain that stale bytes in a recycled file
+//! never join.
 
 use crate::error::Check;
+use crate::layout::{FRAME_ALIGN, FRAME_HEADER};
 use crate::position::{LogId, LogIndex, LogOffset, Term};
 use crate::record::Kind;
 
-/// Bytes of a frame header.
-pub const FRAME_HEADER: u64 = 64;
-/// Frames start at multiples of this.
-pub const FRAME_ALIGN: u64 = 8;
 pub(crate) const HEADER_LEN: usize = 64;
 
 /// `RMQF` in file order.
@@ -22,7 +19,7 @@ const KIND_BATCH: u8 = 2;
 const KIND_MEMBERSHIP: u8 = 3;
 const KIND_PAD: u8 = 255;
 
-/// What a frame is for: an entry, or filling up to the end of the segment.
+/// A frame is an entry, or padding up to the end of the segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FrameKind {
     Entry(Kind),
@@ -50,21 +47,21 @@ impl FrameKind {
     }
 }
 
-/// A decoded frame header. Of a pad, `log_id` is zero.
+/// A decoded frame header. For padding, `log_id` is zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FrameHeader {
     pub(crate) kind: FrameKind,
     pub(crate) body_len: u32,
     pub(crate) log_id: LogId,
-    /// Of the header's first byte.
+    /// Offset of the header's first byte.
     pub(crate) offset: LogOffset,
     pub(crate) stamp: u64,
     pub(crate) body_crc: u32,
-    /// `chain` of the entry before.
+    /// `chain` of the previous entry.
     pub(crate) prev: u32,
 }
 
-/// A check that failed: what was compared, what it should have been, what it was.
+/// A failed check, with the expected and the actual value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mismatch {
     pub(crate) check: Check,
@@ -78,12 +75,12 @@ impl Mismatch {
     }
 }
 
-/// Bytes that a frame with such a body takes in the segment.
+/// Size in the segment of a frame with this body length.
 pub(crate) fn frame_len(body_len: u32) -> u64 {
     FRAME_HEADER + u64::from(body_len).next_multiple_of(FRAME_ALIGN)
 }
 
-/// Zeros behind a body of `len` bytes.
+/// Number of alignment zeros after a body of `len` bytes.
 pub(crate) fn padding(len: usize) -> usize {
     len.next_multiple_of(8) - len
 }
@@ -97,12 +94,12 @@ pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
 }
 
 impl FrameHeader {
-    /// Whole frame in bytes: header, body, alignment.
+    /// Size of the frame in bytes: header, body and alignment.
     pub(crate) fn frame_len(&self) -> u64 {
         frame_len(self.body_len)
     }
 
-    /// The header's bytes. The header's checksum, which the next frame carries, is in them.
+    /// Encodes the header, including the checksum that the next frame carries.
     pub(crate) fn encode(&self) -> [u8; HEADER_LEN] {
         let mut out = [0; HEADER_LEN];
         out[0..4].copy_from_slice(&FRAME_MAGIC.to_le_bytes());
@@ -124,15 +121,15 @@ impl FrameHeader {
         u32_at(header, 4)
     }
 
-    /// Decodes a header and checks what it says about itself.
+    /// Decodes a header and verifies its magic, checksum and kind.
     pub(crate) fn decode(bytes: &[u8; HEADER_LEN]) -> Result<Self, Mismatch> {
         let magic = u32_at(bytes, 0);
         if magic != FRAME_MAGIC {
             return Err(Mismatch::new(Check::Magic, FRAME_MAGIC, magic));
         }
-        let (announced, actual) = (u32_at(bytes, 4), crc32fast::hash(&bytes[8..]));
-        if announced != actual {
-            return Err(Mismatch::new(Check::HeaderCrc, announced, actual));
+        let (expected, actual) = (u32_at(bytes, 4), crc32fast::hash(&bytes[8..]));
+        if expected != actual {
+            return Err(Mismatch::new(Check::HeaderCrc, expected, actual));
         }
         let kind = FrameKind::from_code(bytes[8])
             .ok_or_else(|| Mismatch::new(Check::Kind, KIND_BATCH, bytes[8]))?;

@@ -1,68 +1,68 @@
-//! What a node must remember apart from the log: its vote, its marks, and whose log this is.
+//! The hard state: a node's vote, its marks, and the identity of its log.
 //!
-//! One file with two slots of 512 bytes, one page apart. A change is written to the first slot and
-//! synced, then to the second and synced, and counts only then. So a crash leaves one of the two
-//! whole, and a damaged slot always has a twin that is no older than anything that counted.
+//! It is one file with two slots of 512 bytes, a page apart. A change is written and synced to the
+//! first slot, then to the second, and takes effect only then. So a crash leaves one slot intact,
+//! and if one is corrupt, the other is no older than the last completed change.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 use crate::bug::Bug;
-use crate::config::{BootId, GroupId};
 use crate::disk::{Disk, DiskFile};
 use crate::error::Error;
 use crate::frame::{u32_at, u64_at};
+use crate::identity::{BootId, GroupId};
 use crate::position::{LogId, LogIndex, LogOffset, Term};
 
 /// Name of the file.
 pub(crate) const FILE: &str = "hardstate";
-/// Versions of the file's layout: the second is that of a log which is being replaced. Older releases
-/// do not know of that and must not touch it.
+/// Layout versions. Version 2 is written only while the log is being replaced: older releases do
+/// not know that state and must not open it.
 const VERSION: u32 = 1;
 const VERSION_REPLACING: u32 = 2;
 /// `RMQH` in file order.
 const MAGIC: u32 = u32::from_le_bytes(*b"RMQH");
-/// Bytes of one slot: a sector, so that disks write it whole.
+/// Size of a slot: one sector, which disks write atomically.
 pub(crate) const SLOT_LEN: usize = 512;
-/// Where the slots start.
+/// File offsets of the slots.
 pub(crate) const SLOTS: [u64; 2] = [0, 4096];
 /// Bytes of a vote, which is opaque here.
 pub const VOTE_LEN: usize = 24;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HardState {
-    /// Grows with every change.
+    /// Incremented on every change.
     pub(crate) seq: u64,
     pub(crate) node_id: u64,
     pub(crate) group_id: Option<GroupId>,
     pub(crate) vote: Option<[u8; VOTE_LEN]>,
     pub(crate) purged: Option<LogId>,
-    /// Known to be committed; may be older than the truth.
+    /// The last index known to be committed; may lag.
     pub(crate) committed: Option<LogIndex>,
-    /// The log is durable below this; may be older than the truth.
+    /// The log is durable below this offset; may lag.
     pub(crate) synced: LogOffset,
-    /// The run of the operating system that wrote last.
+    /// The boot during which the log was last written.
     pub(crate) boot_id: Option<BootId>,
-    /// The log was closed in order, and nothing was written since.
+    /// The log was closed cleanly and has not been written since.
     pub(crate) clean: bool,
-    /// A cut that was begun; the next start finishes it before it looks at anything else.
-    pub(crate) cutting: Option<Cutting>,
-    /// Another replica's log takes this one's place; the next start finishes it.
-    pub(crate) replacing: Option<Replacing>,
-    /// How far unsynced bytes could reach in the run that wrote last; 0 if it did not say.
+    /// A truncation in progress. The next start completes it before reading any segment.
+    pub(crate) truncation: Option<PendingTruncation>,
+    /// A replacement by another replica's log is in progress. The next start completes it.
+    pub(crate) replacing: Option<PendingReplacement>,
+    /// `Config::unsynced_bound` of the last run that wrote; 0 if it did not record one.
     pub(crate) unsynced_bound: u64,
 }
 
-/// The log ends at `at`; up to `dirty_end` its files may still hold what is cut.
+/// The log ends at `at`. Its files may still hold truncated bytes up to `dirty_end`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Cutting {
+pub(crate) struct PendingTruncation {
     pub(crate) at: LogOffset,
     pub(crate) dirty_end: LogOffset,
 }
 
-/// The log becomes what stands in the incoming segments from `first` on; it ends at `end`.
+/// The incoming segments from `first` on become the log, which then ends at `end`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Replacing {
+pub(crate) struct PendingReplacement {
     pub(crate) first: LogOffset,
     pub(crate) end: LogOffset,
 }
@@ -73,7 +73,7 @@ const HAS_PURGED: u8 = 4;
 const HAS_COMMITTED: u8 = 8;
 const HAS_BOOT: u8 = 16;
 const CLEAN: u8 = 32;
-const CUTTING: u8 = 64;
+const TRUNCATING: u8 = 64;
 const REPLACING: u8 = 128;
 
 fn flag(present: bool, bit: u8) -> u8 {
@@ -88,7 +88,7 @@ impl HardState {
     pub(crate) fn encode(&self) -> [u8; SLOT_LEN] {
         let mut out = [0; SLOT_LEN];
         let purged = self.purged.unwrap_or_default();
-        let cutting = self.cutting.unwrap_or_default();
+        let truncation = self.truncation.unwrap_or_default();
         let replacing = self.replacing.unwrap_or_default();
         let version = if self.replacing.is_some() { VERSION_REPLACING } else { VERSION };
         out[0..4].copy_from_slice(&MAGIC.to_le_bytes());
@@ -99,7 +99,7 @@ impl HardState {
             | flag(self.committed.is_some(), HAS_COMMITTED)
             | flag(self.boot_id.is_some(), HAS_BOOT)
             | flag(self.clean, CLEAN)
-            | flag(self.cutting.is_some(), CUTTING)
+            | flag(self.truncation.is_some(), TRUNCATING)
             | flag(self.replacing.is_some(), REPLACING);
         out[16..24].copy_from_slice(&self.seq.to_le_bytes());
         out[24..32].copy_from_slice(&self.node_id.to_le_bytes());
@@ -110,8 +110,8 @@ impl HardState {
         out[88..96].copy_from_slice(&self.committed.unwrap_or_default().0.to_le_bytes());
         out[96..104].copy_from_slice(&self.synced.0.to_le_bytes());
         out[104..120].copy_from_slice(&self.boot_id.unwrap_or_default().0.to_le_bytes());
-        out[120..128].copy_from_slice(&cutting.at.0.to_le_bytes());
-        out[128..136].copy_from_slice(&cutting.dirty_end.0.to_le_bytes());
+        out[120..128].copy_from_slice(&truncation.at.0.to_le_bytes());
+        out[128..136].copy_from_slice(&truncation.dirty_end.0.to_le_bytes());
         out[136..144].copy_from_slice(&self.unsynced_bound.to_le_bytes());
         out[144..152].copy_from_slice(&replacing.first.0.to_le_bytes());
         out[152..160].copy_from_slice(&replacing.end.0.to_le_bytes());
@@ -120,7 +120,7 @@ impl HardState {
         out
     }
 
-    /// `Ok(None)` for a damaged slot.
+    /// Returns `Ok(None)` for a corrupt slot.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Option<Self>, Error> {
         if u32_at(bytes, 0) != MAGIC || u32_at(bytes, 4) != crc32fast::hash(&bytes[8..SLOT_LEN]) {
             return Ok(None);
@@ -133,8 +133,10 @@ impl HardState {
         let has = |bit| bytes[12] & bit != 0;
         let purged = LogId { term: Term(u64_at(bytes, 72)), index: LogIndex(u64_at(bytes, 80)) };
         let (at, dirty_end) = (LogOffset(u64_at(bytes, 120)), LogOffset(u64_at(bytes, 128)));
-        let replacing =
-            Replacing { first: LogOffset(u64_at(bytes, 144)), end: LogOffset(u64_at(bytes, 152)) };
+        let replacing = PendingReplacement {
+            first: LogOffset(u64_at(bytes, 144)),
+            end: LogOffset(u64_at(bytes, 152)),
+        };
         let vote: [u8; VOTE_LEN] = bytes[48..72].try_into().expect("slice of a vote's length");
         Ok(Some(Self {
             seq: u64_at(bytes, 16),
@@ -146,7 +148,7 @@ impl HardState {
             synced: LogOffset(u64_at(bytes, 96)),
             boot_id: has(HAS_BOOT).then(|| BootId(u128_at(bytes, 104))),
             clean: has(CLEAN),
-            cutting: has(CUTTING).then_some(Cutting { at, dirty_end }),
+            truncation: has(TRUNCATING).then_some(PendingTruncation { at, dirty_end }),
             replacing: has(REPLACING).then_some(replacing),
             unsynced_bound: u64_at(bytes, 136),
         }))
@@ -157,7 +159,7 @@ fn failed(action: &'static str) -> impl Fn(io::Error) -> Error {
     move |source| Error::io(action, FILE, source)
 }
 
-/// The file, and what it says.
+/// The hard state file and its current contents.
 #[derive(Debug)]
 pub(crate) struct HardStateFile {
     file: Arc<dyn DiskFile>,
@@ -165,7 +167,7 @@ pub(crate) struct HardStateFile {
 }
 
 impl HardStateFile {
-    /// Writes the first state of a new directory. Its name is durable when this returns.
+    /// Writes the initial state of a new directory. The file's name is durable on return.
     pub(crate) fn create(disk: &dyn Disk, state: HardState) -> Result<Self, Error> {
         let file = disk.create(FILE).map_err(failed("create"))?;
         let mut new = Self { file, state };
@@ -174,8 +176,8 @@ impl HardStateFile {
         Ok(new)
     }
 
-    /// Reads the newer of the two slots. A file whose creation was never finished, in a directory
-    /// without segments, starts over with `new`.
+    /// Reads the newer of the two slots. A partly created file in a directory without segments is
+    /// reinitialised with `new`.
     pub(crate) fn open(disk: &dyn Disk, may_be_new: bool, new: HardState) -> Result<Self, Error> {
         let file = disk.open(FILE).map_err(failed("open"))?;
         let size = file.size().map_err(failed("read"))?;
@@ -212,8 +214,7 @@ impl HardStateFile {
         self.state
     }
 
-    /// Makes `state` the one that counts, under the next sequence number. Durable when this
-    /// returns.
+    /// Saves `state` under the next sequence number. Durable on return.
     pub(crate) fn save(&mut self, state: HardState) -> Result<(), Error> {
         let state = HardState { seq: self.state.seq + 1, ..state };
         let bytes = state.encode();

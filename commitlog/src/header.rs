@@ -1,14 +1,13 @@
-//! The segment header: the first 4 KiB of every segment file.
+//! Segment headers and file names.
 //!
-//! It holds nothing that differs between replicas.
+//! The header is the first 4 KiB of a segment file, and is identical on all replicas.
 
-use crate::config::GroupId;
 use crate::error::{Check, Error};
 use crate::frame::{u32_at, u64_at};
+use crate::identity::GroupId;
+use crate::layout::SEGMENT_HEADER;
 use crate::position::{LogId, LogIndex, LogOffset, Term};
 
-/// Bytes of a segment header. They count in log offsets.
-pub const SEGMENT_HEADER: u64 = 4096;
 pub(crate) const SEGMENT_HEADER_LEN: usize = 4096;
 /// Version of segments and frames.
 pub const FORMAT_VERSION: u32 = 1;
@@ -25,7 +24,7 @@ pub(crate) struct SegmentHeader {
     pub(crate) first_index: LogIndex,
     /// The entry before the first one. `None` at the beginning of the log.
     pub(crate) prev: Option<LogId>,
-    /// Checksum of the header of the entry before; 0 if there is none.
+    /// Header checksum of the previous entry; 0 if there is none.
     pub(crate) chain: u32,
 }
 
@@ -35,35 +34,35 @@ pub fn segment_name(base: LogOffset) -> String {
     format!("{:020}{SEGMENT}", base.0)
 }
 
-/// Name under which a segment of another replica's log waits to become one of this log.
+/// Name under which a segment from another replica is staged before it replaces this log.
 #[must_use]
 pub fn incoming_name(base: LogOffset) -> String {
     format!("{:020}{INCOMING}", base.0)
 }
 
-/// Name under which a copy of a segment waits to take the place of a damaged one.
+/// Name under which a copy is staged before it replaces a corrupt segment.
 #[must_use]
-pub(crate) fn mending_name(base: LogOffset) -> String {
-    format!("{:020}{MENDING}", base.0)
+pub(crate) fn repair_copy_name(base: LogOffset) -> String {
+    format!("{:020}{REPAIR_COPY}", base.0)
 }
 
 const SEGMENT: &str = ".seg";
-const MENDING: &str = ".mend";
+const REPAIR_COPY: &str = ".mend";
 const INCOMING: &str = ".in";
 
-/// The base that a file's name gives; `None` if it is not a segment's name.
+/// Parses the base from a segment's file name; `None` for other names.
 pub(crate) fn segment_base(name: &str) -> Option<LogOffset> {
     base_of(name, SEGMENT)
 }
 
-/// The base that the name of an incoming segment gives; `None` if it is not one.
+/// Parses the base from an incoming segment's file name; `None` for other names.
 pub(crate) fn incoming_base(name: &str) -> Option<LogOffset> {
     base_of(name, INCOMING)
 }
 
-/// Whether the name is that of a copy that never took its place.
-pub(crate) fn is_mending(name: &str) -> bool {
-    base_of(name, MENDING).is_some()
+/// Whether this is the name of a staged repair copy.
+pub(crate) fn is_repair_copy(name: &str) -> bool {
+    base_of(name, REPAIR_COPY).is_some()
 }
 
 fn base_of(name: &str, suffix: &str) -> Option<LogOffset> {
@@ -97,8 +96,8 @@ impl SegmentHeader {
     /// Decodes the header of the segment that should start at `base`.
     ///
     /// # Errors
-    /// `NewerVersion` or `Corrupt`. A file with a segment's name always has a valid header,
-    /// because it gets the name only afterwards.
+    /// `NewerVersion` or `Corrupt`. A file gets a segment's name only after its header is written,
+    /// so an invalid header is always corruption.
     pub(crate) fn decode(bytes: &[u8], base: LogOffset) -> Result<Self, Error> {
         let corrupt = |check, expected: u64, found: u64| Error::Corrupt {
             segment: base,
@@ -114,10 +113,9 @@ impl SegmentHeader {
         if magic != SEGMENT_MAGIC {
             return Err(corrupt(Check::Magic, SEGMENT_MAGIC.into(), magic.into()));
         }
-        let (announced, actual) =
-            (u32_at(bytes, 4), crc32fast::hash(&bytes[8..SEGMENT_HEADER_LEN]));
-        if announced != actual {
-            return Err(corrupt(Check::HeaderCrc, announced.into(), actual.into()));
+        let (expected, actual) = (u32_at(bytes, 4), crc32fast::hash(&bytes[8..SEGMENT_HEADER_LEN]));
+        if expected != actual {
+            return Err(corrupt(Check::HeaderCrc, expected.into(), actual.into()));
         }
         let version = u32_at(bytes, 8);
         if version > FORMAT_VERSION {

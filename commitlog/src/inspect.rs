@@ -1,4 +1,4 @@
-//! A log's directory as it lies there, for who has to look at one: nothing is written or repaired.
+//! Read-only inspection of a log directory. Nothing is written or repaired.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::frame::FrameKind;
 use crate::hard_state::{FILE, HardState, SLOT_LEN, SLOTS, VOTE_LEN};
 use crate::header::{SEGMENT_HEADER_LEN, SegmentHeader, segment_base, segment_name};
-use crate::mend::first_frame;
+use crate::layout::first_frame;
 use crate::position::{LogId, LogIndex, LogOffset};
 use crate::record::Kind;
 use crate::tail::Tail;
@@ -26,24 +26,24 @@ pub struct Slot {
     pub purged: Option<LogId>,
     pub committed: Option<LogIndex>,
     pub synced: LogOffset,
-    /// Closed in order, and not written to since.
+    /// Closed cleanly and not written since.
     pub clean: bool,
-    /// A cut, or a replacement by another log, was begun and is not finished.
+    /// A truncation or a replacement is in progress.
     pub unfinished: bool,
 }
 
-/// One segment.
+/// The result of scanning one segment.
 #[derive(Clone, Debug)]
 pub struct SegmentInfo {
     pub base: LogOffset,
     /// The entry before its first one.
     pub prev: Option<LogId>,
     pub first: LogIndex,
-    /// The last entry that was found, and where it ends.
+    /// The last entry found, and its end offset.
     pub last: Option<LogId>,
     pub end: LogOffset,
     pub entries: u64,
-    /// The first damage, and where it is. Behind a damaged header nothing can be read.
+    /// The first corruption and its offset. Nothing after a corrupt header can be read.
     pub problem: Option<(LogOffset, Error)>,
 }
 
@@ -55,11 +55,11 @@ pub struct EntryInfo {
     pub stamp: u64,
     pub offset: LogOffset,
     pub body_len: u32,
-    /// Whether the body is what its checksum says.
+    /// Whether the body matches its checksum.
     pub sound: bool,
 }
 
-/// Both copies of the hard state; `None` for one that is damaged or missing.
+/// Both copies of the hard state; `None` for one that is corrupt or missing.
 ///
 /// # Errors
 /// `NewerVersion`, `Io`.
@@ -81,7 +81,7 @@ pub fn hard_state(disk: &dyn Disk) -> Result<[Option<Slot>; 2], Error> {
             committed: state.committed,
             synced: state.synced,
             clean: state.clean,
-            unfinished: state.cutting.is_some() || state.replacing.is_some(),
+            unfinished: state.truncation.is_some() || state.replacing.is_some(),
         });
     }
     Ok(found)
@@ -96,12 +96,12 @@ pub fn bases(disk: &dyn Disk) -> Result<Vec<LogOffset>, Error> {
     Ok(names.iter().filter_map(|name| segment_base(name)).collect())
 }
 
-/// Walks a segment, and shows each of its entries until `visit` says false. Bodies are compared
-/// with their checksums if `check`.
+/// Scans a segment and passes each entry to `visit` until it returns false. Verifies body checksums
+/// if `check` is set.
 ///
 /// # Errors
-/// The segment cannot be opened, or its header is damaged. What is wrong further on is in the
-/// answer.
+/// The segment cannot be opened, or its header is corrupt. Later corruption is reported in
+/// [`SegmentInfo::problem`].
 pub fn segment(
     disk: &Arc<dyn Disk>,
     base: LogOffset,
@@ -120,9 +120,9 @@ pub fn segment(
     let (mut entries, mut problem) = (0, None::<(LogOffset, Error)>);
     loop {
         let at = cursor.at();
-        let entry = match cursor.next_sound() {
+        let entry = match cursor.next_checked() {
             Ok(Some(entry)) if entry.header.prev == tail.chain => entry,
-            // Of another time, when the file was another segment's.
+            // A frame outside the chain is stale data in a recycled file.
             Ok(Some(_)) | Ok(None) => break,
             Err(error) => {
                 problem.get_or_insert((at, error));
@@ -139,13 +139,13 @@ pub fn segment(
             body_len: entry.header.body_len,
             sound: checked.is_ok(),
         };
-        let go_on = visit(listed);
+        let proceed = visit(listed);
         if let Err(mismatch) = checked {
             problem.get_or_insert_with(|| (at, crate::cursor::corrupt(base, at, mismatch)));
         }
         entries += 1;
-        tail = tail.behind(&entry.header, entry.chain);
-        if !go_on {
+        tail = tail.advance(&entry.header, entry.chain);
+        if !proceed {
             break;
         }
     }

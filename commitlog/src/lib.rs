@@ -1,23 +1,23 @@
 //! The replicated log as files: append, read, sync, truncate, purge, recover.
 //!
-//! Knows bytes, indexes and terms. It does not know messages, Raft, or async.
+//! This crate deals in bytes, indexes and terms. It has no notion of messages, Raft or async.
 //!
 //! ```text
 //!   removed     purged        committed     synced       written      end
 //!  ───┼───────────┼──────────────┼────────────┼────────────┼───────────┼──▶ log offset
-//!     oldest      gone for       never cut    on the       in the      accepted,
-//!     file        consensus                   disk         page cache  readable
+//!     oldest      not needed     never        on the       in the      accepted,
+//!     file        by consensus   truncated    disk         page cache  readable
 //! ```
 //!
-//! Appends are accepted in memory, where they get their place and can be read at once; the log
-//! thread writes everything that waits, syncs once, and then tells each appender. Sealed segments
-//! are read through maps, without a copy; what may still change is read from memory or copied.
+//! An append is accepted in memory, where it gets its offset and is readable at once. The log
+//! thread writes all queued appends, syncs once, and then runs their callbacks. Sealed segments are
+//! read zero-copy through memory maps; data that may still change is read from memory or copied.
 //!
-//! What always holds:
-//! - positions follow from the entries and the segment size, so replicas have the same bytes;
-//! - nothing is reported durable before its sync returned, and a failed sync is final;
-//! - a segment that has a successor is durable as a whole;
-//! - a torn tail is cut; damage in what was synced is an error, never an end of the log.
+//! Invariants:
+//! - positions depend only on the entries and the segment size, so replicas have identical bytes;
+//! - nothing is reported durable before its sync returns, and a failed sync is fatal;
+//! - a segment that has a successor is fully durable;
+//! - a torn tail is truncated; corruption in synced data is an error, never the end of the log.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
 mod adopt;
@@ -26,7 +26,6 @@ mod cache;
 mod compat;
 mod config;
 mod cursor;
-mod cut;
 mod disk;
 mod error;
 mod fault_disk;
@@ -34,9 +33,12 @@ mod file_disk;
 mod frame;
 mod hard_state;
 mod header;
+mod identity;
 pub mod inspect;
+mod job;
+mod layout;
 mod log;
-mod mend;
+mod lookup;
 mod mmap;
 mod open;
 mod open_segments;
@@ -45,39 +47,41 @@ pub mod position;
 mod reader;
 mod record;
 mod recovery;
+mod repair;
 mod replace;
-mod run;
 mod scrub;
 mod segment;
 mod shared;
-mod ship;
 mod sim;
 mod spares;
 mod tail;
+mod transfer;
+mod truncate;
+mod verify;
+mod write_batch;
 mod writer;
 
 pub use adopt::adopt_segment;
 pub use bug::{Bug, FAULT_INJECTION};
 pub use compat::*;
-pub use config::{
-    BootId, Config, Flush, GroupId, Identity, InvalidConfig, SEGMENT_SIZE_MAX, SEGMENT_UNIT,
-};
+pub use config::{Config, Flush, InvalidConfig, SEGMENT_SIZE_MAX, SEGMENT_UNIT};
 pub use disk::{DirLock, Disk, DiskFile};
 pub use error::{Check, Error};
 pub use fault_disk::{DiskFault, FaultDisk};
 pub use file_disk::FileDisk;
-pub use frame::{FRAME_ALIGN, FRAME_HEADER};
 pub use hard_state::VOTE_LEN;
-pub use header::{FORMAT_VERSION, SEGMENT_HEADER, incoming_name, segment_name};
-pub use log::{CommitLog, Removable, State};
-pub use mend::{RepairCopy, VerifiedCopy, repair_closed};
+pub use header::{FORMAT_VERSION, incoming_name, segment_name};
+pub use identity::{BootId, GroupId, Identity};
+pub use job::{Done, Replacement};
+pub use layout::{FRAME_ALIGN, FRAME_HEADER, SEGMENT_HEADER};
+pub use log::{CommitLog, Removable};
 pub use open::{Recovered, TornTail};
 pub use pin::Pin;
 pub use reader::Reader;
 pub use record::{Frame, Kind, Record};
-pub use replace::Replacement;
+pub use repair::{RepairCopy, VerifiedCopy, repair_closed};
 pub use scrub::{Checksum, Scrub};
-pub use shared::{Done, SyncStats};
-pub use ship::{Extent, SegmentLinks, check_segment};
+pub use shared::{State, SyncStats};
 pub use sim::{Fault, Loss, SimDisk};
+pub use verify::{Extent, SegmentLinks, check_segment};
 pub use writer::{ManualWriter, Writer};

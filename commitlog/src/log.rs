@@ -1,73 +1,52 @@
-//! The log as its owner uses it: what is accepted, in which order, and what is known of it.
+//! [`CommitLog`]: validates and orders changes, and queues them for the writer.
 
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use crate::cache::TailCache;
-use crate::config::{Config, Identity};
+use crate::config::Config;
 use crate::disk::{DirLock, Disk};
 use crate::error::Error;
-use crate::frame::{FRAME_HEADER, HEADER_LEN, frame_len, padding};
+use crate::frame::frame_len;
 use crate::hard_state::VOTE_LEN;
-use crate::header::SEGMENT_HEADER;
+use crate::identity::Identity;
+use crate::job::{Append, Done, Job, Replacement};
+use crate::layout::{FRAME_HEADER, SEGMENT_HEADER};
 use crate::open::{Opened, Recovered, open};
-use crate::pin::{Pin, Pins};
+use crate::pin::Pin;
 use crate::position::{LogId, LogIndex, LogOffset};
 use crate::reader::Reader;
 use crate::record::{Frame, Kind, Record};
-use crate::replace::Replacement;
 use crate::segment::Segment;
-use crate::shared::{Append, Done, Inner, Job, Shared, SyncStats};
-use crate::spares::{Spare, Spares};
+use crate::shared::{Inner, Shared, State, SyncStats};
+use crate::spares::Spare;
 use crate::tail::{Geometry, Op};
 use crate::writer::{ManualWriter, Writer};
 
-/// What is known of the log at a moment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct State {
-    /// Entries up to this one are gone, as far as consensus is concerned.
-    pub purged: Option<LogId>,
-    /// The last entry; the purged one if there is none after it.
-    pub last: Option<LogId>,
-    /// The vote as it was saved last.
-    pub vote: Option<[u8; VOTE_LEN]>,
-    /// Known to be committed.
-    pub committed: Option<LogIndex>,
-    /// Where the next entry goes at the earliest.
-    pub end: LogOffset,
-    /// The operating system has everything below.
-    pub written: LogOffset,
-    /// The disk has everything below.
-    pub synced: LogOffset,
-    /// Where the oldest file starts.
-    pub start: LogOffset,
-}
-
-/// Whole segments that could go.
+/// A prefix of segments that can be removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Removable {
     /// The last entry in them, up to which the log must be purged first.
     pub purge: LogId,
-    /// Where they end.
+    /// Their end offset.
     pub below: LogOffset,
 }
 
-/// The replicated log of one broker group on one node. There is one owner, who appends in order;
-/// [`Reader`]s are many.
+/// The replicated log of one broker group on one node. It has one owner, which appends in order,
+/// and any number of [`Reader`]s.
 #[derive(Debug)]
 pub struct CommitLog {
     pub(crate) shared: Arc<Shared>,
     thread: Mutex<Option<JoinHandle<()>>>,
-    /// Works in the place of a thread.
+    /// Set if the log has no thread.
     manual: Option<ManualWriter>,
     _lock: Box<dyn DirLock>,
 }
 
-/// Ends the process when the log's thread panics. Whoever waits for the log would wait for ever, and a
-/// node that leads would go on saying so.
-struct EndsAll;
+/// Aborts the process if the log thread panics. Otherwise its callers would wait forever, and a
+/// leader would keep claiming leadership.
+struct AbortOnPanic;
 
-impl Drop for EndsAll {
+impl Drop for AbortOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             std::process::abort();
@@ -79,11 +58,12 @@ impl CommitLog {
     /// Opens the log on `disk` and starts its thread.
     ///
     /// # Errors
-    /// `Locked`, `ForeignGroup`, `ForeignNode`, `NewerVersion`, `SegmentSize`, `Config` for what
-    /// is not ours to open; `Corrupt`, `Missing`, `HardStateDamaged` for damage; `Io`.
+    /// `Locked`, `ForeignGroup`, `ForeignNode`, `NewerVersion`, `SegmentSize` or `Config` if this
+    /// node cannot use the directory; `Corrupt`, `Missing` or `HardStateDamaged` on corruption;
+    /// `Io`.
     ///
     /// # Panics
-    /// The operating system refuses to start a thread. A panic of that thread ends the process.
+    /// If the thread cannot be spawned. A panic on that thread aborts the process.
     pub fn open(
         config: Config,
         disk: impl Disk + 'static,
@@ -93,7 +73,7 @@ impl CommitLog {
         let thread = std::thread::Builder::new()
             .name("log-io".to_owned())
             .spawn(move || {
-                let _unless_it_panics = EndsAll;
+                let _guard = AbortOnPanic;
                 writer.run();
             })
             .expect("the operating system starts a thread");
@@ -101,8 +81,8 @@ impl CommitLog {
         Ok((log, recovered))
     }
 
-    /// Opens the log and leaves it to the caller to drive its [`Writer`]: for simulations, in
-    /// which nothing may run by itself.
+    /// Opens the log and returns its [`Writer`] for the caller to drive. For simulations, which
+    /// allow no background threads.
     ///
     /// # Errors
     /// As [`CommitLog::open`].
@@ -121,14 +101,14 @@ impl CommitLog {
         let group_id = hard.state().group_id;
         let shared = Arc::new(Shared::new(config, group_id, disk, inner));
         let mut writer = Writer::new(shared.clone(), hard, active);
-        writer.take_back_empty()?;
+        writer.remove_empty_segment()?;
         recovered.segments = shared.inner().segments.len();
         let log = Self { shared, thread: Mutex::new(None), manual: None, _lock: lock };
         Ok((log, writer, recovered))
     }
 
-    /// Opens the log without a thread: what is queued is done when the [`Hand`] is told to. For
-    /// simulations of whole nodes, which decide when a disk is through.
+    /// Opens the log without a thread. Queued jobs run when [`ManualWriter::work`] is called. For
+    /// simulations of entire nodes, which decide when disk I/O completes.
     ///
     /// # Errors
     /// As [`CommitLog::open`].
@@ -143,28 +123,28 @@ impl CommitLog {
         Ok((log, manual, recovered))
     }
 
-    /// To be called before a thread waits for something that it queued: where the log has no thread,
-    /// nobody else would do it.
+    /// Runs the queued jobs if the log has no thread. Call it before blocking on a queued job,
+    /// which would otherwise never run.
     pub fn before_waiting(&self) {
         if let Some(manual) = &self.manual {
             manual.work();
         }
     }
 
-    /// The directory that the log lies in.
+    /// The log's directory.
     #[must_use]
     pub fn disk(&self) -> &dyn Disk {
         &*self.shared.disk
     }
 
-    /// Appends `records`, which follow the log's end. They can be read when this returns; `done`
-    /// is called once they are durable (with [`Flush::Async`](crate::Flush): once they are
-    /// written), after that of everything appended before.
+    /// Appends `records`, which must continue the log. They are readable on return. `done` is
+    /// called once they are durable (with [`Flush::Async`](crate::Flush): once they are written),
+    /// after the callbacks of all earlier appends.
     ///
     /// # Errors
-    /// Nothing was appended, and `done` is never called: `NotContiguous`, `TermFell`, `TooLarge`,
-    /// `BodyDamaged`, `NoGroup` for records that cannot stand there; `DiskFull` when there is no
-    /// space for a further segment; `Poisoned`, `Closed`.
+    /// `NotContiguous`, `TermFell`, `TooLarge`, `BodyDamaged` or `NoGroup` for invalid records;
+    /// `DiskFull` if there is no space for another segment; `Poisoned`, `Closed`. Nothing is then
+    /// appended, and `done` is never called.
     pub fn append(&self, records: Vec<Record>, done: Done) -> Result<(), Error> {
         let geometry = Geometry {
             group_id: self.shared.group_id.ok_or(Error::NoGroup)?,
@@ -194,17 +174,17 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Cuts everything after the entry `after`; `None` cuts the whole log. The cut is durable when
-    /// `done` is called, and nothing may be appended before.
+    /// Removes every entry after `after`, or all entries for `None`. The truncation is durable when
+    /// `done` is called; nothing may be appended until then.
     ///
     /// # Errors
-    /// `TruncateCommitted` if committed entries would go; `Poisoned`, `Closed`. `done` gets
+    /// `TruncateCommitted` if committed entries would be removed; `Poisoned`, `Closed`. `done` gets
     /// `UnknownEntry` if `after` is not in the log.
     pub fn truncate_after(&self, after: Option<LogId>, done: Done) -> Result<(), Error> {
         let mut inner = self.shared.inner();
         inner.check_open()?;
         let keeps = after.map(|id| id.index);
-        // What is purged was committed, whether or not that was noted.
+        // Purged entries are committed, even if the commit index was not recorded.
         let committed = inner.committed.max(inner.purged.map(|id| id.index));
         if let Some(committed) = committed.filter(|&committed| keeps < Some(committed)) {
             return Err(Error::TruncateCommitted { after, committed });
@@ -222,8 +202,8 @@ impl CommitLog {
         self.queue(Job::SaveVote { vote, done })
     }
 
-    /// Notes that entries up to `upto` are not needed for consensus any more. They stay readable
-    /// until their files go, see [`CommitLog::remove_below`]. Durable when `done` is called.
+    /// Records that consensus no longer needs the entries up to `upto`. They stay readable until
+    /// [`CommitLog::remove_below`] removes their files. Durable when `done` is called.
     ///
     /// # Errors
     /// `Poisoned`, `Closed`.
@@ -231,8 +211,8 @@ impl CommitLog {
         self.queue(Job::Purge { upto, done })
     }
 
-    /// Removes the files that lie wholly below `below` and hold only purged entries. What readers
-    /// hold of them stays valid.
+    /// Removes the segments that are entirely below `below` and hold only purged entries. Bytes
+    /// already returned to readers stay valid.
     ///
     /// # Errors
     /// `Poisoned`, `Closed`.
@@ -240,16 +220,16 @@ impl CommitLog {
         self.queue(Job::Remove { below, done })
     }
 
-    /// Puts another replica's log in the place of this one. Its segments stand beside this log's
-    /// own, under [`incoming_name`](crate::incoming_name), checked by
-    /// [`check_segment`](crate::check_segment). Entries before them count as purged, those in them
-    /// as committed. Durable when `done` is called, and nothing may be appended before.
+    /// Replaces this log with another replica's. The new segments must be staged in the log's
+    /// directory under [`incoming_name`](crate::incoming_name) and verified with
+    /// [`check_segment`](crate::check_segment). Entries before them count as purged, and entries in
+    /// them as committed. Durable when `done` is called; nothing may be appended until then.
     ///
-    /// A crash on the way leaves the old log or, after the next start, the new one.
+    /// A crash leaves either the old log or, after the next start, the new one.
     ///
     /// # Errors
-    /// `Poisoned`, `Closed`. `done` gets what is wrong with the incoming segments; the log is then
-    /// as it was.
+    /// `Poisoned`, `Closed`. If the incoming segments are invalid, `done` gets the error and the
+    /// log is unchanged.
     pub fn replace(&self, with: Replacement, done: Done) -> Result<(), Error> {
         let mut inner = self.shared.inner();
         inner.check_open()?;
@@ -258,8 +238,8 @@ impl CommitLog {
         Ok(())
     }
 
-    /// What [`CommitLog::remove_below`] could remove with `below`, were everything before it
-    /// purged; `None` if nothing.
+    /// The segments that [`CommitLog::remove_below`] would remove if everything before `below` were
+    /// purged; `None` if there are none.
     #[must_use]
     pub fn removable_below(&self, below: LogOffset) -> Option<Removable> {
         let inner = self.shared.inner();
@@ -270,7 +250,7 @@ impl CommitLog {
         Some(Removable { purge: oldest_kept.header.prev?, below: oldest_kept.base() })
     }
 
-    /// Keeps every segment that is there now from being removed, until the pin is dropped.
+    /// Prevents the removal of all current segments until the pin is dropped.
     #[must_use]
     pub fn pin(&self) -> Pin {
         Pin::new(self.shared.clone())
@@ -283,7 +263,7 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Notes how far the log is committed. Written lazily; never goes back.
+    /// Records the commit index. It is persisted lazily and never decreases.
     pub fn set_committed(&self, index: LogIndex) {
         let mut inner = self.shared.inner();
         inner.committed = inner.committed.max(Some(index));
@@ -294,19 +274,18 @@ impl CommitLog {
         self.shared.inner().state()
     }
 
-    /// What the disk takes to keep what it is given.
+    /// The number and total duration of syncs.
     #[must_use]
     pub fn syncs(&self) -> SyncStats {
         self.shared.inner().syncs
     }
 
-    /// Reserves space so that frames of `bytes` bytes in all, `frames` of them, can be appended
-    /// without `DiskFull`, wherever segments end between them. What is reserved is not set aside
-    /// for anybody: who asks must be the one who appends.
+    /// Reserves space so that `frames` frames of `bytes` bytes in total can be appended without
+    /// `DiskFull`, wherever segment boundaries fall. The space is not tied to the caller, which
+    /// must therefore be the only appender.
     ///
     /// # Errors
-    /// `DiskFull`, which leaves things as they were; `Poisoned`, `Closed`; everything else is
-    /// final.
+    /// `DiskFull`, which changes nothing; `Poisoned`, `Closed`. Any other error is fatal.
     pub fn reserve(&self, bytes: u64, frames: u64) -> Result<(), Error> {
         let mut inner = self.shared.inner();
         inner.check_open()?;
@@ -316,24 +295,24 @@ impl CommitLog {
             return Ok(());
         }
         // Each segment is filled until the next frame does not fit, and no frame is longer than all
-        // of them together. Also, two segments in a row hold more than one could.
+        // of them together. Also, two consecutive segments hold more than one segment's capacity.
         let capacity = config.segment_size - SEGMENT_HEADER;
         let longest = frame_len(config.max_body).min(bytes);
         let filled = capacity.saturating_sub(longest).max(1);
         let segments = frames.min(1 + bytes / filled).min(2 * bytes.div_ceil(capacity) - 1);
-        let count = inner.promised + segments;
+        let count = inner.pending_segments + segments;
         while inner.spares.ready() < count {
-            let order = inner.spares.order();
-            // Nobody waits for the disk with the lock.
+            let request = inner.spares.request();
+            // Do not hold the lock during disk I/O.
             drop(inner);
-            let made = order.make();
+            let allocated = request.allocate();
             inner = self.shared.inner();
-            inner.keep(made)?;
+            inner.add_spare(allocated)?;
         }
         Ok(())
     }
 
-    /// Why the log takes nothing more, if it has failed.
+    /// The error that poisoned the log, if any.
     #[must_use]
     pub fn failure(&self) -> Option<Error> {
         self.shared.inner().poisoned.clone()
@@ -344,11 +323,11 @@ impl CommitLog {
         Reader { shared: self.shared.clone() }
     }
 
-    /// Finishes what was accepted, marks the log as cleanly closed and ends its thread. Everything
-    /// later fails with `Closed`. A second call does nothing.
+    /// Completes the accepted jobs, marks the log as cleanly closed and stops its thread. Later
+    /// operations fail with `Closed`. A second call does nothing.
     ///
     /// # Errors
-    /// What kept the last writes from becoming durable.
+    /// The error that prevented the last writes from becoming durable.
     pub fn close(&self) -> Result<(), Error> {
         let thread = self.thread.lock().expect("nobody panics holding it").take();
         if thread.is_none() && (self.manual.is_none() || self.shared.inner().closed) {
@@ -386,12 +365,12 @@ impl CommitLog {
     }
 }
 
-/// Without [`CommitLog::close`] the directory is left as after a kill.
+/// Without [`CommitLog::close`], the directory is left as if the process had been killed.
 impl Drop for CommitLog {
     fn drop(&mut self) {
         self.shared.inner().closed = true;
         self.shared.queued.notify_one();
-        // The last owner may be a callback, which runs on that very thread.
+        // The last owner may be a callback running on the log thread itself.
         let own = std::thread::current().id();
         if let Some(thread) = self.thread.lock().expect("nobody panics holding it").take()
             && thread.thread().id() != own
@@ -403,33 +382,20 @@ impl Drop for CommitLog {
 }
 
 impl Inner {
-    pub(crate) fn state(&self) -> State {
-        State {
-            purged: self.purged,
-            last: self.last,
-            vote: self.vote,
-            committed: self.committed,
-            end: self.tail.end,
-            written: self.written,
-            synced: self.synced,
-            start: self.segments.values().next().map_or(self.tail.end, |first| first.base()),
-        }
-    }
-
-    /// Makes spares until `count` are ready. The log thread does so ahead of need, so that this
-    /// rarely finds anything to do.
+    /// Allocates spares until `count` are ready. The log thread preallocates them, so this rarely
+    /// has work to do.
     fn reserve(&mut self, count: u64) -> Result<(), Error> {
         while self.spares.ready() < count {
-            let made = self.spares.order().make();
-            self.keep(made)?;
+            let allocated = self.spares.request().allocate();
+            self.add_spare(allocated)?;
         }
         Ok(())
     }
 
-    /// Keeps a spare. A disk that could not make it for another reason than its size ends the log:
-    /// nobody knows what else it will not do.
-    fn keep(&mut self, made: Result<Spare, Error>) -> Result<(), Error> {
-        match made {
+    /// Adds a newly allocated spare. An allocation error other than `DiskFull` poisons the log,
+    /// since the disk can no longer be trusted.
+    fn add_spare(&mut self, allocated: Result<Spare, Error>) -> Result<(), Error> {
+        match allocated {
             Ok(spare) => self.spares.put(spare),
             Err(Error::DiskFull) => return Err(Error::DiskFull),
             Err(error) => {
@@ -441,7 +407,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Gives `records` their places and makes them readable; or changes nothing.
+    /// Assigns offsets to `records` and makes them readable. Changes nothing on error.
     fn accept(
         &mut self,
         geometry: Geometry,
@@ -458,8 +424,8 @@ impl Inner {
             last = Some(record.log_id);
         }
         let rolls = ops.iter().filter(|op| matches!(op, Op::Segment(_))).count() as u64;
-        self.reserve(self.promised + rolls)?;
-        self.promised += rolls;
+        self.reserve(self.pending_segments + rolls)?;
+        self.pending_segments += rolls;
         let force = records.iter().any(|record| record.kind == Kind::Membership);
         let bytes = tail.end - self.tail.end;
         for op in &ops {
@@ -470,7 +436,7 @@ impl Inner {
         }
         for (record, offset) in records.into_iter().zip(offsets) {
             if let Some((_, segment)) = self.segments.range(..=offset.0).next_back() {
-                segment.note(record.log_id.index, offset);
+                segment.record_offset(record.log_id.index, offset);
             }
             self.cache.push(Frame { record, position: offset + FRAME_HEADER });
         }
@@ -489,45 +455,5 @@ fn check_order(last: Option<LogId>, record: &Record) -> Result<(), Error> {
     match last {
         Some(last) if found.term < last.term => Err(Error::TermFell { last, found }),
         _ => Ok(()),
-    }
-}
-
-/// Bytes that an append writes for one operation.
-pub(crate) fn op_len(op: &Op) -> u64 {
-    match op {
-        Op::Segment(_) => 0,
-        Op::Pad { len, .. } => *len,
-        Op::Frame { body, .. } => (HEADER_LEN + body.len() + padding(body.len())) as u64,
-    }
-}
-
-pub(crate) fn inner_at(
-    tail: crate::tail::Tail,
-    hard: &crate::hard_state::HardState,
-    segments: std::collections::BTreeMap<u64, Arc<Segment>>,
-    spares: Spares,
-    cache_bytes: u64,
-) -> Inner {
-    let last = tail.last.max(hard.purged);
-    Inner {
-        tail,
-        last,
-        purged: hard.purged,
-        committed: hard.committed.min(last.map(|id| id.index)),
-        vote: hard.vote,
-        written: tail.end,
-        synced: tail.end,
-        cache: TailCache::new(cache_bytes),
-        segments,
-        spares,
-        promised: 0,
-        queue: std::collections::VecDeque::new(),
-        truncating: false,
-        replacing: false,
-        pins: Pins::default(),
-        changes: 0,
-        syncs: SyncStats::default(),
-        poisoned: None,
-        closed: false,
     }
 }

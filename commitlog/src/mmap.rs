@@ -7,7 +7,7 @@ use std::io;
 use bytes::Bytes;
 use memmap2::MmapOptions;
 
-/// The file as memory. Slices of the result keep the map alive, also after the file was unlinked.
+/// Maps the file. Slices of the result keep the map alive, even after the file is unlinked.
 #[cfg(not(miri))]
 pub(crate) fn map(file: &File) -> io::Result<Bytes> {
     // SAFETY: the bytes must not change while the map lives. Only sealed, synced and committed

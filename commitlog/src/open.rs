@@ -1,45 +1,46 @@
-//! Opens a directory: whose it is, what is in it, where the log ends.
+//! Opens a log directory: checks its identity, completes interrupted operations, and finds the end
+//! of the log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::IoSlice;
 use std::sync::Arc;
 
-use crate::config::{Config, GroupId, Identity};
+use crate::cache::TailCache;
+use crate::config::Config;
 use crate::cursor::{corrupt, size};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Check, Error};
 use crate::frame::{Mismatch, frame_len};
-use crate::hard_state::{Cutting, FILE, HardState, HardStateFile};
-use crate::header::{
-    SEGMENT_HEADER, SEGMENT_HEADER_LEN, SegmentHeader, segment_base, segment_name,
-};
-use crate::log::inner_at;
+use crate::hard_state::{FILE, HardState, HardStateFile, PendingTruncation};
+use crate::header::{SegmentHeader, segment_base, segment_name};
+use crate::identity::Identity;
+use crate::layout::SEGMENT_HEADER;
 use crate::position::{LogId, LogIndex, LogOffset};
-use crate::recovery::{Known, scan};
+use crate::recovery::{ScanContext, scan};
 use crate::replace::finish_replacement;
 use crate::segment::Segment;
-use crate::shared::Inner;
+use crate::shared::{Inner, Pins, SyncStats};
 use crate::spares::{Active, Spares, write_zeros};
 use crate::tail::Tail;
+use crate::verify::segment_header;
 
-/// Bytes behind the end that are looked at together.
+/// Chunk size for clearing and rewriting the tail.
 const CLEAR_CHUNK: u64 = 1 << 20;
 
-/// What was found when the log was opened.
+/// The result of recovery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
     pub last: Option<LogId>,
     pub purged: Option<LogId>,
-    /// Nothing that was ever written can be missing: the log was closed in order, or only the
-    /// process had died, not the machine.
+    /// No written data can be missing: the log was closed cleanly, or only the process died and the
+    /// machine did not.
     pub clean: bool,
-    /// A tail that was torn, never acknowledged, and cut.
+    /// The torn tail that was truncated. It was never acknowledged.
     pub cut: Option<TornTail>,
     pub segments: usize,
-    /// Bytes whose checksums were compared.
+    /// Bytes whose checksums were verified.
     pub checked_bytes: u64,
-    /// Bytes that were synced once and are not there, which only
-    /// [`Config::cut_damage`](crate::Config) allows.
+    /// Synced bytes that were lost, which only [`Config::cut_damage`](crate::Config) allows.
     pub lost: Option<u64>,
 }
 
@@ -47,7 +48,7 @@ pub struct Recovered {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TornTail {
     pub at: LogOffset,
-    /// Up to the last byte that was not zero.
+    /// Length up to the last non-zero byte.
     pub bytes: u64,
 }
 
@@ -65,46 +66,46 @@ pub(crate) fn open(
 ) -> Result<Opened, Error> {
     let names = disk.list().map_err(|e| Error::io("list", ".", e))?;
     if !names.is_empty() {
-        // The last process may have died between making a file and syncing its name, and what this one
-        // acknowledges may lie in that file.
+        // The previous process may have died between creating a file and syncing its name, and this
+        // process may acknowledge entries in that file.
         disk.sync_dir().map_err(|e| Error::io("sync", ".", e))?;
     }
     let bases = segment_bases(&names);
     let has_hard_state = names.iter().any(|name| name == FILE);
     let mut hard = hard_state(&**disk, has_hard_state, bases.is_empty(), identity)?;
-    identify(hard.state(), identity)?;
+    check_identity(hard.state(), identity)?;
     finish_replacement(&**disk, &mut hard)?;
     let names = disk.list().map_err(|e| Error::io("list", ".", e))?;
-    let bases = finish_cut(&**disk, segment_bases(&names), &mut hard)?;
-    let before = identify(hard.state(), identity)?;
+    let bases = finish_truncation(&**disk, segment_bases(&names), &mut hard)?;
+    let before = check_identity(hard.state(), identity)?;
     let files = segment_headers(config, &**disk, &bases, &before)?;
     let clean = before.clean || same_boot(&before, identity);
     // The settings may have changed since the last run.
     let unsynced_bound = before.unsynced_bound.max(config.unsynced_bound());
-    let known = Known {
+    let context = ScanContext {
         synced: before.synced,
-        // A process that died leaves a prefix of its last write; a machine may leave any part.
+        // A process crash leaves a prefix of the last write; a machine crash may leave any part.
         torn_reach: if clean { 0 } else { unsynced_bound },
         search: 2 * frame_len(config.max_body),
         closed: before.clean,
         cut_damage: config.cut_damage,
     };
-    let found = find_end(disk, &files, known)?;
+    let found = find_end(disk, &files, context)?;
     let lost = found.tail.end < before.synced;
-    let kept = Kept {
+    let retained = RetainedTail {
         tail: found.tail,
         synced: match same_boot(&before, identity) {
             true => before.synced.min(found.tail.end),
             false => found.tail.end,
         },
         reach: match (lost, before.clean) {
-            // What is behind was whole once, and must not be found again.
+            // Frames past the end were once valid, and a later recovery must not find them.
             (true, _) => config.segment_size,
             (false, true) => 0,
             (false, false) => unsynced_bound,
         },
     };
-    let (active, cut) = settle(&**disk, files.last(), &kept)?;
+    let (active, cut) = repair_tail(&**disk, files.last(), &retained)?;
     let recovered = Recovered {
         last: found.tail.last.max(before.purged),
         purged: before.purged,
@@ -128,7 +129,7 @@ fn segment_bases(names: &[String]) -> Vec<LogOffset> {
     names.iter().filter_map(|name| segment_base(name)).collect()
 }
 
-/// The hard state; that of a directory never used before if there is none.
+/// Opens the hard state, or creates it in a new directory.
 fn hard_state(
     disk: &dyn Disk,
     exists: bool,
@@ -149,8 +150,8 @@ fn hard_state(
     }
 }
 
-/// Checks whose log it is.
-fn identify(state: HardState, identity: Identity) -> Result<HardState, Error> {
+/// Checks that the log belongs to this node and group.
+fn check_identity(state: HardState, identity: Identity) -> Result<HardState, Error> {
     if state.node_id != identity.node_id {
         return Err(Error::ForeignNode { expected: identity.node_id, found: state.node_id });
     }
@@ -166,15 +167,15 @@ fn same_boot(before: &HardState, identity: Identity) -> bool {
     before.boot_id.is_some() && before.boot_id == identity.boot_id
 }
 
-/// Finishes a cut that a crash interrupted: removes the segments behind it, the newest first, and
-/// clears the rest. Answers which segments are left.
-fn finish_cut(
+/// Completes a truncation that a crash interrupted: removes the later segments, newest first, and
+/// zeroes the rest. Returns the remaining segments.
+fn finish_truncation(
     disk: &dyn Disk,
     mut bases: Vec<LogOffset>,
     hard: &mut HardStateFile,
 ) -> Result<Vec<LogOffset>, Error> {
     let before = hard.state();
-    let Some(Cutting { at, dirty_end }) = before.cutting else { return Ok(bases) };
+    let Some(PendingTruncation { at, dirty_end }) = before.truncation else { return Ok(bases) };
     while let Some(base) = bases.pop_if(|base| *base >= at) {
         let name = segment_name(base);
         disk.remove(&name).map_err(|e| Error::io("remove", &name, e))?;
@@ -193,11 +194,11 @@ fn finish_cut(
         file.sync_data().map_err(io("sync"))?;
     }
     let synced = before.synced.min(at);
-    hard.save(HardState { cutting: None, synced, ..before })?;
+    hard.save(HardState { truncation: None, synced, ..before })?;
     Ok(bases)
 }
 
-/// Headers of all segments, checked to follow each other.
+/// Reads all segment headers and checks that the segments are contiguous.
 fn segment_headers(
     config: &Config,
     disk: &dyn Disk,
@@ -206,7 +207,7 @@ fn segment_headers(
 ) -> Result<Vec<SegmentHeader>, Error> {
     let mut files: Vec<SegmentHeader> = Vec::with_capacity(bases.len());
     for &base in bases {
-        // The file is closed again: a log has more segments than a process may open files.
+        // Each file is closed again, since a log can have more segments than the open file limit.
         let name = segment_name(base);
         let header = segment_header(config.segment_size, disk, &name, base, before.group_id)?;
         let expected = match files.last() {
@@ -232,48 +233,21 @@ fn segment_headers(
     }
 }
 
-/// The header of the segment with this base in the file `name`, which must be whole.
-pub(crate) fn segment_header(
-    segment_size: u64,
-    disk: &dyn Disk,
-    name: &str,
-    base: LogOffset,
-    group_id: Option<GroupId>,
-) -> Result<SegmentHeader, Error> {
-    let io = |action| move |source| Error::io(action, name, source);
-    let file = disk.open(name).map_err(io("open"))?;
-    let len = file.size().map_err(io("read"))?;
-    if len < SEGMENT_HEADER {
-        let mismatch = Mismatch::new(Check::Length, segment_size, len);
-        return Err(corrupt(base, base, mismatch));
-    }
-    let mut bytes = vec![0; SEGMENT_HEADER_LEN];
-    file.read_at(&mut bytes, 0).map_err(io("read"))?;
-    let header = SegmentHeader::decode(&bytes, base)?;
-    if let Some(expected) = group_id.filter(|&expected| expected != header.group_id) {
-        return Err(Error::ForeignGroup { expected, found: header.group_id });
-    }
-    if header.segment_size != segment_size {
-        let (expected, found) = (segment_size, header.segment_size);
-        return Err(Error::SegmentSize { expected, found });
-    }
-    if len != segment_size {
-        return Err(corrupt(base, base, Mismatch::new(Check::Length, segment_size, len)));
-    }
-    Ok(header)
-}
-
-struct Found {
+struct ScanResult {
     tail: Tail,
     segments: BTreeMap<u64, Arc<Segment>>,
     checked_bytes: u64,
 }
 
-/// Checks every frame from the segment of the synced mark on. Older segments were synced whole
-/// before that one was begun; they are checked when they are read.
-fn find_end(disk: &Arc<dyn Disk>, files: &[SegmentHeader], known: Known) -> Result<Found, Error> {
-    let start = files.iter().rposition(|header| header.base <= known.synced).unwrap_or(0);
-    let mut found = Found { tail: Tail::EMPTY, segments: BTreeMap::new(), checked_bytes: 0 };
+/// Verifies every frame from the segment of the synced mark on. Older segments were fully synced
+/// before that one was created, and are verified on read.
+fn find_end(
+    disk: &Arc<dyn Disk>,
+    files: &[SegmentHeader],
+    context: ScanContext,
+) -> Result<ScanResult, Error> {
+    let start = files.iter().rposition(|header| header.base <= context.synced).unwrap_or(0);
+    let mut found = ScanResult { tail: Tail::EMPTY, segments: BTreeMap::new(), checked_bytes: 0 };
     for (i, header) in files.iter().enumerate() {
         if i < start {
             let segment = Segment::sealed(disk.clone(), *header);
@@ -285,14 +259,14 @@ fn find_end(disk: &Arc<dyn Disk>, files: &[SegmentHeader], known: Known) -> Resu
         }
         let segment = Segment::growing(disk.clone(), *header, false);
         let file = open_segment(&**disk, header.base)?;
-        found.tail = scan(&segment, &file, i + 1 == files.len(), known)?;
+        found.tail = scan(&segment, &file, i + 1 == files.len(), context)?;
         found.checked_bytes += found.tail.end - header.base;
         found.segments.insert(header.base.0, Arc::new(segment));
     }
     Ok(found)
 }
 
-/// A segment starts where the one before ended, or behind a purge that went past the log's end.
+/// A segment must continue its predecessor, unless a purge went past the log's end.
 fn continues(tail: &Tail, header: &SegmentHeader) -> Result<(), Error> {
     let gap = header.prev.map(|id| id.index) > tail.last.map(|id| id.index);
     if gap || (header.prev == tail.last && header.chain == tail.chain) {
@@ -307,22 +281,22 @@ fn open_segment(disk: &dyn Disk, base: LogOffset) -> Result<Arc<dyn DiskFile>, E
     disk.open(&name).map_err(|e| Error::io("open", &name, e))
 }
 
-/// What of the last segment counts.
-struct Kept {
+/// The part of the last segment that recovery keeps.
+struct RetainedTail {
     tail: Tail,
-    /// From here on, only the page cache may have it.
+    /// Bytes from this offset on may be only in the page cache.
     synced: LogOffset,
-    /// A torn write may have left something this far behind the end.
+    /// A torn write may have left bytes up to this far past the end.
     reach: u64,
 }
 
-/// Clears what a torn write may have left behind the end, and makes what is kept durable.
-fn settle(
+/// Zeroes the remains of a torn write past the end, and makes the retained bytes durable.
+fn repair_tail(
     disk: &dyn Disk,
     last: Option<&SegmentHeader>,
-    kept: &Kept,
+    retained: &RetainedTail,
 ) -> Result<(Option<Active>, Option<TornTail>), Error> {
-    let &Kept { tail, synced, reach } = kept;
+    let &RetainedTail { tail, synced, reach } = retained;
     let Some(header) = last else { return Ok((None, None)) };
     let base = header.base;
     let file = open_segment(disk, base)?;
@@ -341,16 +315,16 @@ fn settle(
         }
         at = at + len;
     }
-    write_again(&*file, base, synced, tail.end).map_err(io("write"))?;
-    // From here on all of it counts as synced.
+    rewrite(&*file, base, synced, tail.end).map_err(io("write"))?;
+    // After this sync, the entire tail counts as synced.
     file.sync_data().map_err(io("sync"))?;
     let active = Active { base, file, recycled: true };
     Ok((Some(active), cut))
 }
 
-/// Writes the bytes between `from` and `to` once more. After a failed sync the page cache may show
-/// what the disk never got and what no further sync would bring there.
-fn write_again(
+/// Rewrites the bytes between `from` and `to`. After a failed sync, the page cache may hold data
+/// that never reached the disk and that no later sync would write.
+fn rewrite(
     file: &dyn DiskFile,
     base: LogOffset,
     from: LogOffset,
@@ -366,8 +340,33 @@ fn write_again(
     Ok(())
 }
 
-/// Writes zeros in place of what stands between `from` and `to`.
-pub(crate) fn clear(active: &Active, from: LogOffset, to: LogOffset) -> std::io::Result<()> {
-    let len = to.0.saturating_sub(from.0);
-    write_zeros(&*active.file, from - active.base, len)
+fn inner_at(
+    tail: Tail,
+    hard: &HardState,
+    segments: BTreeMap<u64, Arc<Segment>>,
+    spares: Spares,
+    cache_bytes: u64,
+) -> Inner {
+    let last = tail.last.max(hard.purged);
+    Inner {
+        tail,
+        last,
+        purged: hard.purged,
+        committed: hard.committed.min(last.map(|id| id.index)),
+        vote: hard.vote,
+        written: tail.end,
+        synced: tail.end,
+        cache: TailCache::new(cache_bytes),
+        segments,
+        spares,
+        pending_segments: 0,
+        queue: VecDeque::new(),
+        truncating: false,
+        replacing: false,
+        pins: Pins::default(),
+        generation: 0,
+        syncs: SyncStats::default(),
+        poisoned: None,
+        closed: false,
+    }
 }

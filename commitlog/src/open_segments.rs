@@ -8,7 +8,7 @@ use crate::segment::Segment;
 /// Segments that stay open after a read.
 const MAX_OPEN_SEGMENTS: usize = 64;
 
-/// The segments that were read last, the latest first.
+/// The most recently read segments, latest first.
 #[derive(Debug, Default)]
 pub(crate) struct OpenSegments(Mutex<VecDeque<Weak<Segment>>>);
 

@@ -1,26 +1,11 @@
 //! Keeps segments from being removed while they are read as files.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::position::LogOffset;
 use crate::shared::Shared;
 
-/// What is pinned at the moment.
-#[derive(Debug, Default)]
-pub(crate) struct Pins {
-    made: u64,
-    from: BTreeMap<u64, LogOffset>,
-}
-
-impl Pins {
-    /// `below`, or the lowest pin if that is lower.
-    pub(crate) fn bound(&self, below: LogOffset) -> LogOffset {
-        self.from.values().copied().min().map_or(below, |pinned| pinned.min(below))
-    }
-}
-
-/// Segments from here on are neither removed nor used again as long as this lives.
+/// While this exists, segments from [`Pin::from`] on are neither removed nor recycled.
 #[derive(Debug)]
 pub struct Pin {
     shared: Arc<Shared>,
@@ -29,20 +14,20 @@ pub struct Pin {
 }
 
 impl Pin {
-    /// Pins everything that is there.
+    /// Pins all current segments.
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         let (id, from) = {
             let mut inner = shared.inner();
             let from = inner.segments.values().next().map_or(inner.tail.end, |first| first.base());
-            inner.pins.made += 1;
-            let id = inner.pins.made;
+            inner.pins.last_id += 1;
+            let id = inner.pins.last_id;
             inner.pins.from.insert(id, from);
             (id, from)
         };
         Self { shared, id, from }
     }
 
-    /// Where the log started when it was pinned.
+    /// The log's start offset when it was pinned.
     #[must_use]
     pub fn from(&self) -> LogOffset {
         self.from

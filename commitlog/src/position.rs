@@ -1,12 +1,12 @@
-//! Where something is in the log.
+//! Positions in the log.
 //!
-//! `LogIndex` counts entries, `LogOffset` counts bytes. They are two types because mixing them up
-//! compiles, runs and loses data.
+//! `LogIndex` counts entries and `LogOffset` counts bytes. They are distinct types because
+//! confusing them would otherwise compile, run and lose data.
 
 use std::fmt;
 use std::ops::{Add, Sub};
 
-/// Raft's number of an entry. The first entry of a group is 0.
+/// The Raft index of an entry. The first entry of a group is 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogIndex(pub u64);
 
@@ -14,7 +14,7 @@ pub struct LogIndex(pub u64);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Term(pub u64);
 
-/// Names one entry: no two entries of a group share it.
+/// Uniquely identifies an entry within a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId {
     pub term: Term,

@@ -7,16 +7,15 @@ use bytes::Bytes;
 
 use crate::cursor::corrupt;
 use crate::error::{Check, Error};
-use crate::frame::{FRAME_HEADER, FrameKind, Mismatch};
-use crate::header::SEGMENT_HEADER;
-use crate::log::State;
+use crate::frame::{FrameKind, Mismatch};
+use crate::layout::{FRAME_HEADER, SEGMENT_HEADER};
 use crate::position::{LogIndex, LogOffset};
 use crate::record::{Frame, Kind, Record};
 use crate::segment::Segment;
-use crate::shared::{Inner, Shared};
+use crate::shared::{Inner, Shared, State};
 
-/// Reads while the log is written. Cheap to clone; what it hands out stays valid after the log was
-/// truncated, its files removed, or the log closed.
+/// Reads the log concurrently with writes. Cheap to clone. Returned data stays valid after the log
+/// is truncated, its files are removed, or it is closed.
 #[derive(Clone, Debug)]
 pub struct Reader {
     pub(crate) shared: Arc<Shared>,
@@ -30,41 +29,43 @@ enum Source {
 }
 
 impl Reader {
-    /// What is known of the log now.
+    /// The current state of the log.
     #[must_use]
     pub fn state(&self) -> State {
         self.shared.inner().state()
     }
 
-    /// Entries of `range` that the log holds, in order and without a gap, starting with the first
-    /// of the range: at least one if there is one, then more until their bodies have `max_bytes`
-    /// bytes. Empty only if the log ends before the range.
+    /// Reads consecutive entries from the start of `range`: at least one if it exists, then more
+    /// until their bodies total `max_bytes`. Empty only if the log ends before the range.
     ///
     /// # Errors
-    /// `Purged` if the first is gone, `Corrupt` or `Io` if it cannot be read.
+    /// `Purged` if the first entry is purged; `Corrupt` or `Io` if it cannot be read.
     pub fn frames(&self, range: Range<LogIndex>, max_bytes: usize) -> Result<Vec<Frame>, Error> {
-        self.undisturbed(|| {
+        self.retry_on_change(|| {
             let (next, end) = (range.start, range.end);
-            let mut batch = Gathered { frames: Vec::new(), bytes: 0, next, end, max_bytes };
+            let mut batch = FrameBatch { frames: Vec::new(), bytes: 0, next, end, max_bytes };
             self.gather(&mut batch)?;
             Ok(batch.frames)
         })
     }
 
-    /// Reads again when meanwhile something was cut, removed or replaced: what was read may be half
-    /// old and half new, or look like damage. Every further round needs a further change, each of
-    /// which waits for the disk.
-    pub(crate) fn undisturbed<T>(&self, read: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
+    /// Repeats `read` if the log was truncated, replaced or had segments removed meanwhile, since
+    /// the result could mix old and new data or look corrupt. Each retry requires another such
+    /// change, and each change waits for the disk.
+    pub(crate) fn retry_on_change<T>(
+        &self,
+        read: impl Fn() -> Result<T, Error>,
+    ) -> Result<T, Error> {
         loop {
-            let before = self.shared.changes();
+            let before = self.shared.generation();
             let result = read();
-            if self.shared.inner().changes == before {
+            if self.shared.inner().generation == before {
                 return result;
             }
         }
     }
 
-    fn gather(&self, batch: &mut Gathered) -> Result<(), Error> {
+    fn gather(&self, batch: &mut FrameBatch) -> Result<(), Error> {
         while !batch.is_full() {
             match self.more(batch)? {
                 Source::End => break,
@@ -74,7 +75,7 @@ impl Reader {
                     let found = batch.frames.len();
                     batch.read(&segment, written)?;
                     if batch.frames.len() == found {
-                        return Err(hole(&segment, batch.next, written));
+                        return Err(missing_entry(&segment, batch.next, written));
                     }
                 }
             }
@@ -82,8 +83,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Takes what memory has, or says where else to look.
-    fn more(&self, batch: &mut Gathered) -> Result<Source, Error> {
+    /// Takes frames from the cache, or returns the segment to read next.
+    fn more(&self, batch: &mut FrameBatch) -> Result<Source, Error> {
         let inner = self.shared.inner();
         if inner.last.is_none_or(|last| batch.next > last.index) {
             return Ok(Source::End);
@@ -103,23 +104,23 @@ impl Reader {
         }
     }
 
-    /// `len` bytes of a body from `offset` on. Without a copy from memory or, where the segment
-    /// is sealed, synced and committed, from its map. What comes from the disk is checked against
-    /// its checksums before it is handed out.
+    /// Reads `len` bytes of a body from `offset`. The read is zero-copy from the cache, or from the
+    /// map of a sealed, synced and committed segment. Data from disk is verified against its
+    /// checksums before it is returned.
     ///
     /// # Errors
-    /// `OutOfRange` if no body of the log has these bytes, `Purged` if its file is gone, `Corrupt`
+    /// `OutOfRange` if the range is not within a body, `Purged` if its file was removed, `Corrupt`
     /// or `Io` if it cannot be read.
     pub fn bytes(&self, offset: LogOffset, len: u32) -> Result<Bytes, Error> {
-        // An empty body at a segment's end would be looked for in the next one.
+        // An empty body at a segment's end would otherwise be looked up in the next segment.
         if len == 0 {
             return Ok(Bytes::new());
         }
-        self.undisturbed(|| self.slice(offset, u64::from(len)))
+        self.retry_on_change(|| self.slice(offset, u64::from(len)))
     }
 
     fn slice(&self, offset: LogOffset, len: u64) -> Result<Bytes, Error> {
-        let ((segment, fixed), written) = {
+        let ((segment, immutable), written) = {
             let inner = self.shared.inner();
             if let Some(bytes) = inner.cache.slice(offset, len) {
                 return Ok(bytes);
@@ -140,7 +141,7 @@ impl Reader {
             return Err(Error::OutOfRange { offset, len, start, end });
         }
         self.shared.open_segments.touch(&segment);
-        if fixed {
+        if immutable {
             return segment.mapped_slice(offset, len);
         }
         segment.copied_slice(offset, len, written)
@@ -152,7 +153,7 @@ fn purged(inner: &Inner) -> Error {
     Error::Purged { first: inner.first_index().unwrap_or(after_purged) }
 }
 
-fn hole(segment: &Segment, expected: LogIndex, at: LogOffset) -> Error {
+fn missing_entry(segment: &Segment, expected: LogIndex, at: LogOffset) -> Error {
     corrupt(
         segment.base(),
         at,
@@ -160,8 +161,8 @@ fn hole(segment: &Segment, expected: LogIndex, at: LogOffset) -> Error {
     )
 }
 
-/// Frames on their way to the caller.
-struct Gathered {
+/// The frames collected for one read.
+struct FrameBatch {
     frames: Vec<Frame>,
     bytes: usize,
     next: LogIndex,
@@ -169,7 +170,7 @@ struct Gathered {
     max_bytes: usize,
 }
 
-impl Gathered {
+impl FrameBatch {
     fn is_full(&self) -> bool {
         self.next >= self.end || (!self.frames.is_empty() && self.bytes >= self.max_bytes)
     }
@@ -181,20 +182,20 @@ impl Gathered {
         self.frames.push(frame);
     }
 
-    /// Takes frames from one segment, up to its end or the end of what is written.
+    /// Reads frames from one segment, up to its end or to `written`.
     fn read(&mut self, segment: &Segment, written: LogOffset) -> Result<(), Error> {
         let end = segment.limit().min(written);
         let mut cursor = segment.cursor(self.next, end)?;
         while !self.is_full() {
             let at = cursor.at();
-            let Some(entry) = cursor.next_sound()? else { break };
+            let Some(entry) = cursor.next_checked()? else { break };
             if entry.header.log_id.index < self.next {
                 continue;
             }
             entry.check().map_err(|mismatch| corrupt(segment.base(), at, mismatch))?;
             let FrameKind::Entry(kind) = entry.header.kind else { break };
             if entry.header.log_id.index != self.next {
-                return Err(hole(segment, self.next, at));
+                return Err(missing_entry(segment, self.next, at));
             }
             self.push(Frame { record: record(kind, entry), position: at + FRAME_HEADER });
         }

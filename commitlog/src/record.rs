@@ -1,11 +1,11 @@
-//! What is appended and what is read.
+//! Log entries, as appended and as read.
 
 use bytes::Bytes;
 
 use crate::position::{LogId, LogOffset};
 
-/// What a body is, for the layer above. Opaque to the log, except that membership entries are
-/// synced even when `Flush::Async` is chosen.
+/// The type of a body, for the layer above. Opaque to the log, except that membership entries are
+/// synced even with `Flush::Async`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Kind {
     Blank,
@@ -34,10 +34,10 @@ impl Record {
     }
 }
 
-/// One entry, as it stands in the log.
+/// An entry with its position in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
     pub record: Record,
-    /// Where the first byte of the body is. A part of the body is `position + its place in it`.
+    /// Offset of the body's first byte. Byte `n` of the body is at `position + n`.
     pub position: LogOffset,
 }

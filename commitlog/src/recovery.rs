@@ -1,53 +1,53 @@
-//! Finds the end of the log after a stop of any kind.
+//! Finds the end of the log after any kind of shutdown.
 //!
-//! A torn tail, which was never acknowledged, is cut. Damage in what was once synced is an error
-//! and never an end of the log. What tells them apart: the synced mark; later segments, which are
-//! begun only when the one before is synced; and sound frames so far behind the damage that they
-//! cannot belong to the same unsynced write.
+//! A torn tail was never acknowledged and is truncated. Corruption in synced data is an error,
+//! never the end of the log. Three things tell them apart: the synced mark; later segments, which
+//! are created only after their predecessor is synced; and valid frames too far past the corruption
+//! to belong to the same unsynced write.
 
 use std::sync::Arc;
 
 use crate::bug::Bug;
-use crate::cursor::{Cursor, Stop, corrupt};
+use crate::cursor::{Cursor, ScanError, corrupt};
 use crate::disk::DiskFile;
 use crate::error::{Check, Error};
-use crate::frame::{FRAME_ALIGN, FRAME_MAGIC, FrameHeader, HEADER_LEN, Mismatch, u32_at};
+use crate::frame::{FRAME_MAGIC, FrameHeader, HEADER_LEN, Mismatch, u32_at};
 use crate::header::segment_name;
+use crate::layout::FRAME_ALIGN;
 use crate::position::{LogIndex, LogOffset};
 use crate::segment::Segment;
 use crate::tail::Tail;
 
-/// Bytes looked through at once for frames behind a damaged place.
+/// Chunk size when searching for frames after a corrupt location.
 const SEARCH_CHUNK: u64 = 1 << 20;
 
-/// What was known before the scan.
+/// The inputs of a scan.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Known {
+pub(crate) struct ScanContext {
     /// The log is durable below this.
     pub(crate) synced: LogOffset,
-    /// Behind a torn place, unsynced frames can reach this far at the most.
+    /// Maximum distance that unsynced frames can extend past a torn write.
     pub(crate) torn_reach: u64,
-    /// Sound frames are looked for this far behind that. Frames leave no gaps, so it need only be
-    /// longer than the longest one.
+    /// Distance beyond `torn_reach` to search for valid frames. Frames are contiguous, so it only
+    /// needs to exceed the longest frame.
     pub(crate) search: u64,
-    /// Nothing was written behind the synced mark.
+    /// Nothing was written past the synced mark.
     pub(crate) closed: bool,
-    /// The log may end at damage anywhere in its last segment.
+    /// The log may be truncated at corruption anywhere in its last segment.
     pub(crate) cut_damage: bool,
 }
 
-/// Walks a segment from its start, checks every frame, notes them in the segment's index, and
-/// answers where it ends.
+/// Scans a segment from its start, verifies and indexes every frame, and returns its tail.
 ///
-/// `is_last` tells that no segment follows, so that it may end anywhere.
+/// `is_last` means that no segment follows, so this one may end anywhere.
 ///
 /// # Errors
-/// `Corrupt`, or `Io` if the disk refuses to read.
+/// `Corrupt`, or `Io` if a read fails.
 pub(crate) fn scan(
     segment: &Segment,
     file: &Arc<dyn DiskFile>,
     is_last: bool,
-    known: Known,
+    context: ScanContext,
 ) -> Result<Tail, Error> {
     let base = segment.base();
     let mut tail = Tail::at_start_of(&segment.header);
@@ -56,27 +56,29 @@ pub(crate) fn scan(
         let at = cursor.at();
         let step = cursor.next().and_then(|entry| {
             let Some(entry) = entry else { return Ok(None) };
-            follows(&tail, &entry.header).map_err(Stop::Damage)?;
-            entry.check().map_err(Stop::Damage)?;
+            follows(&tail, &entry.header).map_err(ScanError::Corrupt)?;
+            entry.check().map_err(ScanError::Corrupt)?;
             Ok(Some(entry))
         });
         match step {
             Ok(Some(entry)) => {
-                segment.note(entry.header.log_id.index, at);
-                tail = tail.behind(&entry.header, entry.chain);
+                segment.record_offset(entry.header.log_id.index, at);
+                tail = tail.advance(&entry.header, entry.chain);
             }
-            Ok(None) => return ended(tail, segment, is_last, known),
-            Err(Stop::Io(source)) => return Err(Error::io("read", &segment_name(base), source)),
-            Err(Stop::Damage(mismatch)) => {
-                let damage = corrupt(base, at, mismatch);
-                if is_last && (known.cut_damage || Bug::B21.is_injected()) {
+            Ok(None) => return check_end(tail, segment, is_last, context),
+            Err(ScanError::Io(source)) => {
+                return Err(Error::io("read", &segment_name(base), source));
+            }
+            Err(ScanError::Corrupt(mismatch)) => {
+                let corruption = corrupt(base, at, mismatch);
+                if is_last && (context.cut_damage || Bug::B21.is_injected()) {
                     return Ok(tail);
                 }
-                if !is_last || at < known.synced {
-                    return Err(damage);
+                if !is_last || at < context.synced {
+                    return Err(corruption);
                 }
-                if !known.closed && has_later(file, segment, &tail, at, known)? {
-                    return Err(damage);
+                if !context.closed && has_later_frame(file, segment, &tail, at, context)? {
+                    return Err(corruption);
                 }
                 return Ok(tail);
             }
@@ -84,7 +86,7 @@ pub(crate) fn scan(
     }
 }
 
-/// Whether `header` can stand where the log ends so far.
+/// Checks that `header` continues the log at `tail`.
 fn follows(tail: &Tail, header: &FrameHeader) -> Result<(), Mismatch> {
     if header.prev != tail.chain {
         return Err(Mismatch::new(Check::Chain, tail.chain, header.prev));
@@ -101,41 +103,48 @@ fn follows(tail: &Tail, header: &FrameHeader) -> Result<(), Mismatch> {
     Ok(())
 }
 
-/// The segment ended with filling, or for want of room.
-fn ended(tail: Tail, segment: &Segment, is_last: bool, known: Known) -> Result<Tail, Error> {
-    if is_last && known.cut_damage {
+/// Checks a segment that ended with padding or had no room for another frame.
+fn check_end(
+    tail: Tail,
+    segment: &Segment,
+    is_last: bool,
+    context: ScanContext,
+) -> Result<Tail, Error> {
+    if is_last && context.cut_damage {
         return Ok(tail);
     }
-    if is_last && known.synced > segment.limit() {
+    if is_last && context.synced > segment.limit() {
         return Err(Error::Missing { file: segment_name(segment.limit()) });
     }
-    if is_last && tail.end < known.synced {
-        let mismatch = Mismatch::new(Check::SyncedMark, known.synced.0, tail.end.0);
+    if is_last && tail.end < context.synced {
+        let mismatch = Mismatch::new(Check::SyncedMark, context.synced.0, tail.end.0);
         return Err(corrupt(segment.base(), tail.end, mismatch));
     }
     Ok(tail)
 }
 
-/// Whether a sound frame stands further behind `at` than one unsynced write can reach.
-fn has_later(
+/// Whether a valid frame exists further past `at` than one unsynced write can reach.
+fn has_later_frame(
     file: &Arc<dyn DiskFile>,
     segment: &Segment,
     tail: &Tail,
     at: LogOffset,
-    known: Known,
+    context: ScanContext,
 ) -> Result<bool, Error> {
     let base = segment.base();
     let failed = |source| Error::io("read", &segment_name(base), source);
-    let mut from = at + known.torn_reach.max(FRAME_ALIGN).next_multiple_of(FRAME_ALIGN);
+    let mut from = at + context.torn_reach.max(FRAME_ALIGN).next_multiple_of(FRAME_ALIGN);
     let next = tail.next.unwrap_or_default();
-    let until = segment.limit().min(from + known.search);
+    let until = segment.limit().min(from + context.search);
     while from < until {
         let len = SEARCH_CHUNK.min(until - from);
         let mut buf = vec![0; crate::cursor::size(len)];
         file.read_at(&mut buf, from - base).map_err(failed)?;
         for (i, word) in buf.chunks_exact(crate::cursor::size(FRAME_ALIGN)).enumerate() {
             let here = from + i as u64 * FRAME_ALIGN;
-            if u32_at(word, 0) == FRAME_MAGIC && is_sound(file, base, here, next).map_err(failed)? {
+            if u32_at(word, 0) == FRAME_MAGIC
+                && is_valid_header(file, base, here, next).map_err(failed)?
+            {
                 return Ok(true);
             }
         }
@@ -144,8 +153,8 @@ fn has_later(
     Ok(false)
 }
 
-/// Whether the header at `here` is one that this very place was given, for an entry behind `next`.
-fn is_sound(
+/// Whether `here` holds a valid header written for that offset, with an index of at least `next`.
+fn is_valid_header(
     file: &Arc<dyn DiskFile>,
     base: LogOffset,
     here: LogOffset,

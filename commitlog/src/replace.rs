@@ -1,9 +1,7 @@
-//! Puts another replica's log in the place of this one, when this one has fallen so far behind that
-//! what it lacks is gone everywhere.
+//! Replaces the log with another replica's, when the entries that it lacks are purged everywhere.
 //!
-//! What is to happen is noted in the hard state before anything is touched, and taken back when all
-//! of it is durable. A crash on the way is finished by the next start, so that the log is the old
-//! one or the new one.
+//! The replacement is recorded in the hard state before any file changes, and cleared once it is
+//! durable. After a crash the next start completes it, so the log is either the old or the new one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,39 +9,29 @@ use std::sync::Arc;
 use crate::disk::Disk;
 use crate::error::{Check, Error};
 use crate::frame::Mismatch;
-use crate::hard_state::{HardState, HardStateFile, Replacing};
+use crate::hard_state::{HardState, HardStateFile, PendingReplacement};
 use crate::header::{
-    SegmentHeader, incoming_base, incoming_name, is_mending, segment_base, segment_name,
+    SegmentHeader, incoming_base, incoming_name, is_repair_copy, segment_base, segment_name,
 };
-use crate::open::segment_header;
-use crate::position::{LogId, LogOffset};
+use crate::job::{Done, Replacement};
+use crate::position::LogOffset;
 use crate::segment::Segment;
-use crate::shared::Done;
-use crate::ship::{Extent, Sound, look_through};
 use crate::spares::Active;
+use crate::verify::{Extent, VerifiedSegment, segment_header, verify_segment};
 use crate::writer::Writer;
 
-/// A log whose segments stand in the log's directory under [`incoming_name`](crate::incoming_name).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Replacement {
-    /// Base of the oldest segment.
-    pub first: LogOffset,
-    /// Where the last entry ends.
-    pub end: LogOffset,
-    pub last: LogId,
-}
-
-/// What comes, as it was found.
+/// The verified incoming segments.
 struct Incoming {
     headers: Vec<SegmentHeader>,
-    newest: Sound,
+    newest: VerifiedSegment,
 }
 
 impl Writer {
     pub(crate) fn replace(&mut self, with: Replacement, done: Done) {
-        let incoming = match self.look_at(with) {
+        let incoming = match self.verify_incoming(with) {
             Ok(incoming) => incoming,
-            // Nothing was touched: what is wrong is wrong with what came.
+            // The incoming segments are invalid and the log is unchanged, so the error is not
+            // fatal.
             Err(error) => {
                 self.shared.inner().truncating = false;
                 return done(Err(error));
@@ -52,20 +40,20 @@ impl Writer {
         {
             let mut inner = self.shared.inner();
             inner.replacing = true;
-            inner.changes += 1;
+            inner.generation += 1;
         }
-        let result = self.take_over(with, incoming);
+        let result = self.install(with, incoming);
         {
             let mut inner = self.shared.inner();
             inner.replacing = false;
             inner.truncating = false;
-            inner.changes += 1;
+            inner.generation += 1;
         }
         self.shared.replaced.notify_all();
-        self.answer(result, done);
+        self.complete(result, done);
     }
 
-    fn look_at(&self, with: Replacement) -> Result<Incoming, Error> {
+    fn verify_incoming(&self, with: Replacement) -> Result<Incoming, Error> {
         let shared = &self.shared;
         let size = shared.config.segment_size;
         let group = shared.group_id.ok_or(Error::NoGroup)?;
@@ -84,21 +72,21 @@ impl Writer {
             base = base + size;
         }
         let extent = Extent { base: newest, len: with.end - newest, last: with.last };
-        let newest = look_through(&shared.disk, &incoming_name(newest), group, size, extent)?;
+        let newest = verify_segment(&shared.disk, &incoming_name(newest), group, size, extent)?;
         Ok(Incoming { headers, newest })
     }
 
-    fn take_over(&mut self, with: Replacement, incoming: Incoming) -> Result<(), Error> {
+    fn install(&mut self, with: Replacement, incoming: Incoming) -> Result<(), Error> {
         let Incoming { headers, newest } = incoming;
-        let marked = self.marked();
+        let current = self.current_hard_state();
         let state = HardState {
-            purged: marked.purged.max(headers.first().and_then(|first| first.prev)),
-            committed: marked.committed.max(Some(with.last.index)),
+            purged: current.purged.max(headers.first().and_then(|first| first.prev)),
+            committed: current.committed.max(Some(with.last.index)),
             synced: with.end,
             clean: false,
-            cutting: None,
-            replacing: Some(Replacing { first: with.first, end: with.end }),
-            ..marked
+            truncation: None,
+            replacing: Some(PendingReplacement { first: with.first, end: with.end }),
+            ..current
         };
         self.hard.save(state)?;
         self.active = None;
@@ -116,7 +104,7 @@ impl Writer {
             .map(|header| (header.base.0, Arc::new(Segment::sealed(disk.clone(), *header))))
             .collect();
         segments.insert(base.0, Arc::new(newest.segment));
-        // What is behind the end was never looked at: fillings are written out.
+        // Bytes past the end were never verified, so padding must be written explicitly.
         self.active = Some(Active { base, file, recycled: true });
         let mut inner = self.shared.inner();
         inner.cache.truncate(LogOffset(0));
@@ -133,32 +121,32 @@ impl Writer {
     }
 }
 
-/// Finishes a replacement that was begun; else removes what came for one that never was. Copies of
-/// segments that were never put in place go too.
+/// Completes a replacement in progress, or else removes the segments staged for one that never
+/// began. Also removes leftover repair copies.
 pub(crate) fn finish_replacement(disk: &dyn Disk, hard: &mut HardStateFile) -> Result<(), Error> {
     let list = || disk.list().map_err(|e| Error::io("list", ".", e));
     let sync = || disk.sync_dir().map_err(|e| Error::io("sync", ".", e));
     let remove = |name: &str| disk.remove(name).map_err(|e| Error::io("remove", name, e));
     let names = list()?;
-    for name in names.iter().filter(|name| is_mending(name)) {
+    for name in names.iter().filter(|name| is_repair_copy(name)) {
         remove(name)?;
     }
     let incoming: Vec<LogOffset> = names.iter().filter_map(|name| incoming_base(name)).collect();
     let before = hard.state();
-    let Some(Replacing { first, end }) = before.replacing else {
+    let Some(PendingReplacement { first, end }) = before.replacing else {
         for &base in &incoming {
             remove(&incoming_name(base))?;
         }
         return Ok(());
     };
     let wanted = |base: LogOffset| first <= base && base < end;
-    // One that was renamed by an earlier attempt has no incoming file any more.
+    // A segment renamed by an earlier attempt no longer has an incoming file.
     for base in names.iter().filter_map(|name| segment_base(name)) {
         if !wanted(base) || incoming.contains(&base) {
             remove(&segment_name(base))?;
         }
     }
-    // The old names must be gone before they can come back as new ones.
+    // The removals must be durable before the names are reused.
     sync()?;
     for &base in &incoming {
         let (from, to) = (incoming_name(base), segment_name(base));

@@ -1,33 +1,33 @@
-//! Reads segments again, some bytes at a time, and compares them with their checksums: damage is to
-//! be found while the other replicas still have what it took.
+//! Scrubbing: re-reads segments incrementally and verifies their checksums, to find corruption
+//! while other replicas still have the data.
 
 use std::sync::Arc;
 
 use crate::cursor::{Cursor, corrupt, size};
 use crate::disk::DiskFile;
 use crate::error::{Check, Error};
-use crate::frame::{FRAME_HEADER, Mismatch, u32_at};
-use crate::header::{SEGMENT_HEADER, SEGMENT_HEADER_LEN, SegmentHeader, segment_name};
-use crate::mend::first_frame;
+use crate::frame::{Mismatch, u32_at};
+use crate::header::{SEGMENT_HEADER_LEN, SegmentHeader, segment_name};
+use crate::layout::{FRAME_HEADER, SEGMENT_HEADER, first_frame};
 use crate::position::{LogId, LogOffset};
 use crate::reader::Reader;
 use crate::segment::Segment;
 use crate::tail::Tail;
 
-/// Bytes of filling that are looked at together.
+/// Chunk size for verifying padding.
 const CHUNK: u64 = 256 << 10;
 
-/// A segment that is read once more from its beginning.
+/// A scrub of one segment, from its start.
 #[derive(Debug)]
 pub struct Scrub {
     reader: Reader,
-    /// What had been cut, removed and repaired when it began.
-    changes: u64,
+    /// The log's generation when the scrub began.
+    generation: u64,
     segment: Arc<Segment>,
     file: Arc<dyn DiskFile>,
     cursor: Cursor,
     tail: Tail,
-    /// Entries end here at the latest.
+    /// Upper bound for the end of an entry.
     end: LogOffset,
     sealed: bool,
     crc: crc32fast::Hasher,
@@ -38,37 +38,39 @@ pub struct Scrub {
 enum State {
     Header,
     Frames,
-    Filling(LogOffset),
+    Padding(LogOffset),
     Done,
 }
 
-/// What a whole segment was found to be.
+/// The checksum of a scrubbed segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checksum {
     pub base: LogOffset,
     /// The last entry in it.
     pub last: Option<LogId>,
-    /// CRC-32 over the headers of the segment and of its frames, each of which holds the one of its
-    /// body: equal on replicas whose segments are.
+    /// CRC-32 over the segment header and the frame headers, which include the body checksums.
+    /// Identical segments have the same value on every replica.
     pub crc: u32,
 }
 
 impl Reader {
-    /// The bases of all segments that are written to no more, the oldest first.
+    /// The bases of all immutable segments, oldest first.
     #[must_use]
     pub fn sealed(&self) -> Vec<LogOffset> {
         let inner = self.shared.inner();
         let bases = inner.segments.values().map(|segment| segment.base());
-        bases.filter(|&base| inner.segment_at(base).is_some_and(|(_, fixed)| fixed)).collect()
+        bases
+            .filter(|&base| inner.segment_at(base).is_some_and(|(_, immutable)| immutable))
+            .collect()
     }
 
-    /// Begins to read the segment `base` again: all of a sealed one, of the one that is being
-    /// written what is durable.
+    /// Begins a scrub of the segment `base`: all of a sealed segment, or the durable part of the
+    /// active one.
     ///
     /// # Errors
     /// `Missing` if there is no such segment, `Io`.
     pub fn scrub(&self, base: LogOffset) -> Result<Scrub, Error> {
-        let changes = self.shared.changes();
+        let generation = self.shared.generation();
         let found = {
             let inner = self.shared.inner();
             inner.segment_at(base).map(|(segment, sealed)| (segment, sealed, inner.synced))
@@ -85,31 +87,31 @@ impl Reader {
         let tail = Tail::at_start_of(&segment.header);
         let (crc, state) = (crc32fast::Hasher::new(), State::Header);
         let reader = self.clone();
-        Ok(Scrub { reader, changes, segment, file, cursor, tail, end, sealed, crc, state })
+        Ok(Scrub { reader, generation, segment, file, cursor, tail, end, sealed, crc, state })
     }
 }
 
 impl Scrub {
-    /// Reads on, about `bytes` bytes. Answers how many were read, 0 at the segment's end.
+    /// Verifies about `bytes` more bytes. Returns the number read, or 0 at the segment's end.
     ///
     /// # Errors
-    /// `Corrupt` for what is damaged, `Io` for what cannot be read.
+    /// `Corrupt` on corruption, `Io` if a read fails.
     pub fn step(&mut self, bytes: u64) -> Result<u64, Error> {
         let read = match self.state {
             State::Header => self.header(),
             State::Frames => self.frames(bytes),
-            State::Filling(at) => self.filling(at, bytes),
+            State::Padding(at) => self.padding(at, bytes),
             State::Done => Ok(0),
         };
-        // What was cut, removed or repaired meanwhile looks like damage, and is none.
-        if read.is_err() && self.reader.shared.changes() != self.changes {
+        // A concurrent truncation, removal or repair only looks like corruption.
+        if read.is_err() && self.reader.shared.generation() != self.generation {
             self.state = State::Done;
             return Ok(0);
         }
         read
     }
 
-    /// Of all that was read.
+    /// The checksum of everything read so far.
     #[must_use]
     pub fn checksum(&self) -> Checksum {
         let crc = self.crc.clone().finalize();
@@ -122,8 +124,8 @@ impl Scrub {
         self.file.read_at(&mut bytes, 0).map_err(|e| Error::io("read", &segment_name(base), e))?;
         let found = SegmentHeader::decode(&bytes, base)?;
         if found != self.segment.header {
-            let announced = u32_at(&self.segment.header.encode(), 4);
-            let mismatch = Mismatch::new(Check::HeaderCrc, announced, u32_at(&bytes, 4));
+            let expected = u32_at(&self.segment.header.encode(), 4);
+            let mismatch = Mismatch::new(Check::HeaderCrc, expected, u32_at(&bytes, 4));
             return Err(corrupt(base, base, mismatch));
         }
         self.crc.update(&bytes);
@@ -136,13 +138,13 @@ impl Scrub {
         let start = self.cursor.at();
         while self.cursor.at() - start < bytes {
             let at = self.cursor.at();
-            // Behind what is durable nothing counts yet.
+            // Data past the synced offset is not checked yet.
             if !self.sealed && at >= self.end {
                 self.state = State::Done;
                 break;
             }
-            let Some(entry) = self.cursor.next_sound()? else {
-                self.state = if self.sealed { State::Filling(at) } else { State::Done };
+            let Some(entry) = self.cursor.next_checked()? else {
+                self.state = if self.sealed { State::Padding(at) } else { State::Done };
                 break;
             };
             if entry.header.prev != self.tail.chain {
@@ -151,13 +153,13 @@ impl Scrub {
             }
             entry.check().map_err(|mismatch| corrupt(base, at, mismatch))?;
             self.crc.update(&entry.chain.to_le_bytes());
-            self.tail = self.tail.behind(&entry.header, entry.chain);
+            self.tail = self.tail.advance(&entry.header, entry.chain);
         }
         Ok((self.cursor.at() - start).max(1))
     }
 
-    /// Nothing but zeros stands behind the header of a filling.
-    fn filling(&mut self, at: LogOffset, bytes: u64) -> Result<u64, Error> {
+    /// Verifies that only zeros follow a padding header.
+    fn padding(&mut self, at: LogOffset, bytes: u64) -> Result<u64, Error> {
         let (base, limit) = (self.segment.base(), self.segment.limit());
         let headed = limit - at >= FRAME_HEADER && at == self.cursor.at();
         let from = if headed { at + FRAME_HEADER } else { at };
@@ -171,7 +173,7 @@ impl Scrub {
             return Err(corrupt(base, from + dirty as u64, mismatch));
         }
         let end = from + len;
-        self.state = if end >= limit { State::Done } else { State::Filling(end) };
+        self.state = if end >= limit { State::Done } else { State::Padding(end) };
         Ok((end - at).max(1))
     }
 }

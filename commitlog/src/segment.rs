@@ -1,4 +1,4 @@
-//! One segment as readers see it: its header, a sparse index, its file or its map.
+//! The read side of one segment: its header, a sparse index, and its file or map.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,21 +12,21 @@ use crate::cursor::{Cursor, corrupt, size};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Check, Error};
 use crate::frame::Mismatch;
-use crate::header::{SEGMENT_HEADER, SegmentHeader, segment_name};
+use crate::header::{SegmentHeader, segment_name};
+use crate::layout::SEGMENT_HEADER;
 use crate::position::{LogIndex, LogOffset};
 
-/// The sparse index has an entry about every so many bytes.
-const GRANULE: u64 = 64 << 10;
-/// For so long after they were compared with their checksums, bytes are handed out without doing it
-/// again: what has just been read is in memory. Later the operating system may have read it from the
-/// disk once more.
+/// Approximate bytes between entries of the sparse index.
+const INDEX_INTERVAL: u64 = 64 << 10;
+/// How long verified bytes are returned without being verified again. Recently read data is still
+/// in the page cache; later it may have been read from disk again.
 const VERIFIED_FOR: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) header: SegmentHeader,
-    /// Only files that this log created may be recycled: of older ones, maps that an earlier
-    /// instance in this process handed out may still be alive.
+    /// Only files created by this log instance may be recycled. For older files, maps returned by
+    /// an earlier instance in this process may still be alive.
     pub(crate) created_here: bool,
     disk: Arc<dyn Disk>,
     file: Mutex<Option<Arc<dyn DiskFile>>>,
@@ -36,11 +36,11 @@ pub(crate) struct Segment {
     index: Mutex<SparseIndex>,
 }
 
-/// Some entries of a segment, in order.
+/// The offsets of a sample of the segment's entries, in order.
 #[derive(Debug, Default)]
 struct SparseIndex {
     marks: Vec<Mark>,
-    /// Whether it reaches over all that is written; else it is built at first use.
+    /// Whether it covers all written entries. If not, it is built on first use.
     complete: bool,
 }
 
@@ -48,13 +48,13 @@ struct SparseIndex {
 struct Mark {
     index: LogIndex,
     offset: LogOffset,
-    /// When the bodies up to the next mark were last compared with their checksums.
+    /// When the bodies up to the next mark were last verified.
     verified: Option<Instant>,
 }
 
 impl SparseIndex {
-    fn note(&mut self, index: LogIndex, offset: LogOffset) {
-        if self.marks.last().is_none_or(|last| offset - last.offset >= GRANULE) {
+    fn record_offset(&mut self, index: LogIndex, offset: LogOffset) {
+        if self.marks.last().is_none_or(|last| offset - last.offset >= INDEX_INTERVAL) {
             self.marks.push(Mark { index, offset, verified: None });
         }
     }
@@ -95,17 +95,17 @@ impl Segment {
         self.index.lock().expect("no holder of a segment's index panics")
     }
 
-    /// Tells that an entry's frame stands at `offset`.
-    pub(crate) fn note(&self, index: LogIndex, offset: LogOffset) {
-        self.index().note(index, offset);
+    /// Records that the frame of entry `index` is at `offset`.
+    pub(crate) fn record_offset(&self, index: LogIndex, offset: LogOffset) {
+        self.index().record_offset(index, offset);
     }
 
-    /// Forgets what stands at `end` and behind.
+    /// Drops everything at or after `end`.
     pub(crate) fn truncate(&self, end: LogOffset) {
         self.index().marks.retain(|mark| mark.offset < end);
     }
 
-    /// Gives readers the handle that the writer uses; takes it back with `None`.
+    /// Shares the writer's file handle with readers, or withdraws it with `None`.
     pub(crate) fn set_file(&self, file: Option<Arc<dyn DiskFile>>) {
         *self.file.lock().expect("no holder of a segment's file panics") = file;
     }
@@ -128,8 +128,7 @@ impl Segment {
         self.view.lock().expect("no holder of a segment's map panics")
     }
 
-    /// The whole segment in memory. Only for segments whose bytes never change again: sealed,
-    /// synced and committed.
+    /// Maps the segment. Only for immutable segments: sealed, synced and committed.
     fn map(&self) -> Result<Bytes, Error> {
         let view = self.file()?.map().map_err(|e| self.io("map", e))?;
         if view.len() as u64 != self.header.segment_size {
@@ -149,19 +148,19 @@ impl Segment {
         }
     }
 
-    /// Whether nobody outside holds bytes of this segment's map.
+    /// Whether no reader holds bytes of this segment's map.
     pub(crate) fn is_unmapped(&self) -> bool {
         self.view().as_ref().is_none_or(Bytes::is_unique)
             && !self.map_escaped.load(Ordering::Relaxed)
     }
 
-    /// A cursor that stands at or shortly before the entry `index`. `end` bounds what is written.
+    /// A cursor at or shortly before the entry `index`. `end` bounds the written data.
     pub(crate) fn cursor(&self, index: LogIndex, end: LogOffset) -> Result<Cursor, Error> {
         self.complete_index(end)?;
         let at = {
             let sparse = self.index();
-            let behind = sparse.marks.partition_point(|mark| mark.index <= index);
-            match behind.checked_sub(1) {
+            let upper = sparse.marks.partition_point(|mark| mark.index <= index);
+            match upper.checked_sub(1) {
                 Some(i) => sparse.marks[i].offset,
                 None => self.base() + SEGMENT_HEADER,
             }
@@ -173,7 +172,7 @@ impl Segment {
         Ok(Cursor::reading(self.file()?, self.base(), at, end))
     }
 
-    /// Walks the frame headers once, if this segment was found on disk.
+    /// Builds the index by scanning the frame headers once, if this segment was found on disk.
     fn complete_index(&self, end: LogOffset) -> Result<(), Error> {
         if self.index().complete {
             return Ok(());
@@ -183,9 +182,9 @@ impl Segment {
         let mut expected = self.header.first_index;
         loop {
             let at = cursor.at();
-            let Some(entry) = cursor.next_sound()? else { break };
+            let Some(entry) = cursor.next_checked()? else { break };
             self.check_index(at, expected, entry.header.log_id.index)?;
-            built.note(expected, at);
+            built.record_offset(expected, at);
             expected = expected.next();
         }
         *self.index() = built;
@@ -199,9 +198,9 @@ impl Segment {
         Err(corrupt(self.base(), at, Mismatch::new(Check::Index, expected.0, found.0)))
     }
 
-    /// A part of a body from the map, of which the bodies around it are compared with their
-    /// checksums. That check reads the file, so an unreadable page is an error there and not a
-    /// SIGBUS in whoever touches the map.
+    /// Returns a slice of a body from the map, after verifying the surrounding bodies. The
+    /// verification reads the file, so an unreadable page is an error here and not a SIGBUS when
+    /// the map is accessed.
     pub(crate) fn mapped_slice(&self, offset: LogOffset, len: u64) -> Result<Bytes, Error> {
         self.complete_index(self.limit())?;
         self.verify_around(offset, len, self.limit(), true)?;
@@ -214,23 +213,23 @@ impl Segment {
         Ok(map.slice(from..from + size(len)))
     }
 
-    /// Compares the bodies around a place with their checksums, unless that was just done.
+    /// Verifies the checksums of the bodies around `offset`, unless that was done recently.
     fn verify_around(
         &self,
         offset: LogOffset,
         len: u64,
         written: LogOffset,
-        fixed: bool,
+        immutable: bool,
     ) -> Result<(), Error> {
         let end = self.limit().min(written);
-        let (mark, until, i, whole) = {
+        let (mark, until, i, complete) = {
             let sparse = self.index();
-            let behind = sparse.marks.partition_point(|mark| mark.offset <= offset);
-            let Some(i) = behind.checked_sub(1) else {
+            let upper = sparse.marks.partition_point(|mark| mark.offset <= offset);
+            let Some(i) = upper.checked_sub(1) else {
                 return Err(self.outside(offset, len));
             };
-            let next = sparse.marks.get(behind).map(|next| next.offset).filter(|&at| at <= end);
-            (sparse.marks[i], next.unwrap_or(end), i, fixed || next.is_some())
+            let next = sparse.marks.get(upper).map(|next| next.offset).filter(|&at| at <= end);
+            (sparse.marks[i], next.unwrap_or(end), i, immutable || next.is_some())
         };
         if offset + len > until {
             return Err(self.outside(offset, len));
@@ -242,11 +241,12 @@ impl Segment {
         let mut cursor = self.cursor_at(mark.offset, until)?;
         while cursor.at() < until {
             let at = cursor.at();
-            let Some(entry) = cursor.next_sound()? else { break };
+            let Some(entry) = cursor.next_checked()? else { break };
             entry.check().map_err(|m| corrupt(self.base(), at, m))?;
         }
-        // The last stretch of what is being written grows yet.
-        if whole
+        // The last interval of the active segment is still growing, so it is not marked as
+        // verified.
+        if complete
             && let Some(verified) = self.index().marks.get_mut(i)
             && verified.offset == mark.offset
         {
@@ -255,7 +255,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Nothing counts as compared with its checksum any more.
+    /// Marks all data as unverified.
     pub(crate) fn forget_verified(&self) {
         for mark in &mut self.index().marks {
             mark.verified = None;
@@ -266,8 +266,8 @@ impl Segment {
         Error::OutOfRange { offset, len, start: self.base() + SEGMENT_HEADER, end: self.limit() }
     }
 
-    /// A part of a body, copied from the file, of which `written` bounds what is there. The bodies
-    /// around it are compared with their checksums.
+    /// Copies a slice of a body from the file, after verifying the surrounding bodies. `written`
+    /// bounds the written data.
     pub(crate) fn copied_slice(
         &self,
         offset: LogOffset,
@@ -279,7 +279,7 @@ impl Segment {
         self.raw(offset, len)
     }
 
-    /// Bytes of the file as they are.
+    /// Reads bytes of the file without verification.
     pub(crate) fn raw(&self, offset: LogOffset, len: u64) -> Result<Bytes, Error> {
         let mut buf = vec![0; size(len)];
         self.file()?.read_at(&mut buf, offset - self.base()).map_err(|e| self.io("read", e))?;

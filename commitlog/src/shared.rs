@@ -1,85 +1,63 @@
-//! What writers, readers and the log thread share, under one lock that is never held over a
-//! write or a sync.
+//! State shared by the owner, the readers and the log thread, under one lock that is never held
+//! across a write or a sync.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 use crate::cache::TailCache;
-use crate::config::{Config, GroupId};
+use crate::config::Config;
 use crate::disk::Disk;
 use crate::error::Error;
 use crate::hard_state::VOTE_LEN;
-use crate::mend::VerifiedCopy;
+use crate::identity::GroupId;
+use crate::job::Job;
 use crate::open_segments::OpenSegments;
-use crate::pin::Pins;
 use crate::position::{LogId, LogIndex, LogOffset};
-use crate::replace::Replacement;
 use crate::segment::Segment;
 use crate::spares::Spares;
-use crate::tail::{Op, Tail};
+use crate::tail::Tail;
 
-/// Called once, in order, when what it belongs to is durable, or will never be.
-pub type Done = Box<dyn FnOnce(Result<(), Error>) + Send>;
-
-/// What the log thread is to do, in this order.
-pub(crate) enum Job {
-    Append(Append),
-    Truncate { after: Option<LogId>, done: Done },
-    SaveVote { vote: [u8; VOTE_LEN], done: Done },
-    Purge { upto: LogId, done: Done },
-    Remove { below: LogOffset, done: Done },
-    Replace { with: Replacement, done: Done },
-    Mend { mended: VerifiedCopy, done: Done },
-    Close { done: Done },
-}
-
-impl std::fmt::Debug for Job {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Append(_) => "Append",
-            Self::Truncate { .. } => "Truncate",
-            Self::SaveVote { .. } => "SaveVote",
-            Self::Purge { .. } => "Purge",
-            Self::Remove { .. } => "Remove",
-            Self::Replace { .. } => "Replace",
-            Self::Mend { .. } => "Mend",
-            Self::Close { .. } => "Close",
-        })
-    }
-}
-
-impl Job {
-    pub(crate) fn into_done(self) -> Done {
-        match self {
-            Self::Append(Append { done, .. })
-            | Self::Truncate { done, .. }
-            | Self::SaveVote { done, .. }
-            | Self::Purge { done, .. }
-            | Self::Remove { done, .. }
-            | Self::Replace { done, .. }
-            | Self::Mend { done, .. }
-            | Self::Close { done } => done,
-        }
-    }
-}
-
-/// Records that were accepted: their place is fixed and they can be read.
-pub(crate) struct Append {
-    pub(crate) ops: Vec<Op>,
-    /// Where the log ends with them.
-    pub(crate) end: LogOffset,
-    pub(crate) bytes: u64,
-    /// To be synced even when syncs are left to the background.
-    pub(crate) force: bool,
-    pub(crate) done: Done,
-}
-
-/// How often the log was made durable since it was opened, and what that took in all.
+/// The number of syncs since the log was opened, and their total duration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SyncStats {
     pub count: u64,
     pub took: Duration,
+}
+
+/// A snapshot of the log's positions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct State {
+    /// Consensus no longer needs the entries up to this one.
+    pub purged: Option<LogId>,
+    /// The last entry; the purged one if there is none after it.
+    pub last: Option<LogId>,
+    /// The last saved vote.
+    pub vote: Option<[u8; VOTE_LEN]>,
+    /// The last index known to be committed.
+    pub committed: Option<LogIndex>,
+    /// The lowest offset that the next entry can have.
+    pub end: LogOffset,
+    /// Everything below this offset is written to the page cache.
+    pub written: LogOffset,
+    /// Everything below this offset is durable.
+    pub synced: LogOffset,
+    /// Base of the oldest segment.
+    pub start: LogOffset,
+}
+
+/// The active pins.
+#[derive(Debug, Default)]
+pub(crate) struct Pins {
+    pub(crate) last_id: u64,
+    pub(crate) from: BTreeMap<u64, LogOffset>,
+}
+
+impl Pins {
+    /// `below`, or the lowest pin if that is lower.
+    pub(crate) fn bound(&self, below: LogOffset) -> LogOffset {
+        self.from.values().copied().min().map_or(below, |pinned| pinned.min(below))
+    }
 }
 
 #[derive(Debug)]
@@ -90,26 +68,26 @@ pub(crate) struct Inner {
     pub(crate) purged: Option<LogId>,
     pub(crate) committed: Option<LogIndex>,
     pub(crate) vote: Option<[u8; VOTE_LEN]>,
-    /// The operating system has everything below.
+    /// Everything below this offset is written to the page cache.
     pub(crate) written: LogOffset,
-    /// The disk has everything below.
+    /// Everything below this offset is durable.
     pub(crate) synced: LogOffset,
     pub(crate) cache: TailCache,
-    /// By base.
+    /// Keyed by base offset.
     pub(crate) segments: BTreeMap<u64, Arc<Segment>>,
     pub(crate) spares: Spares,
-    /// Segments that were promised to accepted appends and not begun yet.
-    pub(crate) promised: u64,
+    /// Segments that accepted appends need and that are not created yet.
+    pub(crate) pending_segments: u64,
     pub(crate) queue: VecDeque<Job>,
-    /// A truncation or a replacement waits in the queue: nothing may be appended before it is done.
+    /// A truncation or a replacement is queued; nothing may be appended until it completes.
     pub(crate) truncating: bool,
-    /// Files change their names right now: who reads waits.
+    /// A replacement is renaming files; readers wait.
     pub(crate) replacing: bool,
-    /// Segments from these offsets on are kept, whatever is asked to go.
+    /// Segments from these offsets on are never removed.
     pub(crate) pins: Pins,
-    /// Grows when something is cut, or a segment goes or is repaired: what was read meanwhile is
-    /// read again.
-    pub(crate) changes: u64,
+    /// Incremented on truncation, and when a segment is removed or repaired. Concurrent reads are
+    /// then retried.
+    pub(crate) generation: u64,
     pub(crate) syncs: SyncStats,
     pub(crate) poisoned: Option<Error>,
     pub(crate) closed: bool,
@@ -122,9 +100,9 @@ pub(crate) struct Shared {
     pub(crate) group_id: Option<GroupId>,
     pub(crate) disk: Arc<dyn Disk>,
     inner: Mutex<Inner>,
-    /// Something was queued.
+    /// Signalled when a job is queued.
     pub(crate) queued: Condvar,
-    /// A replacement is over.
+    /// Signalled when a replacement ends.
     pub(crate) replaced: Condvar,
 }
 
@@ -150,10 +128,10 @@ impl Shared {
         self.inner.lock().expect("no holder of the log's lock panics")
     }
 
-    /// Counts the changes, once no replacement is under way.
-    pub(crate) fn changes(&self) -> u64 {
+    /// Returns the generation, after waiting for any replacement in progress.
+    pub(crate) fn generation(&self) -> u64 {
         let settled = self.replaced.wait_while(self.inner(), |inner| inner.replacing);
-        settled.expect("no holder of the log's lock panics").changes
+        settled.expect("no holder of the log's lock panics").generation
     }
 
     pub(crate) fn enqueue(&self, inner: &mut Inner, job: Job) {
@@ -163,7 +141,20 @@ impl Shared {
 }
 
 impl Inner {
-    /// Whether the log takes changes.
+    pub(crate) fn state(&self) -> State {
+        State {
+            purged: self.purged,
+            last: self.last,
+            vote: self.vote,
+            committed: self.committed,
+            end: self.tail.end,
+            written: self.written,
+            synced: self.synced,
+            start: self.segments.values().next().map_or(self.tail.end, |first| first.base()),
+        }
+    }
+
+    /// Fails if the log is poisoned or closed.
     pub(crate) fn check_open(&self) -> Result<(), Error> {
         match &self.poisoned {
             Some(cause) => Err(Error::poisoned_by(cause)),
@@ -190,33 +181,34 @@ impl Inner {
         );
     }
 
-    /// Index of the first entry that is physically there.
+    /// Index of the first entry that is physically present.
     pub(crate) fn first_index(&self) -> Option<LogIndex> {
         self.segments.values().next().map(|segment| segment.header.first_index)
     }
 
-    /// The segment that holds the entry `index`, and whether its bytes never change again.
+    /// The segment that holds the entry `index`, and whether it is immutable.
     pub(crate) fn segment_of(&self, index: LogIndex) -> Option<(Arc<Segment>, bool)> {
         let mut newer: Option<&Arc<Segment>> = None;
         for segment in self.segments.values().rev() {
             if segment.header.first_index <= index {
-                return Some((segment.clone(), self.is_fixed(segment, newer)));
+                return Some((segment.clone(), self.is_immutable(segment, newer)));
             }
             newer = Some(segment);
         }
         None
     }
 
-    /// The segment that covers `offset`, and whether its bytes never change again.
+    /// The segment that covers `offset`, and whether it is immutable.
     pub(crate) fn segment_at(&self, offset: LogOffset) -> Option<(Arc<Segment>, bool)> {
         let (&base, segment) = self.segments.range(..=offset.0).next_back()?;
         let newer = self.segments.range(base + 1..).next().map(|(_, newer)| newer);
-        Some((segment.clone(), self.is_fixed(segment, newer)))
+        Some((segment.clone(), self.is_immutable(segment, newer)))
     }
 
-    /// Sealed, synced and committed: only then may it be mapped. The first entry of the next
-    /// segment must be committed too: if it were cut, a smaller one could go where the filling is.
-    fn is_fixed(&self, segment: &Segment, newer: Option<&Arc<Segment>>) -> bool {
+    /// Whether the segment is sealed, synced and committed; only then may it be mapped. The first
+    /// entry of the next segment must be committed too: if it were truncated, a smaller entry could
+    /// overwrite the padding.
+    fn is_immutable(&self, segment: &Segment, newer: Option<&Arc<Segment>>) -> bool {
         newer.is_some_and(|newer| {
             self.committed >= Some(newer.header.first_index) && segment.limit() <= self.synced
         })

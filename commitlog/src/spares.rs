@@ -1,7 +1,7 @@
-//! Space for segments to come, reserved before it is needed.
+//! Spares: files preallocated for future segments.
 //!
-//! A file gets a segment's name only with a whole header in it. Until then it is a spare, and
-//! spares mean nothing to recovery.
+//! A file gets a segment's name only once it has a complete header. Until then it is a spare, which
+//! recovery ignores.
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, IoSlice};
@@ -22,16 +22,16 @@ static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 pub(crate) struct Spare {
     name: String,
     file: Arc<dyn DiskFile>,
-    /// It still holds the bytes of the segment that it was.
+    /// It was recycled and still holds its old segment's bytes.
     used: bool,
 }
 
-/// A segment's file that is being written.
+/// The file of the segment that is being written.
 #[derive(Clone, Debug)]
 pub(crate) struct Active {
     pub(crate) base: LogOffset,
     pub(crate) file: Arc<dyn DiskFile>,
-    /// What was never written here may be bytes of an older segment.
+    /// Unwritten ranges may hold bytes of an older segment.
     pub(crate) recycled: bool,
 }
 
@@ -40,13 +40,13 @@ pub(crate) struct Active {
 pub(crate) struct Spares {
     disk: Arc<dyn Disk>,
     ready: VecDeque<Spare>,
-    made: u64,
+    last_id: u64,
     segment_size: u64,
     zero_fill: bool,
 }
 
 impl Spares {
-    /// Removes what an earlier run reserved: its state is not known.
+    /// Removes the spares of an earlier run, since their state is unknown.
     pub(crate) fn start(disk: Arc<dyn Disk>, config: &Config) -> Result<Self, Error> {
         for name in disk.list().map_err(|e| Error::io("list", ".", e))? {
             if name.ends_with(SUFFIX) {
@@ -56,7 +56,7 @@ impl Spares {
         Ok(Self {
             disk,
             ready: VecDeque::new(),
-            made: 0,
+            last_id: 0,
             segment_size: config.segment_size,
             zero_fill: config.zero_fill,
         })
@@ -66,12 +66,12 @@ impl Spares {
         self.ready.len() as u64
     }
 
-    /// How to make one more, without holding on to this.
-    pub(crate) fn order(&mut self) -> Order {
-        self.made += 1;
-        Order {
+    /// Returns a request for one more spare, which can be allocated without borrowing `self`.
+    pub(crate) fn request(&mut self) -> SpareRequest {
+        self.last_id += 1;
+        SpareRequest {
             disk: self.disk.clone(),
-            name: format!("{:06}{SUFFIX}", self.made),
+            name: format!("{:06}{SUFFIX}", self.last_id),
             segment_size: self.segment_size,
             zero_fill: self.zero_fill,
         }
@@ -81,14 +81,14 @@ impl Spares {
         self.ready.push_back(spare);
     }
 
-    /// The next spare. There is one, because space is reserved before it is needed.
+    /// Takes the next spare. One exists, because space is reserved before it is needed.
     pub(crate) fn take(&mut self) -> Spare {
         self.ready.pop_front().expect("space is reserved before it is needed")
     }
 
-    /// Takes a segment's file out of the log and keeps it for re-use.
+    /// Turns a removed segment's file into a spare.
     pub(crate) fn recycle(&mut self, base: LogOffset) -> Result<(), Error> {
-        let (old, new) = (segment_name(base), self.order().name);
+        let (old, new) = (segment_name(base), self.request().name);
         self.disk.rename(&old, &new).map_err(|e| Error::io("rename", &old, e))?;
         let file = self.disk.open(&new).map_err(|e| Error::io("open", &new, e))?;
         self.put(Spare { name: new, file, used: true });
@@ -96,23 +96,23 @@ impl Spares {
     }
 }
 
-/// What it takes to make a spare.
+/// The parameters for allocating a spare.
 #[derive(Debug)]
-pub(crate) struct Order {
+pub(crate) struct SpareRequest {
     disk: Arc<dyn Disk>,
     name: String,
     segment_size: u64,
     zero_fill: bool,
 }
 
-impl Order {
-    /// Reserves the space.
+impl SpareRequest {
+    /// Creates and preallocates the file.
     ///
     /// # Errors
-    /// `DiskFull` leaves things as they were; everything else is final.
-    pub(crate) fn make(self) -> Result<Spare, Error> {
+    /// `DiskFull` changes nothing; any other error is fatal.
+    pub(crate) fn allocate(self) -> Result<Spare, Error> {
         let Self { disk, name, .. } = &self;
-        let file = disk.create(name).map_err(|e| refused("create", name, e))?;
+        let file = disk.create(name).map_err(|e| allocation_error("create", name, e))?;
         if let Err(error) = self.fill(&*file) {
             disk.remove(name).map_err(|e| Error::io("remove", name, e))?;
             return Err(error);
@@ -121,11 +121,13 @@ impl Order {
     }
 
     fn fill(&self, file: &dyn DiskFile) -> Result<(), Error> {
-        file.preallocate(self.segment_size).map_err(|e| refused("reserve", &self.name, e))?;
+        file.preallocate(self.segment_size)
+            .map_err(|e| allocation_error("reserve", &self.name, e))?;
         if self.zero_fill {
-            write_zeros(file, 0, self.segment_size).map_err(|e| refused("fill", &self.name, e))?;
+            write_zeros(file, 0, self.segment_size)
+                .map_err(|e| allocation_error("fill", &self.name, e))?;
         }
-        file.sync_data().map_err(|e| refused("sync", &self.name, e))
+        file.sync_data().map_err(|e| allocation_error("sync", &self.name, e))
     }
 }
 
@@ -141,7 +143,7 @@ impl Spare {
         self.file.write_at(&mut [IoSlice::new(&bytes)], 0).map_err(io("write"))?;
         self.file.sync_data().map_err(io("sync"))?;
         disk.rename(&self.name, &name).map_err(io("rename"))?;
-        // The directory must be synced too, or a crash forgets that the segment exists.
+        // The directory must be synced too, or a crash could lose the segment's name.
         if !Bug::B03.is_injected() {
             disk.sync_dir().map_err(io("sync the directory of"))?;
         }
@@ -149,8 +151,8 @@ impl Spare {
     }
 }
 
-/// A full disk is no failure of the log as long as only space for later was asked for.
-fn refused(action: &'static str, name: &str, source: std::io::Error) -> Error {
+/// A full disk is not fatal while only preallocating.
+fn allocation_error(action: &'static str, name: &str, source: std::io::Error) -> Error {
     match source.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Error::DiskFull,
         _ => Error::io(action, name, source),

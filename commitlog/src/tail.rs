@@ -1,36 +1,37 @@
-//! The end of the log, and where the next entry goes.
+//! The end of the log, and the placement of the next entry.
 //!
-//! Pure: positions follow from the entries before and the segment size alone, so every replica
+//! Placement is pure: it depends only on the earlier entries and the segment size, so every replica
 //! lays out the same bytes.
 
 use bytes::Bytes;
 
-use crate::config::GroupId;
-use crate::frame::{FRAME_HEADER, FrameHeader, FrameKind, HEADER_LEN, frame_len};
-use crate::header::{SEGMENT_HEADER, SegmentHeader};
+use crate::frame::{FrameHeader, FrameKind, HEADER_LEN, frame_len, padding};
+use crate::header::SegmentHeader;
+use crate::identity::GroupId;
+use crate::layout::{FRAME_HEADER, SEGMENT_HEADER};
 use crate::position::{LogId, LogIndex, LogOffset};
 use crate::record::Record;
 
-/// The end of what is laid out.
+/// The end of the entries placed so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tail {
-    /// Where the next frame goes, if it fits the segment. A multiple of the segment size only as
-    /// long as there is no segment at all.
+    /// Offset of the next frame, if it fits the segment. It is a multiple of the segment size only
+    /// while there is no segment.
     pub(crate) end: LogOffset,
-    /// The last entry that is physically there.
+    /// The last entry that is physically present.
     pub(crate) last: Option<LogId>,
-    /// The index that may follow in this segment; `None` as long as there is no segment.
+    /// The next index in this segment; `None` while there is no segment.
     pub(crate) next: Option<LogIndex>,
     /// Checksum that the next frame carries.
     pub(crate) chain: u32,
 }
 
-/// One thing to write. A sequence of them is contiguous in log offsets.
+/// One write operation. A sequence of them is contiguous in log offsets.
 #[derive(Clone, Debug)]
 pub(crate) enum Op {
-    /// Go on in a new segment.
+    /// Roll to a new segment.
     Segment(SegmentHeader),
-    /// Fill up to the segment's end.
+    /// Pad to the segment's end.
     Pad {
         offset: LogOffset,
         len: u64,
@@ -43,7 +44,7 @@ pub(crate) enum Op {
     },
 }
 
-/// What is the same for all entries of a log.
+/// Placement parameters that are fixed for a log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Geometry {
     pub(crate) group_id: GroupId,
@@ -51,10 +52,10 @@ pub(crate) struct Geometry {
 }
 
 impl Tail {
-    /// Of a log without segments.
+    /// The tail of a log without segments.
     pub(crate) const EMPTY: Self = Self { end: LogOffset(0), last: None, next: None, chain: 0 };
 
-    /// Of a log that ends with this segment's header.
+    /// The tail of a log that ends with this segment's header.
     pub(crate) fn at_start_of(header: &SegmentHeader) -> Self {
         Self {
             end: header.base + SEGMENT_HEADER,
@@ -64,8 +65,8 @@ impl Tail {
         }
     }
 
-    /// The tail behind this frame, which stands at `self.end`.
-    pub(crate) fn behind(&self, header: &FrameHeader, chain: u32) -> Self {
+    /// The tail after this frame, which starts at `self.end`.
+    pub(crate) fn advance(&self, header: &FrameHeader, chain: u32) -> Self {
         Self {
             end: self.end + header.frame_len(),
             last: Some(header.log_id),
@@ -74,10 +75,10 @@ impl Tail {
         }
     }
 
-    /// Lays out `record`, which follows the entry `prev`, and answers where its frame starts.
+    /// Places `record`, which follows the entry `prev`, and returns the offset of its frame.
     ///
-    /// `prev` differs from `self.last` when the log was purged past its end; the entry then goes to
-    /// a segment of its own, whose header bears the gap.
+    /// `prev` differs from `self.last` when the log was purged past its end. The entry then starts
+    /// a new segment, whose header records the gap.
     pub(crate) fn place(
         &mut self,
         geometry: Geometry,
@@ -103,7 +104,7 @@ impl Tail {
             prev: self.chain,
         };
         let encoded = header.encode();
-        *self = self.behind(&header, FrameHeader::chain_of(&encoded));
+        *self = self.advance(&header, FrameHeader::chain_of(&encoded));
         assert!(self.end.0 <= offset.0 - offset.0 % size + size, "frame at {offset} fits");
         ops.push(Op::Frame { offset, header: encoded, body: record.body.clone() });
         offset
@@ -148,5 +149,14 @@ impl Tail {
             .encode()
         });
         Op::Pad { offset: self.end, len, header }
+    }
+}
+
+/// Bytes that an append writes for one operation.
+pub(crate) fn op_len(op: &Op) -> u64 {
+    match op {
+        Op::Segment(_) => 0,
+        Op::Pad { len, .. } => *len,
+        Op::Frame { body, .. } => (HEADER_LEN + body.len() + padding(body.len())) as u64,
     }
 }

@@ -1,7 +1,8 @@
-//! The log thread's work: writes what was accepted, syncs it, and tells who waits.
+//! The log thread: writes accepted appends, syncs them, and runs their callbacks.
 //!
-//! Everything queued goes out together: a few writes, one sync, then the callbacks in order. Votes,
-//! cuts and purges keep their place in the queue. The first failed write or sync ends the log.
+//! Queued appends are group-committed: a few writes, one sync, then the callbacks in order. Votes,
+//! truncations and purges keep their order in the queue. The first failed write or sync poisons the
+//! log.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -11,39 +12,39 @@ use crate::config::Flush;
 use crate::error::Error;
 use crate::hard_state::{HardState, HardStateFile, VOTE_LEN};
 use crate::header::{SegmentHeader, segment_name};
-use crate::log::op_len;
+use crate::job::{Append, Done, Job};
 use crate::position::{LogId, LogOffset};
-use crate::run::Run;
-use crate::shared::{Append, Done, Job, Shared};
+use crate::shared::Shared;
 use crate::spares::Active;
-use crate::tail::Op;
+use crate::tail::{Op, op_len};
+use crate::write_batch::WriteBatch;
 
-/// When nothing was queued for so long, the synced mark is made durable.
+/// Idle time after which the synced mark is persisted.
 const IDLE_MARK: Duration = Duration::from_secs(1);
 
-/// Work that took longer is told: everybody who appends has waited for it.
+/// Slower jobs are logged, since every appender waited for them.
 const SLOW: Duration = Duration::from_millis(200);
 
-/// Of [`Bug::B02`] alone.
-const HALF_A_SECOND: Duration = Duration::from_millis(500);
+/// Used only by [`Bug::B02`].
+const B02_SYNC_DELAY: Duration = Duration::from_millis(500);
 
-/// Does the log's writing. [`CommitLog::open`](crate::CommitLog::open) gives it a thread; a
+/// Performs the log's writes. [`CommitLog::open`](crate::CommitLog::open) runs it on a thread; a
 /// simulation calls [`Writer::step`].
 #[derive(Debug)]
 pub struct Writer {
     pub(crate) shared: Arc<Shared>,
     pub(crate) hard: HardStateFile,
     pub(crate) active: Option<Active>,
-    /// Written and left to the background sync.
+    /// Bytes written and awaiting the background sync.
     pub(crate) unsynced_bytes: u64,
     pub(crate) unsynced_since: Option<Instant>,
-    /// When something was last done.
-    worked: Instant,
-    /// The disk had no space for a segment in reserve, and that was told.
-    told_full: bool,
+    /// When the last job started.
+    last_job_at: Instant,
+    /// The failure to preallocate a spare on a full disk has been logged.
+    full_disk_logged: bool,
 }
 
-/// Does a log's writing when it is told to. Clones are the same one.
+/// A [`Writer`] that runs on demand. Clones share the same writer.
 #[derive(Clone, Debug)]
 pub struct ManualWriter(Arc<Mutex<Writer>>);
 
@@ -52,10 +53,10 @@ impl ManualWriter {
         Self(Arc::new(Mutex::new(writer)))
     }
 
-    /// Does everything that is queued, and what can wait if it is due.
+    /// Runs all queued jobs, and any background work that is due.
     ///
     /// # Panics
-    /// An earlier call has panicked.
+    /// If an earlier call panicked.
     pub fn work(&self) {
         self.0.lock().expect("the writer does not panic").work();
     }
@@ -69,12 +70,12 @@ impl Writer {
             active,
             unsynced_bytes: 0,
             unsynced_since: None,
-            worked: Instant::now(),
-            told_full: false,
+            last_job_at: Instant::now(),
+            full_disk_logged: false,
         }
     }
 
-    /// Works until the log is closed or dropped.
+    /// Runs until the log is closed or dropped.
     pub(crate) fn run(&mut self) {
         self.replenish();
         while self.wait() {
@@ -84,19 +85,19 @@ impl Writer {
 
     fn work(&mut self) {
         while self.step() {
-            self.tell_if_slow();
+            self.warn_if_slow();
         }
-        self.catch_up();
+        self.run_deferred();
     }
 
-    fn tell_if_slow(&self) {
-        let took = self.worked.elapsed();
+    fn warn_if_slow(&self) {
+        let took = self.last_job_at.elapsed();
         if took >= SLOW {
             tracing::warn!(took_ms = took.as_millis(), "slow log disk");
         }
     }
 
-    /// Waits for something to do; false when there will never be anything.
+    /// Waits for work; false once the log is closed and its queue is empty.
     fn wait(&self) -> bool {
         let bound = match (self.shared.config.flush, self.unsynced_since) {
             (Flush::Async { max_delay, .. }, Some(since)) => {
@@ -113,9 +114,9 @@ impl Writer {
         !(inner.closed && inner.queue.is_empty())
     }
 
-    /// Does what can wait: background syncs and the synced mark of an idle log.
-    fn catch_up(&mut self) {
-        // A sync that failed must not be tried again: it could succeed without having synced.
+    /// Runs deferred work: background syncs, and the synced mark of an idle log.
+    fn run_deferred(&mut self) {
+        // A failed sync must not be retried: the retry could succeed without syncing the data.
         if self.shared.inner().poisoned.is_some() {
             return;
         }
@@ -128,7 +129,7 @@ impl Writer {
             return;
         }
         // Not after each append: the mark costs two syncs, and the next append would wait for them.
-        let idle = self.worked.elapsed() >= IDLE_MARK;
+        let idle = self.last_job_at.elapsed() >= IDLE_MARK;
         let synced = self.shared.inner().synced;
         if idle
             && synced > self.hard.state().synced
@@ -138,10 +139,10 @@ impl Writer {
         }
     }
 
-    /// Does the next thing that is queued; false if nothing is.
+    /// Runs the next queued job; false if there is none.
     pub fn step(&mut self) -> bool {
         let Some(job) = self.shared.inner().queue.pop_front() else { return false };
-        self.worked = Instant::now();
+        self.last_job_at = Instant::now();
         if let Some(cause) = self.shared.inner().poisoned.clone() {
             job.into_done()(Err(Error::poisoned_by(&cause)));
             return true;
@@ -151,44 +152,44 @@ impl Writer {
             Job::Truncate { after, done } => {
                 let result = self.truncate(after);
                 self.shared.inner().truncating = false;
-                // An entry that is not there is the caller's mistake, not the disk's.
+                // An unknown entry is the caller's error, so it does not poison the log.
                 match result {
                     Err(error @ Error::UnknownEntry { .. }) => done(Err(error)),
-                    result => self.answer(result, done),
+                    result => self.complete(result, done),
                 }
             }
             Job::SaveVote { vote, done } => {
                 let result = self.save_vote(vote);
-                self.answer(result, done);
+                self.complete(result, done);
             }
             Job::Purge { upto, done } => {
                 let result = self.purge(upto);
-                self.answer(result, done);
+                self.complete(result, done);
             }
             Job::Remove { below, done } => {
                 let result = self.remove(below);
-                self.answer(result, done);
+                self.complete(result, done);
             }
             Job::Replace { with, done } => {
                 self.replace(with, done);
             }
-            Job::Mend { mended, done } => self.repair(&mended, done),
+            Job::Repair { extent, done } => self.repair(extent, done),
             Job::Close { done } => {
                 let result = self.close();
-                self.answer(result, done);
+                self.complete(result, done);
             }
         }
         true
     }
 
-    pub(crate) fn answer(&mut self, result: Result<(), Error>, done: Done) {
+    pub(crate) fn complete(&mut self, result: Result<(), Error>, done: Done) {
         if let Err(error) = &result {
             self.poison(error);
         }
         done(result);
     }
 
-    /// Ends the log: after a failed write or sync nobody knows what the disk has.
+    /// Poisons the log: after a failed write or sync, the disk's contents are unknown.
     fn poison(&mut self, error: &Error) {
         self.unsynced_since = None;
         let mut inner = self.shared.inner();
@@ -203,7 +204,7 @@ impl Writer {
 
     // ── appending ────────────────────────────────────────────────────────────────────────────
 
-    /// Writes `first` and the appends that are queued right behind it.
+    /// Writes `first` and the appends queued directly after it.
     fn append(&mut self, first: Append) {
         let group = self.gather(first);
         let mut ops = Vec::new();
@@ -249,26 +250,26 @@ impl Writer {
     }
 
     fn write(&mut self, ops: Vec<Op>, end: LogOffset, force: bool) -> Result<(), Error> {
-        let mut run = Run::default();
+        let mut batch = WriteBatch::default();
         let mut group_bytes = 0;
         for op in ops {
-            // Recovery relies on it that no more than a group is ever unsynced.
+            // Recovery relies on at most one group ever being unsynced.
             if group_bytes >= self.shared.config.sync_group_bytes {
-                run.flush(self.active.as_ref())?;
+                batch.flush(self.active.as_ref())?;
                 self.sync_active()?;
                 group_bytes = 0;
             }
             group_bytes += op_len(&op);
             match op {
                 Op::Segment(header) => {
-                    run = if Bug::B25.is_injected() { Run::default() } else { run };
-                    run.flush(self.active.as_ref())?;
+                    batch = if Bug::B25.is_injected() { WriteBatch::default() } else { batch };
+                    batch.flush(self.active.as_ref())?;
                     self.roll(&header)?;
                 }
-                op => run.push(op, self.active.as_ref()),
+                op => batch.push(op, self.active.as_ref()),
             }
         }
-        run.flush(self.active.as_ref())?;
+        batch.flush(self.active.as_ref())?;
         {
             let mut inner = self.shared.inner();
             inner.written = end;
@@ -276,7 +277,7 @@ impl Writer {
         }
         let now = match self.shared.config.flush {
             Flush::Sync if Bug::B02.is_injected() => {
-                force || self.unsynced_since.is_some_and(|since| since.elapsed() >= HALF_A_SECOND)
+                force || self.unsynced_since.is_some_and(|since| since.elapsed() >= B02_SYNC_DELAY)
             }
             Flush::Sync => true,
             Flush::Async { max_bytes, max_delay } => {
@@ -291,13 +292,13 @@ impl Writer {
         Ok(())
     }
 
-    /// Seals the segment that is being written and begins the next one. The old one is durable
-    /// before the new one exists, so that a segment that has a successor is whole.
+    /// Seals the active segment and creates the next one. The old one is synced first, so a segment
+    /// that has a successor is always complete.
     fn roll(&mut self, header: &SegmentHeader) -> Result<(), Error> {
         self.sync_active()?;
         let spare = {
             let mut inner = self.shared.inner();
-            inner.promised -= 1;
+            inner.pending_segments -= 1;
             if let Some(sealed) = self.active.as_ref().and_then(|a| inner.segments.get(&a.base.0)) {
                 sealed.set_file(None);
             }
@@ -349,25 +350,25 @@ impl Writer {
         }
     }
 
-    /// Reserves space ahead of need. A full disk is no failure yet: appends are refused when there
-    /// is really no room, and space that comes back is found at the next try.
+    /// Preallocates spares. A full disk is not an error yet: appends are rejected only when they do
+    /// not fit, and the next attempt finds any freed space.
     fn replenish(&mut self) {
         loop {
-            let order = {
+            let request = {
                 let mut inner = self.shared.inner();
-                let wanted = inner.promised + u64::from(self.shared.config.spare_segments);
+                let wanted = inner.pending_segments + u64::from(self.shared.config.spare_segments);
                 if inner.spares.ready() >= wanted || inner.segments.is_empty() {
                     return;
                 }
-                inner.spares.order()
+                inner.spares.request()
             };
-            match order.make() {
+            match request.allocate() {
                 Ok(spare) => {
-                    self.told_full = false;
+                    self.full_disk_logged = false;
                     self.shared.inner().spares.put(spare);
                 }
                 Err(Error::DiskFull) => {
-                    if !std::mem::replace(&mut self.told_full, true) {
+                    if !std::mem::replace(&mut self.full_disk_logged, true) {
                         tracing::warn!("disk is full: cannot preallocate a spare segment");
                     }
                     return;
@@ -382,35 +383,35 @@ impl Writer {
 
     // ── hard state ───────────────────────────────────────────────────────────────────────────
 
-    /// The hard state with the marks as they are now.
-    pub(crate) fn marked(&self) -> HardState {
+    /// The hard state with the current marks.
+    pub(crate) fn current_hard_state(&self) -> HardState {
         let inner = self.shared.inner();
         HardState { synced: inner.synced, committed: inner.committed, ..self.hard.state() }
     }
 
     fn mark(&mut self) -> Result<(), Error> {
-        let state = self.marked();
+        let state = self.current_hard_state();
         self.hard.save(state)
     }
 
     fn save_vote(&mut self, vote: [u8; VOTE_LEN]) -> Result<(), Error> {
-        // Entries before the vote must not be lost when the vote is not.
+        // Entries appended before the vote must be durable if the vote is.
         self.sync()?;
-        let state = HardState { vote: Some(vote), ..self.marked() };
+        let state = HardState { vote: Some(vote), ..self.current_hard_state() };
         self.hard.save(state)?;
         self.shared.inner().vote = Some(vote);
         Ok(())
     }
 
     fn purge(&mut self, upto: LogId) -> Result<(), Error> {
-        let state = self.marked();
+        let state = self.current_hard_state();
         let purged = state.purged.max(Some(upto));
         self.hard.save(HardState { purged, ..state })?;
         let mut inner = self.shared.inner();
         inner.purged = purged;
         if inner.last.map(|id| id.index) < Some(upto.index) {
             inner.last = Some(upto);
-            // What follows does not continue what is in memory.
+            // The next entry does not continue the cached ones.
             inner.cache.truncate(LogOffset(0));
         }
         inner.assert_marks();
@@ -419,7 +420,7 @@ impl Writer {
 
     fn close(&mut self) -> Result<(), Error> {
         self.sync()?;
-        let state = HardState { clean: true, ..self.marked() };
+        let state = HardState { clean: true, ..self.current_hard_state() };
         self.hard.save(state)
     }
 
@@ -446,8 +447,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Takes the oldest segment out of the log if it is not needed any more, and tells whether its
-    /// file can be used again.
+    /// Detaches the oldest segment if it is no longer needed. Returns its base, and whether its
+    /// file can be recycled.
     fn removable(&self, below: LogOffset) -> Option<(LogOffset, bool)> {
         let mut inner = self.shared.inner();
         let purged = inner.purged?.index;
@@ -458,12 +459,13 @@ impl Writer {
             return None;
         }
         let base = first.base();
-        inner.changes += 1;
+        inner.generation += 1;
         let segment = inner.segments.remove(&base.0)?;
         let wanted = u64::from(self.shared.config.spare_segments);
         let unread = Arc::strong_count(&segment) == 1 && segment.is_unmapped();
-        let recycle =
-            segment.created_here && unread && inner.spares.ready() < wanted + inner.promised;
+        let recycle = segment.created_here
+            && unread
+            && inner.spares.ready() < wanted + inner.pending_segments;
         Some((base, recycle))
     }
 }
@@ -473,7 +475,8 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::config::{Config, GroupId, Identity};
+    use crate::config::Config;
+    use crate::identity::{GroupId, Identity};
     use crate::log::CommitLog;
     use crate::record::{Kind, Record};
     use crate::sim::{Fault, SimDisk};
@@ -491,9 +494,9 @@ mod tests {
         assert!(writer.step());
         assert!(log.state().synced < log.state().written, "left to the background");
         disk.fail_next(Fault::Eio);
-        writer.catch_up();
+        writer.run_deferred();
         let calls = disk.calls();
-        writer.catch_up();
+        writer.run_deferred();
         assert_eq!(disk.calls(), calls, "the disk is left alone");
         assert!(log.state().synced < log.state().written);
         let refused = log.save_vote([1; VOTE_LEN], Box::new(|_| {})).unwrap_err();

@@ -1,11 +1,11 @@
-//! What is left after the power went.
+//! Simulates the contents of a disk after a crash.
 
-use super::{Change, Inode, SimDisk, State, small};
+use super::{Change, Inode, SimDisk, State, to_usize};
 
-/// Bytes that a disk writes all or nothing.
+/// Bytes that a disk writes atomically.
 const SECTOR: usize = 512;
 
-/// Which of the changes that were not synced are lost.
+/// Which unsynced changes a crash loses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     /// None: the process died, the machine did not.
@@ -16,15 +16,15 @@ pub enum Loss {
     AfterPrefix { changes: usize, bytes: usize },
     /// Only this one.
     Only { change: usize },
-    /// Each change, and of writes each sector of 512 bytes, by the throw of a coin.
+    /// Each change, or each 512-byte sector of a write, is lost with probability one half.
     Random { seed: u64 },
-    /// Writes only reserved their space: sizes are kept, the bytes read as zeros.
+    /// Writes only allocated their space: sizes are kept, and the bytes read as zeros.
     Zeroed,
 }
 
 impl SimDisk {
-    /// The disk that a machine finds that lost power now: `loss` chooses one of the many
-    /// possibilities. This disk is left as it is.
+    /// Returns the disk as it would be after a power failure now. `loss` selects one of the
+    /// possible outcomes. This disk is unchanged.
     #[must_use]
     pub fn after_crash(&self, loss: Loss) -> Self {
         let old = self.state();
@@ -34,12 +34,12 @@ impl SimDisk {
             capacity: old.capacity,
             ..State::default()
         };
-        let mut coin = Coin(match loss {
+        let mut rng = SplitMix64(match loss {
             Loss::Random { seed } => seed,
             _ => 0,
         });
         for (i, change) in old.pending.iter().enumerate() {
-            for kept in surviving(change, i, loss, &mut coin) {
+            for kept in surviving(change, i, loss, &mut rng) {
                 new.apply_durably(kept);
             }
         }
@@ -53,8 +53,8 @@ impl SimDisk {
         disk
     }
 
-    /// The disk that the next process finds when this one dies now and the machine does not: the page
-    /// cache shows everything, and what was not synced can still be lost.
+    /// Returns the disk as it would be if the process, but not the machine, died now. The page
+    /// cache keeps everything, and unsynced changes can still be lost.
     #[must_use]
     pub fn after_kill(&self) -> Self {
         let old = self.state();
@@ -73,16 +73,16 @@ impl SimDisk {
     }
 }
 
-/// What is left of one change.
-fn surviving(change: &Change, i: usize, loss: Loss, coin: &mut Coin) -> Vec<Change> {
-    let whole = |keep: bool| if keep { vec![change.clone()] } else { Vec::new() };
+/// The parts of one change that survive.
+fn surviving(change: &Change, i: usize, loss: Loss, rng: &mut SplitMix64) -> Vec<Change> {
+    let all_or_none = |keep: bool| if keep { vec![change.clone()] } else { Vec::new() };
     match loss {
-        Loss::Nothing => whole(true),
-        Loss::Unsynced => whole(false),
-        Loss::Only { change: lost } => whole(i != lost),
+        Loss::Nothing => all_or_none(true),
+        Loss::Unsynced => all_or_none(false),
+        Loss::Only { change: lost } => all_or_none(i != lost),
         Loss::AfterPrefix { changes, bytes } if i == changes => cut(change, bytes),
-        Loss::AfterPrefix { changes, .. } => whole(i < changes),
-        Loss::Random { .. } => by_sector(change, coin),
+        Loss::AfterPrefix { changes, .. } => all_or_none(i < changes),
+        Loss::Random { .. } => by_sector(change, rng),
         Loss::Zeroed => zeroed(change),
     }
 }
@@ -105,16 +105,16 @@ fn zeroed(change: &Change) -> Vec<Change> {
     }
 }
 
-fn by_sector(change: &Change, coin: &mut Coin) -> Vec<Change> {
+fn by_sector(change: &Change, rng: &mut SplitMix64) -> Vec<Change> {
     let Change::Write { inode, position, data } = change else {
-        return if coin.heads() { vec![change.clone()] } else { Vec::new() };
+        return if rng.next_bool() { vec![change.clone()] } else { Vec::new() };
     };
     let mut kept = Vec::new();
     let mut at = 0;
     while at < data.len() {
         let sector_end = (position + at + 1).next_multiple_of(SECTOR) - position;
         let end = sector_end.min(data.len());
-        if coin.heads() {
+        if rng.next_bool() {
             let data = data[at..end].to_vec();
             kept.push(Change::Write { inode: *inode, position: position + at, data });
         }
@@ -123,15 +123,15 @@ fn by_sector(change: &Change, coin: &mut Coin) -> Vec<Change> {
     kept
 }
 
-/// A small generator (SplitMix64), so that a seed means the same on every machine for ever.
-struct Coin(u64);
+/// SplitMix64, so that a seed gives the same sequence on every machine and in every release.
+struct SplitMix64(u64);
 
-impl Coin {
-    fn heads(&mut self) -> bool {
+impl SplitMix64 {
+    fn next_bool(&mut self) -> bool {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        small((z ^ (z >> 31)) & 1) == 1
+        to_usize((z ^ (z >> 31)) & 1) == 1
     }
 }

@@ -1,7 +1,7 @@
-//! A disk in memory that loses, tears and reorders what was not synced, and fails on cue.
+//! An in-memory disk that loses, tears and reorders unsynced writes, and fails on demand.
 //!
-//! Everything it does follows from the calls it gets and the seed of [`Loss::Random`].
-//! [`SimDisk::after_crash`] answers what a machine that lost power now could find.
+//! It is deterministic, given its calls and the seed of [`Loss::Random`]. [`SimDisk::after_crash`]
+//! returns a state that a power failure could leave.
 
 mod crash;
 
@@ -21,16 +21,16 @@ pub struct SimDisk {
     state: Arc<Mutex<State>>,
 }
 
-/// What a call does instead of its work.
+/// A failure injected into one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// `EIO`. A write may have been done in part. A sync loses for ever what it should have
-    /// synced, while reads still show it, as page caches do. Names are not lost: file systems write
-    /// them again from their journal, or stop.
+    /// `EIO`. A write may be partial. A sync permanently loses the data it should have synced,
+    /// while reads still return it, as with a page cache. Names are not lost: file systems replay
+    /// them from their journal, or stop.
     Eio,
-    /// `ENOSPC`. A write may have been done in part.
+    /// `ENOSPC`. A write may be partial.
     Enospc,
-    /// The machine stops: this call happened but was not synced, every later one fails.
+    /// The machine stops: this call takes effect but is not synced, and every later one fails.
     Crash,
 }
 
@@ -39,7 +39,7 @@ struct State {
     inodes: Vec<Inode>,
     names: BTreeMap<String, usize>,
     durable_names: BTreeMap<String, usize>,
-    /// In the order in which they were made.
+    /// Unsynced changes, oldest first.
     pending: Vec<Change>,
     calls: u64,
     faults: BTreeMap<u64, Fault>,
@@ -55,7 +55,7 @@ struct Inode {
     durable: Vec<u8>,
 }
 
-/// Something done and not yet durable.
+/// A change that is not yet durable.
 #[derive(Clone, Debug)]
 enum Change {
     Write { inode: usize, position: usize, data: Vec<u8> },
@@ -86,7 +86,7 @@ fn write(bytes: &mut Vec<u8>, position: usize, data: &[u8]) {
 }
 
 /// Positions in a simulated file are small.
-fn small(n: u64) -> usize {
+fn to_usize(n: u64) -> usize {
     usize::try_from(n).expect("simulated files fit memory")
 }
 
@@ -113,12 +113,12 @@ impl SimDisk {
         self.state().syncs
     }
 
-    /// Lets call number `call` fail; the first call is 0.
+    /// Makes call number `call` fail; the first call is 0.
     pub fn fail_at(&self, call: u64, fault: Fault) {
         self.state().faults.insert(call, fault);
     }
 
-    /// Lets the next call fail.
+    /// Makes the next call fail.
     pub fn fail_next(&self, fault: Fault) {
         let mut state = self.state();
         let call = state.calls;
@@ -136,7 +136,7 @@ impl SimDisk {
         self.state().crashed
     }
 
-    /// Sizes in bytes of what is not durable yet, oldest first; 0 for changes of names and sizes.
+    /// Sizes in bytes of the unsynced changes, oldest first; 0 for changes of names and lengths.
     #[must_use]
     pub fn pending(&self) -> Vec<usize> {
         let size = |change: &Change| match change {
@@ -162,7 +162,7 @@ impl SimDisk {
         self.state().names.keys().cloned().collect()
     }
 
-    /// Damages one byte at rest: it is xored with `mask`.
+    /// Corrupts one byte at rest by XORing it with `mask`.
     ///
     /// # Panics
     /// If there is no such file or byte.
@@ -174,7 +174,7 @@ impl SimDisk {
         inode.durable[at] ^= mask;
     }
 
-    /// Removes a file behind the log's back.
+    /// Removes a file without the log's knowledge.
     pub fn lose(&self, name: &str) {
         let mut state = self.state();
         state.names.remove(name);
@@ -183,7 +183,7 @@ impl SimDisk {
 }
 
 impl State {
-    /// Counts a call and tells what is wrong with it.
+    /// Counts a call and returns the fault injected into it.
     fn enter(&mut self) -> io::Result<Option<Fault>> {
         if self.crashed {
             return Err(io::Error::other("the machine has stopped"));
@@ -196,7 +196,7 @@ impl State {
         Ok(fault)
     }
 
-    /// For calls that fail without a trace.
+    /// Like `enter`, for calls that have no effect when they fail.
     fn enter_plain(&mut self) -> io::Result<()> {
         match self.enter()? {
             None => Ok(()),
@@ -355,7 +355,7 @@ impl Disk for SimDisk {
         self.state().sync(None)
     }
 
-    /// What comes from the machine's own disk was durable there.
+    /// The source file is on the real disk, and counts as durable.
     fn link_in(&self, from: &Path, name: &str) -> io::Result<()> {
         let bytes = std::fs::read(from)?;
         let mut state = self.state();
@@ -388,7 +388,7 @@ impl DiskFile for SimFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
         let mut state = self.disk.state();
         state.enter_plain()?;
-        let start = small(position);
+        let start = to_usize(position);
         let live = &state.inodes[self.inode].live;
         let from = live.get(start..start + buf.len()).ok_or(ErrorKind::UnexpectedEof)?;
         buf.copy_from_slice(from);
@@ -398,7 +398,7 @@ impl DiskFile for SimFile {
     fn write_at(&self, parts: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
         let mut data: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
         let mut state = self.disk.state();
-        let position = small(position);
+        let position = to_usize(position);
         let mut fault = state.enter()?;
         if !state.has_room_for(self.inode, position + data.len()) {
             fault = fault.or(Some(Fault::Enospc));
@@ -413,7 +413,7 @@ impl DiskFile for SimFile {
 
     fn preallocate(&self, len: u64) -> io::Result<()> {
         let mut state = self.disk.state();
-        let len = small(len);
+        let len = to_usize(len);
         let mut fault = state.enter()?;
         if !state.has_room_for(self.inode, len) {
             fault = fault.or(Some(Fault::Enospc));

@@ -1,54 +1,54 @@
-//! Crashes at every call and every byte: nothing acknowledged is lost, nothing torn is read, and a
-//! vote never goes back.
+//! Crashes at every call and every byte: no acknowledged entry is lost, no torn entry is read, and
+//! the vote never regresses.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use crate::common::{Node, record, records};
+use crate::node::{Node, record, records};
 use commitlog::position::{LogId, LogIndex, LogOffset};
 use commitlog::{Error, Fault, Loss, Record, SimDisk};
 
-/// What was acknowledged before the crash.
+/// The state acknowledged before the crash.
 #[derive(Default)]
-struct Promised {
-    /// Entries that must be there.
+struct Acknowledged {
+    /// Entries that must survive.
     durable: Vec<Record>,
-    /// Entries that may be there behind them.
+    /// Entries that may follow them.
     possible: Vec<Record>,
     vote: u8,
     next_vote: u8,
     purged: Option<LogId>,
 }
 
-/// A life with appends, rolls, votes, a cut and a purge; it ends where the disk fails.
-fn live(disk: &SimDisk) -> (Promised, Option<Error>) {
-    let mut promised = Promised::default();
-    let error = live_until_failure(disk, &mut promised).err();
-    (promised, error)
+/// Runs appends, rolls, votes, a truncation and a purge, until the disk fails.
+fn run_workload(disk: &SimDisk) -> (Acknowledged, Option<Error>) {
+    let mut acked = Acknowledged::default();
+    let error = run_until_failure(disk, &mut acked).err();
+    (acked, error)
 }
 
-fn live_until_failure(disk: &SimDisk, promised: &mut Promised) -> Result<(), Error> {
+fn run_until_failure(disk: &SimDisk, acked: &mut Acknowledged) -> Result<(), Error> {
     let mut node = Node::open(disk)?;
-    vote(&mut node, promised, 1)?;
-    append(&mut node, promised, records(1, 0..3, 200))?;
-    append(&mut node, promised, records(1, 3..14, 400))?;
-    vote(&mut node, promised, 2)?;
-    append(&mut node, promised, records(2, 14..22, 400))?;
-    cut(&mut node, promised, LogId::new(1, 8))?;
-    append(&mut node, promised, records(3, 9..12, 700))?;
+    vote(&mut node, acked, 1)?;
+    append(&mut node, acked, records(1, 0..3, 200))?;
+    append(&mut node, acked, records(1, 3..14, 400))?;
+    vote(&mut node, acked, 2)?;
+    append(&mut node, acked, records(2, 14..22, 400))?;
+    cut(&mut node, acked, LogId::new(1, 8))?;
+    append(&mut node, acked, records(3, 9..12, 700))?;
     node.log.set_committed(LogIndex(11));
     let upto = LogId::new(1, 6);
     node.log.purge_to(upto, node.outcomes.named(0))?;
-    promised.purged = Some(upto);
-    node.settle();
+    acked.purged = Some(upto);
+    node.drain();
     failure(&node)?;
     node.log.remove_below(node.log.state().end, node.outcomes.named(0))?;
-    node.settle();
+    node.drain();
     failure(&node)?;
-    append(&mut node, promised, records(3, 12..30, 350))?;
-    vote(&mut node, promised, 3)?;
+    append(&mut node, acked, records(3, 12..30, 350))?;
+    vote(&mut node, acked, 3)?;
     node.log.close_with(node.outcomes.named(0))?;
-    node.settle();
+    node.drain();
     failure(&node)
 }
 
@@ -56,62 +56,62 @@ fn failure(node: &Node) -> Result<(), Error> {
     node.outcomes.failed().into_iter().next().map_or(Ok(()), Err)
 }
 
-fn append(node: &mut Node, promised: &mut Promised, records: Vec<Record>) -> Result<(), Error> {
-    promised.possible.clone_from(&records);
+fn append(node: &mut Node, acked: &mut Acknowledged, records: Vec<Record>) -> Result<(), Error> {
+    acked.possible.clone_from(&records);
     node.append(records)?;
     failure(node)?;
-    promised.durable.append(&mut promised.possible);
+    acked.durable.append(&mut acked.possible);
     Ok(())
 }
 
-fn cut(node: &mut Node, promised: &mut Promised, after: LogId) -> Result<(), Error> {
+fn cut(node: &mut Node, acked: &mut Acknowledged, after: LogId) -> Result<(), Error> {
     let keep = usize::try_from(after.index.0 + 1).unwrap();
-    promised.possible = promised.durable.split_off(keep);
+    acked.possible = acked.durable.split_off(keep);
     node.truncate(Some(after))?;
     failure(node)?;
-    promised.possible.clear();
+    acked.possible.clear();
     Ok(())
 }
 
-fn vote(node: &mut Node, promised: &mut Promised, vote: u8) -> Result<(), Error> {
-    promised.next_vote = vote;
+fn vote(node: &mut Node, acked: &mut Acknowledged, vote: u8) -> Result<(), Error> {
+    acked.next_vote = vote;
     node.vote(vote)?;
     failure(node)?;
-    promised.vote = vote;
+    acked.vote = vote;
     Ok(())
 }
 
-/// What a machine finds afterwards is everything promised, then a part of what was under way.
-fn check(disk: &SimDisk, promised: &Promised, case: &str) {
+/// Recovery must find every acknowledged entry, then a prefix of those in flight.
+fn check(disk: &SimDisk, acked: &Acknowledged, case: &str) {
     let mut node = Node::open(disk).unwrap_or_else(|error| panic!("{case}: {error}"));
     let found = node.all().unwrap_or_else(|error| panic!("{case}: {error}"));
     let first = found.first().map_or(0, |record| record.log_id.index.0);
-    let skipped = usize::try_from(first).unwrap().min(promised.durable.len());
+    let skipped = usize::try_from(first).unwrap().min(acked.durable.len());
     assert!(
-        first == 0 || promised.purged.is_some_and(|purged| first <= purged.index.0 + 1),
+        first == 0 || acked.purged.is_some_and(|purged| first <= purged.index.0 + 1),
         "{case}: starts at {first}"
     );
-    let durable = &promised.durable[skipped..];
+    let durable = &acked.durable[skipped..];
     assert!(found.len() >= durable.len(), "{case}: {} of {} left", found.len(), durable.len());
     assert_eq!(&found[..durable.len()], durable, "{case}");
     let rest = &found[durable.len()..];
-    assert!(promised.possible.starts_with(rest), "{case}: {rest:?} was never appended");
+    assert!(acked.possible.starts_with(rest), "{case}: {rest:?} was never appended");
     let voted = node.log.state().vote.map_or(0, |vote| vote[0]);
     assert!(
-        voted == promised.vote || voted == promised.next_vote,
+        voted == acked.vote || voted == acked.next_vote,
         "{case}: voted {voted}, promised {}",
-        promised.vote
+        acked.vote
     );
-    // And life goes on, with an entry that fits nearly everywhere.
+    // The log must accept another entry, small enough to fit almost anywhere.
     let next = node.log.state().last.map_or(0, |last| last.index.0 + 1);
     let small = record(9, next, 8);
     node.append(vec![small.clone()]).unwrap_or_else(|error| panic!("{case}: {error}"));
     assert_eq!(node.outcomes.done(), [next], "{case}");
-    let whole = promised.durable.iter().chain(rest).cloned().chain([small]);
-    assert_eq!(node.log.state().end, end_of(whole.collect()), "{case}: replicas differ");
+    let baseline = acked.durable.iter().chain(rest).cloned().chain([small]);
+    assert_eq!(node.log.state().end, end_of(baseline.collect()), "{case}: replicas differ");
 }
 
-/// Where the log of a replica ends that got these entries and never crashed.
+/// The end offset on a replica that got these entries and never crashed.
 fn end_of(entries: Vec<Record>) -> LogOffset {
     static KNOWN: Mutex<BTreeMap<Vec<(LogId, usize)>, LogOffset>> = Mutex::new(BTreeMap::new());
     let sizes = entries.iter().map(|entry| (entry.log_id, entry.body.len())).collect();
@@ -131,35 +131,35 @@ fn losses() -> Vec<Loss> {
 
 #[test]
 fn a_crash_at_any_call_loses_nothing_acknowledged() {
-    let whole = SimDisk::new();
-    assert!(live(&whole).1.is_none());
-    for call in 0..whole.calls() {
+    let baseline = SimDisk::new();
+    assert!(run_workload(&baseline).1.is_none());
+    for call in 0..baseline.calls() {
         let disk = SimDisk::new();
         disk.fail_at(call, Fault::Crash);
-        let (promised, _) = live(&disk);
+        let (acked, _) = run_workload(&disk);
         for loss in losses() {
-            check(&disk.after_crash(loss), &promised, &format!("call {call}, {loss:?}"));
+            check(&disk.after_crash(loss), &acked, &format!("call {call}, {loss:?}"));
         }
         for change in 0..disk.pending().len() {
             let loss = Loss::Only { change };
-            check(&disk.after_crash(loss), &promised, &format!("call {call}, {loss:?}"));
+            check(&disk.after_crash(loss), &acked, &format!("call {call}, {loss:?}"));
         }
     }
 }
 
 #[test]
 fn a_write_torn_at_any_byte_loses_nothing_acknowledged() {
-    let whole = SimDisk::new();
-    live(&whole);
-    for call in 0..whole.calls() {
+    let baseline = SimDisk::new();
+    run_workload(&baseline);
+    for call in 0..baseline.calls() {
         let disk = SimDisk::new();
         disk.fail_at(call, Fault::Crash);
-        let (promised, _) = live(&disk);
+        let (acked, _) = run_workload(&disk);
         let pending = disk.pending();
         let Some(&len) = pending.last() else { continue };
         for bytes in 0..len {
             let loss = Loss::AfterPrefix { changes: pending.len() - 1, bytes };
-            check(&disk.after_crash(loss), &promised, &format!("call {call}, {loss:?}"));
+            check(&disk.after_crash(loss), &acked, &format!("call {call}, {loss:?}"));
         }
     }
 }
@@ -171,39 +171,39 @@ fn a_second_crash_while_recovering_changes_nothing() {
     node.append(records(1, 0..10, 300)).unwrap();
     node.log.append(records(1, 10..14, 300), node.outcomes.named(13)).unwrap();
     disk.fail_next(Fault::Crash);
-    node.settle();
+    node.drain();
     drop(node);
     disk = disk.after_crash(Loss::Random { seed: 3 });
-    let promised = Promised {
+    let acked = Acknowledged {
         durable: records(1, 0..10, 300),
         possible: records(1, 10..14, 300),
-        ..Promised::default()
+        ..Acknowledged::default()
     };
     for call in 0..60 {
         let again = disk.after_crash(Loss::Nothing);
         again.fail_at(call, Fault::Crash);
         drop(Node::open(&again));
         for loss in [Loss::Unsynced, Loss::Nothing, Loss::Random { seed: call }] {
-            check(&again.after_crash(loss), &promised, &format!("call {call}, {loss:?}"));
+            check(&again.after_crash(loss), &acked, &format!("call {call}, {loss:?}"));
         }
     }
 }
 
 #[test]
 fn an_io_error_at_any_call_is_reported_and_final() {
-    let whole = SimDisk::new();
-    live(&whole);
-    for call in 0..whole.calls() {
+    let baseline = SimDisk::new();
+    run_workload(&baseline);
+    for call in 0..baseline.calls() {
         for fault in [Fault::Eio, Fault::Enospc] {
             let disk = SimDisk::new();
             disk.fail_at(call, fault);
-            let (promised, error) = live(&disk);
-            // Reserving space ahead may fail and be made up for later.
+            let (acked, error) = run_workload(&disk);
+            // A failed preallocation may be retried later.
             if error.is_none() {
                 continue;
             }
             let after = disk.after_crash(Loss::Unsynced);
-            check(&after, &promised, &format!("call {call}, {fault:?}"));
+            check(&after, &acked, &format!("call {call}, {fault:?}"));
         }
     }
 }
@@ -216,7 +216,7 @@ fn nothing_is_accepted_after_a_failed_sync() {
     node.log.append(records(1, 2..3, 100), node.outcomes.named(2)).unwrap();
     // The write works, the sync does not.
     disk.fail_at(disk.calls() + 1, Fault::Eio);
-    node.settle();
+    node.drain();
     assert_eq!(node.outcomes.done(), [1]);
     assert!(matches!(node.outcomes.failed()[0], Error::Io { action: "sync", .. }));
     let refused = node.append(records(1, 3..4, 100)).unwrap_err();

@@ -1,16 +1,12 @@
 //! The bytes on disk. A change here is a change of the format: it needs a new version, and the old
 //! one must stay readable.
 
-use crate::common::Node;
+use crate::node::Node;
 use commitlog::position::{LogId, LogIndex};
 use commitlog::{Kind, Record, SimDisk};
 
 fn hex(bytes: &[u8]) -> String {
-    let words: Vec<String> = bytes
-        .chunks(8)
-        .map(|word| word.iter().map(|byte| format!("{byte:02x}")).collect())
-        .collect();
-    words.join(" ")
+    bytes.chunks(8).map(hex::encode).collect::<Vec<_>>().join(" ")
 }
 
 /// Two entries, a vote and a purge.
@@ -34,7 +30,7 @@ fn written() -> SimDisk {
     node.log.set_committed(LogIndex(1));
     node.vote(0xab).unwrap();
     node.log.purge_to(LogId::new(0, 0), node.outcomes.named(0)).unwrap();
-    node.settle();
+    node.drain();
     disk
 }
 

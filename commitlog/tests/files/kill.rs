@@ -1,14 +1,14 @@
-//! The process dies, the machine does not: the page cache keeps a prefix of what was written, and
-//! the log knows it. And cuts, which are the only time that the log overwrites itself.
+//! Process crashes, where the page cache keeps a prefix of the writes and recovery relies on that.
+//! Also truncation, the only case in which the log overwrites itself.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 
-use crate::common::{self, Node, config, identity, records};
+use crate::node::{self, Node, config, identity, records};
 use commitlog::position::{LogId, LogIndex};
 use commitlog::{BootId, CommitLog, Error, Fault, FileDisk, Identity, Loss, Record, SimDisk};
 
-/// Two starts in one run of the operating system.
+/// An identity for two starts within one boot.
 fn same_boot() -> Identity {
     Identity { boot_id: Some(BootId(7)), ..identity() }
 }
@@ -21,9 +21,9 @@ fn keep(records: &[Record], count: usize) -> Vec<Record> {
     records[..count].to_vec()
 }
 
-/// A log of thirty entries over several segments, cut after the ninth and written on. Answers what
-/// was durable, and what may be there behind it, when the disk stopped.
-fn cut_and_go_on(disk: &SimDisk) -> (Vec<Record>, Vec<Vec<Record>>) {
+/// Writes thirty entries over several segments, truncates after the ninth, and appends again.
+/// Returns the entries that were durable when the disk stopped, and the possible logs.
+fn truncate_and_append(disk: &SimDisk) -> (Vec<Record>, Vec<Vec<Record>>) {
     let old = records(1, 0..30, 300);
     let new = [keep(&old, 9), records(2, 9..14, 500)].concat();
     let Ok(mut node) = open(disk) else { return (Vec::new(), vec![Vec::new()]) };
@@ -59,12 +59,12 @@ fn check(disk: &SimDisk, durable: &[Record], possible: &[Vec<Record>], case: &st
 
 #[test]
 fn a_kill_at_any_call_and_byte_of_a_cut_is_repaired() {
-    let whole = SimDisk::new();
-    cut_and_go_on(&whole);
-    for call in 0..whole.calls() {
+    let baseline = SimDisk::new();
+    truncate_and_append(&baseline);
+    for call in 0..baseline.calls() {
         let disk = SimDisk::new();
         disk.fail_at(call, Fault::Crash);
-        let (durable, possible) = cut_and_go_on(&disk);
+        let (durable, possible) = truncate_and_append(&disk);
         check(&disk.after_crash(Loss::Nothing), &durable, &possible, &format!("call {call}"));
         let pending = disk.pending();
         let Some(&len) = pending.last() else { continue };
@@ -83,24 +83,24 @@ fn what_the_next_process_acknowledges_outlives_the_power() {
         let end = node.log.state().last.map_or(0, |last| last.index.0 + 1);
         usize::try_from(end).expect("a small index")
     };
-    let live = |disk: &SimDisk| {
+    let run_workload = |disk: &SimDisk| {
         let mut node = open(disk)?;
         while stored(&node) < 30 && node.outcomes.failed().is_empty() {
             node.append(vec![all[stored(&node)].clone()])?;
         }
         Ok::<_, Error>(())
     };
-    let whole = SimDisk::new();
-    live(&whole).expect("nothing is wrong with the disk");
-    for call in 0..whole.calls() {
+    let baseline = SimDisk::new();
+    run_workload(&baseline).expect("nothing is wrong with the disk");
+    for call in 0..baseline.calls() {
         for fault in [Fault::Crash, Fault::Eio] {
             let disk = SimDisk::new();
             disk.fail_at(call, fault);
-            // However far it came.
-            let _ = live(&disk);
+            // It may stop at any point.
+            let _ = run_workload(&disk);
             let disk = disk.after_kill();
             let case = format!("{fault:?} at call {call}");
-            // One entry: whoever writes more begins another file, and syncs the names of all.
+            // Only one entry: more would create another file, which syncs the directory.
             let mut node = open(&disk).unwrap_or_else(|error| panic!("{case}: {error}"));
             let end = stored(&node) + 1;
             node.append(vec![all[end - 1].clone()]).unwrap_or_else(|e| panic!("{case}: {e}"));
@@ -118,12 +118,12 @@ fn what_the_next_process_acknowledges_outlives_the_power() {
 
 #[test]
 fn a_power_failure_at_any_call_of_a_cut_is_repaired() {
-    let whole = SimDisk::new();
-    cut_and_go_on(&whole);
-    for call in 0..whole.calls() {
+    let baseline = SimDisk::new();
+    truncate_and_append(&baseline);
+    for call in 0..baseline.calls() {
         let disk = SimDisk::new();
         disk.fail_at(call, Fault::Crash);
-        let (durable, possible) = cut_and_go_on(&disk);
+        let (durable, possible) = truncate_and_append(&disk);
         for seed in 0..20 {
             let after = disk.after_crash(Loss::Random { seed });
             let other_boot = Identity { boot_id: Some(BootId(8)), ..identity() };
@@ -157,8 +157,8 @@ fn after_a_kill_a_flipped_bit_before_a_sound_entry_is_damage_whatever_the_mark_s
     }
 }
 
-/// What a failed sync left in the page cache is not on the disk, and the next sync of the same pages
-/// would not bring it there.
+/// After a failed sync the page cache holds data that is not on disk, and that the next sync of the
+/// same pages would not write.
 #[test]
 fn after_a_failed_sync_a_restart_makes_durable_what_it_finds() {
     let disk = SimDisk::new();
@@ -167,7 +167,7 @@ fn after_a_failed_sync_a_restart_makes_durable_what_it_finds() {
     node.vote(1).unwrap();
     node.log.append(records(1, 2..5, 300), node.outcomes.named(4)).unwrap();
     disk.fail_at(disk.calls() + 1, Fault::Eio);
-    node.settle();
+    node.drain();
     assert!(matches!(node.outcomes.failed()[0], Error::Io { action: "sync", .. }));
     drop(node);
     let node = open(&disk).unwrap();
@@ -197,7 +197,7 @@ fn a_cut_to_where_a_purge_went_past_the_end_keeps_what_is_below() {
     node.append(records(1, 0..5, 300)).unwrap();
     let upto = LogId::new(2, 20);
     node.log.purge_to(upto, node.outcomes.named(0)).unwrap();
-    node.settle();
+    node.drain();
     node.append(records(3, 21..25, 300)).unwrap();
     let refused = node.truncate(Some(LogId::new(1, 4))).unwrap_err();
     assert!(matches!(refused, Error::TruncateCommitted { .. }), "{refused}");
@@ -211,8 +211,8 @@ fn a_cut_to_where_a_purge_went_past_the_end_keeps_what_is_below() {
     assert_eq!(node.all().unwrap(), records(4, 21..23, 300));
 }
 
-/// What was reserved can be appended, wherever segments end in between; without space the
-/// reservation fails and nothing else does.
+/// Reserved bytes can be appended wherever segment boundaries fall. Without space, only the
+/// reservation fails.
 #[test]
 fn what_is_reserved_is_never_refused() {
     let disk = SimDisk::new();
@@ -246,7 +246,7 @@ fn no_more_is_reserved_than_frames_can_take() {
     assert!((2..=4).contains(&spares), "{spares}");
 }
 
-/// A log of which nothing stays in memory once it is written.
+/// A log without a tail cache.
 fn from_disk() -> (tempfile::TempDir, CommitLog) {
     let dir = tempfile::tempdir().unwrap();
     let config = commitlog::Config { tail_cache_bytes: 0, ..config() };
@@ -255,15 +255,15 @@ fn from_disk() -> (tempfile::TempDir, CommitLog) {
     (dir, log)
 }
 
-/// Waits until something that was queued is done.
+/// Waits for a queued job to complete.
 fn wait(queue: impl Fn(commitlog::Done) -> Result<(), Error>) {
     let (sender, receiver) = mpsc::channel();
     queue(Box::new(move |result| sender.send(result).unwrap())).unwrap();
     receiver.recv().unwrap().unwrap();
 }
 
-/// Entries that are cut and written anew under the reader: it sees the old ones or the new ones,
-/// never both in one answer, and never damage.
+/// While entries are truncated and rewritten, a read returns the old or the new ones, never a mix,
+/// and never reports corruption.
 #[test]
 fn readers_of_what_is_cut_see_one_log_or_the_other() {
     let (_dir, log) = from_disk();
@@ -285,7 +285,7 @@ fn readers_of_what_is_cut_see_one_log_or_the_other() {
                     let len = u32::try_from(frame.record.body.len()).unwrap();
                     match reader.bytes(frame.position, len) {
                         Ok(bytes) => assert_eq!(bytes.len(), 150),
-                        // It was cut meanwhile.
+                        // It was truncated meanwhile.
                         Err(error) => {
                             assert!(matches!(error, Error::OutOfRange { .. }), "{error}");
                         }
@@ -303,7 +303,7 @@ fn readers_of_what_is_cut_see_one_log_or_the_other() {
     });
 }
 
-/// Files go while they are read: a reader gets the entries, or is told that they are gone.
+/// While files are removed, a read returns the entries or `Purged`.
 #[test]
 fn readers_of_what_is_removed_get_it_whole_or_are_told() {
     let (_dir, log) = from_disk();
@@ -326,7 +326,7 @@ fn readers_of_what_is_removed_get_it_whole_or_are_told() {
             }
             for frame in held {
                 let index = frame.record.log_id.index.0;
-                assert_eq!(frame.record, common::record(1, index, 150), "what is held stays");
+                assert_eq!(frame.record, node::record(1, index, 150), "what is held stays");
             }
         });
         for upto in (10..390).step_by(10) {

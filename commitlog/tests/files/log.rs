@@ -1,8 +1,8 @@
-//! What the log promises to its owner, on a disk that works.
+//! The log's guarantees on a disk without faults.
 
 use std::sync::mpsc;
 
-use crate::common::{GROUP, Node, config, identity, record, records};
+use crate::node::{GROUP, Node, config, identity, record, records};
 use commitlog::position::{LogId, LogIndex};
 use commitlog::{CommitLog, Error, FileDisk, Flush, Identity, Kind, Record, SimDisk};
 
@@ -23,7 +23,7 @@ fn many_appends_share_one_sync() {
     for index in 1..20 {
         node.log.append(records(1, index..index + 1, 10), node.outcomes.named(index)).unwrap();
     }
-    node.settle();
+    node.drain();
     assert_eq!(disk.syncs() - before, 1);
     assert_eq!(node.outcomes.done(), (0..20).collect::<Vec<_>>(), "callbacks keep their order");
 }
@@ -44,7 +44,7 @@ fn an_append_behind_another_costs_one_sync() {
     let before = disk.syncs();
     (1..=COUNT).for_each(append);
     let syncs = disk.syncs() - before;
-    // Another segment in reserve, or a mark after a second in which this test was not run.
+    // Allow for another spare, or for a mark after the test was descheduled for a second.
     assert!((COUNT..COUNT + 10).contains(&syncs), "{syncs} syncs for {COUNT} appends");
 }
 
@@ -194,7 +194,7 @@ fn purged_files_go_and_are_used_again() {
     let held = node.log.reader().frames(LogIndex(0)..LogIndex(1), 1).unwrap();
     node.log.purge_to(LogId::new(1, 20), node.outcomes.named(100)).unwrap();
     node.log.remove_below(node.log.state().end, node.outcomes.named(101)).unwrap();
-    node.settle();
+    node.drain();
     assert_eq!(held[0].record, record(1, 0, 400), "what was handed out stays");
     let gone = node.log.reader().frames(LogIndex(0)..LogIndex(5), 1).unwrap_err();
     assert!(matches!(gone, Error::Purged { .. }), "{gone}");
@@ -240,7 +240,7 @@ fn a_missing_segment_is_named() {
     assert_eq!(file, segments[1]);
 }
 
-/// A log that nobody writes any more must not leave a process that waits for it.
+/// If the log thread dies, the process must not keep waiting for it.
 #[test]
 fn a_panic_of_the_thread_ends_the_process() {
     const INSIDE: &str = "COMMITLOG_PANICS";
@@ -325,7 +325,7 @@ fn readers_go_on_while_the_log_rolls_and_is_cut() {
             scope.spawn(|| {
                 let mut read = 0_u64;
                 while !stop.load(std::sync::atomic::Ordering::Relaxed) || read == 0 {
-                    // Entries below 300 are never cut.
+                    // Entries below 300 are never truncated.
                     let from = read * 13 % 280;
                     let range = LogIndex(from)..LogIndex(300);
                     for (frame, index) in reader.frames(range, 3000).unwrap().iter().zip(from..) {

@@ -1,12 +1,12 @@
-//! The log as files: what it keeps, through every way in which a machine can stop.
+//! Tests of the log's files under every kind of shutdown and crash.
 
-mod by_hand;
-mod common;
 mod crash;
 mod format;
 mod kill;
 mod log;
-mod mend;
+mod manual;
 mod model;
+mod node;
+mod repair;
 mod replace;
 mod unsynced;

@@ -1,6 +1,6 @@
-//! Random lives of a log against a list of records.
+//! Random operation sequences, compared with a list of records as the model.
 
-use crate::common::{Node, config, record};
+use crate::node::{Node, config, record};
 use commitlog::position::{LogId, LogIndex};
 use commitlog::{Loss, Record, SimDisk};
 use proptest::prelude::*;
@@ -12,11 +12,11 @@ enum Step {
         count: u64,
         len: usize,
     },
-    /// Cuts that many of the entries that are not committed.
+    /// Truncates that many uncommitted entries.
     Truncate {
         entries: u64,
     },
-    /// Commits that many of the entries that are not.
+    /// Commits that many uncommitted entries.
     Commit {
         entries: u64,
     },
@@ -25,7 +25,7 @@ enum Step {
         entries: u64,
     },
     Vote(u8),
-    /// Ends the process in order, by a kill, or with the machine.
+    /// Reopens after a clean close, a kill or a power failure.
     Reopen(Stop),
     /// Reads a part of an entry.
     Read {
@@ -57,7 +57,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..60)
 }
 
-/// The naive log: all records ever appended and not cut, and how many are committed and purged.
+/// The model: all records appended and not truncated, and how many are committed and purged.
 #[derive(Default)]
 struct Model {
     records: Vec<Record>,
@@ -146,7 +146,7 @@ impl Pair {
         let node = self.node();
         node.log.purge_to(upto, node.outcomes.named(0)).unwrap();
         node.log.remove_below(node.log.state().end, node.outcomes.named(0)).unwrap();
-        node.settle();
+        node.drain();
         self.model.purged = purged;
     }
 
@@ -154,14 +154,14 @@ impl Pair {
         if let Stop::Close = stop {
             let node = self.node();
             node.log.close_with(node.outcomes.named(0)).unwrap();
-            node.settle();
+            node.drain();
         }
         self.node = None;
         if let Stop::PowerLoss = stop {
             self.disk = self.disk.after_crash(Loss::Unsynced);
         }
         self.open();
-        // Known lazily: what is not known any more has to be learned again.
+        // The commit index is persisted lazily, so it must be set again.
         let committed = self.model.committed;
         if let Some(last) = committed.checked_sub(1) {
             self.node().log.set_committed(LogIndex(last as u64));

@@ -1,8 +1,8 @@
-//! Another replica's log takes this one's place: whole, checked, and in spite of crashes.
+//! Replacing the log with another replica's is atomic, verified and crash-safe.
 
 use std::sync::Arc;
 
-use crate::common::{GROUP, Node, record, records};
+use crate::node::{GROUP, Node, record, records};
 use commitlog::position::{LogId, LogIndex, LogOffset};
 use commitlog::{
     Disk, Error, Extent, Fault, Loss, Replacement, SimDisk, check_segment, incoming_name,
@@ -11,21 +11,21 @@ use commitlog::{
 
 const SEGMENT: u64 = 8192;
 
-/// A log of 40 entries whose oldest segments are gone, and the last entry that is sent of it.
+/// A log of 40 entries whose oldest segments are removed, and the last entry to transfer.
 fn source() -> (Node, LogId) {
     let disk = SimDisk::new();
     let mut node = Node::open(&disk).unwrap();
     node.append(records(1, 0..40, 400)).unwrap();
     node.log.set_committed(LogIndex(39));
     node.log.purge_to(LogId::new(1, 15), node.outcomes.named(0)).unwrap();
-    node.settle();
+    node.drain();
     node.log.remove_below(node.log.state().end, node.outcomes.named(0)).unwrap();
-    node.settle();
+    node.drain();
     assert!(node.log.state().start > LogOffset(0));
     (node, LogId::new(1, 33))
 }
 
-/// Copies what counts of `from` to `disk`, under the names that `name` gives.
+/// Copies the extents of `from` to `disk`, under the names that `name` gives.
 fn copy(from: &Node, upto: LogId, disk: &SimDisk, name: fn(LogOffset) -> String) -> Vec<Extent> {
     let extents = from.log.reader().extents(upto).unwrap();
     for extent in &extents {
@@ -44,8 +44,8 @@ fn replacement(extents: &[Extent], last: LogId) -> Replacement {
     Replacement { first: extents[0].base, end: newest.base + newest.len, last }
 }
 
-/// A log that has fallen behind: of the group's first entries, with an end that nobody else has.
-fn behind(disk: &SimDisk) -> Node {
+/// A lagging log: the group's first entries, and a tail that no other replica has.
+fn lagging(disk: &SimDisk) -> Node {
     let mut node = Node::open(disk).unwrap();
     node.append(records(1, 0..8, 400)).unwrap();
     node.append(records(2, 8..14, 300)).unwrap();
@@ -57,12 +57,12 @@ fn behind(disk: &SimDisk) -> Node {
 fn the_log_is_the_other_one_and_goes_on_with_the_same_bytes() {
     let (mut from, last) = source();
     let disk = SimDisk::new();
-    let mut node = behind(&disk);
+    let mut node = lagging(&disk);
     let reader = node.log.reader();
     let old = reader.frames(LogIndex(3)..LogIndex(4), 0).unwrap();
     let extents = copy(&from, last, &disk, incoming_name);
     node.log.replace(replacement(&extents, last), node.outcomes.named(77)).unwrap();
-    node.settle();
+    node.drain();
     assert_eq!(node.outcomes.done().last(), Some(&77), "{:?}", node.outcomes.failed());
 
     assert_eq!(node.log.state().last, Some(last));
@@ -71,7 +71,7 @@ fn the_log_is_the_other_one_and_goes_on_with_the_same_bytes() {
     let first = node.log.state().purged.unwrap().index.next();
     assert_eq!(node.all().unwrap(), records(1, first.0..34, 400));
     assert_eq!(old[0].record, record(1, 3, 400), "what was read before stays");
-    // Both go on, and have the same files.
+    // Both keep appending, and have the same files.
     node.append(records(1, 34..60, 400)).unwrap();
     from.append(records(1, 40..60, 400)).unwrap();
     let names = |node: &SimDisk| -> Vec<String> {
@@ -98,7 +98,7 @@ fn a_log_can_begin_with_another_ones_segments() {
     let mut node = Node::open(&disk).unwrap();
     let extents = copy(&from, last, &disk, incoming_name);
     node.log.replace(replacement(&extents, last), node.outcomes.named(1)).unwrap();
-    node.settle();
+    node.drain();
     node.append(records(1, 34..36, 400)).unwrap();
     drop(node);
     let node = Node::open(&disk).unwrap();
@@ -109,20 +109,20 @@ fn a_log_can_begin_with_another_ones_segments() {
 fn a_crash_at_any_call_leaves_the_old_log_or_the_new_one() {
     let (from, last) = source();
     let prepared = SimDisk::new();
-    drop(behind(&prepared));
+    drop(lagging(&prepared));
     let extents = copy(&from, last, &prepared, incoming_name);
     let with = replacement(&extents, last);
     let run = |disk: &SimDisk| -> Option<bool> {
         let mut node = Node::open(disk).ok()?;
-        // Opening removes what came for a replacement that was never begun.
+        // Opening removes the segments staged for a replacement that never began.
         copy_again(&from, last, disk)?;
         node.log.replace(with, node.outcomes.named(1)).ok()?;
-        node.settle();
+        node.drain();
         Some(node.outcomes.failed().is_empty())
     };
-    let whole = prepared.after_crash(Loss::Nothing);
-    assert_eq!(run(&whole), Some(true));
-    for call in 0..whole.calls() {
+    let baseline = prepared.after_crash(Loss::Nothing);
+    assert_eq!(run(&baseline), Some(true));
+    for call in 0..baseline.calls() {
         let disk = prepared.after_crash(Loss::Nothing);
         disk.fail_at(call, Fault::Crash);
         let finished = run(&disk) == Some(true);
@@ -166,7 +166,7 @@ fn copy_again(from: &Node, last: LogId, disk: &SimDisk) -> Option<()> {
 fn what_is_not_what_was_announced_is_refused_and_changes_nothing() {
     let (from, last) = source();
     let disk = SimDisk::new();
-    let mut node = behind(&disk);
+    let mut node = lagging(&disk);
     let extents = copy(&from, last, &disk, incoming_name);
     let good = replacement(&extents, last);
     let wrong = [
@@ -178,7 +178,7 @@ fn what_is_not_what_was_announced_is_refused_and_changes_nothing() {
     for with in wrong {
         let before = node.outcomes.failed().len();
         node.log.replace(with, node.outcomes.named(1)).unwrap();
-        node.settle();
+        node.drain();
         assert_eq!(node.outcomes.failed().len(), before + 1, "{with:?}");
         assert_eq!(node.log.state().last, Some(LogId::new(2, 13)));
     }
@@ -226,11 +226,11 @@ fn pinned_segments_stay_until_the_pin_goes() {
     assert_eq!(node.log.removable_below(node.log.state().end), None);
     node.log.purge_to(all.purge, node.outcomes.named(0)).unwrap();
     node.log.remove_below(all.below, node.outcomes.named(0)).unwrap();
-    node.settle();
+    node.drain();
     assert_eq!(node.log.state().start, LogOffset(0));
     drop(pin);
     node.log.remove_below(all.below, node.outcomes.named(0)).unwrap();
-    node.settle();
+    node.drain();
     assert_eq!(node.log.state().start, all.below);
 }
 

@@ -1,13 +1,13 @@
-//! What was never synced may be left in any order and any part. Recovery must not take that for
-//! damage, however large the segment is, and must not keep a part of it as the log.
+//! Any part of the unsynced writes may survive, in any order. Recovery must not report that as
+//! corruption, whatever the segment size, nor keep a fragment as part of the log.
 
 use std::time::Duration;
 
-use crate::common::{Node, identity, records};
+use crate::node::{Node, identity, records};
 use commitlog::{Config, Error, Fault, Flush, Loss, Record, SimDisk};
 
-/// Segments much larger than what can be unsynced at a time, so that sound frames far behind a torn
-/// place would count as proof of damage.
+/// Segments much larger than the unsynced bound, so that valid frames far past a torn write would
+/// prove corruption.
 fn config(flush: Flush) -> Config {
     let sizes = Config::with_segment_size(64 << 10);
     Config { max_body: 512, sync_group_bytes: 2048, flush, ..sizes }
@@ -17,11 +17,11 @@ fn open(disk: &SimDisk, flush: Flush) -> Result<Node, Error> {
     Node::open_as(disk, config(flush), identity())
 }
 
-/// Large appends and small ones, with a vote between them. Answers what must be there when the
-/// disk stopped.
-fn live(disk: &SimDisk, flush: Flush, all: &[Record]) -> usize {
+/// Large and small appends, with a vote between them. Returns the number of entries that must
+/// survive when the disk stops.
+fn run_workload(disk: &SimDisk, flush: Flush, all: &[Record]) -> usize {
     let Ok(mut node) = open(disk, flush) else { return 0 };
-    let (mut promised, mut voted) = (0, 0);
+    let (mut acked, mut voted) = (0, 0);
     for (until, vote) in [(3, false), (70, false), (71, false), (90, true), (170, false)] {
         let from = node.log.state().last.map_or(0, |last| last.index.0 + 1);
         let from = usize::try_from(from).unwrap();
@@ -29,7 +29,7 @@ fn live(disk: &SimDisk, flush: Flush, all: &[Record]) -> usize {
         if accepted.is_err() || !node.outcomes.failed().is_empty() {
             break;
         }
-        promised = until;
+        acked = until;
         if vote {
             if node.vote(1).is_err() || !node.outcomes.failed().is_empty() {
                 break;
@@ -38,20 +38,20 @@ fn live(disk: &SimDisk, flush: Flush, all: &[Record]) -> usize {
         }
     }
     match flush {
-        Flush::Sync => promised,
-        // Only a vote makes what was written before it durable.
+        Flush::Sync => acked,
+        // Only a vote makes earlier writes durable.
         Flush::Async { .. } => voted,
     }
 }
 
 fn check_every_call(flush: Flush) {
     let all = records(1, 0..170, 400);
-    let whole = SimDisk::new();
-    live(&whole, flush, &all);
-    for call in 0..whole.calls() {
+    let baseline = SimDisk::new();
+    run_workload(&baseline, flush, &all);
+    for call in 0..baseline.calls() {
         let disk = SimDisk::new();
         disk.fail_at(call, Fault::Crash);
-        let promised = live(&disk, flush, &all);
+        let acked = run_workload(&disk, flush, &all);
         let mut losses: Vec<Loss> = (0..5).map(|seed| Loss::Random { seed }).collect();
         losses.extend([Loss::Unsynced, Loss::Zeroed]);
         losses.extend((0..disk.pending().len()).map(|change| Loss::Only { change }));
@@ -61,7 +61,7 @@ fn check_every_call(flush: Flush) {
                 .unwrap_or_else(|error| panic!("call {call}, {loss:?}: {error}"));
             let found = node.all().unwrap();
             assert!(all.starts_with(&found), "call {call}, {loss:?}");
-            assert!(found.len() >= promised, "call {call}, {loss:?}: {} left", found.len());
+            assert!(found.len() >= acked, "call {call}, {loss:?}: {} left", found.len());
         }
     }
 }
@@ -88,7 +88,7 @@ fn damage_that_is_further_from_the_end_than_unsynced_writes_reach_is_damage() {
     let frames = frames.unwrap();
     drop(node);
     let last = frames.last().unwrap().position.0;
-    // 2048 of a group, a body of 512, two headers of 64; and a frame that ends behind it.
+    // 2048 of a group, a body of 512, two headers of 64; and a frame that ends after it.
     let reach = 2048 + 512 + 128;
     for frame in frames.iter().filter(|frame| frame.position.0 + reach + 464 < last) {
         let damaged = disk.after_crash(Loss::Nothing);

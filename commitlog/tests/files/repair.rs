@@ -1,8 +1,8 @@
-//! Damage in what was synced: never handed out, found by reading again, and repaired from a copy.
+//! Corruption in synced data is never returned, is found by a scrub, and is repaired from a copy.
 
 use std::sync::Arc;
 
-use crate::common::{self, GROUP, Node, body, config, records};
+use crate::node::{self, GROUP, Node, body, config, records};
 use commitlog::position::{LogId, LogIndex, LogOffset};
 use commitlog::{
     CommitLog, Config, Disk, Error, Extent, Fault, FileDisk, Loss, Reader, RepairCopy, SimDisk,
@@ -21,14 +21,14 @@ fn log(disk: &SimDisk) -> Node {
     node
 }
 
-/// The same, stopped in good order.
+/// The same log, closed cleanly.
 fn closed(disk: &SimDisk) {
     let Node { log, mut writer, outcomes, .. } = log(disk);
     log.close_with(outcomes.named(0)).unwrap();
     while writer.step() {}
 }
 
-/// The same, opened again: nothing of it is in memory.
+/// The same log, reopened with an empty cache.
 fn cold(disk: &SimDisk) -> Node {
     closed(disk);
     Node::open(disk).unwrap()
@@ -41,17 +41,17 @@ fn extent_of(from: &Node, base: LogOffset) -> Extent {
 
 fn copied(
     from: &Node,
-    mending: RepairCopy,
+    repair_copy: RepairCopy,
     extent: Extent,
 ) -> Result<commitlog::VerifiedCopy, Error> {
     for at in (0..extent.len).step_by(1000) {
         let len = 1000.min(extent.len - at);
-        mending.write(at, &from.log.reader().raw(extent.base, at, len).unwrap()).unwrap();
+        repair_copy.write(at, &from.log.reader().raw(extent.base, at, len).unwrap()).unwrap();
     }
-    mending.finish()
+    repair_copy.finish()
 }
 
-/// Steps that read all of a segment, or the error in it.
+/// Scrubs an entire segment. Returns the bytes read, or the error.
 fn scrubbed(node: &Node, base: LogOffset) -> Result<u64, Error> {
     let mut scrub = node.log.reader().scrub(base)?;
     let mut total = 0;
@@ -63,13 +63,13 @@ fn scrubbed(node: &Node, base: LogOffset) -> Result<u64, Error> {
     }
 }
 
-fn is_damage(error: &Error, base: u64) -> bool {
+fn is_corruption(error: &Error, base: u64) -> bool {
     matches!(error, Error::Corrupt { segment, .. } if segment.0 == base)
 }
 
 #[test]
 fn every_flipped_bit_of_a_sealed_segment_is_found_and_repaired() {
-    let whole = log(&SimDisk::new());
+    let intact = log(&SimDisk::new());
     let disk = SimDisk::new();
     let mut node = cold(&disk);
     let name = segment_name(LogOffset(SEGMENT));
@@ -83,17 +83,18 @@ fn every_flipped_bit_of_a_sealed_segment_is_found_and_repaired() {
         };
         reader.sealed().into_iter().map(of).collect::<Vec<_>>()
     };
-    assert_eq!(sums(&node), sums(&whole));
-    // Between a body and the next frame there is nothing that anybody reads.
+    assert_eq!(sums(&node), sums(&intact));
+    // The alignment bytes between frames are never read.
     let gaps = |at: usize| at >= 4096 && good[at] == 0;
     for at in (0..good.len()).step_by(97).filter(|&at| !gaps(at)) {
         disk.flip(&name, at, 1 << (at % 8));
         let error = scrubbed(&node, LogOffset(SEGMENT)).unwrap_err();
-        assert!(is_damage(&error, SEGMENT), "byte {at}: {error}");
-        let extent = extent_of(&whole, LogOffset(SEGMENT));
-        let mended = copied(&whole, node.log.begin_repair(extent).unwrap(), extent).unwrap();
-        node.log.repair(mended, node.outcomes.named(at as u64)).unwrap();
-        node.settle();
+        assert!(is_corruption(&error, SEGMENT), "byte {at}: {error}");
+        let extent = extent_of(&intact, LogOffset(SEGMENT));
+        let verified_copy =
+            copied(&intact, node.log.begin_repair(extent).unwrap(), extent).unwrap();
+        node.log.repair(verified_copy, node.outcomes.named(at as u64)).unwrap();
+        node.drain();
         assert_eq!(node.outcomes.done().last(), Some(&(at as u64)), "{:?}", node.outcomes.failed());
         assert_eq!(disk.contents(&name).unwrap(), good, "byte {at}");
         scrubbed(&node, LogOffset(SEGMENT)).unwrap();
@@ -106,7 +107,7 @@ fn damage_is_never_handed_out_not_even_where_all_was_well_before() {
     let dir = tempfile::tempdir().unwrap();
     let open = || {
         let disk = FileDisk::new(dir.path()).unwrap();
-        CommitLog::open(config(), disk, common::identity()).unwrap().0
+        CommitLog::open(config(), disk, node::identity()).unwrap().0
     };
     let log = open();
     log.append(records(1, 0..40, 400), Box::new(|result| result.unwrap())).unwrap();
@@ -128,7 +129,7 @@ fn damage_is_never_handed_out_not_even_where_all_was_well_before() {
         let before = reader.bytes(at, 400).unwrap();
         assert!((0..40).any(|index| before == body(1, index, 400)));
         flip(base);
-        // What was found whole counts as whole for a moment.
+        // Verified bytes are trusted for a moment.
         let begin = std::time::Instant::now();
         let error = loop {
             match reader.bytes(at, 400) {
@@ -137,7 +138,7 @@ fn damage_is_never_handed_out_not_even_where_all_was_well_before() {
             }
             std::thread::yield_now();
         };
-        assert!(is_damage(&error, base.0), "{error}");
+        assert!(is_corruption(&error, base.0), "{error}");
         flip(base);
         assert_eq!(reader.bytes(at, 400).unwrap(), body_at(&reader, base));
     }
@@ -152,16 +153,16 @@ fn body_at(reader: &Reader, base: LogOffset) -> bytes::Bytes {
 
 #[test]
 fn the_segment_that_is_being_written_is_repaired_where_it_stands() {
-    let whole = log(&SimDisk::new());
+    let intact = log(&SimDisk::new());
     let disk = SimDisk::new();
     let mut node = cold(&disk);
-    let last = whole.log.reader().extents(LogId::new(1, 39)).unwrap().pop().unwrap();
+    let last = intact.log.reader().extents(LogId::new(1, 39)).unwrap().pop().unwrap();
     disk.flip(&segment_name(last.base), HEADERS + 3, 1);
-    assert!(is_damage(&scrubbed(&node, last.base).unwrap_err(), last.base.0));
+    assert!(is_corruption(&scrubbed(&node, last.base).unwrap_err(), last.base.0));
     node.append(records(1, 40..41, 100)).unwrap();
-    let mended = copied(&whole, node.log.begin_repair(last).unwrap(), last).unwrap();
-    node.log.repair(mended, node.outcomes.named(7)).unwrap();
-    node.settle();
+    let verified_copy = copied(&intact, node.log.begin_repair(last).unwrap(), last).unwrap();
+    node.log.repair(verified_copy, node.outcomes.named(7)).unwrap();
+    node.drain();
     assert_eq!(node.outcomes.done().last(), Some(&7), "{:?}", node.outcomes.failed());
     scrubbed(&node, last.base).unwrap();
     let all = node.all().unwrap();
@@ -171,7 +172,7 @@ fn the_segment_that_is_being_written_is_repaired_where_it_stands() {
 
 #[test]
 fn a_log_that_does_not_know_what_is_committed_takes_copies_of_what_it_holds() {
-    let whole = log(&SimDisk::new());
+    let intact = log(&SimDisk::new());
     let mut elsewhere = Node::open(&SimDisk::new()).unwrap();
     elsewhere.append(records(2, 0..40, 400)).unwrap();
     elsewhere.log.set_committed(LogIndex(39));
@@ -179,21 +180,23 @@ fn a_log_that_does_not_know_what_is_committed_takes_copies_of_what_it_holds() {
     let mut node = Node::open(&disk).unwrap();
     node.append(records(1, 0..40, 400)).unwrap();
     // The others have committed less than this one has.
-    let extents = whole.log.reader().extents(LogId::new(1, 37)).unwrap();
+    let extents = intact.log.reader().extents(LogId::new(1, 37)).unwrap();
     assert_eq!(node.log.state().committed, None);
     // One that is sealed, and the one that is being written.
     for extent in [extents[1], extents[extents.len() - 1]] {
         disk.flip(&segment_name(extent.base), HEADERS + 3, 1);
         let foreign = elsewhere.log.reader().extents(LogId::new(2, 39)).unwrap();
         let foreign = foreign.into_iter().find(|found| found.base == extent.base).unwrap();
-        let mended = copied(&elsewhere, node.log.begin_repair(foreign).unwrap(), foreign).unwrap();
-        node.log.repair(mended, node.outcomes.named(6)).unwrap();
-        node.settle();
+        let verified_copy =
+            copied(&elsewhere, node.log.begin_repair(foreign).unwrap(), foreign).unwrap();
+        node.log.repair(verified_copy, node.outcomes.named(6)).unwrap();
+        node.drain();
         let refused = node.outcomes.failed().pop();
         assert!(matches!(refused, Some(Error::UnknownEntry { .. })), "{refused:?}");
-        let mended = copied(&whole, node.log.begin_repair(extent).unwrap(), extent).unwrap();
-        node.log.repair(mended, node.outcomes.named(extent.base.0)).unwrap();
-        node.settle();
+        let verified_copy =
+            copied(&intact, node.log.begin_repair(extent).unwrap(), extent).unwrap();
+        node.log.repair(verified_copy, node.outcomes.named(extent.base.0)).unwrap();
+        node.drain();
         let failed = node.outcomes.failed();
         assert_eq!(node.outcomes.done().last(), Some(&extent.base.0), "{failed:?}");
     }
@@ -202,21 +205,21 @@ fn a_log_that_does_not_know_what_is_committed_takes_copies_of_what_it_holds() {
 
 #[test]
 fn a_copy_that_is_damaged_or_another_groups_changes_nothing() {
-    let whole = log(&SimDisk::new());
+    let intact = log(&SimDisk::new());
     let disk = SimDisk::new();
     let node = cold(&disk);
-    let extent = extent_of(&whole, LogOffset(SEGMENT));
+    let extent = extent_of(&intact, LogOffset(SEGMENT));
     let before = disk.contents(&segment_name(extent.base)).unwrap();
     // In the same place as the original.
     disk.flip(&segment_name(extent.base), HEADERS + 9, 2);
-    let mending = node.log.begin_repair(extent).unwrap();
-    let mut bytes = whole.log.reader().raw(extent.base, 0, extent.len).unwrap().to_vec();
+    let repair_copy = node.log.begin_repair(extent).unwrap();
+    let mut bytes = intact.log.reader().raw(extent.base, 0, extent.len).unwrap().to_vec();
     bytes[HEADERS + 9] ^= 1;
-    mending.write(0, &bytes).unwrap();
-    assert!(mending.finish().is_err());
-    let mending = node.log.begin_repair(extent).unwrap();
-    assert!(mending.write(extent.len, b"x").is_err(), "nothing stands there");
-    assert!(mending.finish().is_err(), "empty");
+    repair_copy.write(0, &bytes).unwrap();
+    assert!(repair_copy.finish().is_err());
+    let repair_copy = node.log.begin_repair(extent).unwrap();
+    assert!(repair_copy.write(extent.len, b"x").is_err(), "nothing stands there");
+    assert!(repair_copy.finish().is_err(), "empty");
     disk.flip(&segment_name(extent.base), HEADERS + 9, 2);
     assert_eq!(disk.contents(&segment_name(extent.base)).unwrap(), before);
 }
@@ -233,32 +236,34 @@ fn two_replicas_with_damage_in_different_places_have_all_of_it_together() {
     // The second frame here; the header, the first and the third there.
     disk.flip(&name, HEADERS + 464 + 3, 1);
     [60, HEADERS + 3, HEADERS + 2 * 464 + 3].iter().for_each(|at| other.flip(&name, *at, 1));
-    let mended = copied(&from, node.log.begin_repair(extent).unwrap(), extent).unwrap();
-    node.log.repair(mended, node.outcomes.named(7)).unwrap();
-    node.settle();
+    let verified_copy = copied(&from, node.log.begin_repair(extent).unwrap(), extent).unwrap();
+    node.log.repair(verified_copy, node.outcomes.named(7)).unwrap();
+    node.drain();
     assert_eq!(disk.contents(&name).unwrap(), good);
-    // In the same place there is no help.
+    // Corruption in the same location on both cannot be repaired.
     [&disk, &other].iter().for_each(|disk| disk.flip(&name, HEADERS + 9, 1));
     let refused = copied(&from, node.log.begin_repair(extent).unwrap(), extent).unwrap_err();
-    assert!(is_damage(&refused, SEGMENT), "{refused}");
+    assert!(is_corruption(&refused, SEGMENT), "{refused}");
 }
 
 #[test]
 fn a_crash_at_any_call_of_a_repair_leaves_a_log_that_opens() {
-    let whole = log(&SimDisk::new());
+    let intact = log(&SimDisk::new());
     let mut crashes = 0;
     for call in 0.. {
         let disk = SimDisk::new();
         let mut node = cold(&disk);
-        let extent = extent_of(&whole, LogOffset(SEGMENT));
+        let extent = extent_of(&intact, LogOffset(SEGMENT));
         disk.flip(&segment_name(extent.base), HEADERS + 3, 1);
         disk.fail_at(disk.calls() + call, Fault::Crash);
-        let mended =
-            node.log.begin_repair(extent).and_then(|mending| copied_or(&whole, mending, extent));
-        if let Ok(mended) = mended
-            && node.log.repair(mended, node.outcomes.named(7)).is_ok()
+        let verified_copy = node
+            .log
+            .begin_repair(extent)
+            .and_then(|repair_copy| copied_or(&intact, repair_copy, extent));
+        if let Ok(verified_copy) = verified_copy
+            && node.log.repair(verified_copy, node.outcomes.named(7)).is_ok()
         {
-            node.settle();
+            node.drain();
         }
         if !disk.crashed() {
             break;
@@ -272,7 +277,7 @@ fn a_crash_at_any_call_of_a_repair_leaves_a_log_that_opens() {
             assert!(!names.iter().any(|name| name.ends_with(".mend")), "{names:?}");
             match scrubbed(&node, extent.base) {
                 Ok(_) => assert_eq!(node.all().unwrap(), records(1, 0..40, 400)),
-                Err(error) => assert!(is_damage(&error, SEGMENT), "call {call}: {error}"),
+                Err(error) => assert!(is_corruption(&error, SEGMENT), "call {call}: {error}"),
             }
         }
     }
@@ -281,30 +286,30 @@ fn a_crash_at_any_call_of_a_repair_leaves_a_log_that_opens() {
 
 fn copied_or(
     from: &Node,
-    mending: RepairCopy,
+    repair_copy: RepairCopy,
     extent: Extent,
 ) -> Result<commitlog::VerifiedCopy, Error> {
-    mending.write(0, &from.log.reader().raw(extent.base, 0, extent.len).unwrap())?;
-    mending.finish()
+    repair_copy.write(0, &from.log.reader().raw(extent.base, 0, extent.len).unwrap())?;
+    repair_copy.finish()
 }
 
 #[test]
 fn a_log_that_does_not_open_is_repaired_and_opens() {
-    let whole = log(&SimDisk::new());
-    let extents = whole.log.reader().extents(LogId::new(1, 39)).unwrap();
+    let intact = log(&SimDisk::new());
+    let extents = intact.log.reader().extents(LogId::new(1, 39)).unwrap();
     for (extent, at) in extents.iter().flat_map(|extent| [(extent, 40), (extent, HEADERS + 3)]) {
         let disk = SimDisk::new();
         closed(&disk);
         disk.flip(&segment_name(extent.base), at, 1);
         match Node::open(&disk) {
-            // Sealed segments are looked at when they are read.
+            // Sealed segments are verified on read.
             Ok(node) => assert!(scrubbed(&node, extent.base).is_err()),
-            Err(error) => assert!(is_damage(&error, extent.base.0), "{error}"),
+            Err(error) => assert!(is_corruption(&error, extent.base.0), "{error}"),
         }
         let closed: Arc<dyn Disk> = Arc::new(disk.clone());
-        let mending = RepairCopy::begin(closed.clone(), GROUP, SEGMENT, *extent).unwrap();
-        let mended = copied(&whole, mending, *extent).unwrap();
-        repair_closed(&closed, SEGMENT, &mended).unwrap();
+        let repair_copy = RepairCopy::begin(closed.clone(), GROUP, SEGMENT, *extent).unwrap();
+        let verified_copy = copied(&intact, repair_copy, *extent).unwrap();
+        repair_closed(&closed, SEGMENT, &verified_copy).unwrap();
         let node = Node::open(&disk).unwrap();
         assert_eq!(node.all().unwrap(), records(1, 0..40, 400));
     }
@@ -316,7 +321,7 @@ fn only_who_says_so_loses_what_was_synced_behind_damage() {
     closed(&disk);
     let last = log(&SimDisk::new()).log.reader().extents(LogId::new(1, 39)).unwrap().pop().unwrap();
     disk.flip(&segment_name(last.base), HEADERS + 3, 1);
-    assert!(is_damage(&Node::open(&disk).map(|_| ()).unwrap_err(), last.base.0));
+    assert!(is_corruption(&Node::open(&disk).map(|_| ()).unwrap_err(), last.base.0));
     let lossy = Config { cut_damage: true, ..config() };
     let node = Node::open_with(&disk, lossy).unwrap();
     assert!(node.recovered.lost.is_some_and(|lost| lost >= 464), "{:?}", node.recovered);
@@ -324,7 +329,7 @@ fn only_who_says_so_loses_what_was_synced_behind_damage() {
     assert_eq!(kept[..], records(1, 0..kept.len() as u64, 400)[..]);
     assert!(kept.len() < 40);
     drop(node);
-    // What was behind the damage never comes back.
+    // Entries after the corruption never reappear.
     let node = Node::open(&disk).unwrap();
     assert_eq!(node.all().unwrap().len(), kept.len());
 }

@@ -1,4 +1,4 @@
-//! What goes to the disk in one write: headers, bodies as they are in memory, and zeros.
+//! One vectored write: frame headers, uncopied bodies and zeros.
 
 use std::io::IoSlice;
 
@@ -7,30 +7,29 @@ use bytes::Bytes;
 use crate::error::Error;
 use crate::frame::{HEADER_LEN, padding};
 use crate::header::segment_name;
-use crate::log::op_len;
 use crate::position::LogOffset;
 use crate::spares::Active;
-use crate::tail::Op;
+use crate::tail::{Op, op_len};
 
 const ZEROS: [u8; 4096] = [0; 4096];
 
-/// Writes that follow each other in one file.
+/// Contiguous writes to one file.
 #[derive(Default)]
-pub(crate) struct Run {
+pub(crate) struct WriteBatch {
     start: LogOffset,
     headers: Vec<[u8; HEADER_LEN]>,
     parts: Vec<Part>,
 }
 
-/// What one write consists of, in order.
+/// One buffer of the write.
 enum Part {
-    /// The header with this number.
+    /// An index into `headers`.
     Header(usize),
     Body(Bytes),
     Zeros(usize),
 }
 
-impl Run {
+impl WriteBatch {
     pub(crate) fn push(&mut self, op: Op, active: Option<&Active>) {
         let len = op_len(&op);
         match op {
@@ -54,7 +53,7 @@ impl Run {
                         len
                     }
                 };
-                // A fresh file has zeros there already.
+                // A new file is already zeroed.
                 if active.is_none_or(|active| active.recycled) {
                     self.zeros(crate::cursor::size(rest));
                 }

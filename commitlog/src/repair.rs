@@ -1,34 +1,35 @@
-//! Puts what another replica has in the place of a segment that is damaged here.
+//! Repairs a corrupt segment with a copy from another replica.
 //!
-//! Segments are the same bytes on all replicas, so a copy of one is as good as the original. It is
-//! written beside the damaged file under [`mending_name`], checked as a whole, and then takes its
-//! place: by a rename where the segment is sealed, which leaves what readers hold as it is; byte by
-//! byte where it is still being written. A copy that never got there is removed by the next start.
+//! Segments are byte-identical on all replicas, so any copy is as good as the original. The copy is
+//! staged under [`repair_copy_name`] and fully verified. It then replaces a sealed segment by
+//! rename, which leaves readers' maps intact, or overwrites the active segment in place. The next
+//! start removes leftover copies.
 
 use std::io::IoSlice;
 use std::sync::Arc;
 
-use crate::config::GroupId;
 use crate::cursor::{Cursor, corrupt, size};
-use crate::cut::{Found, find};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Check, Error};
 use crate::frame::Mismatch;
-use crate::header::{SEGMENT_HEADER, SegmentHeader, mending_name, segment_name};
+use crate::header::{SegmentHeader, repair_copy_name, segment_name};
+use crate::identity::GroupId;
+use crate::job::{Done, Job};
+use crate::layout::{SEGMENT_HEADER, first_frame};
 use crate::log::CommitLog;
+use crate::lookup::{Lookup, find};
 use crate::position::{LogId, LogOffset};
 use crate::segment::Segment;
-use crate::shared::{Done, Job};
-use crate::ship::{Extent, Sound, look_through};
+use crate::verify::{Extent, VerifiedSegment, verify_segment};
 use crate::writer::Writer;
 
 /// Bytes copied at once.
 const CHUNK: u64 = 1 << 20;
 
-/// Places at which a copy may be damaged itself, each of which costs another look at all of it.
-const PATCHES: usize = 8;
+/// Maximum number of corrupt locations patched in a copy. Each costs another full verification.
+const MAX_PATCHES: usize = 8;
 
-/// A copy that arrives piece by piece.
+/// A copy of a segment that is being received in chunks.
 #[derive(Debug)]
 pub struct RepairCopy {
     disk: Arc<dyn Disk>,
@@ -39,7 +40,7 @@ pub struct RepairCopy {
     name: String,
 }
 
-/// A copy that is whole, checked and durable.
+/// A copy that is complete, verified and durable.
 #[derive(Debug)]
 pub struct VerifiedCopy {
     extent: Extent,
@@ -56,8 +57,8 @@ impl RepairCopy {
         segment_size: u64,
         extent: Extent,
     ) -> Result<Self, Error> {
-        let name = mending_name(extent.base);
-        let io = |action| move |source| Error::io(action, &mending_name(extent.base), source);
+        let name = repair_copy_name(extent.base);
+        let io = |action| move |source| Error::io(action, &repair_copy_name(extent.base), source);
         if disk.list().map_err(io("list"))?.contains(&name) {
             disk.remove(&name).map_err(io("remove"))?;
         }
@@ -73,10 +74,10 @@ impl RepairCopy {
         Ok(Self { disk, group, segment_size, extent, file, name })
     }
 
-    /// Writes a piece of it.
+    /// Writes one chunk.
     ///
     /// # Errors
-    /// `OutOfRange` for what is not part of the extent; `Io`.
+    /// `OutOfRange` if the chunk is outside the extent; `Io`.
     pub fn write(&self, at: u64, data: &[u8]) -> Result<(), Error> {
         let Extent { base, len, .. } = self.extent;
         let more = data.len() as u64;
@@ -93,11 +94,11 @@ impl RepairCopy {
             .map_err(|e| Error::io("write", &self.name, e))
     }
 
-    /// Checks every byte of it, and makes it durable. What is damaged in the copy as well, in another
-    /// place, is taken from the segment that it is to replace.
+    /// Verifies the entire copy and makes it durable. If the copy is itself corrupt in a different
+    /// location, that part is taken from the segment that it will replace.
     ///
     /// # Errors
-    /// What is wrong with it, as [`check_segment`](crate::check_segment) says it; `Io`.
+    /// As [`check_segment`](crate::check_segment); `Io`.
     pub fn finish(self) -> Result<VerifiedCopy, Error> {
         let io = |action| {
             let name = &self.name;
@@ -106,12 +107,12 @@ impl RepairCopy {
         let (mut from, mut patches) = (None, 0);
         loop {
             let found =
-                look_through(&self.disk, &self.name, self.group, self.segment_size, self.extent);
+                verify_segment(&self.disk, &self.name, self.group, self.segment_size, self.extent);
             match found {
                 Ok(_) => break,
-                // Each round has to get further than the one before.
+                // Each round must get further than the previous one.
                 Err(Error::Corrupt { offset, .. })
-                    if patches < PATCHES
+                    if patches < MAX_PATCHES
                         && from.is_none_or(|before| offset > before)
                         && self.patch(offset).unwrap_or(false) =>
                 {
@@ -125,10 +126,9 @@ impl RepairCopy {
         self.disk.sync_dir().map_err(io("sync the directory of"))?;
         Ok(VerifiedCopy { extent: self.extent })
     }
-}
 
-impl RepairCopy {
-    /// Takes what stands at `offset` from the segment itself; false if it is no better there.
+    /// Copies the frame or header at `offset` from the local segment; false if it is corrupt there
+    /// too.
     fn patch(&self, offset: LogOffset) -> Result<bool, Error> {
         let base = self.extent.base;
         let name = segment_name(base);
@@ -142,7 +142,7 @@ impl RepairCopy {
         } else {
             let end = base + self.extent.len;
             let mut cursor = Cursor::reading(own.clone(), base, offset, end);
-            let Some(entry) = cursor.next_sound()? else { return Ok(false) };
+            let Some(entry) = cursor.next_checked()? else { return Ok(false) };
             if entry.check().is_err() {
                 return Ok(false);
             }
@@ -157,18 +157,18 @@ impl RepairCopy {
     }
 }
 
-/// Puts a copy into a log that is not open, because of what it replaces. What the copy does not
-/// reach, of a segment that was still being written, is kept.
+/// Installs a copy in a log that corruption prevents from opening. If the segment was still being
+/// written, its bytes past the end of the copy are kept.
 ///
 /// # Errors
-/// `Io`, and then either file may be the segment's: both are valid as far as the copy goes.
+/// `Io`. Either file may then be the segment; both are valid up to the end of the copy.
 pub fn repair_closed(
     disk: &Arc<dyn Disk>,
     segment_size: u64,
-    mended: &VerifiedCopy,
+    verified: &VerifiedCopy,
 ) -> Result<(), Error> {
-    let Extent { base, len, .. } = mended.extent;
-    let (copy, name) = (mending_name(base), segment_name(base));
+    let Extent { base, len, .. } = verified.extent;
+    let (copy, name) = (repair_copy_name(base), segment_name(base));
     let io = |action| move |source| Error::io(action, &segment_name(base), source);
     let to = disk.open(&copy).map_err(io("open"))?;
     if len < segment_size && disk.list().map_err(io("list"))?.contains(&name) {
@@ -188,69 +188,69 @@ pub fn repair_closed(
 }
 
 impl CommitLog {
-    /// Removes a copy that will not be finished. One that cannot be removed goes at the next try, or
-    /// the next start.
+    /// Removes an abandoned copy. If that fails, the next repair attempt or the next start removes
+    /// it.
     pub fn drop_copy(&self, base: LogOffset) {
-        let name = mending_name(base);
+        let name = repair_copy_name(base);
         if let Err(error) = self.shared.disk.remove(&name) {
             tracing::debug!(%error, name, "no copy to remove");
         }
     }
 
-    /// Where a copy of one of this log's segments can be put together.
+    /// Begins a copy of one of this log's segments.
     ///
     /// # Errors
-    /// `NoGroup`; as [`Mending::begin`].
+    /// `NoGroup`; as [`RepairCopy::begin`].
     pub fn begin_repair(&self, extent: Extent) -> Result<RepairCopy, Error> {
         let shared = &self.shared;
         let group = shared.group_id.ok_or(Error::NoGroup)?;
         RepairCopy::begin(shared.disk.clone(), group, shared.config.segment_size, extent)
     }
 
-    /// Puts a copy in the place of this log's own segment. This log must hold its last entry, and then
-    /// held all that the copy has. Durable when `done` is called.
+    /// Replaces a segment with a copy. The log must contain the copy's last entry, and therefore
+    /// all its other entries. Durable when `done` is called.
     ///
     /// # Errors
-    /// `Poisoned`, `Closed`. `done` gets `Missing` if the segment has gone meanwhile, `Corrupt` if
-    /// the copy does not join its neighbours, `UnknownEntry` if it has entries that are not known
-    /// to be this log's; the segment is then as it was.
-    pub fn repair(&self, mended: VerifiedCopy, done: Done) -> Result<(), Error> {
+    /// `Poisoned`, `Closed`. `done` gets `Missing` if the segment was removed meanwhile, `Corrupt`
+    /// if the copy does not chain with its neighbours, or `UnknownEntry` if its entries are not
+    /// known to belong to this log. The segment is then unchanged.
+    #[expect(clippy::needless_pass_by_value, reason = "a copy is installed once")]
+    pub fn repair(&self, verified: VerifiedCopy, done: Done) -> Result<(), Error> {
         let mut inner = self.shared.inner();
         inner.check_open()?;
-        self.shared.enqueue(&mut inner, Job::Mend { mended, done });
+        self.shared.enqueue(&mut inner, Job::Repair { extent: verified.extent, done });
         Ok(())
     }
 }
 
 impl Writer {
-    pub(crate) fn repair(&mut self, mended: &VerifiedCopy, done: Done) {
-        let sound = match self.look_at_copy(mended) {
-            Ok(sound) => sound,
-            // Nothing was touched: what is wrong is wrong with the copy.
+    pub(crate) fn repair(&mut self, extent: Extent, done: Done) {
+        let verified = match self.verify_copy(extent) {
+            Ok(verified) => verified,
+            // The copy is invalid and the log is unchanged, so the error is not fatal.
             Err(error) => {
-                let _ = self.shared.disk.remove(&mending_name(mended.extent.base));
+                let _ = self.shared.disk.remove(&repair_copy_name(extent.base));
                 return done(Err(error));
             }
         };
-        let base = mended.extent.base;
+        let base = extent.base;
         let result = match &self.active {
-            Some(active) if active.base == base => self.write_over(mended.extent),
-            _ => self.swap(&sound),
+            Some(active) if active.base == base => self.overwrite_active(extent),
+            _ => self.swap(&verified),
         };
         if result.is_ok() {
-            tracing::info!(%base, last = %mended.extent.last, "segment repaired");
+            tracing::info!(%base, last = %extent.last, "segment repaired");
         }
-        self.answer(result, done);
+        self.complete(result, done);
     }
 
-    /// The copy, if it is one of this log's segment.
-    fn look_at_copy(&self, mended: &VerifiedCopy) -> Result<Sound, Error> {
+    /// Verifies that the copy is intact and matches this log's segment.
+    fn verify_copy(&self, extent: Extent) -> Result<VerifiedSegment, Error> {
         let shared = &self.shared;
-        let extent = mended.extent;
         let group = shared.group_id.ok_or(Error::NoGroup)?;
         let own = shared.inner().segments.get(&extent.base.0).cloned();
         let own = own.ok_or_else(|| Error::Missing { file: segment_name(extent.base) })?;
-        if !self.holds(&own, extent.last) {
+        if !self.contains_entry(&own, extent.last) {
             return Err(Error::UnknownEntry { wanted: extent.last, found: None });
         }
         let size = shared.config.segment_size;
@@ -259,23 +259,23 @@ impl Writer {
             let mismatch = Mismatch::new(Check::Length, size, extent.len);
             return Err(corrupt(extent.base, extent.base, mismatch));
         }
-        let name = mending_name(extent.base);
-        let sound = look_through(&shared.disk, &name, group, size, extent)?;
-        if sound.segment.header != own.header {
-            let (expected, found) = (own.header.chain, sound.segment.header.chain);
+        let name = repair_copy_name(extent.base);
+        let verified = verify_segment(&shared.disk, &name, group, size, extent)?;
+        if verified.segment.header != own.header {
+            let (expected, found) = (own.header.chain, verified.segment.header.chain);
             return Err(corrupt(
                 extent.base,
                 extent.base,
                 Mismatch::new(Check::Chain, expected, found),
             ));
         }
-        Ok(sound)
+        Ok(verified)
     }
 
-    /// Whether the log has the entry `last`, which would stand in `segment`, and so all that stands before
-    /// it in any log that has it ("Log Matching", section 5.3 of the Raft paper). What is committed needs
-    /// no look: it may be what is damaged. A log that was just opened knows little of that.
-    fn holds(&self, segment: &Arc<Segment>, last: LogId) -> bool {
+    /// Whether the log contains `last`, which belongs in `segment`, and thus every entry before it
+    /// (Log Matching, section 5.3 of the Raft paper). A committed entry is not read, since it may
+    /// be the corrupt one. Just after opening, the known commit index may lag far behind.
+    fn contains_entry(&self, segment: &Arc<Segment>, last: LogId) -> bool {
         let written = {
             let inner = self.shared.inner();
             let after = inner.segments.range(segment.base().0 + 1..).next();
@@ -285,28 +285,28 @@ impl Writer {
             }
             inner.written
         };
-        matches!(find(segment, last, written), Ok(Found::Wanted(_)))
+        matches!(find(segment, last, written), Ok(Lookup::Match(_)))
     }
 
-    /// The copy becomes the segment's file. Who has mapped the old one keeps it.
-    fn swap(&self, sound: &Sound) -> Result<(), Error> {
+    /// Renames the copy over the segment. Existing maps of the old file stay valid.
+    fn swap(&self, verified: &VerifiedSegment) -> Result<(), Error> {
         let shared = &self.shared;
-        let header = sound.segment.header;
+        let header = verified.segment.header;
         let name = segment_name(header.base);
-        let copy = mending_name(header.base);
+        let copy = repair_copy_name(header.base);
         shared.disk.rename(&copy, &name).map_err(|e| Error::io("rename", &copy, e))?;
         shared.disk.sync_dir().map_err(|e| Error::io("sync the directory of", &name, e))?;
         let fresh = Arc::new(Segment::sealed(shared.disk.clone(), header));
         let mut inner = shared.inner();
         inner.segments.insert(header.base.0, fresh);
-        inner.changes += 1;
+        inner.generation += 1;
         Ok(())
     }
 
-    /// The segment is being written: the part that the copy has is written once more.
-    fn write_over(&self, extent: Extent) -> Result<(), Error> {
+    /// Overwrites the start of the active segment with the copy.
+    fn overwrite_active(&self, extent: Extent) -> Result<(), Error> {
         let shared = &self.shared;
-        let name = mending_name(extent.base);
+        let name = repair_copy_name(extent.base);
         let copy = shared.disk.open(&name).map_err(|e| Error::io("open", &name, e))?;
         let active = self.active.as_ref().expect("the caller has looked");
         let mut at = 0;
@@ -327,12 +327,7 @@ impl Writer {
         if let Some(segment) = inner.segments.get(&extent.base.0) {
             segment.forget_verified();
         }
-        inner.changes += 1;
+        inner.generation += 1;
         Ok(())
     }
-}
-
-/// Where frames of a segment may stand at the earliest.
-pub(crate) fn first_frame(base: LogOffset) -> LogOffset {
-    base + SEGMENT_HEADER
 }

@@ -12,7 +12,7 @@ use commitlog::{
 pub(crate) const GROUP: GroupId = GroupId(0x1122_3344_5566_7788_99aa_bbcc_ddee_ff00);
 
 pub(crate) fn identity() -> Identity {
-    // Without a boot id every start counts as one after a power failure.
+    // Without a boot id, every start is treated as following a power failure.
     Identity { node_id: 1, group_id: Some(GROUP), boot_id: None }
 }
 
@@ -47,7 +47,7 @@ impl Outcomes {
         Box::new(move |result| list.lock().unwrap().push((name, result)))
     }
 
-    /// Names of what succeeded, in order.
+    /// Names of the successful callbacks, in order.
     pub(crate) fn done(&self) -> Vec<u64> {
         let list = self.0.lock().unwrap();
         list.iter().filter(|(_, result)| result.is_ok()).map(|(name, _)| *name).collect()
@@ -86,32 +86,32 @@ impl Node {
         Ok(Self { log, writer, recovered, outcomes: Outcomes::default() })
     }
 
-    /// Does everything that is queued.
-    pub(crate) fn settle(&mut self) {
+    /// Runs all queued jobs.
+    pub(crate) fn drain(&mut self) {
         while self.writer.step() {}
     }
 
-    /// Appends under the name of the last index, and settles.
+    /// Appends with a callback named after the last index, and runs the queued jobs.
     pub(crate) fn append(&mut self, records: Vec<Record>) -> Result<(), Error> {
         let name = records.last().unwrap().log_id.index.0;
         self.log.append(records, self.outcomes.named(name))?;
-        self.settle();
+        self.drain();
         Ok(())
     }
 
     pub(crate) fn truncate(&mut self, after: Option<LogId>) -> Result<(), Error> {
         self.log.truncate_after(after, self.outcomes.named(u64::MAX))?;
-        self.settle();
+        self.drain();
         Ok(())
     }
 
     pub(crate) fn vote(&mut self, vote: u8) -> Result<(), Error> {
         self.log.save_vote([vote; 24], self.outcomes.named(u64::from(vote) << 32))?;
-        self.settle();
+        self.drain();
         Ok(())
     }
 
-    /// All entries that are there, read in small pieces.
+    /// All retained entries, read in small batches.
     pub(crate) fn all(&self) -> Result<Vec<Record>, Error> {
         let state = self.log.state();
         let mut next = state.purged.map_or(LogIndex(0), |purged| purged.index.next());

@@ -1,6 +1,6 @@
-//! A log without a thread, and files that come and go past it.
+//! A log without a thread, and linking files into and out of its directory.
 
-use crate::common::{Outcomes, config, identity, records};
+use crate::node::{Outcomes, config, identity, records};
 use commitlog::{CommitLog, Disk, FileDisk, SimDisk};
 
 #[test]
@@ -12,7 +12,7 @@ fn a_log_without_a_thread_works_when_it_is_told_to() {
     assert_eq!(outcomes.done(), []);
     manual.work();
     assert_eq!(outcomes.done(), [1]);
-    // Who is about to wait for it does the work.
+    // The caller that is about to wait runs the queued jobs.
     log.append(records(1, 3..5, 100), outcomes.named(2)).unwrap();
     log.before_waiting();
     assert_eq!(outcomes.done(), [1, 2]);

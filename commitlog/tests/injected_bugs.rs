@@ -1,22 +1,22 @@
-//! Bugs that are sown in the log, and what they break on a disk that forgets what was not synced:
-//! the same lives without them keep every promise.
+//! Each bug injected in the log breaks a guarantee on a disk that loses unsynced writes. Without
+//! the bug, the same scenario keeps it.
 //!
-//! A test program of its own, because an injected bug affects the whole process.
+//! This is a separate test binary, because an injected bug affects the entire process.
 
-#[path = "files/common/mod.rs"]
-mod common;
+#[path = "files/node.rs"]
+mod node;
 
-use crate::common::{Node, body, records};
+use crate::node::{Node, body, records};
 use commitlog::position::LogIndex;
 use commitlog::{Bug, Fault, Loss, SimDisk};
 
-/// A life that ends in a power failure, and whether what was promised in it was there afterwards.
-type Life = fn() -> bool;
+/// A scenario that ends in a power failure. Returns whether the log kept its guarantees.
+type Scenario = fn() -> bool;
 
 /// Segments hold a dozen of these.
 const LEN: usize = 300;
 
-/// What is there after the power has failed and come back.
+/// Reopens the log after a power failure.
 fn found(disk: &SimDisk) -> Option<Node> {
     Node::open(&disk.after_crash(Loss::Unsynced)).ok()
 }
@@ -33,7 +33,7 @@ fn appended() -> bool {
     has_all(&disk, 5)
 }
 
-/// Into the next segment, from the middle of the first one.
+/// Appends from the middle of the first segment into the next one.
 fn rolled() -> bool {
     let disk = SimDisk::new();
     let mut node = Node::open(&disk).unwrap();
@@ -52,17 +52,17 @@ fn voted() -> bool {
     found(&disk).is_some_and(|node| node.log.state().vote == Some([7; 24]))
 }
 
-/// What is read is what was written, or an error.
+/// A read returns the written bytes or an error.
 fn read_after_a_flip() -> bool {
     let disk = SimDisk::new();
     let mut node = Node::open(&disk).unwrap();
     node.append(records(1, 0..30, LEN)).unwrap();
     let first = node.log.reader().frames(LogIndex(0)..LogIndex(1), 1).unwrap()[0].position;
     node.log.close_with(node.outcomes.named(0)).unwrap();
-    node.settle();
+    node.drain();
     drop(node);
     disk.flip(&segment(&disk), usize::try_from(first.0).unwrap() + 9, 4);
-    // The segment has successors, so that nothing looks at it when the log is opened.
+    // The segment has successors, so recovery does not verify it.
     let node = Node::open(&disk).unwrap();
     match node.log.reader().bytes(first, u32::try_from(LEN).unwrap()) {
         Ok(read) => read == body(1, 0, LEN),
@@ -70,7 +70,7 @@ fn read_after_a_flip() -> bool {
     }
 }
 
-/// Damage in what was synced is refused, and cuts nothing.
+/// Corruption in synced data is an error, and truncates nothing.
 fn opened_after_a_flip() -> bool {
     let disk = SimDisk::new();
     let mut node = Node::open(&disk).unwrap();
@@ -85,17 +85,17 @@ fn opened_after_a_flip() -> bool {
     }
 }
 
-/// What a failed sync was to keep is not acknowledged.
-fn synced_in_vain() -> bool {
+/// An append whose sync failed is not acknowledged.
+fn failed_sync() -> bool {
     let disk = SimDisk::new();
     let mut node = Node::open(&disk).unwrap();
     node.append(records(1, 0..2, LEN)).unwrap();
     node.log.append(records(1, 2..3, LEN), node.outcomes.named(2)).unwrap();
     // The write works, the sync does not.
     disk.fail_at(disk.calls() + 1, Fault::Eio);
-    node.settle();
-    let promised = if node.outcomes.done().contains(&2) { 3 } else { 2 };
-    has_all(&disk, promised)
+    node.drain();
+    let acked = if node.outcomes.done().contains(&2) { 3 } else { 2 };
+    has_all(&disk, acked)
 }
 
 /// The first segment.
@@ -106,20 +106,20 @@ fn segment(disk: &SimDisk) -> String {
 /// One test, because a process has one bug at most.
 #[test]
 fn every_bug_that_is_sown_in_the_log_breaks_a_promise() {
-    let lives: [(Bug, Life); 7] = [
+    let scenarios: [(Bug, Scenario); 7] = [
         (Bug::B02, appended),
         (Bug::B03, rolled),
         (Bug::B04, voted),
         (Bug::B20, read_after_a_flip),
         (Bug::B21, opened_after_a_flip),
-        (Bug::B22, synced_in_vain),
+        (Bug::B22, failed_sync),
         (Bug::B25, rolled),
     ];
-    for (bug, life) in lives {
+    for (bug, scenario) in scenarios {
         Bug::clear();
-        assert!(life(), "without {}", bug.name());
+        assert!(scenario(), "without {}", bug.name());
         bug.inject();
-        assert!(!life(), "{} was not caught", bug.name());
+        assert!(!scenario(), "{} was not caught", bug.name());
     }
     Bug::clear();
 }
