@@ -26,7 +26,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// For changes, and for searches in the log.
 const LONG_TIMEOUT: Duration = Duration::from_secs(10);
-/// Calls at once for the rows of one table.
+/// Concurrent calls for the rows of one table.
 const CONCURRENT_CALLS: usize = 8;
 
 type Reply<'a, T> = BoxFuture<'a, Result<Response<T>, Status>>;
@@ -164,7 +164,7 @@ impl Api {
         problem.map_or(Ok(response), Err)
     }
 
-    /// As much of the response as there is. A failure is reported on the page.
+    /// The response, even if partial. A failure is reported on the page.
     pub(crate) async fn read<R: Rpc>(&self, message: R) -> R::Response {
         let (response, problem) = self.partial(message).await;
         problem.into_iter().for_each(|problem| self.report(problem));

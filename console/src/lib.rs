@@ -3,13 +3,14 @@
 //! Pages are rendered on the server. Every call is made as the logged-in user, so the gateway
 //! authorizes and audits it like any other. See `docs/operations/console.md`.
 //!
-//! | module | does |
+//! | module | purpose |
 //! |---|---|
 //! | `config`, `server` | the settings; the port and its connections |
-//! | `http` | routes, the checks on every request, login |
+//! | `routes` | maps paths to handlers |
+//! | `http` | shared state, the checks on every request, login |
 //! | `api` | calls the admin API for one user |
 //! | `pages` | the handlers that only read |
-//! | `actions` | changes: form, confirmation, execution |
+//! | `actions`, `plan` | changes: form, confirmation, execution |
 //! | `view` | templates, formatting and charts |
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
@@ -18,6 +19,8 @@ mod api;
 mod config;
 mod http;
 mod pages;
+mod plan;
+mod routes;
 mod server;
 mod view;
 

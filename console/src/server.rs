@@ -13,7 +13,7 @@ use gateway::{Directory, Gateway, Io, Local, Protected, Security, admin::NodeAdm
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use proto::{
-    admin::admin_server::Admin, users::users_server::Users,
+    address::split_address, admin::admin_server::Admin, users::users_server::Users,
     v2::messaging_service_server::MessagingService,
 };
 use tokio::{net::TcpListener, task::JoinSet, time::timeout};
@@ -24,9 +24,10 @@ use crate::{
     api::Services,
     config,
     http::{self, App, Peer},
+    routes,
 };
 
-/// Connections at once; more are closed.
+/// Maximum concurrent connections; more are closed.
 const CONNECTIONS: usize = 256;
 /// A connection without a complete request header for this long is closed.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -43,7 +44,7 @@ pub struct Console {
 impl Console {
     /// `address` and `hosts` are the settings `console` and `console_hosts`.
     pub fn new(listener: TcpListener, address: &str, hosts: &str) -> Self {
-        let own = address.rsplit_once(':').map(|(host, _)| host);
+        let own = split_address(address).map(|(host, _)| host);
         let hosts = config::hosts(hosts).chain(own).chain(["localhost"]);
         Self { listener, hosts: hosts.map(str::to_owned).collect() }
     }
@@ -77,7 +78,7 @@ impl Console {
         }
         info!("console at {}", url(address, security.requires_tls()));
         let app = App::new(services, authorizer, self.hosts, address.port(), read_only);
-        let router = http::router(app);
+        let router = routes::router(app);
         let mut incoming = pin!(security.incoming_http(self.listener, CONNECTIONS));
         let mut connections = JoinSet::new();
         while let Some(Ok(io)) = incoming.next().await {

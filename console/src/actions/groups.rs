@@ -7,20 +7,20 @@ use proto::{
     clock::millis,
 };
 
-use super::plan::{Plan, Step};
 use crate::{
     api::Problem,
-    http::{Params, Visit, link},
+    http::{Params, RequestContext, link},
+    plan::{Plan, Step},
     view::format,
 };
 
-/// What the form suggests: RocketMQ's 16 retries.
+/// The form's default: RocketMQ's 16 retries.
 const DEFAULT_ATTEMPTS: u32 = 17;
 
-async fn find(visit: &mut Visit) -> Result<Option<GroupConfig>, Problem> {
-    let name: ConsumerGroup = visit.params.required("name")?;
-    visit.api.scope.group = Some(name.clone());
-    let groups = visit.api.call(ListGroupsRequest {}).await?.groups;
+async fn find(ctx: &mut RequestContext) -> Result<Option<GroupConfig>, Problem> {
+    let name: ConsumerGroup = ctx.params.required("name")?;
+    ctx.api.scope.group = Some(name.clone());
+    let groups = ctx.api.call(ListGroupsRequest {}).await?.groups;
     Ok(groups.into_iter().find(|config| config.group == name.as_str()))
 }
 
@@ -28,12 +28,12 @@ fn steps(config: &GroupConfig) -> String {
     config.backoff_ms.iter().map(|ms| format::duration(*ms)).collect::<Vec<_>>().join(" ")
 }
 
-pub(super) async fn fill(visit: &mut Visit) -> Result<(), Problem> {
-    let config = match visit.params.has("edit") {
-        true => find(visit).await?.ok_or_else(|| Problem::invalid("there is no such group"))?,
+pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
+    let config = match ctx.params.has("edit") {
+        true => find(ctx).await?.ok_or_else(|| Problem::invalid("there is no such group"))?,
         false => GroupConfig { max_attempts: DEFAULT_ATTEMPTS, ..GroupConfig::default() },
     };
-    let form = &mut visit.params;
+    let form = &mut ctx.params;
     form.set("max_attempts", config.max_attempts);
     form.set("backoff", steps(&config));
     form.check("fifo", config.fifo);
@@ -41,8 +41,8 @@ pub(super) async fn fill(visit: &mut Visit) -> Result<(), Problem> {
     Ok(())
 }
 
-pub(super) async fn put(visit: &mut Visit) -> Result<Plan, Problem> {
-    let (existing, form) = (find(visit).await?, &visit.params);
+pub(super) async fn put(ctx: &mut RequestContext) -> Result<Plan, Problem> {
+    let (existing, form) = (find(ctx).await?, &ctx.params);
     let name = form.text("name").to_owned();
     let page = link("/group", &[("name", &name)]);
     let (verb, back) = match existing {

@@ -4,8 +4,11 @@ use std::num::NonZeroU64;
 
 use proto::{BrokerName, admin::TransferLeaderRequest};
 
-use super::plan::{Plan, Step};
-use crate::{api::Problem, http::Params};
+use crate::{
+    api::Problem,
+    http::Params,
+    plan::{Plan, Step},
+};
 
 pub(super) fn transfer(form: &Params) -> Result<Plan, Problem> {
     let broker_name = form.required::<BrokerName>("broker")?.to_string();

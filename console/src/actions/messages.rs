@@ -10,18 +10,18 @@ use proto::{
     v2::{self, Encoding, SystemProperties},
 };
 
-use super::plan::{Plan, Step};
 use crate::{
     api::Problem,
-    http::{Params, Visit, link},
+    http::{Params, RequestContext, link},
+    plan::{Plan, Step},
     view::{body, format},
 };
 
 /// Bytes of the body on the confirmation page.
 const PREVIEW_BYTES: usize = 500;
 
-pub(super) fn send(visit: &Visit) -> Result<Plan, Problem> {
-    let form = &visit.params;
+pub(super) fn send(ctx: &RequestContext) -> Result<Plan, Problem> {
+    let form = &ctx.params;
     let topic: Topic = form.required("topic")?;
     // Browsers send the line breaks of a text area as CRLF.
     let text = form.raw("body").replace("\r\n", "\n");
@@ -44,7 +44,7 @@ pub(super) fn send(visit: &Visit) -> Result<Plan, Problem> {
         lite_topic: form.optional("lite_topic")?,
         delivery_timestamp: due.map(Into::into),
         born_timestamp: Some(now.into()),
-        born_host: visit.peer.ip.to_string(),
+        born_host: ctx.peer.ip.to_string(),
         body_encoding: Encoding::Identity.into(),
         ..SystemProperties::default()
     };

@@ -1,4 +1,4 @@
-//! Changes, in three steps: a form, a preview of the [`Plan`] made from it, and its confirmation.
+//! Changes, in three steps: a form, a preview of the plan made from it, and its confirmation.
 //!
 //! The plan stays on the server under a token that works once, so a confirmation does exactly what
 //! was previewed, and a reload does not repeat it.
@@ -7,58 +7,50 @@ mod groups;
 mod leadership;
 mod messages;
 mod offsets;
-mod plan;
 mod topics;
 mod users;
 
 use axum::{extract::Path, http::StatusCode, response::Response};
 use minijinja::{Value, context};
 
-use self::plan::Plan;
-use crate::{api::Problem, http::Visit};
+use crate::{api::Problem, http::RequestContext, plan::Pending};
 
 /// The actions that have a form. The others start from a button.
 const FORMS: [&str; 7] = ["topic", "group", "send", "reset", "redrive", "user", "policy"];
 
-/// A plan that waits for its user's confirmation.
-pub(crate) struct Pending {
-    user: String,
-    plan: Plan,
-}
-
-pub(crate) async fn form(Path(action): Path<String>, mut visit: Visit) -> Response {
-    let filled = match (writable(&visit), action.as_str()) {
+pub(crate) async fn form(Path(action): Path<String>, mut ctx: RequestContext) -> Response {
+    let filled = match (writable(&ctx), action.as_str()) {
         (Err(problem), _) => Err(problem),
-        (_, "topic") => topics::fill(&mut visit).await,
-        (_, "group") => groups::fill(&mut visit).await,
-        (_, "user") => users::fill(&mut visit).await,
+        (_, "topic") => topics::fill(&mut ctx).await,
+        (_, "group") => groups::fill(&mut ctx).await,
+        (_, "user") => users::fill(&mut ctx).await,
         (_, action) if FORMS.contains(&action) => Ok(()),
         _ => Err(unknown()),
     };
     match filled {
-        Ok(()) => render_form(&visit, &action),
-        Err(problem) => visit.fail(problem),
+        Ok(()) => render_form(&ctx, &action),
+        Err(problem) => ctx.fail(problem),
     }
 }
 
-fn render_form(visit: &Visit, action: &str) -> Response {
+fn render_form(ctx: &RequestContext, action: &str) -> Response {
     let types = topics::message_types().map(|kind| kind.as_str_name());
     let page = context! { action, message_types => types.collect::<Value>() };
-    visit.render(&format!("forms/{action}.html"), page)
+    ctx.render(&format!("forms/{action}.html"), page)
 }
 
-pub(crate) async fn preview(Path(action): Path<String>, mut visit: Visit) -> Response {
-    if let Err(problem) = writable(&visit) {
-        return visit.fail(problem);
+pub(crate) async fn preview(Path(action): Path<String>, mut ctx: RequestContext) -> Response {
+    if let Err(problem) = writable(&ctx) {
+        return ctx.fail(problem);
     }
-    let params = &visit.params;
+    let params = &ctx.params;
     let plan = match action.as_str() {
-        "topic" => topics::put(&visit).await,
-        "delete-topic" => topics::delete(&visit).await,
-        "group" => groups::put(&mut visit).await,
+        "topic" => topics::put(&ctx).await,
+        "delete-topic" => topics::delete(&ctx).await,
+        "group" => groups::put(&mut ctx).await,
         "delete-group" => groups::delete(params),
-        "reset" => offsets::reset(&visit).await,
-        "send" => messages::send(&visit),
+        "reset" => offsets::reset(&ctx).await,
+        "send" => messages::send(&ctx),
         "redrive" => messages::redrive(params),
         "resolve" => messages::resolve(params),
         "transfer" => leadership::transfer(params),
@@ -71,40 +63,40 @@ pub(crate) async fn preview(Path(action): Path<String>, mut visit: Visit) -> Res
     match plan {
         Ok(plan) => {
             let shown = plan.to_value();
-            let token = visit.app.pending.insert(Pending { user: visit.api.user().into(), plan });
-            visit.render("confirm.html", context! { plan => shown, token })
+            let token = ctx.app.pending.insert(Pending { user: ctx.api.user().into(), plan });
+            ctx.render("confirm.html", context! { plan => shown, token })
         }
         Err(problem) if FORMS.contains(&action.as_str()) => {
-            visit.api.report(problem);
-            render_form(&visit, &action)
+            ctx.api.report(problem);
+            render_form(&ctx, &action)
         }
-        Err(problem) => visit.fail(problem),
+        Err(problem) => ctx.fail(problem),
     }
 }
 
-pub(crate) async fn confirm(mut visit: Visit) -> Response {
-    if let Err(problem) = writable(&visit) {
-        return visit.fail(problem);
+pub(crate) async fn confirm(mut ctx: RequestContext) -> Response {
+    if let Err(problem) = writable(&ctx) {
+        return ctx.fail(problem);
     }
-    let pending = visit.app.pending.remove(visit.params.text("token"));
-    let Some(Pending { user, plan }) = pending.filter(|it| it.user == visit.api.user()) else {
+    let pending = ctx.app.pending.remove(ctx.params.text("token"));
+    let Some(Pending { user, plan }) = pending.filter(|it| it.user == ctx.api.user()) else {
         let why = "this confirmation has expired or was already used; nothing was changed now";
-        return visit.fail(Problem::new(StatusCode::GONE, why));
+        return ctx.fail(Problem::new(StatusCode::GONE, why));
     };
-    visit.api.scope.cluster.clone_from(&plan.cluster);
+    ctx.api.scope.cluster.clone_from(&plan.cluster);
     let (shown, action) = (plan.to_value(), plan.title.clone());
-    let (results, failure) = plan.execute(&visit.api).await;
+    let (results, failure) = plan.execute(&ctx.api).await;
     // The gateway audits neither sends nor anything while auth.mode is off.
     let outcome = failure.as_ref().map_or("done", |problem| &problem.message);
-    tracing::info!(target: "audit", user, source = %visit.peer.ip, action, outcome, "console action");
-    failure.into_iter().for_each(|problem| visit.api.report(problem));
+    tracing::info!(target: "audit", user, source = %ctx.peer.ip, action, outcome, "console action");
+    failure.into_iter().for_each(|problem| ctx.api.report(problem));
     let results = results.into_iter().collect::<Value>();
-    visit.render("done.html", context! { plan => shown, results })
+    ctx.render("done.html", context! { plan => shown, results })
 }
 
-fn writable(visit: &Visit) -> Result<(), Problem> {
+fn writable(ctx: &RequestContext) -> Result<(), Problem> {
     let why = "the console is read-only: auth.mode is off and it is not bound to loopback";
-    if visit.app.read_only { Err(Problem::new(StatusCode::FORBIDDEN, why)) } else { Ok(()) }
+    if ctx.app.read_only { Err(Problem::new(StatusCode::FORBIDDEN, why)) } else { Ok(()) }
 }
 
 fn unknown() -> Problem {

@@ -10,18 +10,18 @@ use proto::{
     },
 };
 
-use super::plan::{Plan, Step};
 use crate::{
     api::{Api, Problem, for_rows},
-    http::{Visit, link},
+    http::{RequestContext, link},
+    plan::{Plan, Step},
     view::format,
 };
 
 /// Queues in a preview.
 const PREVIEWED: usize = 128;
 
-pub(super) async fn reset(visit: &Visit) -> Result<Plan, Problem> {
-    let (api, form) = (&visit.api, &visit.params);
+pub(super) async fn reset(ctx: &RequestContext) -> Result<Plan, Problem> {
+    let (api, form) = (&ctx.api, &ctx.params);
     let group = form.required::<ConsumerGroup>("group")?.to_string();
     let topic = form.required::<Topic>("topic")?.to_string();
     let (broker, queue_id) = (form.text("broker"), form.optional::<u32>("queue")?);

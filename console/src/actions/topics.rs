@@ -7,11 +7,11 @@ use proto::{
     v2::{MessageType, Permission},
 };
 
-use super::plan::{Plan, Step};
 use crate::{
     api::Problem,
-    http::{Visit, link},
+    http::{RequestContext, link},
     pages::topics::retained,
+    plan::{Plan, Step},
     view::format,
 };
 
@@ -22,17 +22,17 @@ pub(super) fn message_types() -> impl Iterator<Item = MessageType> {
     (1..).map_while(|number| MessageType::try_from(number).ok())
 }
 
-/// The topic as it is, if the form is for changing one.
-async fn existing(visit: &Visit) -> Result<Option<TopicInfo>, Problem> {
-    if !visit.params.has("edit") {
+/// The existing topic, if the form edits one.
+async fn existing(ctx: &RequestContext) -> Result<Option<TopicInfo>, Problem> {
+    if !ctx.params.has("edit") {
         return Ok(None);
     }
-    let topic = visit.params.text("name").to_owned();
-    Ok(visit.api.call(DescribeTopicRequest { topic }).await?.topic)
+    let topic = ctx.params.text("name").to_owned();
+    Ok(ctx.api.call(DescribeTopicRequest { topic }).await?.topic)
 }
 
-pub(super) async fn fill(visit: &mut Visit) -> Result<(), Problem> {
-    let (existing, form) = (existing(visit).await?, &mut visit.params);
+pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
+    let (existing, form) = (existing(ctx).await?, &mut ctx.params);
     let Some(topic) = existing else {
         form.set("queues", DEFAULT_QUEUES);
         form.check(MessageType::Normal.as_str_name(), true);
@@ -55,8 +55,8 @@ pub(super) async fn fill(visit: &mut Visit) -> Result<(), Problem> {
     Ok(())
 }
 
-pub(super) async fn put(visit: &Visit) -> Result<Plan, Problem> {
-    let form = &visit.params;
+pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
+    let form = &ctx.params;
     let name = form.required::<Topic>("name")?.to_string();
     let permission = Permission::from_str_name(form.text("permission"));
     let permission = permission.ok_or_else(|| Problem::invalid("permission: choose one"))?;
@@ -72,7 +72,7 @@ pub(super) async fn put(visit: &Visit) -> Result<Plan, Problem> {
     let bytes = form.optional("retention_bytes")?.unwrap_or(0);
     let (queues, broker_names) = (form.required("queues")?, form.list("brokers"));
 
-    let existing = existing(visit).await?;
+    let existing = existing(ctx).await?;
     let create_only = existing.is_none();
     let before = existing.unwrap_or_default();
     let retention = ((ms, bytes) != (before.retention_ms, before.retention_bytes))
@@ -98,9 +98,9 @@ pub(super) async fn put(visit: &Visit) -> Result<Plan, Problem> {
         .detail("Size limit", if bytes == 0 { "none".into() } else { format::bytes(bytes) }))
 }
 
-pub(super) async fn delete(visit: &Visit) -> Result<Plan, Problem> {
-    let name = visit.params.required::<Topic>("name")?.to_string();
-    let queues = visit.api.call(DescribeTopicRequest { topic: name.clone() }).await?.queues;
+pub(super) async fn delete(ctx: &RequestContext) -> Result<Plan, Problem> {
+    let name = ctx.params.required::<Topic>("name")?.to_string();
+    let queues = ctx.api.call(DescribeTopicRequest { topic: name.clone() }).await?.queues;
     let (title, back) = (format!("Delete topic {name}"), link("/topic", &[("name", &name)]));
     Ok(Plan::new(title, back, Step::Change(Change::DeleteTopic(name)))
         .leading_to("/topics".to_owned())

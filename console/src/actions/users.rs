@@ -8,10 +8,10 @@ use proto::{
     },
 };
 
-use super::plan::{Plan, Step};
 use crate::{
     api::Problem,
-    http::{Params, Visit, link},
+    http::{Params, RequestContext, link},
+    plan::{Plan, Step},
 };
 
 /// A change of the user that the form names. `title` is followed by that name.
@@ -26,13 +26,13 @@ fn plan(form: &Params, title: &str, change: Change) -> Result<Plan, Problem> {
     Ok(plan)
 }
 
-pub(super) async fn fill(visit: &mut Visit) -> Result<(), Problem> {
-    if visit.params.has("edit") {
-        let request = ListUsersRequest { name: visit.params.required("name")? };
-        let account = visit.api.call(request).await?.users.pop().and_then(|user| user.account);
+pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
+    if ctx.params.has("edit") {
+        let request = ListUsersRequest { name: ctx.params.required("name")? };
+        let account = ctx.api.call(request).await?.users.pop().and_then(|user| user.account);
         let account = account.ok_or_else(|| Problem::invalid("there is no such user"))?;
-        visit.params.check("super_user", account.super_user);
-        visit.params.check("disabled", account.disabled);
+        ctx.params.check("super_user", account.super_user);
+        ctx.params.check("disabled", account.disabled);
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! The checks on every request, and the security headers of every response.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use axum::{
     extract::{Request, State},
@@ -10,7 +10,10 @@ use axum::{
 };
 use tokio::time::timeout;
 
-use super::{App, REQUEST_TIMEOUT};
+use super::App;
+
+/// Maximum time from a request's header to its response.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 const HEADERS: [(&str, &str); 5] = [
     (
@@ -25,7 +28,7 @@ const HEADERS: [(&str, &str); 5] = [
     ("cache-control", "no-store"),
 ];
 
-pub(super) async fn check(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
+pub(crate) async fn check(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
     let mut response = match refusal(&app.hosts, &request) {
         Some(refusal) => refusal.into_response(),
         None => timeout(REQUEST_TIMEOUT, next.run(request)).await.unwrap_or_else(|_| {

@@ -1,4 +1,4 @@
-//! Login and sessions.
+//! Login, logout and the session cookie.
 
 use std::sync::Arc;
 
@@ -8,44 +8,11 @@ use axum::{
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Redirect, Response},
 };
-use gateway::{
-    HOLD,
-    auth::{Access, Authorizer, Denial, Signature},
-};
-use hmac::{Hmac, KeyInit, Mac};
+use gateway::{HOLD, auth::Access};
 use minijinja::context;
-use sha1::Sha1;
 
-use super::{App, Params, Peer};
+use super::{App, Params, Peer, session::Session};
 use crate::view;
-
-const SIGNED_TEXT: &[u8] = b"raftmq console session";
-
-/// A signature made with the user's secret key. The gateway verifies it on every request, so a
-/// session ends when its user is disabled, deleted or given another key.
-#[derive(Clone)]
-pub(super) struct Session {
-    user: String,
-    code: Vec<u8>,
-}
-
-impl Session {
-    fn new(user: &str, secret_key: &str) -> Self {
-        let key = Hmac::<Sha1>::new_from_slice(secret_key.as_bytes());
-        let mac = key.expect("HMAC takes keys of any length").chain_update(SIGNED_TEXT);
-        Self { user: user.to_owned(), code: mac.finalize().into_bytes().to_vec() }
-    }
-
-    /// The console enforces permissions in audit mode too.
-    fn verify(&self, authorizer: &Arc<Authorizer>, peer: Peer) -> Result<Access, Denial> {
-        let signature =
-            Signature { user: &self.user, content: &[SIGNED_TEXT], code: &self.code, time: None };
-        let mut access = authorizer.authenticate(Ok(signature), peer.ip);
-        access.enforce();
-        access.authorize("ConsoleLogin", Vec::new())?;
-        Ok(access)
-    }
-}
 
 /// The user of the request's session, if it has a valid one.
 pub(super) fn access(app: &App, headers: &HeaderMap, peer: Peer) -> Option<Access> {
@@ -63,7 +30,7 @@ fn token<'a>(app: &App, headers: &'a HeaderMap) -> Option<&'a str> {
     cookies.find_map(|cookie| cookie.trim().strip_prefix(&app.cookie_name)?.strip_prefix('='))
 }
 
-pub(super) async fn form(State(app): State<Arc<App>>, request: Request) -> Response {
+pub(crate) async fn form(State(app): State<Arc<App>>, request: Request) -> Response {
     if app.authorizer.is_none() {
         return Redirect::to("/").into_response();
     }
@@ -71,7 +38,7 @@ pub(super) async fn form(State(app): State<Arc<App>>, request: Request) -> Respo
     view::render(StatusCode::OK, "login.html", context! { next => form.text("next") })
 }
 
-pub(super) async fn log_in(
+pub(crate) async fn log_in(
     State(app): State<Arc<App>>,
     Extension(peer): Extension<Peer>,
     request: Request,
@@ -105,7 +72,7 @@ fn is_local_path(path: &str) -> bool {
         && path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\')
 }
 
-pub(super) async fn log_out(State(app): State<Arc<App>>, headers: HeaderMap) -> Response {
+pub(crate) async fn log_out(State(app): State<Arc<App>>, headers: HeaderMap) -> Response {
     if let Some(token) = token(&app, &headers) {
         app.sessions.remove(token);
     }

@@ -9,7 +9,7 @@ use proto::{
     v2::ClientType,
 };
 
-use crate::http::Visit;
+use crate::http::RequestContext;
 
 /// Classic producers have a group too.
 pub(super) fn is_member(client: &Connection, group: &str) -> bool {
@@ -39,16 +39,16 @@ pub(super) fn row(client: &Connection) -> Value {
     }
 }
 
-pub(crate) async fn list(visit: Visit) -> Response {
-    let (mut listed, matches) = (visit.api.read(ListConnectionsRequest {}).await, visit.search());
+pub(crate) async fn list(ctx: RequestContext) -> Response {
+    let (mut listed, matches) = (ctx.api.read(ListConnectionsRequest {}).await, ctx.search());
     listed.connections.retain(|client| {
         let texts = [&client.client_id, &client.address, &client.group];
         texts.into_iter().chain(client.topics.keys()).any(|text| matches(text))
     });
     listed.conflicts.retain(|line| matches(line));
     let page = context! {
-        clients => visit.table("page", listed.connections, row),
-        conflicts => visit.table("conflicts", listed.conflicts, |line| line.into()),
+        clients => ctx.table("page", listed.connections, row),
+        conflicts => ctx.table("conflicts", listed.conflicts, |line| line.into()),
     };
-    visit.render("clients.html", page)
+    ctx.render("clients.html", page)
 }

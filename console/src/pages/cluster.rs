@@ -1,4 +1,4 @@
-//! Broker groups and their replicas. Each node is asked itself, so the page needs no quorum.
+//! Broker groups and their replicas. Each node is queried directly, so the page needs no quorum.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -13,7 +13,7 @@ use proto::admin::{
 use super::FULL_WIDTH;
 use crate::{
     api::{Api, Problem},
-    http::Visit,
+    http::RequestContext,
     view::{Sample, chart},
 };
 
@@ -26,17 +26,17 @@ struct Group {
 
 struct Replica {
     node: NodeStatus,
-    /// `None` if it was not asked.
+    /// `None` if the node was not queried.
     stats: Option<Result<BrokerStatsResponse, Problem>>,
     reported_down: bool,
 }
 
-pub(crate) async fn show(visit: Visit) -> Response {
-    let api = &visit.api;
+pub(crate) async fn show(ctx: RequestContext) -> Response {
+    let api = &ctx.api;
     let statuses = api.read(ClusterStatusRequest {}).await.groups;
     let groups = join_all(statuses.into_iter().map(|status| Group::read(api, status))).await;
     let traffic = api.may_read_cluster().then(|| {
-        let trend = visit.app.history.record(api.user(), "cluster", Some(sample(&groups)));
+        let trend = ctx.app.history.record(api.user(), "cluster", Some(sample(&groups)));
         chart(FULL_WIDTH, &[("Produced", &trend.produced), ("Delivered", &trend.consumed)])
     });
     let replicas = || groups.iter().flat_map(|group| &group.replicas);
@@ -47,7 +47,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
         replicas_up => replicas().filter(|replica| replica.is_up()).count(),
         traffic,
     };
-    visit.render("cluster.html", page)
+    ctx.render("cluster.html", page)
 }
 
 fn sample(groups: &[Group]) -> Sample {

@@ -9,16 +9,16 @@ use proto::{
 };
 
 use super::topics;
-use crate::{api::for_rows, http::Visit};
+use crate::{api::for_rows, http::RequestContext};
 
 /// A dead-letter queue's topic is this and its group's name.
 const PREFIX: &str = "%DLQ%";
 
-pub(crate) async fn list(visit: Visit) -> Response {
-    let (api, matches) = (&visit.api, visit.search());
+pub(crate) async fn list(ctx: RequestContext) -> Response {
+    let (api, matches) = (&ctx.api, ctx.search());
     let listed = api.read(ListTopicsRequest {}).await.topics;
     let groups = listed.iter().filter_map(|topic| topics::name(topic).strip_prefix(PREFIX));
-    let (groups, pager) = visit.paged("page", groups.filter(|group| matches(group)).collect());
+    let (groups, pager) = ctx.paged("page", groups.filter(|group| matches(group)).collect());
     let rows = for_rows(groups.into_iter().map(|group| async move {
         let topic = format!("{PREFIX}{group}");
         let needed =
@@ -32,5 +32,5 @@ pub(crate) async fn list(visit: Visit) -> Response {
         context! { group, topic, count }
     }));
     let queues = context! { rows => rows.await.into_iter().collect::<Value>(), pager };
-    visit.render("dead_letters.html", context! { queues })
+    ctx.render("dead_letters.html", context! { queues })
 }

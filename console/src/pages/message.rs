@@ -14,7 +14,7 @@ use proto::{
 
 use crate::{
     api::{Api, Problem},
-    http::Visit,
+    http::RequestContext,
     view::body,
 };
 
@@ -55,18 +55,18 @@ pub(super) fn row(topic: &str, stored: &StoredMessage) -> Value {
     }
 }
 
-pub(crate) async fn show(visit: Visit) -> Response {
-    match details(&visit).await {
-        Ok(page) => visit.render("message.html", page),
-        Err(problem) => visit.fail(problem),
+pub(crate) async fn show(ctx: RequestContext) -> Response {
+    match details(&ctx).await {
+        Ok(page) => ctx.render("message.html", page),
+        Err(problem) => ctx.fail(problem),
     }
 }
 
-async fn details(visit: &Visit) -> Result<Value, Problem> {
-    let params = &visit.params;
+async fn details(ctx: &RequestContext) -> Result<Value, Problem> {
+    let params = &ctx.params;
     let (topic, broker) = (params.required::<Topic>("topic")?.to_string(), params.text("broker"));
     let (queue_id, offset) = (params.required("queue")?, params.required("offset")?);
-    let Some(stored) = at(&visit.api, &topic, broker, queue_id, offset).await? else {
+    let Some(stored) = at(&ctx.api, &topic, broker, queue_id, offset).await? else {
         let why = format!(
             "queue {queue_id} of {topic} has no message at offset {offset}; it may have expired"
         );
@@ -74,7 +74,7 @@ async fn details(visit: &Visit) -> Result<Value, Problem> {
     };
     let broker_name = stored.broker_name.clone();
     let request = TrackMessageRequest { topic: topic.clone(), broker_name, queue_id, offset };
-    let tracks = visit.api.read(request).await.tracks;
+    let tracks = ctx.api.read(request).await.tracks;
     let message = stored.message.clone().unwrap_or_default();
     let system = message.system_properties.clone().unwrap_or_default();
     let properties: BTreeMap<_, _> = message.user_properties.iter().collect();
@@ -93,11 +93,11 @@ async fn details(visit: &Visit) -> Result<Value, Problem> {
         }),
         properties => properties.collect::<Value>(),
         body => shown_body(&body::plain(&message), params.text("view")),
-        tracks => visit.table("page", tracks, track),
+        tracks => ctx.table("page", tracks, track),
     })
 }
 
-/// In the wanted view, or else in the one that fits.
+/// Renders the body in the requested view, or else in the best one for it.
 fn shown_body(bytes: &[u8], wanted: &str) -> Value {
     let json = body::json(bytes);
     let is_json = json.is_some();

@@ -11,7 +11,7 @@ use proto::admin::{
 use super::message;
 use crate::{
     api::{Problem, for_rows},
-    http::Visit,
+    http::RequestContext,
 };
 
 /// Messages that one search finds.
@@ -19,19 +19,19 @@ const FOUND: u32 = 500;
 /// Messages that are shown without a search.
 const LATEST: usize = 32;
 
-pub(crate) async fn show(visit: Visit) -> Response {
-    let is_search = ["id", "key", "from", "until"].iter().any(|name| visit.params.has(name));
-    let found = match visit.params.text("topic") {
+pub(crate) async fn show(ctx: RequestContext) -> Response {
+    let is_search = ["id", "key", "from", "until"].iter().any(|name| ctx.params.has(name));
+    let found = match ctx.params.text("topic") {
         "" => Ok(context! {}),
-        topic if is_search => search(&visit, topic).await,
-        topic => latest(&visit, topic).await,
+        topic if is_search => search(&ctx, topic).await,
+        topic => latest(&ctx, topic).await,
     };
-    let found = visit.or_report(found);
-    visit.render("search.html", context! { is_search, found })
+    let found = ctx.or_report(found);
+    ctx.render("search.html", context! { is_search, found })
 }
 
-async fn search(visit: &Visit, topic: &str) -> Result<Value, Problem> {
-    let params = &visit.params;
+async fn search(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
+    let params = &ctx.params;
     let queue_id = params.optional("queue")?;
     let by = match (params.text("id"), params.text("key")) {
         ("", "") => By::Any(QueueChoice { queue_id }),
@@ -48,17 +48,17 @@ async fn search(visit: &Visit, topic: &str) -> Result<Value, Problem> {
         max: FOUND,
         ..Default::default()
     };
-    let mut found = visit.api.call(request).await?;
+    let mut found = ctx.api.call(request).await?;
     found.messages.retain(|stored| queue_id.is_none_or(|id| id == stored.queue_id));
     found.messages.sort_by_key(|stored| Reverse((stored.stored_ms, stored.offset)));
-    let messages = visit.table("page", found.messages, |stored| message::row(topic, stored));
+    let messages = ctx.table("page", found.messages, |stored| message::row(topic, stored));
     Ok(context! { messages, truncated => found.truncated })
 }
 
 /// The last messages of each queue, in equal shares.
-async fn latest(visit: &Visit, topic: &str) -> Result<Value, Problem> {
-    let (api, broker) = (&visit.api, visit.params.text("broker"));
-    let queue_id: Option<u32> = visit.params.optional("queue")?;
+async fn latest(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
+    let (api, broker) = (&ctx.api, ctx.params.text("broker"));
+    let queue_id: Option<u32> = ctx.params.optional("queue")?;
     let mut queues = api.call(DescribeTopicRequest { topic: topic.to_owned() }).await?.queues;
     queues.retain(|queue| {
         (broker.is_empty() || broker == queue.broker_name)
@@ -70,10 +70,10 @@ async fn latest(visit: &Visit, topic: &str) -> Result<Value, Problem> {
     });
     let rows = for_rows(places.take(LATEST).map(|(queue, offset)| async move {
         let found = message::at(api, topic, &queue.broker_name, queue.queue_id, offset).await;
-        let stored = visit.or_report(found)?;
+        let stored = ctx.or_report(found)?;
         Some((stored.stored_ms, message::row(topic, &stored)))
     }));
     let mut rows: Vec<_> = rows.await.into_iter().flatten().collect();
     rows.sort_by_key(|(stored, _)| Reverse(*stored));
-    Ok(context! { messages => visit.table("page", rows, |(_, row)| row.clone()) })
+    Ok(context! { messages => ctx.table("page", rows, |(_, row)| row.clone()) })
 }

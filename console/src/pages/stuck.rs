@@ -11,12 +11,12 @@ use proto::{
     users::Permission,
 };
 
-use super::{groups::lag, message};
+use super::{message, progress::lag};
 use crate::api::Api;
 
-/// A message that is unacknowledged or unconsumed for longer is pointed out.
+/// A message that is unacknowledged or unconsumed for longer is reported as stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
-/// Messages that are pointed out.
+/// Maximum number of stuck messages shown.
 const MESSAGES_SHOWN: usize = 3;
 
 pub(super) fn delivery(message: &InFlight) -> Value {
@@ -46,7 +46,7 @@ pub(super) async fn findings(api: &Api, queues: &[QueueProgress], in_flight: &[I
         .take(MESSAGES_SHOWN)
         .map(|message| context! { waiting => waiting_behind(message), ..delivery(message) })
         .collect();
-    // Pull consumers have nothing in flight: only their committed offset stands still.
+    // Pull consumers have nothing in flight: only their committed offset stalls.
     let oldest = if held.is_empty() { oldest_unconsumed(api, queues).await } else { None };
     context! {
         held => held.into_iter().collect::<Value>(),
@@ -59,7 +59,7 @@ fn is_old(millis: u64) -> bool {
     wall_now().since(Timestamp(millis)) > STUCK_AFTER
 }
 
-/// In the lagging queue whose last consumed message is the oldest.
+/// The next message of the lagging queue whose last consumed message is the oldest.
 async fn oldest_unconsumed(api: &Api, queues: &[QueueProgress]) -> Option<Value> {
     let lagging = queues.iter().filter(|queue| lag(queue) > 0);
     let queue = lagging.min_by_key(|queue| queue.last_consumed_ms)?;

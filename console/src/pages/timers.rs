@@ -4,13 +4,13 @@ use axum::response::Response;
 use minijinja::{Value, context};
 use proto::admin::{ListTimersRequest, Timer, TimerStretch};
 
-use crate::{api::Problem, http::Visit};
+use crate::{api::Problem, http::RequestContext};
 
 /// Timers of each broker group on one page.
 const TIMERS: u32 = 50;
 
-pub(crate) async fn list(visit: Visit) -> Response {
-    let stretches = visit.or_report(read(&visit).await);
+pub(crate) async fn list(ctx: RequestContext) -> Response {
+    let stretches = ctx.or_report(read(&ctx).await);
     let brokers = stretches.iter().map(|stretch| {
         context! {
             name => &stretch.broker_name,
@@ -19,11 +19,11 @@ pub(crate) async fn list(visit: Visit) -> Response {
             next => stretch.next.map(|next| context! { due => next.due_ms, number => next.number }),
         }
     });
-    visit.render("timers.html", context! { brokers => brokers.collect::<Value>() })
+    ctx.render("timers.html", context! { brokers => brokers.collect::<Value>() })
 }
 
-async fn read(visit: &Visit) -> Result<Vec<TimerStretch>, Problem> {
-    let params = &visit.params;
+async fn read(ctx: &RequestContext) -> Result<Vec<TimerStretch>, Problem> {
+    let params = &ctx.params;
     if !params.has("topic") {
         return Ok(Vec::new());
     }
@@ -35,7 +35,7 @@ async fn read(visit: &Visit) -> Result<Vec<TimerStretch>, Problem> {
         max: TIMERS,
         ..Default::default()
     };
-    Ok(visit.api.call(request).await?.stretches)
+    Ok(ctx.api.call(request).await?.stretches)
 }
 
 fn row(timer: &Timer) -> Value {

@@ -15,10 +15,14 @@ use proto::{
     users::Permission,
 };
 
-use super::{FULL_WIDTH, clients, cluster::leader_stats, groups};
+use super::{
+    FULL_WIDTH, clients,
+    cluster::leader_stats,
+    progress::{progress, totals},
+};
 use crate::{
     api::{Api, for_rows},
-    http::Visit,
+    http::RequestContext,
     view::{Sample, chart, format},
 };
 
@@ -47,36 +51,36 @@ fn settings(topic: &TopicInfo) -> Value {
     }
 }
 
-pub(crate) async fn list(visit: Visit) -> Response {
-    let (listed, stats) = join!(visit.api.read(ListTopicsRequest {}), leader_stats(&visit.api));
+pub(crate) async fn list(ctx: RequestContext) -> Response {
+    let (listed, stats) = join!(ctx.api.read(ListTopicsRequest {}), leader_stats(&ctx.api));
     let mut rates: HashMap<&str, f64> = HashMap::new();
     for topic in stats.iter().flat_map(|stats| &stats.topics) {
         *rates.entry(&topic.topic).or_default() +=
             topic.flow.unwrap_or_default().messages_per_second;
     }
-    let (mut topics, matches) = (listed.topics, visit.search());
+    let (mut topics, matches) = (listed.topics, ctx.search());
     topics.retain(|topic| matches(name(topic)));
     // Retry and dead-letter topics come last.
     topics.sort_by_key(|topic| name(topic).starts_with('%'));
-    let topics = visit.table("page", topics, |topic| {
+    let topics = ctx.table("page", topics, |topic| {
         context! { rate => rates.get(name(topic)).copied(), ..settings(topic) }
     });
-    visit.render("topics.html", context! { topics })
+    ctx.render("topics.html", context! { topics })
 }
 
-pub(crate) async fn show(visit: Visit) -> Response {
-    let name = match visit.params.required::<Topic>("name") {
+pub(crate) async fn show(ctx: RequestContext) -> Response {
+    let name = match ctx.params.required::<Topic>("name") {
         Ok(name) => name.to_string(),
-        Err(problem) => return visit.fail(problem),
+        Err(problem) => return ctx.fail(problem),
     };
-    let api = &visit.api;
+    let api = &ctx.api;
     let (described, connected, all_groups) = join!(
         api.read(DescribeTopicRequest { topic: name.clone() }),
         api.read(ListConnectionsRequest {}),
         api.read(ListGroupsRequest {}),
     );
     let Some(topic) = &described.topic else {
-        return visit.render("topic.html", context! { name });
+        return ctx.render("topic.html", context! { name });
     };
     let queues = described.queues;
     let sample = api.is_complete().then(|| Sample {
@@ -85,7 +89,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
         consumed: 0,
         lag: 0,
     });
-    let trend = visit.app.history.record(api.user(), &format!("topic {name}"), sample);
+    let trend = ctx.app.history.record(api.user(), &format!("topic {name}"), sample);
     let mut connections = connected.connections;
     connections.retain(|client| client.topics.contains_key(&name));
     let consumers = match api.is_complete() {
@@ -97,17 +101,17 @@ pub(crate) async fn show(visit: Visit) -> Response {
         topic => settings(topic),
         retained => retained(&queues),
         traffic => chart(FULL_WIDTH, &[("Produced", &trend.produced)]),
-        groups => visit.table("groups", consumers, Value::clone),
+        groups => ctx.table("groups", consumers, Value::clone),
         groups_checked => (all_groups.groups.len() > GROUPS_CHECKED).then_some(GROUPS_CHECKED),
-        clients => visit.table("clients", connections, clients::row),
-        queues => visit.table("queues", queues, |queue| context! {
+        clients => ctx.table("clients", connections, clients::row),
+        queues => ctx.table("queues", queues, |queue| context! {
             broker => &queue.broker_name,
             id => queue.queue_id,
             min => queue.min_offset,
             max => queue.max_offset,
         }),
     };
-    visit.render("topic.html", page)
+    ctx.render("topic.html", page)
 }
 
 async fn consumer_groups(
@@ -122,10 +126,10 @@ async fn consumer_groups(
     candidates.sort_by_key(|group| !connected.contains(group));
     candidates.truncate(GROUPS_CHECKED);
     let rows = for_rows(candidates.into_iter().map(|group| async move {
-        let mut queues = groups::progress(api, group).await?;
+        let mut queues = progress(api, group).await?;
         queues.retain(|queue| queue.topic == topic);
         let consumers = connections.iter().filter(|client| client.group == group).count();
-        let totals = groups::totals(&queues);
+        let totals = totals(&queues);
         (!queues.is_empty()).then(|| context! { name => group, consumers, ..totals })
     }));
     rows.await.into_iter().flatten().collect()

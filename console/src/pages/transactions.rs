@@ -9,29 +9,28 @@ use proto::{
     admin::{ListTransactionsRequest, Transaction},
 };
 
-use crate::http::Visit;
+use crate::http::RequestContext;
 
 /// Transactions that `ListTransactions` returns of one broker group.
 const LISTED: usize = 1000;
 
-pub(crate) async fn list(visit: Visit) -> Response {
+pub(crate) async fn list(ctx: RequestContext) -> Response {
     let request = ListTransactionsRequest {
-        topic: visit.params.text("topic").to_owned(),
-        parked_only: visit.params.has("parked"),
-        after: visit.params.text("after").to_owned(),
+        topic: ctx.params.text("topic").to_owned(),
+        parked_only: ctx.params.has("parked"),
+        after: ctx.params.text("after").to_owned(),
     };
-    let needs_topic = request.topic.is_empty() && !visit.api.may_read_cluster();
-    let mut open =
-        if needs_topic { Vec::new() } else { visit.api.read(request).await.transactions };
-    let (more, matches) = (continuations(&open), visit.search());
+    let needs_topic = request.topic.is_empty() && !ctx.api.may_read_cluster();
+    let mut open = if needs_topic { Vec::new() } else { ctx.api.read(request).await.transactions };
+    let (more, matches) = (continuations(&open), ctx.search());
     open.retain(|it| {
         [&it.transaction_id, &it.message_id, &it.client_id].iter().any(|it| matches(it))
     });
-    let page = context! { transactions => visit.table("page", open, row), more, needs_topic };
-    visit.render("transactions.html", page)
+    let page = context! { transactions => ctx.table("page", open, row), more, needs_topic };
+    ctx.render("transactions.html", page)
 }
 
-/// For each broker group that may have more: where its list goes on.
+/// The continuation cursor of each broker group that may have more.
 fn continuations(transactions: &[Transaction]) -> Value {
     let mut brokers: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for id in transactions.iter().map(|transaction| &transaction.transaction_id) {

@@ -9,28 +9,28 @@ use proto::{
     users::{ListUsersRequest, Record},
 };
 
-use crate::http::Visit;
+use crate::http::RequestContext;
 
-pub(crate) async fn list(mut visit: Visit) -> Response {
-    if visit.api.user().is_empty() {
-        return visit.render("users.html", context! {});
+pub(crate) async fn list(mut ctx: RequestContext) -> Response {
+    if ctx.api.user().is_empty() {
+        return ctx.render("users.html", context! {});
     }
     // Users belong to one cluster, and a NameServer may serve several.
-    let groups = visit.api.read(ClusterStatusRequest {}).await.groups;
+    let groups = ctx.api.read(ClusterStatusRequest {}).await.groups;
     let mut clusters: BTreeSet<String> = groups.into_iter().map(|group| group.cluster).collect();
     clusters.remove("");
-    if clusters.len() > 1 && visit.api.scope.cluster.is_none() {
-        visit.api.scope.cluster = clusters.first().cloned();
+    if clusters.len() > 1 && ctx.api.scope.cluster.is_none() {
+        ctx.api.scope.cluster = clusters.first().cloned();
     }
-    let mut users = visit.api.read(ListUsersRequest::default()).await.users;
-    let matches = visit.search();
+    let mut users = ctx.api.read(ListUsersRequest::default()).await.users;
+    let matches = ctx.search();
     users.retain(|user| matches(&user.name));
     let page = context! {
-        users => visit.table("page", users, row),
-        cluster => visit.api.scope.cluster.as_deref().unwrap_or_default(),
+        users => ctx.table("page", users, row),
+        cluster => ctx.api.scope.cluster.as_deref().unwrap_or_default(),
         clusters => clusters.into_iter().collect::<Value>(),
     };
-    visit.render("users.html", page)
+    ctx.render("users.html", page)
 }
 
 fn row(user: &Record) -> Value {

@@ -19,7 +19,7 @@ pub(crate) fn plain(message: &v2::Message) -> Cow<'_, [u8]> {
     plain.map_or(Cow::Borrowed(&message.body[..]), Cow::Owned)
 }
 
-/// The first `bytes` of the body, with U+FFFD for what is not UTF-8.
+/// The first `bytes` of the body, with U+FFFD for invalid UTF-8.
 pub(crate) fn text(body: &[u8], bytes: usize) -> String {
     String::from_utf8_lossy(&body[..body.len().min(bytes)]).into_owned()
 }
@@ -66,7 +66,7 @@ pub(crate) fn json(body: &[u8]) -> Option<String> {
 pub(crate) fn hex(body: &[u8]) -> String {
     let mut out = String::new();
     for (row, bytes) in body[..body.len().min(SHOWN_BYTES)].chunks(HEX_COLUMNS).enumerate() {
-        let digits: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        let digits: Vec<_> = bytes.chunks(1).map(hex::encode).collect();
         let ascii = |byte: &u8| if (b' '..=b'~').contains(byte) { char::from(*byte) } else { '.' };
         let (digits, ascii) = (digits.join(" "), bytes.iter().map(ascii).collect::<String>());
         let (offset, width) = (row * HEX_COLUMNS, 3 * HEX_COLUMNS);

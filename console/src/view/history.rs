@@ -11,12 +11,12 @@ use std::{
 const WINDOW: Duration = Duration::from_mins(10);
 /// Views that follow each other more closely add no sample.
 const INTERVAL: Duration = Duration::from_millis(900);
-/// Pages with a history; the one that was viewed longest ago is dropped.
+/// Maximum pages with a history; the least recently viewed is evicted.
 const SERIES: usize = 128;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Sample {
-    /// Identifies what was summed. There is no rate between sums over different sources.
+    /// Identifies the summed sources. No rate is computed between sums over different sources.
     pub(crate) sources: u64,
     pub(crate) produced: u64,
     pub(crate) consumed: u64,
@@ -37,7 +37,7 @@ pub(crate) struct Trend {
 
 type Series = VecDeque<(Instant, Sample)>;
 
-/// By user and page, so that nobody sees what was sampled with another's permissions.
+/// Keyed by user and page, so that no user sees samples taken with another's permissions.
 #[derive(Debug, Default)]
 pub(crate) struct History(Mutex<HashMap<(String, String), Series>>);
 

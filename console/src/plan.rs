@@ -1,4 +1,4 @@
-//! What an action will do: its description for the user, and its calls.
+//! A planned action: its description for the user, and its calls.
 
 use std::{collections::BTreeSet, fmt::Display};
 
@@ -15,7 +15,7 @@ use proto::{
 
 use crate::api::{Api, Problem};
 
-pub(super) enum Step {
+pub(crate) enum Step {
     PutTopic(PutTopicRequest),
     PutGroup(PutGroupRequest),
     Change(Change),
@@ -28,13 +28,13 @@ pub(super) enum Step {
 }
 
 #[derive(Default)]
-pub(super) struct Plan {
+pub(crate) struct Plan {
     /// Also written to the audit log.
-    pub(super) title: String,
+    pub(crate) title: String,
     /// The cluster that the calls are limited to.
-    pub(super) cluster: Option<String>,
+    pub(crate) cluster: Option<String>,
     /// A preview of the queues that a reset moves.
-    pub(super) queues: Value,
+    pub(crate) queues: Value,
     /// The page to go to when it is cancelled.
     back: String,
     /// The page to go to when it is done.
@@ -45,31 +45,31 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn new(title: String, back: String, step: Step) -> Self {
+    pub(crate) fn new(title: String, back: String, step: Step) -> Self {
         Self { title, next: back.clone(), back, steps: vec![step], ..Self::default() }
     }
 
-    pub(super) fn then(mut self, step: Option<Step>) -> Self {
+    pub(crate) fn then(mut self, step: Option<Step>) -> Self {
         self.steps.extend(step);
         self
     }
 
-    pub(super) fn leading_to(self, next: String) -> Self {
+    pub(crate) fn leading_to(self, next: String) -> Self {
         Self { next, ..self }
     }
 
     /// Marks it as destructive.
-    pub(super) fn warning(self, warning: &'static str) -> Self {
+    pub(crate) fn warning(self, warning: &'static str) -> Self {
         Self { warning, ..self }
     }
 
     /// Empty values are not shown.
-    pub(super) fn detail(mut self, name: &'static str, value: impl Display) -> Self {
+    pub(crate) fn detail(mut self, name: &'static str, value: impl Display) -> Self {
         self.details.push((name, value.to_string()));
         self
     }
 
-    pub(super) fn to_value(&self) -> Value {
+    pub(crate) fn to_value(&self) -> Value {
         let details = self.details.iter().filter(|(_, value)| !value.is_empty());
         context! {
             title => &self.title,
@@ -82,7 +82,7 @@ impl Plan {
     }
 
     /// Stops at the first failure. Returns a line for each step that was applied.
-    pub(super) async fn execute(self, api: &Api) -> (Vec<String>, Option<Problem>) {
+    pub(crate) async fn execute(self, api: &Api) -> (Vec<String>, Option<Problem>) {
         let mut results = Vec::new();
         for step in self.steps {
             match step.execute(api).await {
@@ -134,4 +134,10 @@ impl Step {
             Self::Send(message) => api.send(&message).await.map(|()| "Message sent.")?.into(),
         })
     }
+}
+
+/// A plan that waits for its user's confirmation.
+pub(crate) struct Pending {
+    pub(crate) user: String,
+    pub(crate) plan: Plan,
 }

@@ -1,4 +1,4 @@
-//! One request of a logged-in user: its fields, its API, and the page that it gets.
+//! The context of a logged-in user's request: its parameters, its API handle, and page rendering.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::{
 /// Rows on one page of a table.
 const PAGE_ROWS: usize = 50;
 
-pub(crate) struct Visit {
+pub(crate) struct RequestContext {
     pub(crate) app: Arc<App>,
     pub(crate) api: Api,
     pub(crate) params: Params,
@@ -27,7 +27,7 @@ pub(crate) struct Visit {
     path: String,
 }
 
-impl FromRequest<Arc<App>> for Visit {
+impl FromRequest<Arc<App>> for RequestContext {
     type Rejection = Response;
 
     async fn from_request(request: Request, app: &Arc<App>) -> Result<Self, Response> {
@@ -40,15 +40,15 @@ impl FromRequest<Arc<App>> for Visit {
         }
         let (api, path) =
             (Api::new(Arc::clone(&app.services), access), request.uri().path().into());
-        let mut visit = Self { app: Arc::clone(app), api, params: Params::default(), peer, path };
-        visit.params = Params::read(request).await.map_err(|problem| visit.fail(problem))?;
-        let cluster = visit.params.text("cluster");
-        visit.api.scope.cluster = (!cluster.is_empty()).then(|| cluster.to_owned());
-        Ok(visit)
+        let mut ctx = Self { app: Arc::clone(app), api, params: Params::default(), peer, path };
+        ctx.params = Params::read(request).await.map_err(|problem| ctx.fail(problem))?;
+        let cluster = ctx.params.text("cluster");
+        ctx.api.scope.cluster = (!cluster.is_empty()).then(|| cluster.to_owned());
+        Ok(ctx)
     }
 }
 
-impl Visit {
+impl RequestContext {
     /// Renders a template below the failures so far. The first of them gives the status code.
     pub(crate) fn render(&self, template: &str, page: Value) -> Response {
         let problems = self.api.problems();
@@ -79,7 +79,7 @@ impl Visit {
         result.map_err(|problem| self.api.report(problem)).unwrap_or_default()
     }
 
-    /// Tells whether a text contains the search field's, ignoring ASCII case.
+    /// Returns a predicate for whether a text contains the search term, ignoring ASCII case.
     pub(crate) fn search(&self) -> impl Fn(&str) -> bool + use<> {
         let wanted = self.params.text("q").to_ascii_lowercase();
         move |text| wanted.is_empty() || text.to_ascii_lowercase().contains(&wanted)

@@ -1,0 +1,49 @@
+//! The state that all requests share.
+
+use std::{sync::Arc, time::Duration};
+
+use gateway::auth::Authorizer;
+
+use super::{session::Session, tokens::Tokens};
+use crate::{api::Services, plan::Pending, view::History};
+
+const SESSIONS: usize = 1024;
+const SESSION_LIFETIME: Duration = Duration::from_hours(8);
+/// Actions that wait for their confirmation.
+const PENDING_ACTIONS: usize = 128;
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_mins(10);
+
+pub(crate) struct App {
+    pub(super) services: Arc<Services>,
+    /// `None` while `auth.mode` is off.
+    pub(super) authorizer: Option<Arc<Authorizer>>,
+    /// Accepted in the Host header, besides IP addresses.
+    pub(super) hosts: Vec<String>,
+    /// Includes the port, because browsers share cookies between the ports of a host.
+    pub(super) cookie_name: String,
+    pub(super) sessions: Tokens<Session>,
+    pub(crate) read_only: bool,
+    pub(crate) pending: Tokens<Pending>,
+    pub(crate) history: History,
+}
+
+impl App {
+    pub(crate) fn new(
+        services: Services,
+        authorizer: Option<Arc<Authorizer>>,
+        hosts: Vec<String>,
+        port: u16,
+        read_only: bool,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            services: Arc::new(services),
+            authorizer,
+            hosts,
+            cookie_name: format!("raftmq_session_{port}"),
+            sessions: Tokens::new(SESSIONS, SESSION_LIFETIME),
+            read_only,
+            pending: Tokens::new(PENDING_ACTIONS, CONFIRMATION_TIMEOUT),
+            history: History::default(),
+        })
+    }
+}
