@@ -16,7 +16,7 @@ const ADMIN: &str = "raftmq/admin.proto";
 /// The messages of [`ADMIN`] from this one on are non-exhaustive.
 const FIRST_EXTENSIBLE: &str = "QueueConfig";
 /// Files of released packages. Their messages are constructible structs and can gain no field.
-const OURS: [&str; 10] = [
+const RELEASED: [&str; 10] = [
     "raftmq/raft.proto",
     "raftmq/registry.proto",
     "raftmq/session.proto",
@@ -35,7 +35,7 @@ const EXTENSIBLE: &[&str] = &[];
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=protos");
     let extensible: Vec<_> = EXTENSIBLE.iter().map(|name| format!("raftmq/{name}.proto")).collect();
-    let ours: Vec<_> = OURS.into_iter().chain(extensible.iter().map(String::as_str)).collect();
+    let ours: Vec<_> = RELEASED.into_iter().chain(extensible.iter().map(String::as_str)).collect();
     let all = protox::compile(V2.iter().chain(&ours), ["protos"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("descriptors.bin"), all.encode_to_vec())?;
@@ -55,7 +55,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .compile_fds(all.clone())?;
     importing()
         .skip_debug([".raftmq.users.v1.Secret"])
-        .compile_fds(protox::compile(OURS, ["protos"])?)?;
+        .compile_fds(protox::compile(RELEASED, ["protos"])?)?;
     // With default methods, so that a new RPC breaks no implementation of the service.
     let admin = protox::compile([ADMIN], ["protos"])?;
     fs::write(out.join("admin_rpcs.rs"), admin_rpcs(&admin))?;
@@ -69,13 +69,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         .extern_path(".apache.rocketmq.v2.SendMessageRequest", "crate::SendMessageRequest")
         .extern_path(
             ".apache.rocketmq.v2.ReceiveMessageResponse",
-            "crate::answers::ReceiveMessageResponse",
+            "crate::responses::ReceiveMessageResponse",
         )
         .extern_path(
             ".apache.rocketmq.v2.PullMessageResponse",
-            "crate::answers::PullMessageResponse",
+            "crate::responses::PullMessageResponse",
         )
-        // Most of what a message is itself, and that is moved many times on its way.
+        // Boxed because it is most of a message's size, and messages are moved often.
         .boxed(".apache.rocketmq.v2.Message.system_properties")
         .compile_fds(without(all, &ours))?;
     Ok(())

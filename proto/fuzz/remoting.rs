@@ -52,7 +52,7 @@ fn frames(bytes: &[u8], chunk: usize) -> (Vec<Frame>, bool) {
     (frames, false)
 }
 
-/// How the bytes arrive makes no difference, and a frame that was read can be written.
+/// Chunking does not affect decoding, and a decoded frame can be encoded again.
 fn stream(bytes: &[u8], chunk: usize) {
     let read = frames(bytes, usize::MAX);
     assert_eq!(frames(bytes, chunk), read);
@@ -63,7 +63,7 @@ fn stream(bytes: &[u8], chunk: usize) {
     }
 }
 
-/// Behind correct lengths, which mutations rarely keep.
+/// Prepends correct lengths, which mutations rarely preserve.
 fn header(serialization: u32, bytes: &[u8]) {
     let length = u32::try_from(bytes.len()).expect("inputs are short");
     let mut frame = Vec::new();

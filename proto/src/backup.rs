@@ -1,19 +1,19 @@
-//! A backup as a directory. `docs/protocol/backup-format.md` has the picture.
+//! The directory layout of a backup. See `docs/protocol/backup-format.md`.
 //!
 //! ```text
 //!   MANIFEST
-//!   state/<crc>-<len>-<name>     files of the state, named by their content
-//!   log/<base>.seg               segments; of the last one only its beginning counts
+//!   state/<crc>-<len>-<name>     state files, named by their content
+//!   log/<base>.seg               segments; only a prefix of the last one is valid
 //! ```
 
 use crate::backup_rpc::{File, Manifest, Segment};
 use crate::framed::{InvalidFile, Kind};
 
-/// The file that says what the directory holds. What it does not name does not count.
+/// The file that lists the backup's contents. Unlisted files are ignored.
 pub const MANIFEST: &str = "MANIFEST";
-/// Where the files of the state are.
+/// The subdirectory of state files.
 pub const STATE: &str = "state";
-/// Where the segments are.
+/// The subdirectory of segments.
 pub const LOG: &str = "log";
 
 /// Version of the manifest and of the layout.
@@ -25,20 +25,20 @@ pub fn encode_manifest(manifest: &Manifest) -> Vec<u8> {
     KIND.encode(manifest)
 }
 
-/// A manifest whose names lead nowhere else.
+/// Decodes and validates a manifest. Its file names cannot escape the directory.
 ///
 /// # Errors
-/// It is damaged, or of a newer release.
+/// It is corrupt, or from a newer release.
 pub fn decode_manifest(bytes: &[u8]) -> Result<Manifest, InvalidFile> {
     let manifest: Manifest = KIND.decode(bytes)?;
     check(&manifest)?;
     Ok(manifest)
 }
 
-/// What has to be true of every manifest and every offer.
+/// Checks the invariants of a manifest or an offer.
 ///
 /// # Errors
-/// What is not.
+/// The first violated invariant.
 pub fn check(manifest: &Manifest) -> Result<(), InvalidFile> {
     if manifest.group_id.len() != 16 {
         return Err(InvalidFile::Damaged("it has no group id"));

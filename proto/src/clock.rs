@@ -1,7 +1,7 @@
-//! Wall time: a type for it, and the one place that reads it.
+//! Wall-clock time: its type, and the only place that reads the clock.
 //!
-//! Nothing that decides reads a clock. Times come in as arguments, and into the replicated state
-//! through the log.
+//! Decision logic never reads a clock. Times are passed as arguments, and reach the replicated
+//! state through the log.
 
 use std::{
     fmt,
@@ -16,16 +16,16 @@ pub use self::override_clock as ask_instead;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(pub u64);
 
-/// Who is asked instead of the machine, if anybody is.
+/// Replaces the system clock, if set.
 static CLOCK_OVERRIDE: OnceLock<fn() -> Timestamp> = OnceLock::new();
 
-/// For simulations, in which the nodes of one process have a clock each. Counts from the first call
-/// on, for good.
+/// Replaces the system clock, for simulations in which each node of a process has its own. The
+/// first call takes effect permanently.
 pub fn override_clock(clock: fn() -> Timestamp) {
     CLOCK_OVERRIDE.get_or_init(|| clock);
 }
 
-/// What the machine's clock shows. It may jump either way.
+/// The current wall-clock time. It may jump in either direction.
 pub fn wall_now() -> Timestamp {
     CLOCK_OVERRIDE.get().map_or_else(machine_now, |clock| clock())
 }
@@ -37,19 +37,19 @@ fn machine_now() -> Timestamp {
 }
 
 impl Timestamp {
-    /// This much later; the last millisecond there is when that is too far.
+    /// Adds a duration, saturating at the maximum.
     #[must_use]
     pub fn plus(self, wait: Duration) -> Self {
         Self(self.0.saturating_add(millis(wait)))
     }
 
-    /// This much earlier; the epoch when that is too far.
+    /// Subtracts a duration, saturating at the epoch.
     #[must_use]
     pub fn minus(self, wait: Duration) -> Self {
         Self(self.0.saturating_sub(millis(wait)))
     }
 
-    /// How long ago `earlier` was, seen from here; zero when it is yet to come.
+    /// The time elapsed since `earlier`; zero if that is in the future.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
@@ -62,11 +62,10 @@ impl fmt::Display for Timestamp {
     }
 }
 
-/// Any time before the epoch becomes the epoch, any that is too late the latest one; parts of a
-/// millisecond are dropped.
+/// Clamps to the representable range, and truncates to milliseconds.
 impl From<&prost_types::Timestamp> for Timestamp {
     fn from(time: &prost_types::Timestamp) -> Self {
-        // i128 holds any pair of fields, however odd.
+        // i128 cannot overflow for any field values.
         let millis = i128::from(time.seconds) * 1000 + i128::from(time.nanos) / 1_000_000;
         Self(u64::try_from(millis.max(0)).unwrap_or(u64::MAX))
     }
@@ -86,7 +85,7 @@ pub fn duration(wire: &prost_types::Duration) -> Option<Duration> {
     Duration::try_from(*wire).ok()
 }
 
-/// A duration for the wire; the longest that it can carry when this one is longer.
+/// Converts a duration to Protobuf, saturating at its maximum.
 pub fn to_wire(wait: Duration) -> prost_types::Duration {
     prost_types::Duration {
         seconds: i64::try_from(wait.as_secs()).unwrap_or(i64::MAX),
@@ -94,7 +93,7 @@ pub fn to_wire(wait: Duration) -> prost_types::Duration {
     }
 }
 
-/// Whole milliseconds, `u64::MAX` at most.
+/// Truncates to milliseconds, saturating at `u64::MAX`.
 pub fn millis(wait: Duration) -> u64 {
     u64::try_from(wait.as_millis()).unwrap_or(u64::MAX)
 }

@@ -1,6 +1,6 @@
-//! The gRPC codec of all services: Protobuf, with buffers that fit the call.
+//! The gRPC codec of all services: Protobuf, with buffers sized for the call.
 //!
-//! tonic's default takes 8 KiB twice for each call, and doubles a stream's buffer again and again.
+//! tonic's default allocates 8 KiB twice per call, and repeatedly doubles a stream's buffer.
 
 use std::marker::PhantomData;
 
@@ -58,7 +58,7 @@ impl<E: Message> codec::Encoder for Encoder<E> {
     fn encode(&mut self, item: E, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
         let len = item.encoded_len();
         if buffer.chunk_mut().len() < len {
-            // A stream that has carried much is likely to go on.
+            // A stream that has carried a lot of data is likely to carry more.
             buffer.reserve(len + self.encoded.saturating_mul(4).min(CHUNK_BYTES));
         }
         self.encoded = self.encoded.saturating_add(len);

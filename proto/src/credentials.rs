@@ -1,4 +1,4 @@
-//! Who the client is: RocketMQ's signature over the time of the request.
+//! Client credentials, and RocketMQ's signature over the request time.
 
 use std::fmt;
 
@@ -35,9 +35,9 @@ impl Credentials {
         &self.access_key
     }
 
-    /// Signs a gRPC request of the caller's own with the current time. Servers bound the age of a
-    /// signature, so each request needs a new one. A key that is not ASCII cannot be sent, and the
-    /// server will say that it is missing.
+    /// Signs a gRPC request with the current time. Servers limit the age of a signature, so each
+    /// request needs a new one. A non-ASCII key cannot be sent, and the server reports it as
+    /// missing.
     pub fn sign(&self, headers: &mut MetadataMap) {
         let time = compact_utc(clock::wall_now());
         let signature = self.signature(&time);

@@ -1,7 +1,7 @@
-//! A stored message on its way to a consumer, which is not decoded for that.
+//! Prepares a stored message for delivery without decoding it.
 //!
-//! The log holds what a producer sent. A consumer gets the same, and what the server knows of it.
-//! To decode it all and encode it again would be most of the work of an answer, and would drop
+//! The log holds the bytes that the producer sent. A consumer gets them plus the fields that the
+//! server sets. Decoding and re-encoding would dominate the cost of a response, and would drop
 //! fields that this version does not know.
 
 use std::str::from_utf8;
@@ -13,14 +13,14 @@ use prost::{
 };
 use thiserror::Error;
 
-use crate::{Topic, message::Traits, v2};
+use crate::{Topic, message::TypeHints, v2};
 
 /// Fields of [`v2::Message`].
 mod field {
     pub(super) const TOPIC: u32 = 1;
     pub(super) const SYSTEM_PROPERTIES: u32 = 3;
     pub(super) const BODY: u32 = 4;
-    /// Of [`crate::classic::Message`].
+    /// A field of [`crate::classic::Message`].
     pub(super) const CLASSIC: u32 = 1000;
 }
 
@@ -46,7 +46,7 @@ mod system {
     pub(super) const PRIORITY: u32 = 22;
 }
 
-/// Bytes that are no message.
+/// The bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the bytes are not a message")]
 pub struct Malformed;
@@ -57,7 +57,7 @@ impl From<DecodeError> for Malformed {
     }
 }
 
-/// An encoded [`v2::Message`], of which only what the server needs was looked at.
+/// An encoded [`v2::Message`], parsed only as far as the server needs.
 #[derive(Debug)]
 pub struct EncodedMessage<'a> {
     topic: &'a [u8],
@@ -67,18 +67,18 @@ pub struct EncodedMessage<'a> {
     body_encoding: i32,
     classic: &'a [u8],
     has_born_timestamp: bool,
-    traits: Traits,
-    /// System properties that are the producer's, encoded.
+    hints: TypeHints,
+    /// The encoded system properties that the producer controls.
     system: Vec<u8>,
-    /// Fields of the message that are not looked at, encoded.
+    /// The encoded fields that are passed through unparsed.
     others: Vec<u8>,
 }
 
 impl<'a> EncodedMessage<'a> {
-    /// Looks at a message.
+    /// Parses the fields that the server needs.
     ///
     /// # Errors
-    /// The bytes are none, which does not show in every case.
+    /// The bytes are not a valid message. Not every malformed message is detected.
     pub fn read(mut bytes: &'a [u8]) -> Result<Self, Malformed> {
         let mut message = Self {
             topic: &[],
@@ -88,7 +88,7 @@ impl<'a> EncodedMessage<'a> {
             body_encoding: 0,
             classic: &[],
             has_born_timestamp: false,
-            traits: Traits::default(),
+            hints: TypeHints::default(),
             system: Vec::with_capacity(256),
             others: Vec::new(),
         };
@@ -99,9 +99,9 @@ impl<'a> EncodedMessage<'a> {
                 field::BODY => message.body = field.value,
                 field::CLASSIC => {
                     message.classic = field.value;
-                    message.others.extend_from_slice(field.whole);
+                    message.others.extend_from_slice(field.encoded);
                 }
-                _ => message.others.extend_from_slice(field.whole),
+                _ => message.others.extend_from_slice(field.encoded),
             }
         }
         Ok(message)
@@ -109,24 +109,24 @@ impl<'a> EncodedMessage<'a> {
 
     fn read_system(&mut self, mut rest: &'a [u8]) -> Result<(), Malformed> {
         while let Some(field) = Field::next(&mut rest)? {
-            let Field { number, value, whole } = field;
+            let Field { number, value, encoded } = field;
             match number {
                 system::TAG => self.tag = from_utf8(value).map_err(|_| Malformed)?,
                 system::MESSAGE_ID => self.message_id = from_utf8(value).map_err(|_| Malformed)?,
                 system::BORN_TIMESTAMP => self.has_born_timestamp = true,
-                system::DELIVERY_TIMESTAMP => self.traits.has_delivery_time = true,
-                system::MESSAGE_GROUP => self.traits.has_group = !value.is_empty(),
-                system::LITE_TOPIC => self.traits.has_lite_topic = !value.is_empty(),
-                system::PRIORITY => self.traits.has_priority = true,
+                system::DELIVERY_TIMESTAMP => self.hints.has_delivery_time = true,
+                system::MESSAGE_GROUP => self.hints.has_group = !value.is_empty(),
+                system::LITE_TOPIC => self.hints.has_lite_topic = !value.is_empty(),
+                system::PRIORITY => self.hints.has_priority = true,
                 system::BODY_ENCODING => {
-                    self.body_encoding = number_in(value)?;
+                    self.body_encoding = enum_value(value)?;
                     continue;
                 }
                 system::MESSAGE_TYPE => {
-                    self.traits.named = number_in(value)?;
+                    self.hints.declared = enum_value(value)?;
                     continue;
                 }
-                // These are the server's to tell, whatever a producer wrote there.
+                // The server sets these, whatever the producer sent.
                 system::BODY_DIGEST
                 | system::STORE_TIMESTAMP
                 | system::STORE_HOST
@@ -138,17 +138,17 @@ impl<'a> EncodedMessage<'a> {
                 | system::DEAD_LETTER_QUEUE => continue,
                 _ => {}
             }
-            self.system.extend_from_slice(whole);
+            self.system.extend_from_slice(encoded);
         }
         Ok(())
     }
 
-    /// Its body as it is stored, which may be compressed.
+    /// The stored body, which may be compressed.
     pub fn body(&self) -> &'a [u8] {
         self.body
     }
 
-    /// How a classic producer compressed the body, as bits of its sysFlag; 0 if none did.
+    /// The compression bits of a classic producer's sysFlag; 0 if there are none.
     pub fn classic_compression(&self) -> i32 {
         if self.classic.is_empty() {
             return 0;
@@ -161,45 +161,49 @@ impl<'a> EncodedMessage<'a> {
         EncodedMessage { body, system: self.system.clone(), others: self.others.clone(), ..*self }
     }
 
-    /// Its tag; an empty one is none.
+    /// The tag; `None` if it is empty.
     pub fn tag(&self) -> Option<&'a str> {
         (!self.tag.is_empty()).then_some(self.tag)
     }
 
-    /// The message as a consumer gets it from a queue of this topic, encoded, with what the server
-    /// knows of it. What follows from the message itself is added here: its type, the encoding of
-    /// its body, when it was born, and where it was sent to if it is a dead letter.
+    /// Encodes the message for delivery from a queue of `topic`, with the system properties in
+    /// `server_fields`. Derived properties are added here: the message type, the body encoding, the
+    /// born time, and a dead letter's original topic.
     ///
     /// # Errors
-    /// It is a dead letter, and what it was before is not readable.
-    pub fn with(&self, topic: &Topic, mut known: v2::SystemProperties) -> Result<Bytes, Malformed> {
+    /// The message is a dead letter whose original topic cannot be decoded.
+    pub fn with(
+        &self,
+        topic: &Topic,
+        mut server_fields: v2::SystemProperties,
+    ) -> Result<Bytes, Malformed> {
         if topic.is_dead_letters() {
             let (topic, message_id) = (v2::Resource::decode(self.topic)?.name, self.message_id);
             let message_id = message_id.to_owned();
-            known.dead_letter_queue = Some(v2::DeadLetterQueue { topic, message_id });
+            server_fields.dead_letter_queue = Some(v2::DeadLetterQueue { topic, message_id });
         }
-        known.message_type = self.traits.message_type().into();
-        known.body_encoding = match self.body_encoding {
+        server_fields.message_type = self.hints.message_type().into();
+        server_fields.body_encoding = match self.body_encoding {
             0 => v2::Encoding::Identity.into(),
-            told => told,
+            declared => declared,
         };
         if !self.has_born_timestamp {
-            known.born_timestamp = known.store_timestamp;
+            server_fields.born_timestamp = server_fields.store_timestamp;
         }
         let topic = topic.to_resource();
-        let (topic_len, known_len) = (topic.encoded_len(), known.encoded_len());
-        let system_len = self.system.len() + known_len;
+        let (topic_len, server_len) = (topic.encoded_len(), server_fields.encoded_len());
+        let system_len = self.system.len() + server_len;
         let parts = [topic_len, system_len, self.body.len()];
         let len =
             self.others.len() + parts.map(|len| 1 + varint_len(len) + len).iter().sum::<usize>();
         let mut out = Vec::with_capacity(len);
-        begin(field::TOPIC, topic_len, &mut out);
+        write_key(field::TOPIC, topic_len, &mut out);
         topic.encode(&mut out).expect("a vector grows");
         out.extend_from_slice(&self.others);
-        begin(field::SYSTEM_PROPERTIES, system_len, &mut out);
+        write_key(field::SYSTEM_PROPERTIES, system_len, &mut out);
         out.extend_from_slice(&self.system);
-        known.encode(&mut out).expect("a vector grows");
-        begin(field::BODY, self.body.len(), &mut out);
+        server_fields.encode(&mut out).expect("a vector grows");
+        write_key(field::BODY, self.body.len(), &mut out);
         out.extend_from_slice(self.body);
         assert_eq!(out.len(), len);
         Ok(out.into())
@@ -209,14 +213,14 @@ impl<'a> EncodedMessage<'a> {
 /// One field of an encoded message.
 struct Field<'a> {
     number: u32,
-    /// Without its length, if it has one.
+    /// The value, without any length prefix.
     value: &'a [u8],
-    /// With its number.
-    whole: &'a [u8],
+    /// The entire field, including its key.
+    encoded: &'a [u8],
 }
 
 impl<'a> Field<'a> {
-    /// Takes the first one off.
+    /// Splits the first field off `rest`.
     fn next(rest: &mut &'a [u8]) -> Result<Option<Self>, Malformed> {
         const KIND_BITS: u32 = 3;
         if rest.is_empty() {
@@ -238,25 +242,25 @@ impl<'a> Field<'a> {
                 len
             }
             5 => 4,
-            // Groups are older than the protocol.
+            // Protobuf groups were obsolete before this protocol was defined.
             _ => return Err(Malformed),
         };
         let (value, after) = rest.split_at_checked(len).ok_or(Malformed)?;
         *rest = after;
-        let whole = &start[..start.len() - after.len()];
+        let encoded = &start[..start.len() - after.len()];
         let number = u32::try_from(key >> KIND_BITS).map_err(|_| Malformed)?;
-        Ok(Some(Field { number, value, whole }))
+        Ok(Some(Field { number, value, encoded }))
     }
 }
 
-/// What a field of an enumeration holds: its lower half, as everywhere.
-fn number_in(mut value: &[u8]) -> Result<i32, Malformed> {
+/// Decodes an enum field: the low 32 bits of its varint, as in every implementation.
+fn enum_value(mut value: &[u8]) -> Result<i32, Malformed> {
     let [a, b, c, d, ..] = (varint(&mut value)? as u64).to_le_bytes();
     Ok(i32::from_le_bytes([a, b, c, d]))
 }
 
-/// Writes what comes before the content of a field: its number, below 16, and how long it is.
-fn begin(number: u32, len: usize, out: &mut Vec<u8>) {
+/// Writes the key and length of a length-delimited field. `number` must be below 16.
+fn write_key(number: u32, len: usize, out: &mut Vec<u8>) {
     const LENGTH_DELIMITED: u32 = 2;
     let key = number << 3 | LENGTH_DELIMITED;
     out.push(u8::try_from(key).expect("such numbers are small"));
@@ -282,7 +286,7 @@ mod tests {
     }
 
     prop_compose! {
-        /// What a producer may write, also where it should not.
+        /// Any properties that a producer can send, including those it should not set.
         fn system()(
             (tag, message_group, lite_topic) in
                 (option::of(text()), option::of(text()), option::of(text())),
@@ -316,8 +320,8 @@ mod tests {
         }
     }
 
-    /// What a server may know of a message.
-    fn known() -> v2::SystemProperties {
+    /// The properties that a server may set.
+    fn server_fields() -> v2::SystemProperties {
         v2::SystemProperties {
             body_digest: Some(v2::Digest { r#type: 1, checksum: "AB".into() }),
             store_timestamp: Some(prost_types::Timestamp { seconds: 7, nanos: 0 }),
@@ -329,17 +333,17 @@ mod tests {
         }
     }
 
-    /// The same by decoding and encoding.
+    /// The reference result, built from the decoded message.
     fn expected(mut message: v2::Message, topic: &Topic) -> v2::Message {
         let kind = message_type(&message);
-        let known = known();
+        let server_fields = server_fields();
         let system = message.system_properties.get_or_insert_default();
-        system.body_digest = known.body_digest;
-        system.store_timestamp = known.store_timestamp;
-        system.store_host = known.store_host;
-        system.queue_id = known.queue_id;
-        system.queue_offset = known.queue_offset;
-        system.receipt_handle = known.receipt_handle;
+        system.body_digest = server_fields.body_digest;
+        system.store_timestamp = server_fields.store_timestamp;
+        system.store_host = server_fields.store_host;
+        system.queue_id = server_fields.queue_id;
+        system.queue_offset = server_fields.queue_offset;
+        system.receipt_handle = server_fields.receipt_handle;
         system.delivery_attempt = None;
         system.message_type = kind.into();
         system.body_encoding = system.body_encoding.max(v2::Encoding::Identity.into());
@@ -364,7 +368,7 @@ mod tests {
             let system = message.system_properties.clone().unwrap_or_default();
             prop_assert_eq!(encoded.tag(), system.tag.as_deref().filter(|tag| !tag.is_empty()));
             prop_assert_eq!(encoded.body(), &message.body);
-            let sent = encoded.with(&topic, known()).expect("a message");
+            let sent = encoded.with(&topic, server_fields()).expect("a message");
             let sent = v2::Message::decode(sent).expect("a message");
             prop_assert_eq!(sent, expected(message, &topic));
         }
@@ -373,7 +377,7 @@ mod tests {
         fn no_bytes_make_it_panic(bytes in collection::vec(any::<u8>(), 0..40)) {
             let topic = "%DLQ%billing".parse().expect("valid");
             if let Ok(message) = EncodedMessage::read(&bytes) {
-                let _ = message.with(&topic, known());
+                let _ = message.with(&topic, server_fields());
             }
         }
     }
@@ -393,7 +397,8 @@ mod tests {
         bytes.extend([0x1a, 4]);
         bytes.extend(unknown);
         let message = EncodedMessage::read(&bytes).expect("a message");
-        let sent = message.with(&"orders".parse().expect("valid"), known()).expect("a message");
+        let sent =
+            message.with(&"orders".parse().expect("valid"), server_fields()).expect("a message");
         assert_eq!(sent.windows(4).filter(|bytes| **bytes == unknown).count(), 2);
     }
 }

@@ -1,4 +1,4 @@
-//! A message in a file of its own, which says what it is, in which version, and whether it is whole.
+//! A file that holds one Protobuf message, with a magic number, a version and a checksum.
 //!
 //! ```text
 //! magic 4 | crc32 of what follows 4 | version 4 | length 4 | message      integers little-endian
@@ -11,19 +11,19 @@ pub use self::InvalidFile as Unreadable;
 
 const HEADER: usize = 16;
 
-/// What kind of file it is.
+/// A file format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Kind {
     /// The first four bytes.
     pub magic: [u8; 4],
-    /// What is written, and the newest that is read.
+    /// The version that is written, and the newest that can be read.
     pub version: u32,
 }
 
-/// Bytes that are no such file.
+/// The bytes are not a valid file of this kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidFile {
-    /// It ends early, is of another kind, is damaged, or holds something else.
+    /// The file is truncated, corrupt, of another kind, or holds another message type.
     #[error("{0}")]
     Damaged(&'static str),
     /// A newer release wrote it.
@@ -32,9 +32,9 @@ pub enum InvalidFile {
          that wrote it, or a newer one"
     )]
     Newer {
-        /// Its version.
+        /// The file's version.
         found: u32,
-        /// The newest that is read.
+        /// The newest version that can be read.
         supported: u32,
     },
 }
@@ -62,7 +62,7 @@ impl Kind {
     /// The message in the bytes of a file.
     ///
     /// # Errors
-    /// See [`Unreadable`].
+    /// See [`InvalidFile`].
     pub fn decode<M: Message + Default>(self, bytes: &[u8]) -> Result<M, InvalidFile> {
         let word = |at: usize| {
             let word = bytes.get(at..at + 4).ok_or(InvalidFile::Damaged("it is truncated"))?;

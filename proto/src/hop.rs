@@ -1,6 +1,6 @@
-//! What nodes add to a client's call when one forwards it to another.
+//! Metadata that a node adds when it forwards a client's call.
 //!
-//! A call is forwarded once at most: whoever receives it with the mark serves it or refuses it.
+//! A call is forwarded at most once: a node that receives a marked call serves or rejects it.
 
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use prost::Message;
@@ -17,34 +17,34 @@ pub use self::{
     put_call_id as name_call, target as asked,
 };
 
-/// On a request: the broker that the sender takes for the leader.
+/// Request header: the broker group whose leader the sender expects to reach.
 pub const HOP: &str = "x-raftmq-hop";
-/// On a receive call: names it, see [`CallId`].
+/// Request header of a receive call: its [`CallId`].
 pub const CALL: &str = "x-raftmq-call";
 /// On a request: the client's principal and the permissions that it needs, a [`Grant`] in Base64.
 pub const GRANT: &str = "x-raftmq-grant";
-/// On a refusal: how the request ended; `not-done` or `unknown`.
+/// Error metadata: the request's outcome, `not-done` or `unknown`.
 pub const OUTCOME: &str = "x-raftmq-fate";
-/// On a refusal: `host:port` of the leader's client port.
+/// Error metadata: `host:port` of the leader's client port.
 pub const LEADER: &str = "x-raftmq-leader";
 
-/// Names a receive call, so that its access point can say what became of the answer. An attempt at
-/// another node is another call.
+/// Identifies a receive call, so that its access point can report whether the response was
+/// delivered. A retry at another node is a different call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId {
     /// The boot id of the access point.
     pub access_point: u64,
-    /// Differs from call to call.
+    /// Unique per call.
     pub number: u64,
 }
 
-/// Names a forwarded call.
+/// Adds a call id to a forwarded request.
 pub fn put_call_id(request: &mut MetadataMap, call_id: CallId) {
     let text = format!("{:x}-{:x}", call_id.access_point, call_id.number);
     request.insert(CALL, ascii(&text).expect("digits are ASCII"));
 }
 
-/// The name of a forwarded call; `None` when it has none that can be read.
+/// The id of a forwarded call; `None` if it is missing or malformed.
 pub fn call_id(request: &MetadataMap) -> Option<CallId> {
     let (access_point, number) = request.get(CALL)?.to_str().ok()?.split_once('-')?;
     let hex = |digits| u64::from_str_radix(digits, 16).ok();
@@ -62,12 +62,12 @@ pub fn grant(value: &[u8]) -> Option<Grant> {
     Grant::decode(&*STANDARD_NO_PAD.decode(value).ok()?).ok()
 }
 
-/// How a request ended that got no answer in RocketMQ's own words.
+/// The outcome of a request that failed without a RocketMQ status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It had no effect and never will: it can be tried again, here or at the leader.
+    /// Not applied, and never will be. It can be retried, here or at the leader.
     NotDone,
-    /// It may have had its effect, or may yet have it.
+    /// It may have been applied, or may still be.
     Unknown,
 }
 
@@ -85,26 +85,26 @@ pub fn mark(request: &mut MetadataMap, target: &BrokerName) {
     request.insert(HOP, ascii(target.as_str()).expect("broker names are ASCII"));
 }
 
-/// The broker that a forwarded request is for; `None` when it comes from a client.
+/// The target broker group of a forwarded request; `None` if it comes from a client.
 pub fn target(request: &MetadataMap) -> Result<Option<BrokerName>, InvalidName> {
     match request.get(HOP) {
-        // What is not text cannot be a name, and an empty name says so.
+        // A non-ASCII value becomes the empty name, which fails to parse.
         Some(value) => value.to_str().unwrap_or_default().parse().map(Some),
         None => Ok(None),
     }
 }
 
-/// The refusal of a request that had no effect, with the leader's client address if it is known.
+/// The error for a request that was not applied, with the leader's client address if known.
 pub fn not_applied(why: &str, leader: Option<&str>) -> Status {
-    refuse(why, Outcome::NotDone, leader)
+    unavailable(why, Outcome::NotDone, leader)
 }
 
-/// The refusal of a request that may have had its effect.
+/// The error for a request whose outcome is unknown.
 pub fn unknown(why: &str) -> Status {
-    refuse(why, Outcome::Unknown, None)
+    unavailable(why, Outcome::Unknown, None)
 }
 
-fn refuse(why: &str, outcome: Outcome, leader: Option<&str>) -> Status {
+fn unavailable(why: &str, outcome: Outcome, leader: Option<&str>) -> Status {
     let mut metadata = MetadataMap::new();
     metadata.insert(OUTCOME, AsciiMetadataValue::from_static(outcome.as_str()));
     // An address that is not ASCII could not be dialled either.
@@ -114,16 +114,16 @@ fn refuse(why: &str, outcome: Outcome, leader: Option<&str>) -> Status {
     Status::with_metadata(Code::Unavailable, why, metadata)
 }
 
-/// What a refusal says of the request's end; `None` when it says nothing, for instance because the
-/// connection broke.
-pub fn outcome(refusal: &Status) -> Option<Outcome> {
-    let text = refusal.metadata().get(OUTCOME)?.to_str().ok()?;
+/// The outcome that an error reports; `None` if it has none, for instance because the connection
+/// broke.
+pub fn outcome(status: &Status) -> Option<Outcome> {
+    let text = status.metadata().get(OUTCOME)?.to_str().ok()?;
     [Outcome::NotDone, Outcome::Unknown].into_iter().find(|outcome| outcome.as_str() == text)
 }
 
-/// The leader's client address, if the refusal names it.
-pub fn leader(refusal: &Status) -> Option<&str> {
-    refusal.metadata().get(LEADER)?.to_str().ok()
+/// The leader's client address, if the error has one.
+pub fn leader(status: &Status) -> Option<&str> {
+    status.metadata().get(LEADER)?.to_str().ok()
 }
 
 fn ascii(text: &str) -> Option<AsciiMetadataValue> {
@@ -160,14 +160,14 @@ mod tests {
 
     #[test]
     fn a_refusal_tells_its_fate_and_the_leader() {
-        let refusal = not_applied("not the leader", Some("10.0.0.2:8081"));
-        assert_eq!(refusal.code(), Code::Unavailable);
-        assert_eq!(outcome(&refusal), Some(Outcome::NotDone));
-        assert_eq!(leader(&refusal), Some("10.0.0.2:8081"));
+        let status = not_applied("not the leader", Some("10.0.0.2:8081"));
+        assert_eq!(status.code(), Code::Unavailable);
+        assert_eq!(outcome(&status), Some(Outcome::NotDone));
+        assert_eq!(leader(&status), Some("10.0.0.2:8081"));
 
-        let refusal = unknown("leadership lost while proposing");
-        assert_eq!(outcome(&refusal), Some(Outcome::Unknown));
-        assert_eq!(leader(&refusal), None);
+        let status = unknown("leadership lost while proposing");
+        assert_eq!(outcome(&status), Some(Outcome::Unknown));
+        assert_eq!(leader(&status), None);
     }
 
     #[test]

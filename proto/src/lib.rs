@@ -1,12 +1,11 @@
-//! The wire: message types, and the validated words that they parse into.
+//! Protobuf definitions, validated types and limits.
 //!
-//! Generated modules hold what travels; everything else turns it into types that were checked once
-//! and are trusted from then on.
+//! The generated modules hold the wire messages. The other modules parse them into types that are
+//! validated once and trusted from then on.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
 pub mod acl;
 pub mod address;
-mod answers;
 pub mod backup;
 pub mod clock;
 mod codec;
@@ -29,6 +28,7 @@ pub mod queues;
 pub mod recall_handle;
 pub mod receipt_handle;
 pub mod remoting;
+mod responses;
 pub mod scope;
 mod send_message;
 pub mod text;
@@ -51,7 +51,7 @@ pub use receipt_handle::{InvalidReceiptHandle, ReceiptHandle};
 pub use send_message::SendMessageRequest;
 pub use transaction_id::{InvalidTransactionId, TransactionId};
 
-/// `apache.rocketmq.v2`: what the official clients speak.
+/// `apache.rocketmq.v2`: the protocol of the official clients.
 pub mod v2 {
     #![allow(
         missing_debug_implementations,
@@ -64,7 +64,7 @@ pub mod v2 {
     )]
     pub use crate::{
         SendMessageRequest,
-        answers::{
+        responses::{
             PullMessageResponse, ReceiveMessageResponse, pull_message_response,
             receive_message_response,
         },
@@ -72,8 +72,8 @@ pub mod v2 {
     tonic::include_proto!("apache.rocketmq.v2");
 }
 
-/// A module of what is generated for one of our own packages.
-macro_rules! ours {
+/// Declares the module of generated code for one of our packages.
+macro_rules! generated_module {
     ($(#[$doc:meta])* $name:ident, $package:literal) => {
         $(#[$doc])*
         pub mod $name {
@@ -90,47 +90,47 @@ macro_rules! ours {
     };
 }
 
-ours! {
-    /// `raftmq.raft.v1`: the replicas of one broker group among themselves.
+generated_module! {
+    /// `raftmq.raft.v1`: between the replicas of one broker group.
     raft_rpc, "raftmq.raft.v1"
 }
-ours! {
+generated_module! {
     /// `raftmq.registry.v1`: brokers and access points to NameServers.
     registry, "raftmq.registry.v1"
 }
-ours! {
+generated_module! {
     /// `raftmq.session.v1`: access points to the leaders of broker groups.
     session, "raftmq.session.v1"
 }
-ours! {
+generated_module! {
     /// `raftmq.admin.v1`: administration.
     admin, "raftmq.admin.v1"
 }
-ours! {
+generated_module! {
     /// `raftmq.replicas.v1`: comparing the replicas of a broker group.
     replicas, "raftmq.replicas.v1"
 }
-ours! {
+generated_module! {
     /// `raftmq.produce.v1`: sends in a stream.
     produce, "raftmq.produce.v1"
 }
 
-ours! {
-    /// `raftmq.backup.v1`: copies of a broker group for safe-keeping.
+generated_module! {
+    /// `raftmq.backup.v1`: backups of a broker group.
     backup_rpc, "raftmq.backup.v1"
 }
 
-ours! {
+generated_module! {
     /// `raftmq.users.v1`: users and their policies.
     users, "raftmq.users.v1"
 }
 
-ours! {
+generated_module! {
     /// `raftmq.classic.v1`: access points to leaders, for clients of the remoting protocol.
     classic, "raftmq.classic.v1"
 }
 
-ours! {
+generated_module! {
     /// `raftmq.forward.v1`: access points to leaders, sends in a stream.
     forward, "raftmq.forward.v1"
 }

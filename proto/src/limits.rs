@@ -1,6 +1,6 @@
-//! Every limit that a client can notice.
+//! Every limit that is visible to clients.
 //!
-//! Where official clients or their test suites know a value, it is theirs.
+//! Where the official clients or their test suites assume a value, it is used here.
 
 use std::time::Duration;
 
@@ -30,26 +30,26 @@ pub const LITE_TOPIC_BYTES: usize = 64;
 
 // Messages.
 
-/// Bytes of a body as it is on the wire. Clients are told this figure and check it themselves.
+/// Bytes of a body as sent on the wire. Clients receive this limit and enforce it themselves.
 pub const BODY_BYTES: usize = 4 * MIB;
 /// User properties of one message.
 pub const USER_PROPERTIES: usize = 128;
 /// Bytes of the user properties' keys and values, the tag and the keys of one message together.
 pub const PROPERTIES_BYTES: usize = 16 * KIB;
-/// Bytes of one encoded message. What is not body or properties (names, ids, times) is small.
+/// Bytes of one encoded message. The remaining fields (names, ids, times) are small.
 pub const MESSAGE_BYTES: usize = BODY_BYTES + PROPERTIES_BYTES + 64 * KIB;
 /// Messages in one SendMessage.
 pub const MESSAGES_PER_SEND: usize = 4096;
 /// Bytes of all messages in one SendMessage: they become one command of the log.
 pub const SEND_BYTES: usize = 6 * MIB;
-/// Bytes of one gRPC message that a server takes in. Far above [`SEND_BYTES`], so that a client
-/// which sends too much is told so in RocketMQ's words and not by a broken call.
+/// Bytes of one gRPC message that a server accepts. Far above [`SEND_BYTES`], so that an oversized
+/// send gets a RocketMQ status instead of a transport error.
 pub const GRPC_BYTES: usize = 64 * MIB;
 /// One in this many of a process's file descriptors is for connections between nodes.
 pub const PEER_DESCRIPTOR_SHARE: u64 = 8;
-/// How far in the future a message may be delivered, unless the broker is told otherwise.
+/// Maximum delay of a message, unless the broker is configured otherwise.
 pub const DELAY: Duration = Duration::from_hours(24);
-/// How long a half message may ask to be left alone.
+/// Maximum time that a half message may request before its first transaction check.
 pub const TRANSACTION_RECOVERY: Duration = Duration::from_hours(1);
 /// Bytes of a recall handle as text.
 pub const RECALL_HANDLE_BYTES: usize = 1024;
@@ -58,11 +58,11 @@ pub const TRANSACTION_ID_BYTES: usize = 256;
 
 // Consuming.
 
-/// Messages in one answer to ReceiveMessage; a request for more gets this many.
+/// Messages in one ReceiveMessage response; larger requests are capped.
 pub const RECEIVE_BATCH: usize = 32;
 /// The same for a client that sends [`crate::header::BULK_RECEIVE`].
 pub const BULK_RECEIVE_BATCH: usize = 1024;
-/// Messages in one answer to PullMessage; a request for more gets this many.
+/// Messages in one PullMessage response; larger requests are capped.
 pub const PULL_BATCH: usize = 1024;
 /// Entries of one AckMessage.
 pub const ACK_ENTRIES: usize = 4096;
@@ -72,20 +72,21 @@ pub const INVISIBLE_MIN: Duration = Duration::from_secs(10);
 pub const INVISIBLE_MAX: Duration = Duration::from_hours(12);
 /// The invisible duration of a delivery that the server renews itself.
 pub const AUTO_RENEW_INVISIBLE: Duration = Duration::from_secs(60);
-/// How long the server goes on renewing one delivery.
+/// Maximum total time for which the server renews one delivery.
 pub const AUTO_RENEW_TOTAL: Duration = Duration::from_hours(3);
-/// A shorter long poll is not worth its round trip; also the least that a deadline must leave.
+/// A shorter long poll is not worth its round trip. Also the minimum time that a deadline must
+/// leave.
 pub const LONG_POLL_MIN: Duration = Duration::from_secs(5);
-/// No poll is held longer.
+/// Maximum duration of a long poll.
 pub const LONG_POLL_MAX: Duration = Duration::from_secs(20);
-/// A deadline this much closer than [`LONG_POLL_MIN`] is still good: clients that set exactly the
-/// minimum have used some of it up when they are heard.
+/// A deadline may fall short of [`LONG_POLL_MIN`] by this much: a client that sets exactly the
+/// minimum has used some of it when the request arrives.
 pub const LONG_POLL_SLACK: Duration = Duration::from_millis(500);
 /// Bytes of a filter expression.
 pub const FILTER_BYTES: usize = 64 * KIB;
 /// Tags in one filter expression.
 pub const FILTER_TAGS: usize = 1024;
-/// Levels of an SQL filter expression: operators within operators, or within parentheses.
+/// Nesting depth of an SQL filter expression, by operators or parentheses.
 pub const FILTER_DEPTH: usize = 64;
 /// Bytes of a receipt handle as text.
 pub const RECEIPT_HANDLE_BYTES: usize = 1024;
@@ -101,7 +102,7 @@ pub const USER_BYTES: usize = MIB;
 /// Bytes of all users of a cluster, the names of deleted ones included.
 pub const ALL_USERS_BYTES: usize = 16 * MIB;
 
-// The widest names, with room for numbers and checksum, must fit a handle, a third larger as text.
+// The longest names, numbers and checksum must fit a handle, which Base64 makes a third larger.
 const _: () = assert!((BROKER_NAME_CHARS + GROUP_TOPIC_CHARS + 64) * 4 / 3 < RECEIPT_HANDLE_BYTES);
 const _: () = assert!(
     (BROKER_NAME_CHARS + GROUP_TOPIC_CHARS + MESSAGE_ID_BYTES + 32) * 4 / 3 < RECALL_HANDLE_BYTES
@@ -114,13 +115,13 @@ const _: () = assert!(BODY_BYTES + PROPERTIES_BYTES < MESSAGE_BYTES);
 // Any message that is legal alone can be sent alone.
 const _: () = assert!(MESSAGE_BYTES < SEND_BYTES);
 const _: () = assert!(SEND_BYTES < GRPC_BYTES);
-// Clients are told the body's limit as an int32.
+// Clients receive the body limit as an int32.
 const _: () = assert!(BODY_BYTES <= i32::MAX as usize);
-// A tag at its limit can be filtered by.
+// The longest tag must fit a filter.
 const _: () = assert!(PROPERTIES_BYTES <= FILTER_BYTES);
 const _: () = assert!(INVISIBLE_MIN.as_millis() <= AUTO_RENEW_INVISIBLE.as_millis());
 const _: () = assert!(AUTO_RENEW_INVISIBLE.as_millis() <= AUTO_RENEW_TOTAL.as_millis());
 const _: () = assert!(AUTO_RENEW_TOTAL.as_millis() <= INVISIBLE_MAX.as_millis());
 const _: () = assert!(LONG_POLL_MIN.as_millis() <= LONG_POLL_MAX.as_millis());
-// A consumer cannot ask for more in one answer than it can acknowledge in one request.
+// A consumer must be able to acknowledge one response in one request.
 const _: () = assert!(BULK_RECEIVE_BATCH <= ACK_ENTRIES);

@@ -1,7 +1,7 @@
-//! What a message must be like to be taken in.
+//! Validation of sent messages.
 //!
-//! The rules are those of RocketMQ, in its order of checks. Each has its own variant of
-//! [`InvalidMessage`], because clients tell them apart by their codes.
+//! The rules and their order are RocketMQ's. Each has its own variant of [`InvalidMessage`],
+//! because clients distinguish them by status code.
 
 use std::time::Duration;
 
@@ -122,9 +122,8 @@ pub fn decode(request: &SendMessageRequest) -> Result<Vec<v2::Message>, InvalidM
     request.messages.iter().enumerate().map(decode).collect()
 }
 
-/// Checks what must hold for the messages of one request together and for each of them, and
-/// returns their topic. Whether the topic exists and accepts them is for [`check_type`] and those
-/// who know the topic.
+/// Validates the messages of one request, individually and together, and returns their topic. The
+/// caller checks that the topic exists and, with [`check_type`], that it accepts them.
 pub fn check_all(
     messages: &[v2::Message],
     rules: &Rules,
@@ -142,7 +141,7 @@ pub fn check_all(
             return Err(InvalidMessage::TransactionNotAlone);
         }
     }
-    // After the single messages, whose own limits name the culprit.
+    // Checked last, because the per-message limits give more specific errors.
     let found: usize = messages.iter().map(prost::Message::encoded_len).sum();
     let max = limits::SEND_BYTES;
     if found > max {
@@ -151,8 +150,8 @@ pub fn check_all(
     Ok(topic)
 }
 
-/// The same for the messages of a classic client. RocketMQ takes more from those: an empty body,
-/// and any character in properties, tag and keys.
+/// Like [`check_all`], for a classic client. RocketMQ is more lenient there: it accepts an empty
+/// body, and any character in properties, tag and keys.
 pub fn check_classic(
     messages: &[v2::Message],
     topic: &Topic,
@@ -179,7 +178,7 @@ pub fn check_classic(
     if found > max { Err(InvalidMessage::RequestTooLarge { found, max }) } else { Ok(()) }
 }
 
-/// Whether RocketMQ keeps this property key for itself.
+/// Whether RocketMQ reserves this property key.
 pub(crate) fn is_reserved(key: &str) -> bool {
     reserved::KEYS.contains(&key)
 }
@@ -190,7 +189,7 @@ pub fn check(message: &v2::Message, rules: &Rules, now: Timestamp) -> Result<(),
     check_content(message, rules, now)
 }
 
-/// The same without its topic.
+/// Checks everything but the topic.
 fn check_content(
     message: &v2::Message,
     rules: &Rules,
@@ -210,33 +209,32 @@ fn check_content(
     check_times(system, rules.max_delay, now)
 }
 
-/// What kind of message its content makes it; the type that its sender names counts only for
-/// transactions.
+/// Derives a message's type from its content. The declared type matters only for transactions.
 pub fn message_type(message: &v2::Message) -> v2::MessageType {
-    let traits = message.system_properties.as_ref().map(|system| Traits {
-        named: system.message_type,
+    let hints = message.system_properties.as_ref().map(|system| TypeHints {
+        declared: system.message_type,
         has_delivery_time: system.delivery_timestamp.is_some(),
         has_group: present(system.message_group.as_ref()).is_some(),
         has_lite_topic: present(system.lite_topic.as_ref()).is_some(),
         has_priority: system.priority.is_some(),
     });
-    traits.unwrap_or_default().message_type()
+    hints.unwrap_or_default().message_type()
 }
 
-/// What makes the type of a message.
+/// The properties that determine a message's type.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Traits {
-    /// The type that its sender names.
-    pub(crate) named: i32,
+pub(crate) struct TypeHints {
+    /// The type that the sender declared.
+    pub(crate) declared: i32,
     pub(crate) has_delivery_time: bool,
     pub(crate) has_group: bool,
     pub(crate) has_lite_topic: bool,
     pub(crate) has_priority: bool,
 }
 
-impl Traits {
+impl TypeHints {
     pub(crate) fn message_type(self) -> v2::MessageType {
-        if self.named == v2::MessageType::Transaction as i32 {
+        if self.declared == v2::MessageType::Transaction as i32 {
             v2::MessageType::Transaction
         } else if self.has_delivery_time {
             v2::MessageType::Delay
@@ -252,8 +250,8 @@ impl Traits {
     }
 }
 
-/// Before when a delayed message must not be delivered; `None` for messages of other types. Parts
-/// of a millisecond count as a whole one.
+/// The earliest delivery time of a delayed message, rounded up to a millisecond; `None` for other
+/// types.
 pub fn delivery_time(message: &v2::Message) -> Option<Timestamp> {
     const NANOS_PER_MILLI: i32 = 1_000_000;
     if message_type(message) != v2::MessageType::Delay {
@@ -353,7 +351,7 @@ fn check_times(
     Ok(())
 }
 
-/// Optional texts that are empty count as absent: some clients write them so.
+/// An empty optional string counts as absent, since some clients send it that way.
 fn present(text: Option<&String>) -> Option<&str> {
     text.map(String::as_str).filter(|text| !text.is_empty())
 }

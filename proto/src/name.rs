@@ -1,6 +1,6 @@
-//! Names as types: checked where they come in, trusted from then on, cheap to clone.
+//! Name types: validated on input, trusted from then on, and cheap to clone.
 //!
-//! A topic or consumer group with a namespace is one text inside: `namespace%name`.
+//! A topic or consumer group with a namespace is stored as one string: `namespace%name`.
 
 use std::{borrow::Borrow, fmt, str::FromStr, sync::Arc};
 
@@ -15,7 +15,7 @@ use crate::{
 #[doc(hidden)]
 pub use self::NameKind as Word;
 
-/// A text that is not the name it was meant to be.
+/// A string that is not a valid name of its kind.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("the {word} {flaw}")]
 pub struct InvalidName {
@@ -58,7 +58,7 @@ macro_rules! name {
                 &self.0
             }
 
-            /// Whether the text is such a name; makes none.
+            /// Validates the string without allocating a name.
             pub fn check(text: &str) -> Result<(), InvalidName> {
                 $check(text).map_err(|flaw| InvalidName { word: NameKind::$name, flaw })
             }
@@ -100,7 +100,7 @@ macro_rules! name {
             }
         }
 
-        // Maps keyed by the name can be asked with a plain text.
+        // Lets maps keyed by the name be queried with a `&str`.
         impl Borrow<str> for $name {
             fn borrow(&self) -> &str {
                 &self.0
@@ -122,7 +122,7 @@ name! {
     BrokerName, check_broker_name
 }
 name! {
-    /// What a client calls itself: not blank, at most 512 bytes, no control characters.
+    /// A client's self-assigned id: not blank, at most 512 bytes, no control characters.
     ClientId, check_client_id
 }
 name! {
@@ -163,9 +163,9 @@ const SYSTEM_TOPICS: [&str; 10] = [
 ];
 const SYSTEM_TOPIC_PREFIX: &str = "rmq_sys_";
 const SYSTEM_GROUP_PREFIX: &str = "CID_RMQ_SYS_";
-/// What the topics that belong to a consumer group begin with.
+/// Prefixes of the topics that belong to a consumer group.
 const GROUP_TOPIC_PREFIXES: [&str; 2] = ["%RETRY%", DEAD_LETTERS];
-/// What the topic for the dead letters of a consumer group begins with.
+/// Prefix of a consumer group's dead-letter topic.
 const DEAD_LETTERS: &str = "%DLQ%";
 
 /// The consumer group whose retries or dead letters a topic holds; `None` for other topics.
@@ -221,12 +221,12 @@ fn check_message_id(text: &str) -> Result<(), InvalidText> {
 }
 
 impl Topic {
-    /// The topic that the wire names. A missing resource is an empty name.
+    /// Parses a Protobuf resource. A missing resource counts as an empty name.
     pub fn from_resource(resource: Option<&v2::Resource>) -> Result<Self, InvalidName> {
         full_name(resource, NameKind::Topic)?.parse()
     }
 
-    /// The same on the wire, with the namespace apart.
+    /// Converts to a Protobuf resource, with the namespace split off.
     pub fn to_resource(&self) -> v2::Resource {
         resource(&self.0)
     }
@@ -238,18 +238,18 @@ impl Topic {
 }
 
 impl ConsumerGroup {
-    /// The group that the wire names. A missing resource is an empty name.
+    /// Parses a Protobuf resource. A missing resource counts as an empty name.
     pub fn from_resource(resource: Option<&v2::Resource>) -> Result<Self, InvalidName> {
         full_name(resource, NameKind::ConsumerGroup)?.parse()
     }
 
-    /// The same on the wire, with the namespace apart.
+    /// Converts to a Protobuf resource, with the namespace split off.
     pub fn to_resource(&self) -> v2::Resource {
         resource(&self.0)
     }
 }
 
-/// `namespace%name`; before names like `%DLQ%name` the namespace goes behind their prefix.
+/// Builds `namespace%name`. In names like `%DLQ%name`, the namespace goes after the prefix.
 fn full_name(resource: Option<&v2::Resource>, word: NameKind) -> Result<String, InvalidName> {
     let Some(v2::Resource { resource_namespace: namespace, name }) = resource else {
         return Err(InvalidName { word, flaw: InvalidText::Empty });
@@ -257,7 +257,7 @@ fn full_name(resource: Option<&v2::Resource>, word: NameKind) -> Result<String, 
     if namespace.is_empty() || name.is_empty() {
         return Ok(name.clone());
     }
-    // Otherwise two pairs could make one name.
+    // Otherwise two different pairs could produce the same name.
     if let Some(at) = namespace.find('%') {
         return Err(InvalidName { word, flaw: InvalidText::Character { character: '%', at } });
     }

@@ -1,10 +1,11 @@
-//! Who may administer: whoever knows the operators' secret proves it with each call.
+//! Operator authentication: each admin call carries an HMAC token made from the operators' secret.
 //!
-//! The proof is `TIME.CODE` in the metadata [`PROOF`]: milliseconds since 1970, and the hexadecimal
-//! HMAC-SHA256 of that time under the secret. The secret itself never travels; a proof that others
-//! overhear is good for [`VALID`], so a network that others can read needs TLS or a tunnel.
+//! The token is `TIME.CODE` in the metadata [`TOKEN_HEADER`]: milliseconds since 1970, and the
+//! hexadecimal HMAC-SHA256 of that time under the secret. The secret itself is never sent. An
+//! intercepted token can be replayed for [`TOKEN_VALIDITY`], so an untrusted network needs TLS or a
+//! tunnel.
 
-use std::{fmt, fmt::Write as _, io, path::Path, time::Duration};
+use std::{fmt, io, path::Path, time::Duration};
 
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
@@ -16,25 +17,25 @@ pub use self::{
     OperatorAuthError as NotAnOperator, TOKEN_HEADER as PROOF, TOKEN_VALIDITY as VALID,
 };
 
-/// On an administrative call: the proof.
+/// Request header of an admin call: the HMAC token.
 pub const TOKEN_HEADER: &str = "x-raftmq-operator";
-/// A proof is good for so long before and after its time, because clocks differ.
+/// A token is valid for this long before and after its time, to allow for clock skew.
 pub const TOKEN_VALIDITY: Duration = Duration::from_secs(60);
-/// Fewer bytes could be guessed.
-const SHORTEST: usize = 16;
+/// A shorter secret could be guessed.
+const MIN_SECRET_BYTES: usize = 16;
 
-/// What operators and brokers share.
+/// The secret that operators and brokers share.
 #[derive(Clone)]
 pub struct OperatorSecret(Vec<u8>);
 
-/// Why a file holds no secret.
+/// Why a secret could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
     /// It cannot be read.
     #[error(transparent)]
     Unreadable(#[from] io::Error),
     /// It is too short.
-    #[error("a secret of {bytes} bytes is too short; the minimum is {SHORTEST}")]
+    #[error("a secret of {bytes} bytes is too short; the minimum is {MIN_SECRET_BYTES}")]
     Short {
         /// Its length.
         bytes: usize,
@@ -50,19 +51,19 @@ pub fn byte_order_mark_warning(path: &Path) -> Option<String> {
     marks.iter().any(|mark| bytes.starts_with(mark)).then(|| format!("{} starts with a byte-order mark, which counts as part of the secret: it does not match a copy without one", path.display()))
 }
 
-/// Why a call is not an operator's.
+/// Why operator authentication failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum OperatorAuthError {
-    /// There is no proof.
+    /// The token is missing.
     #[error("this request needs the operators' secret: give --secret-file")]
     NoProof,
-    /// It was made with another secret, or is not one.
+    /// The token is malformed, or was made with another secret.
     #[error("the operators' secret does not match")]
     OtherSecret,
-    /// It was made too long ago, or is yet to be made.
+    /// The token's time is too far in the past or the future.
     #[error("the HMAC token's time is {} s off this node's clock; the limit is {} s", off.as_secs(), TOKEN_VALIDITY.as_secs())]
     OutOfTime {
-        /// By how much the clocks differ.
+        /// The difference between the clocks.
         off: Duration,
     },
 }
@@ -72,13 +73,14 @@ impl OperatorSecret {
     /// There are fewer than 16 bytes.
     pub fn new(bytes: impl Into<Vec<u8>>) -> Result<Self, SecretError> {
         let bytes = bytes.into();
-        if bytes.len() < SHORTEST {
+        if bytes.len() < MIN_SECRET_BYTES {
             return Err(SecretError::Short { bytes: bytes.len() });
         }
         Ok(Self(bytes))
     }
 
-    /// The secret in a file; white space around it does not count, as editors add line feeds.
+    /// Reads the secret from a file. Surrounding white space is ignored, since editors add line
+    /// feeds.
     ///
     /// # Errors
     /// The file cannot be read, or holds fewer than 16 bytes.
@@ -86,52 +88,40 @@ impl OperatorSecret {
         Self::new(std::fs::read(path)?.trim_ascii())
     }
 
-    /// A proof as of this time.
+    /// Creates a token for this time.
     pub fn token(&self, now: Timestamp) -> String {
         let time = now.0.to_string();
-        let code = self.code(&time).finalize().into_bytes();
-        let mut token = time + ".";
-        for byte in code {
-            write!(token, "{byte:02x}").expect("a String takes any text");
-        }
-        token
+        let mac = self.mac(&time).finalize().into_bytes();
+        format!("{time}.{}", hex::encode(mac))
     }
 
     /// # Errors
-    /// The proof is missing, made with another secret, or of another time.
+    /// The token is missing, made with another secret, or outside its validity period.
     pub fn check(&self, token: Option<&str>, now: Timestamp) -> Result<(), OperatorAuthError> {
-        let (time, code) =
+        let (time, mac) =
             token.ok_or(OperatorAuthError::NoProof)?.split_once('.').unwrap_or_default();
-        let code = bytes_of(code).ok_or(OperatorAuthError::OtherSecret)?;
-        // In constant time, and before the time is believed.
-        self.code(time).verify_slice(&code).map_err(|_other| OperatorAuthError::OtherSecret)?;
+        let mac = hex::decode(mac).map_err(|_not_hex| OperatorAuthError::OtherSecret)?;
+        // Verify in constant time, and before trusting the timestamp.
+        self.mac(time).verify_slice(&mac).map_err(|_other| OperatorAuthError::OtherSecret)?;
         let made: u64 = time.parse().map_err(|_no_number| OperatorAuthError::OtherSecret)?;
         let off = Duration::from_millis(now.0.abs_diff(made));
         if off > TOKEN_VALIDITY { Err(OperatorAuthError::OutOfTime { off }) } else { Ok(()) }
     }
 
-    /// [`Self::check`] now.
+    /// Calls [`Self::check`] with the current time.
     ///
     /// # Errors
-    /// As there.
+    /// As [`Self::check`].
     pub fn check_now(&self, token: Option<&str>) -> Result<(), OperatorAuthError> {
         self.check(token, clock::wall_now())
     }
 
-    fn code(&self, time: &str) -> Hmac<Sha256> {
-        let mut code = Hmac::<Sha256>::new_from_slice(&self.0).expect("any length will do");
-        code.update(b"raftmq operator ");
-        code.update(time.as_bytes());
-        code
+    fn mac(&self, time: &str) -> Hmac<Sha256> {
+        let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("any length will do");
+        mac.update(b"raftmq operator ");
+        mac.update(time.as_bytes());
+        mac
     }
-}
-
-fn bytes_of(hex: &str) -> Option<Vec<u8>> {
-    if !hex.is_ascii() {
-        return None;
-    }
-    let digits = hex.as_bytes().chunks(2);
-    digits.map(|two| u8::from_str_radix(str::from_utf8(two).ok()?, 16).ok()).collect()
 }
 
 impl fmt::Debug for OperatorSecret {

@@ -1,4 +1,4 @@
-//! Places in topics.
+//! Queue ids and offsets.
 
 use std::{fmt, num::TryFromIntError};
 
@@ -14,7 +14,7 @@ impl fmt::Display for QueueId {
     }
 }
 
-/// Fails for negative ids. On the wire -1 stands for any queue: the caller decides what that means.
+/// Fails for negative ids. On the wire -1 means any queue, which the caller must handle.
 impl TryFrom<i32> for QueueId {
     type Error = TryFromIntError;
 
@@ -23,7 +23,7 @@ impl TryFrom<i32> for QueueId {
     }
 }
 
-/// A message's place within its queue. Dense: the next message gets the next offset.
+/// A message's position in its queue. Offsets are consecutive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QueueOffset(pub u64);
 

@@ -1,4 +1,5 @@
-//! The read and write counts of a topic on one broker group, and what removing it waits for.
+//! The read and write queue counts of a topic on one broker group, and the conditions for removing
+//! it.
 
 use std::{fmt, time::Duration};
 
@@ -13,7 +14,8 @@ use crate::{
 /// read its topics elsewhere.
 pub const LEVEL: u32 = 6;
 
-/// How long a closed queue still takes sends. Clients keep a route for 30 s, and may miss a refresh.
+/// How long a closed queue still accepts sends. Clients cache a route for 30 s, and may miss a
+/// refresh.
 pub const STALE_ROUTE: Duration = Duration::from_secs(60);
 
 /// Subscriptions in one `AddSubscriptions` request.

@@ -1,7 +1,7 @@
-//! What a producer hands back to take a delayed message back.
+//! Recall handles, with which a producer cancels a delayed message.
 //!
-//! Like a receipt handle it carries everything that finds the message, so that any node can route
-//! it and any leader knows it. As text it is URL-safe Base64, without padding, of
+//! Like a receipt handle, it is self-contained, so any node can route it and any leader can resolve
+//! it. Its text form is unpadded URL-safe Base64 of
 //!
 //! ```text
 //! version 1 | due 8 | number 8 | broker length 1 | broker | topic length 1 | topic | message id | CRC-32 4
@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use crate::{BrokerName, InvalidName, MessageId, Timestamp, Topic, limits};
 
-/// A text that is not a recall handle of ours.
+/// A string that is not a valid recall handle.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum InvalidRecallHandle {
     #[error("the recall handle is empty")]
@@ -35,7 +35,7 @@ pub enum InvalidRecallHandle {
     Name(#[from] InvalidName),
 }
 
-/// One delayed message.
+/// Identifies one delayed message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RecallHandle {
     /// The broker group that holds the message.
@@ -43,9 +43,9 @@ pub struct RecallHandle {
     pub topic: Topic,
     /// When it is to be delivered.
     pub due: Timestamp,
-    /// Names the message among the delayed ones of the broker group, for ever.
+    /// Permanently identifies the delayed message within its broker group.
     pub number: u64,
-    /// The sender's own id of it: the answer to a recall.
+    /// The sender's message id, which the response to a recall returns.
     pub message_id: MessageId,
 }
 
@@ -84,7 +84,7 @@ impl FromStr for RecallHandle {
             return Err(InvalidRecallHandle::TooLong { found, max });
         }
         let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| InvalidRecallHandle::Base64)?;
-        // Before the checksum, because another version may have another one.
+        // Check the version first, because another version may use another checksum.
         match bytes.first() {
             Some(&VERSION) => {}
             Some(&other) => return Err(InvalidRecallHandle::Version(other)),

@@ -1,9 +1,9 @@
-//! What a consumer hands back to say which delivery it is done with.
+//! Receipt handles, with which a consumer acknowledges a delivery.
 //!
-//! A handle carries everything that finds its delivery: any node can route it without state, and
-//! a new leader honours the handles of the old one.
+//! A handle is self-contained: any node can route it without state, and a new leader honours the
+//! handles of the old one.
 //!
-//! As text it is URL-safe Base64, without padding, of
+//! Its text form is unpadded URL-safe Base64 of
 //!
 //! ```text
 //! version 1 | queue 4 | offset 8 | delivery 8 | group hash 4 | broker length 1 | broker | topic | CRC-32 4
@@ -18,7 +18,7 @@ use thiserror::Error;
 
 use crate::{BrokerName, ConsumerGroup, InvalidName, QueueId, QueueOffset, Topic, limits};
 
-/// A text that is not a receipt handle of ours.
+/// A string that is not a valid receipt handle.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum InvalidReceiptHandle {
     #[error("the receipt handle has {found} bytes, over the limit of {max}")]
@@ -43,7 +43,7 @@ pub struct ReceiptHandle {
     pub topic: Topic,
     pub queue: QueueId,
     pub offset: QueueOffset,
-    /// Tells deliveries of one message apart: a later one makes this handle stale.
+    /// Distinguishes deliveries of one message: a later one makes this handle stale.
     pub delivery: u64,
     /// [`group_hash`] of the consumer group that the message was delivered to.
     pub group_hash: u32,
@@ -53,7 +53,7 @@ const VERSION: u8 = 1;
 const FIXED_BYTES: usize = 1 + 4 + 8 + 8 + 4 + 1;
 const CHECKSUM_BYTES: usize = 4;
 
-/// What handles keep of a consumer group's name, so that one group's handle is no other's.
+/// The hash of a consumer group's name in a handle, so that one group cannot use another's handles.
 pub fn group_hash(group: &ConsumerGroup) -> u32 {
     crc32fast::hash(group.as_str().as_bytes())
 }
@@ -93,7 +93,7 @@ impl FromStr for ReceiptHandle {
             return Err(InvalidReceiptHandle::TooLong { found, max });
         }
         let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| InvalidReceiptHandle::Base64)?;
-        // Before the checksum, because another version may have another one.
+        // Check the version first, because another version may use another checksum.
         match bytes.first() {
             Some(&VERSION) => {}
             Some(&other) => return Err(InvalidReceiptHandle::Version(other)),

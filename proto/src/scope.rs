@@ -7,7 +7,7 @@ use crate::ConsumerGroup;
 const CLUSTER: &str = "x-raftmq-cluster-bin";
 const GROUP: &str = "x-raftmq-group-bin";
 
-/// What an admin call is limited to; by default nothing.
+/// The scope of an admin call; unrestricted by default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Scope {

@@ -5,10 +5,10 @@ use prost::Message;
 
 use crate::v2;
 
-/// Stands for `apache.rocketmq.v2.SendMessageRequest`, and is the same bytes on the wire.
+/// Replaces `apache.rocketmq.v2.SendMessageRequest`, and is identical on the wire.
 ///
-/// Each message is kept as it was received, because those bytes are what the log stores: decoding
-/// and encoding again would cost time and could drop fields that this version does not know.
+/// Each message is kept as received, because the log stores those bytes. Decoding and re-encoding
+/// would cost time and could drop fields that this version does not know.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct SendMessageRequest {
     /// Encoded [`v2::Message`]s. Decode one with `v2::Message::decode(bytes.clone())`; its body is

@@ -1,4 +1,4 @@
-//! What is wrong with a piece of text.
+//! Validation and escaping of strings.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use thiserror::Error;
 #[doc(hidden)]
 pub use self::InvalidText as Flaw;
 
-/// Why a text was refused.
+/// Why a string was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum InvalidText {
     #[error("is empty")]
@@ -58,7 +58,7 @@ pub(crate) fn at_most_bytes(text: &str, max: usize) -> Result<(), InvalidText> {
     if text.len() <= max { Ok(()) } else { Err(InvalidText::TooLong { found: text.len(), max }) }
 }
 
-/// No character that controls a terminal or a line: those of U+0000..U+001F and U+007F..U+009F.
+/// Rejects control characters: U+0000..U+001F and U+007F..U+009F.
 pub(crate) fn no_control(text: &str) -> Result<(), InvalidText> {
     only(text, |c| !c.is_control())
 }

@@ -1,7 +1,7 @@
-//! What a producer hands back to say which transaction it has decided.
+//! Transaction ids, with which a producer commits or rolls back a transaction.
 //!
-//! Like a receipt handle it carries everything that finds the transaction, so that any node can
-//! route it and any leader knows it. As text it is URL-safe Base64, without padding, of
+//! Like a receipt handle, an id is self-contained, so any node can route it and any leader can
+//! resolve it. Its text form is unpadded URL-safe Base64 of
 //!
 //! ```text
 //! version 1 | number 8 | broker | CRC-32 4
@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use crate::{BrokerName, InvalidName, limits};
 
-/// A text that is not a transaction id of ours.
+/// A string that is not a valid transaction id.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum InvalidTransactionId {
     #[error("the transaction id is empty")]
@@ -35,12 +35,12 @@ pub enum InvalidTransactionId {
     Name(#[from] InvalidName),
 }
 
-/// One transaction.
+/// Identifies one transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TransactionId {
     /// The broker group that holds the half message.
     pub broker: BrokerName,
-    /// Names the transaction within the group, for ever.
+    /// Permanently identifies the transaction within its broker group.
     pub number: u64,
 }
 
@@ -72,7 +72,7 @@ impl FromStr for TransactionId {
             return Err(InvalidTransactionId::TooLong { found, max });
         }
         let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| InvalidTransactionId::Base64)?;
-        // Before the checksum, because another version may have another one.
+        // Check the version first, because another version may use another checksum.
         match bytes.first() {
             Some(&VERSION) => {}
             Some(&other) => return Err(InvalidTransactionId::Version(other)),

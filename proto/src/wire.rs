@@ -1,7 +1,7 @@
-//! Versions of what our own processes say to each other.
+//! Version negotiation for the protocols between our own processes.
 //!
-//! Fields that others may ignore need no new version. A change that they must not ignore does, and a
-//! release goes on speaking the version before, so that a cluster can be upgraded node by node.
+//! A field that peers may ignore needs no new version; a change that they must not ignore does. A
+//! release keeps supporting the previous version, so that a cluster can be upgraded node by node.
 
 use std::{
     fmt,
@@ -11,19 +11,20 @@ use std::{
 #[doc(hidden)]
 pub use self::{override_version as pretend, supported as ours};
 
-/// Versions that a process speaks, the oldest and the newest.
+/// The range of wire versions that a process supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Versions {
     oldest: u32,
     newest: u32,
 }
 
-/// What this release speaks.
+/// The versions that this release supports.
 const RELEASE_VERSIONS: Versions = Versions { oldest: 1, newest: 1 };
-/// A property of the build, as the code is; tests pretend to be another build. 0: they do not.
+/// Lets tests simulate another release; 0 if unset. Global, since the versions are a property of
+/// the build.
 static VERSION_OVERRIDE: AtomicU32 = AtomicU32::new(0);
 
-/// What this process speaks.
+/// The versions that this process supports.
 #[must_use]
 pub fn supported() -> Versions {
     match VERSION_OVERRIDE.load(Ordering::Relaxed) {
@@ -32,7 +33,7 @@ pub fn supported() -> Versions {
     }
 }
 
-/// For tests, before anything starts: this process is of a release that speaks this version alone.
+/// Simulates a release that supports only this version. For tests, before startup.
 pub fn override_version(version: u32) {
     VERSION_OVERRIDE.store(version, Ordering::Relaxed);
 }
@@ -44,36 +45,36 @@ pub fn override_version(version: u32) {
      speaks both"
 )]
 pub struct Mismatch {
-    /// Of the other process.
+    /// The peer's versions.
     pub theirs: Versions,
-    /// Of this one.
+    /// This process's versions.
     pub ours: Versions,
 }
 
 impl Versions {
-    /// As another process told them; 0 stands for the first.
+    /// The range that a peer advertised; 0 means version 1.
     #[must_use]
     pub fn advertised(oldest: u32, newest: u32) -> Versions {
         let oldest = oldest.max(1);
         Versions { oldest, newest: newest.max(oldest) }
     }
 
-    /// The first field to tell.
+    /// The oldest supported version.
     #[must_use]
     pub const fn oldest(self) -> u32 {
         self.oldest
     }
 
-    /// The second field to tell.
+    /// The newest supported version.
     #[must_use]
     pub const fn newest(self) -> u32 {
         self.newest
     }
 
-    /// The newest version that both speak.
+    /// The newest version that both support.
     ///
     /// # Errors
-    /// There is none.
+    /// There is no common version.
     pub fn negotiate(self, theirs: Versions) -> Result<u32, Mismatch> {
         let common = self.newest.min(theirs.newest);
         if common < self.oldest.max(theirs.oldest) {

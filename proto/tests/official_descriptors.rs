@@ -1,5 +1,5 @@
-//! Our `apache.rocketmq.v2` is the one that the official clients speak: every message, field,
-//! number, type, label, enum value and RPC, compared with what the official Python client carries.
+//! Compares our `apache.rocketmq.v2` with the descriptors of the official Python client: every
+//! message, field, number, type, label, enum value and RPC.
 //!
 //! Needs that client: see [`HOW_TO_INSTALL`].
 
@@ -22,7 +22,7 @@ const HOW_TO_INSTALL: &str = "install the official client, for instance with \
 
 const PACKAGE: &str = "apache.rocketmq.v2";
 
-/// What we have and that client, which is not the newest, does not.
+/// Definitions that are newer than that client.
 const NEWER_HERE: [&str; 5] = [
     "enum .apache.rocketmq.v2.Code, INVALID_CLIENT_PROPERTIES",
     "message .apache.rocketmq.v2.Settings, client_properties",
@@ -31,7 +31,7 @@ const NEWER_HERE: [&str; 5] = [
     "message .apache.rocketmq.v2.Settings.ClientPropertiesEntry, value",
 ];
 
-/// Everything that a set of files defines: what it is, and how it looks on the wire.
+/// Every definition in a set of files, mapped to its wire representation.
 type Definitions = BTreeMap<String, String>;
 
 type Change = fn(&mut FileDescriptorProto);

@@ -1,4 +1,4 @@
-//! The resources that a policy is about.
+//! Resource patterns of policies.
 
 use std::{fmt, str::FromStr};
 

@@ -1,4 +1,4 @@
-//! Which messages a consumer wants: by their tags, or by an SQL92 expression over their properties.
+//! Message filters: by tag, or by an SQL92 expression over properties.
 //!
 //! `docs/semantics/filters.md` defines the semantics of expressions.
 
@@ -16,7 +16,7 @@ pub use tags::{TagFilter, tag_hash};
 
 use crate::{EncodedMessage, encoded_message::Malformed, v2};
 
-/// An expression that cannot be a filter.
+/// An invalid filter expression.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum InvalidFilter {
     #[error("the filter expression has {found} bytes, over the limit of {max}")]
@@ -31,8 +31,8 @@ pub enum InvalidFilter {
     UnknownType(i32),
 }
 
-/// What a subscription or a receive call asks for. Two filters are equal when they are written for
-/// the same: tags in any order, or SQL that differs in spaces and comments only.
+/// The filter of a subscription or a receive call. Equality ignores the order of tags, and white
+/// space and comments in SQL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Filter {
     Tags(TagFilter),
@@ -40,10 +40,11 @@ pub enum Filter {
 }
 
 impl Filter {
-    /// The filter that the wire carries; without one, every message. An unspecified type is TAG.
+    /// Parses a Protobuf filter. A missing filter matches every message, and an unspecified type is
+    /// TAG.
     ///
     /// # Errors
-    /// The type is unknown, or the expression breaks a rule of its language.
+    /// The type is unknown, or the expression is invalid.
     pub fn from_expression(wire: Option<&v2::FilterExpression>) -> Result<Self, InvalidFilter> {
         let Some(wire) = wire else { return Ok(Self::Tags(TagFilter::ALL)) };
         match v2::FilterType::try_from(wire.r#type) {
@@ -55,7 +56,7 @@ impl Filter {
         }
     }
 
-    /// Whether this message is wanted.
+    /// Whether the message matches.
     #[must_use]
     pub fn matches(&self, message: &v2::Message) -> bool {
         match self {
@@ -64,10 +65,10 @@ impl Filter {
         }
     }
 
-    /// Looks at an encoded message, which only SQL decodes; `None` if it is not wanted.
+    /// Parses an encoded message; `None` if it does not match. Only an SQL filter decodes it fully.
     ///
     /// # Errors
-    /// It is no message.
+    /// The bytes are not a valid message.
     pub fn read_matching<'a>(
         &self,
         message: &'a Bytes,
@@ -87,7 +88,7 @@ fn tag(message: &v2::Message) -> Option<&str> {
     (!tag.is_empty()).then_some(tag)
 }
 
-/// An expression for the same filter.
+/// Prints an equivalent expression.
 impl fmt::Display for Filter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

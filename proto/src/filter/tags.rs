@@ -1,16 +1,17 @@
-//! Messages that are wanted for their tags.
+//! Tag filters.
 
 use std::{collections::BTreeSet, fmt, str::FromStr};
 
 use super::InvalidFilter;
 use crate::limits;
 
-/// `*` or nothing for every message, or tags with `||` between them.
+/// `*` or an empty string for every message, or tags separated by `||`.
 ///
-/// A tag matches exactly, case included. Two filters are equal when they want the same messages.
+/// Tags match exactly and case-sensitively. Two filters are equal when they match the same
+/// messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct TagFilter {
-    /// `None` wants everything.
+    /// `None` matches every message.
     tags: Option<BTreeSet<Box<str>>>,
 }
 
@@ -18,12 +19,12 @@ impl TagFilter {
     /// Every message, whether it has a tag or not.
     pub const ALL: Self = Self { tags: None };
 
-    /// Whether every message is wanted.
+    /// Whether every message matches.
     pub fn is_all(&self) -> bool {
         self.tags.is_none()
     }
 
-    /// Whether a message with this tag is wanted. An empty tag is no tag.
+    /// Whether a message with this tag matches. An empty tag counts as none.
     pub fn matches(&self, tag: Option<&str>) -> bool {
         match &self.tags {
             None => true,
@@ -31,8 +32,9 @@ impl TagFilter {
         }
     }
 
-    /// The [`tag_hash`]es of the tags wanted, in no special order; `None` when every message is.
-    /// What has none of these hashes does not match; what has one still needs [`Self::matches`].
+    /// The [`tag_hash`]es of the filter's tags, in no particular order; `None` if every message
+    /// matches. A message with another hash does not match; one with a listed hash still needs
+    /// [`Self::matches`].
     pub fn hashes(&self) -> Option<Vec<u64>> {
         self.tags.as_ref().map(|tags| tags.iter().map(|tag| tag_hash(tag)).collect())
     }
@@ -59,7 +61,7 @@ impl FromStr for TagFilter {
         if found == 0 {
             return Err(InvalidFilter::NoTag);
         }
-        // `|| *`: a star that stands alone, however it got there.
+        // A lone star matches everything, even if written as `|| *`.
         if found == 1 && tags.contains("*") {
             return Ok(Self::ALL);
         }
@@ -70,7 +72,7 @@ impl FromStr for TagFilter {
     }
 }
 
-/// An expression for the same filter, the tags in order.
+/// Prints an equivalent expression, with the tags sorted.
 impl fmt::Display for TagFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(tags) = &self.tags else { return f.write_str("*") };

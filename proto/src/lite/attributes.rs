@@ -54,7 +54,7 @@ pub fn edit<'a>(
     Ok(())
 }
 
-/// Of a parent topic.
+/// The attributes of a parent topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicAttributes {
     /// A lite topic is deleted this many seconds after its last send; 0 for never.
@@ -108,7 +108,7 @@ impl TopicAttributes {
     }
 }
 
-/// Of a consumer group.
+/// The attributes of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupAttributes {
     /// The parent topic whose lite topics the group consumes.

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::frame::{Fields, Frame, InvalidFrame, Serialization};
 
-/// By their number in the binary form.
+/// Indexed by their number in the binary form.
 const LANGUAGES: [&str; 14] = [
     "JAVA", "CPP", "DOTNET", "PYTHON", "DELPHI", "ERLANG", "RUBY", "OTHER", "HTTP", "GO", "PHP",
     "OMS", "RUST", "NODE_JS",
@@ -52,7 +52,7 @@ fn language(number: u64) -> String {
 }
 
 pub(super) fn read_json(bytes: &[u8]) -> Result<Frame, InvalidFrame> {
-    // Clients cut texts in the middle of a character; Java reads that leniently too.
+    // Clients truncate strings in the middle of a character; Java decodes that leniently too.
     let header: Received = serde_json::from_str(&String::from_utf8_lossy(bytes))
         .map_err(|error| InvalidFrame::Json(error.to_string()))?;
     let field = |(name, value)| match value {
@@ -104,7 +104,7 @@ pub(super) fn read_binary(mut bytes: &[u8]) -> Result<Frame, InvalidFrame> {
 }
 
 pub(super) fn write_binary(frame: &Frame, out: &mut Vec<u8>) {
-    // Codes above 32,767 do not fit; RocketMQ cuts them too.
+    // Codes above 32,767 do not fit; RocketMQ truncates them too.
     out.put_slice(&frame.code.to_be_bytes()[2..]);
     let language = (0..).zip(LANGUAGES).find(|(_, name)| *name == frame.language);
     out.put_u8(language.map_or(OTHER, |(number, _)| number));
@@ -126,7 +126,7 @@ fn take<'a>(input: &mut &'a [u8], length: usize) -> Result<&'a [u8], InvalidFram
     input.split_off(..length).ok_or(InvalidFrame::Truncated)
 }
 
-/// Bytes behind a length of four bytes.
+/// Reads bytes with a four-byte length prefix.
 fn long<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], InvalidFrame> {
     let length = input.try_get_u32()? as usize;
     take(input, length)

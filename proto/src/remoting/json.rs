@@ -15,7 +15,7 @@ pub struct MessageQueue {
 /// An object with one member, `offsetTable`, that maps queues to values. This is not valid JSON.
 ///
 /// # Panics
-/// Never: a queue is texts and a number.
+/// Never: a queue consists of strings and a number.
 pub fn offset_table(entries: impl IntoIterator<Item = (MessageQueue, Value)>) -> String {
     let entry = |(queue, value)| {
         format!("{}:{value}", serde_json::to_string(&queue).expect("texts and a number"))

@@ -1,5 +1,6 @@
 //! RocketMQ's classic remoting protocol as bytes, without I/O. See `docs/remoting.md`.
 
+mod codec;
 mod frame;
 mod header;
 pub mod json;
@@ -78,7 +79,7 @@ pub fn half_sender(producer_group: &str) -> Result<ClientId, InvalidName> {
     format!("{PRODUCER_GROUP_PREFIX}{producer_group}").parse()
 }
 
-/// The producer group behind a [`half_sender`]; `None` for the sender of a gRPC half message.
+/// The producer group of a [`half_sender`]; `None` for the sender of a gRPC half message.
 pub fn producer_group(sender: &ClientId) -> Option<&str> {
     sender.as_str().strip_prefix(PRODUCER_GROUP_PREFIX)
 }

@@ -19,7 +19,7 @@ pub const DEFAULT_REGION: &str = "DefaultRegion";
 
 const AFTER_NAME: char = '\u{1}';
 const AFTER_VALUE: char = '\u{2}';
-/// A record has two bytes for their length, with a sign.
+/// A record stores the length of its properties as an `i16`.
 const RECORD_BYTES: usize = i16::MAX as usize;
 
 /// Names and values. As in RocketMQ, those with an empty name or value are skipped.

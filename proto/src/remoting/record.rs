@@ -25,11 +25,11 @@ const COMMITTED: i32 = 0x8;
 const BORN_HOST_V6: i32 = 0x10;
 const STORE_HOST_V6: i32 = 0x20;
 const MAGIC: u32 = 0xdaa3_20a7;
-/// Of records with two bytes for the length of the topic.
+/// The magic of records with a two-byte topic length.
 const MAGIC_LONG_TOPIC: u32 = 0xdaa3_20ab;
 const UNKNOWN_HOST: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
-/// What the access point adds to a message.
+/// The fields that the access point adds to a message.
 #[derive(Clone, Copy, Debug)]
 pub struct Delivery<'a> {
     pub ticket: u64,
@@ -106,7 +106,7 @@ fn put_host(out: &mut Vec<u8>, host: SocketAddr) {
     out.put_u32(host.port().into());
 }
 
-/// The properties. Of two with one name a client keeps the later one.
+/// Encodes the properties. If a name repeats, a client keeps the later value.
 fn text(
     message: &Message,
     system: &SystemProperties,

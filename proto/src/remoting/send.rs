@@ -1,4 +1,4 @@
-//! Turns what a classic producer sends into the messages that the log stores.
+//! Converts a classic producer's send into the messages that the log stores.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -23,7 +23,7 @@ const TRANSIENT: [&str; 7] = [
     properties::TRACE_ON,
 ];
 
-/// A send that cannot become messages.
+/// An invalid classic send.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSend {
     #[error("the message's properties have {0} bytes, over the limit of {PROPERTIES_BYTES}")]
@@ -36,7 +36,7 @@ pub enum InvalidSend {
     TooManyMessages,
 }
 
-/// What the messages of one request share.
+/// The fields that the messages of one request share.
 #[derive(Clone, Debug)]
 pub struct Envelope {
     pub topic: Topic,
@@ -46,7 +46,7 @@ pub struct Envelope {
     pub born_host: SocketAddr,
     /// Delays count from here.
     pub now: Timestamp,
-    /// Random. Messages without an id get one that is made of it.
+    /// Random. Messages without an id get one derived from it.
     pub nonce: u128,
 }
 
@@ -148,7 +148,7 @@ impl Envelope {
         Ok(Message { system_properties: Some(system), classic: Some(classic), ..message })
     }
 
-    /// When a message is to be delivered, by the first of RocketMQ's four ways to say so.
+    /// The delivery time, from the first of RocketMQ's four delay properties that is set.
     fn due(&self, level: Option<i64>, classic: &Classic) -> Result<Option<Timestamp>, InvalidSend> {
         if let Some(delay) = level.and_then(delay_of_level) {
             return Ok(Some(self.now.plus(delay)));

@@ -13,12 +13,12 @@ pub const SIGNATURE: &str = "Signature";
 /// The ordinal of Java 4.9.3.
 const LAST_WITH_UNSIGNED_QUERY_FLAG: i32 = 399;
 
-/// The HMAC that the request claims; `None` if it has none that can be read.
+/// The request's HMAC; `None` if it is missing or malformed.
 pub fn code(request: &Frame) -> Option<Vec<u8>> {
     STANDARD.decode(request.field(SIGNATURE)?).ok()
 }
 
-/// What the HMAC is computed over, in parts.
+/// The signed content, in parts.
 pub fn content(request: &Frame) -> Vec<&[u8]> {
     let is_signed = |name: &str| match name {
         SIGNATURE => false,

@@ -21,7 +21,7 @@ const QUEUE_BITS: u32 = 13;
 const OFFSET_BITS: u32 = 34;
 const _: () = assert!(TOPIC_BITS + QUEUE_BITS + OFFSET_BITS == KIND_SHIFT);
 
-/// Names a message within a broker group.
+/// Identifies a message within a broker group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ticket {
     Entry(EntryTicket),
@@ -31,7 +31,7 @@ pub enum Ticket {
     Timer(u64),
 }
 
-/// Names a queue entry, among those that a broker group has at the time.
+/// Identifies a queue entry among those that a broker group currently holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryTicket(u64);
 
@@ -52,17 +52,17 @@ impl EntryTicket {
         Self(queue << OFFSET_BITS | low(offset.0, OFFSET_BITS))
     }
 
-    /// The topic ids below `end` that it may name.
+    /// The matching topic ids below `end`.
     pub fn topic_ids(self, end: u32) -> impl Iterator<Item = u32> {
         candidates(self.0 >> (QUEUE_BITS + OFFSET_BITS), TOPIC_BITS, end)
     }
 
-    /// The queues that it may name, of a topic that has so many.
+    /// The matching queues of a topic with `count` queues.
     pub fn queues(self, count: u32) -> impl Iterator<Item = QueueId> {
         candidates(self.0 >> OFFSET_BITS, QUEUE_BITS, count).map(QueueId)
     }
 
-    /// The last offset that it may name, of those that a queue holds.
+    /// The last matching offset in `held`.
     pub fn offset(self, held: &Range<QueueOffset>) -> Option<QueueOffset> {
         let last = held.end.0.checked_sub(1)?;
         let offset = last.checked_sub(low(last.wrapping_sub(self.0), OFFSET_BITS))?;
@@ -81,7 +81,7 @@ impl Ticket {
         kind << KIND_SHIFT | low(value, KIND_SHIFT)
     }
 
-    /// `None` for a number that is no ticket, such as a position in a RocketMQ broker's log.
+    /// `None` for a number that is not a ticket, such as a position in a RocketMQ broker's log.
     pub fn from_bits(bits: u64) -> Option<Self> {
         let value = low(bits, KIND_SHIFT);
         match bits >> KIND_SHIFT {

@@ -1,14 +1,14 @@
-//! From an expression and a message to yes or no.
+//! Evaluates an expression against a message.
 //!
-//! Every property is a text. It counts as a number where it is compared with one. What cannot be
-//! compared makes the whole expression say no, even under a NOT.
+//! Every property is a string, and is converted when compared with a number. An incomparable pair
+//! makes the entire expression false, even under a NOT.
 
 use std::cmp::Ordering;
 
 use super::{Comparison, Expression, Match, Node};
 use crate::v2;
 
-/// The value of a part. `Null` is neither true nor false.
+/// The value of a subexpression. `Null` is neither true nor false.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Value<'a> {
     Null,
@@ -18,11 +18,11 @@ enum Value<'a> {
     Text(&'a str),
 }
 
-/// Two values that cannot be compared: the message is not wanted.
+/// Two values cannot be compared, so the message does not match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Incomparable;
 
-type Valued<'a> = Result<Value<'a>, Incomparable>;
+type EvalResult<'a> = Result<Value<'a>, Incomparable>;
 
 impl Expression {
     /// Whether the expression is true for this message.
@@ -31,7 +31,7 @@ impl Expression {
         self.matches_properties(|name| property(message, name))
     }
 
-    /// The same for whatever gives the value of a property.
+    /// Like [`Self::matches`], with a function that looks up properties.
     pub fn matches_properties<'a>(&'a self, properties: impl Fn(&str) -> Option<&'a str>) -> bool {
         truth(&self.0, &properties) == Ok(Some(true))
     }
@@ -45,7 +45,7 @@ fn property<'a>(message: &'a v2::Message, name: &str) -> Option<&'a str> {
     }
 }
 
-/// True, false, or neither. A property by itself is not true, whatever it holds.
+/// Evaluates to true, false or unknown. A bare property is never true, whatever its value.
 fn truth<'a>(
     node: &'a Node,
     properties: &impl Fn(&str) -> Option<&'a str>,
@@ -57,7 +57,7 @@ fn truth<'a>(
     })
 }
 
-fn value<'a>(node: &'a Node, properties: &impl Fn(&str) -> Option<&'a str>) -> Valued<'a> {
+fn value<'a>(node: &'a Node, properties: &impl Fn(&str) -> Option<&'a str>) -> EvalResult<'a> {
     let of_property = |name: &str| properties(name).map_or(Value::Null, Value::Text);
     Ok(match node {
         Node::Text(text) => Value::Text(text),
@@ -88,7 +88,7 @@ fn value<'a>(node: &'a Node, properties: &impl Fn(&str) -> Option<&'a str>) -> V
             None => Value::Null,
             Some(text) => Value::Bool(list.iter().any(|one| **one == *text) != *not),
         },
-        // What is missing neither contains nor lacks anything.
+        // A missing property fails both the match and its negation.
         Node::Match { property, how, text, not } => {
             Value::Bool(properties(property).is_some_and(|found| how.holds(found, text) != *not))
         }
@@ -99,7 +99,8 @@ fn from_truth<'a>(truth: Option<bool>) -> Value<'a> {
     truth.map_or(Value::Null, Value::Bool)
 }
 
-/// The first part that is `decisive` settles it; else it is undecided if any part is.
+/// Short-circuits on the first operand equal to `decisive`. Otherwise the result is unknown if any
+/// operand is.
 fn decided_by<'a>(
     decisive: bool,
     parts: &'a [Node],
@@ -119,10 +120,10 @@ fn decided_by<'a>(
 /// As `value >= low AND value <= high`, and the opposite as `value < low OR value > high`.
 fn between<'a>(
     value: Value<'a>,
-    low: impl FnOnce() -> Valued<'a>,
-    high: impl FnOnce() -> Valued<'a>,
+    low: impl FnOnce() -> EvalResult<'a>,
+    high: impl FnOnce() -> EvalResult<'a>,
     not: bool,
-) -> Valued<'a> {
+) -> EvalResult<'a> {
     let (first, second) = match not {
         false => (Comparison::GreaterOrEqual, Comparison::LessOrEqual),
         true => (Comparison::Less, Comparison::Greater),
@@ -140,7 +141,7 @@ fn between<'a>(
     })
 }
 
-fn compare<'a>(comparison: Comparison, left: Value<'a>, right: Value<'a>) -> Valued<'a> {
+fn compare<'a>(comparison: Comparison, left: Value<'a>, right: Value<'a>) -> EvalResult<'a> {
     let test: fn(Ordering) -> bool = match comparison {
         Comparison::Equal => return equal(left, right),
         Comparison::NotEqual => {
@@ -156,7 +157,7 @@ fn compare<'a>(comparison: Comparison, left: Value<'a>, right: Value<'a>) -> Val
     };
     let ordering = match (left, right) {
         (Value::Null, _) | (_, Value::Null) => return Ok(Value::Null),
-        // Texts have no order but that of the numbers that they are.
+        // Strings are ordered only as numbers.
         (Value::Text(left), Value::Text(right)) => floats(float(left)?, float(right)?),
         (left, right) => numbers(left, right)?,
     };
@@ -164,7 +165,7 @@ fn compare<'a>(comparison: Comparison, left: Value<'a>, right: Value<'a>) -> Val
 }
 
 /// Unknown when the left one is missing, false when the right one is, true when both are.
-fn equal<'a>(left: Value<'a>, right: Value<'a>) -> Valued<'a> {
+fn equal<'a>(left: Value<'a>, right: Value<'a>) -> EvalResult<'a> {
     Ok(match (left, right) {
         (Value::Null, Value::Null) => Value::Bool(true),
         (Value::Null, _) => Value::Null,
@@ -181,7 +182,7 @@ fn equal<'a>(left: Value<'a>, right: Value<'a>) -> Valued<'a> {
     })
 }
 
-/// The order of two values of which at least one is a number: a text becomes what the other is.
+/// Compares two values of which at least one is a number. A string is parsed as the other's type.
 fn numbers(left: Value<'_>, right: Value<'_>) -> Result<Ordering, Incomparable> {
     #[expect(clippy::cast_precision_loss, reason = "whole numbers become floats beside floats")]
     Ok(match (left, right) {
@@ -210,8 +211,8 @@ fn int(text: &str) -> Result<i64, Incomparable> {
 /// Digits, a point, an exponent and signs; no words such as `inf` and `nan`.
 fn float(text: &str) -> Result<f64, Incomparable> {
     let text = text.trim_ascii();
-    let is_figure = |c: char| c.is_ascii_digit() || matches!(c, '.' | '+' | '-' | 'e' | 'E');
-    if !text.chars().all(is_figure) {
+    let is_numeric = |c: char| c.is_ascii_digit() || matches!(c, '.' | '+' | '-' | 'e' | 'E');
+    if !text.chars().all(is_numeric) {
         return Err(Incomparable);
     }
     text.parse().map_err(|_| Incomparable)

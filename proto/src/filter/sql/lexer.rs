@@ -1,19 +1,19 @@
-//! From text to tokens.
+//! Splits an expression into tokens.
 
 use super::{InvalidSql, SqlErrorKind};
 
-/// A token and where it begins.
+/// A token and its byte offset.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Placed {
+pub(super) struct Spanned {
     pub(super) at: usize,
     pub(super) token: Token,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Token {
-    Word(Keyword),
+    Keyword(Keyword),
     Name(Box<str>),
-    /// Without its quotes, doubled ones made single.
+    /// A string literal, unquoted and with doubled quotes collapsed.
     Text(Box<str>),
     Int(i64),
     Float(f64),
@@ -30,7 +30,7 @@ pub(super) enum Token {
     Comma,
 }
 
-/// Words that are no names, in capitals or not.
+/// Reserved words, case-insensitive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Keyword {
     Not,
@@ -62,8 +62,8 @@ const KEYWORDS: [(&str, Keyword); 12] = [
     ("ENDSWITH", Keyword::EndsWith),
 ];
 
-/// All tokens of a text. Every step takes at least one byte off its front.
-pub(super) fn tokens(text: &str) -> Result<Vec<Placed>, InvalidSql> {
+/// Tokenizes the text. Every step consumes at least one byte.
+pub(super) fn tokens(text: &str) -> Result<Vec<Spanned>, InvalidSql> {
     let mut tokens = Vec::new();
     let mut rest = text;
     let last_line = text.rsplit(['\n', '\r']).next().map_or(0, str::len);
@@ -72,12 +72,12 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Placed>, InvalidSql> {
         let at = text.len() - rest.len();
         let Some(first) = rest.chars().next() else { return Ok(tokens) };
         let (token, after) = token(first, rest).map_err(|what| InvalidSql { at, what })?;
-        tokens.push(Placed { at, token });
+        tokens.push(Spanned { at, token });
         rest = after;
     }
 }
 
-/// Without the white space and comments in front.
+/// Skips leading white space and comments.
 fn skip_blank(mut rest: &str, whole: usize, last_line: usize) -> Result<&str, InvalidSql> {
     loop {
         rest = rest.trim_start_matches([' ', '\t', '\n', '\r', '\x0c']);
@@ -94,8 +94,7 @@ fn skip_blank(mut rest: &str, whole: usize, last_line: usize) -> Result<&str, In
     }
 }
 
-/// Where the comment up to the end of the line ends. The last line has no end: there `--` is the
-/// sign of a sign.
+/// The end of a line comment. The last line has no terminator, so `--` there is two minus signs.
 fn line_comment(rest: &str, last_line: usize) -> Option<usize> {
     // Searching the last line again for each sign would take quadratic time.
     (rest.len() > last_line && rest.starts_with("--")).then(|| rest.find(['\n', '\r'])).flatten()
@@ -123,7 +122,7 @@ fn token(first: char, rest: &str) -> Result<(Token, &str), SqlErrorKind> {
     }
 }
 
-/// A text, whose opening quote is taken already.
+/// Lexes a string literal after its opening quote.
 fn quoted(mut rest: &str) -> Result<(Token, &str), SqlErrorKind> {
     let mut text = String::new();
     loop {
@@ -146,13 +145,13 @@ fn word(rest: &str) -> (Token, &str) {
     let (word, after) = rest.split_at(end);
     let keyword = KEYWORDS.iter().find(|(text, _)| word.eq_ignore_ascii_case(text));
     match keyword {
-        Some((_, keyword)) => (Token::Word(*keyword), after),
+        Some((_, keyword)) => (Token::Keyword(*keyword), after),
         None => (Token::Name(word.into()), after),
     }
 }
 
-/// A whole number without needless zeros in front, `L` behind it if one likes; or one with a point
-/// or an exponent, which must not be zero.
+/// Lexes an integer without leading zeros and with an optional `L` suffix, or a non-zero float with
+/// a point or an exponent.
 fn number(rest: &str) -> Result<(Token, &str), SqlErrorKind> {
     let whole = digits(rest);
     let point = rest[whole..].starts_with('.');
@@ -167,7 +166,7 @@ fn number(rest: &str) -> Result<(Token, &str), SqlErrorKind> {
             Err(SqlErrorKind::Number)
         };
     }
-    // A zero is a number by itself: what follows it does not belong to it.
+    // A leading zero is a token by itself.
     let end = if rest.starts_with('0') { 1 } else { whole };
     let value = rest[..end].parse().map_err(|_| SqlErrorKind::Number)?;
     let long = end == whole && !rest.starts_with('0') && rest[end..].starts_with(['l', 'L']);
@@ -178,7 +177,7 @@ fn digits(rest: &str) -> usize {
     rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len())
 }
 
-/// Length of an exponent in front of `rest`; 0 when there is none.
+/// Length of the exponent at the start of `rest`; 0 if there is none.
 fn exponent(rest: &str) -> usize {
     if !rest.starts_with(['e', 'E']) {
         return 0;

@@ -1,9 +1,9 @@
-//! SQL92 filter expressions: RocketMQ's dialect, which has the properties of a message as its only
-//! names and no arithmetic.
+//! SQL92 filter expressions in RocketMQ's dialect: the only identifiers are message properties, and
+//! there is no arithmetic.
 //!
-//! `lexer` makes tokens of text, `parser` makes an [`Expression`] of tokens, `eval` applies it to a
-//! message, `print` writes it down again. Nothing here recurses deeper than
-//! [`limits::FILTER_DEPTH`](crate::limits::FILTER_DEPTH), whatever the text.
+//! `lexer` produces tokens, `parser` builds an [`Expression`], `eval` applies it to a message, and
+//! `print` formats it. No input causes recursion deeper than
+//! [`limits::FILTER_DEPTH`](crate::limits::FILTER_DEPTH).
 
 mod eval;
 mod lexer;
@@ -26,16 +26,16 @@ pub use self::SqlErrorKind as Flaw;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expression(Node);
 
-/// Where and why a text is no expression.
+/// An invalid expression, with the position and the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{what} at byte {at}")]
 pub struct InvalidSql {
-    /// Where the part at fault begins.
+    /// Byte offset of the invalid part.
     pub at: usize,
     pub what: SqlErrorKind,
 }
 
-/// What is wrong with an expression.
+/// Why an expression is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SqlErrorKind {
     #[error("expected {0}")]

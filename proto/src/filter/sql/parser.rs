@@ -1,4 +1,4 @@
-//! From tokens to an expression.
+//! Parses tokens into an expression.
 //!
 //! ```text
 //! or          = and { OR and }
@@ -12,12 +12,12 @@
 //! primary     = text | number | TRUE | FALSE | NULL | name | "(" or ")"
 //! ```
 
-use super::lexer::{Keyword, Placed, Token};
+use super::lexer::{Keyword, Spanned, Token};
 use super::{Comparison, InvalidSql, Match, Node, SqlErrorKind};
 use crate::limits;
 
-/// The expression that `tokens` are, all of them. `end` is where the text ends.
-pub(super) fn parse(tokens: &[Placed], end: usize) -> Result<Node, InvalidSql> {
+/// Parses all of `tokens` as one expression. `end` is the length of the source text.
+pub(super) fn parse(tokens: &[Spanned], end: usize) -> Result<Node, InvalidSql> {
     let mut parser = Parser { tokens, end, depth: 0 };
     let tree = parser.or()?;
     match parser.tokens {
@@ -27,14 +27,14 @@ pub(super) fn parse(tokens: &[Placed], end: usize) -> Result<Node, InvalidSql> {
 }
 
 struct Parser<'a> {
-    /// What is left.
-    tokens: &'a [Placed],
+    /// The remaining tokens.
+    tokens: &'a [Spanned],
     end: usize,
-    /// Parentheses and signs that are open.
+    /// Current nesting of parentheses and unary operators.
     depth: usize,
 }
 
-/// A part of the expression, where it begins, and how many levels it has.
+/// A subexpression with its byte offset and depth.
 struct Tree {
     node: Node,
     at: usize,
@@ -52,7 +52,7 @@ impl Parser<'_> {
         self.chain(Keyword::And, Self::equality, Node::And)
     }
 
-    /// One or more parts with the same word between them.
+    /// Parses one or more operands joined by the same keyword.
     fn chain(
         &mut self,
         word: Keyword,
@@ -60,12 +60,12 @@ impl Parser<'_> {
         all: impl Fn(Vec<Node>) -> Node,
     ) -> Parsed {
         let first = part(self)?;
-        if !self.comes(&Token::Word(word)) {
+        if !self.next_is(&Token::Keyword(word)) {
             return Ok(first);
         }
         let first = boolean(first)?;
         let (at, mut levels, mut nodes) = (first.at, first.levels, vec![first.node]);
-        while self.takes(&Token::Word(word)) {
+        while self.eat(&Token::Keyword(word)) {
             let next = part(self)?;
             let next = boolean(next)?;
             levels = levels.max(next.levels);
@@ -77,13 +77,13 @@ impl Parser<'_> {
     fn equality(&mut self) -> Parsed {
         let mut left = self.comparison()?;
         loop {
-            if self.takes(&Token::Equal) {
+            if self.eat(&Token::Equal) {
                 left = equal(Comparison::Equal, left, self.comparison()?)?;
-            } else if self.takes(&Token::NotEqual) {
+            } else if self.eat(&Token::NotEqual) {
                 left = equal(Comparison::NotEqual, left, self.comparison()?)?;
-            } else if self.takes_word(Keyword::Is) {
-                let not = self.takes_word(Keyword::Not);
-                if !self.takes_word(Keyword::Null) {
+            } else if self.eat_keyword(Keyword::Is) {
+                let not = self.eat_keyword(Keyword::Not);
+                if !self.eat_keyword(Keyword::Null) {
                     return Err(self.expected("NULL"));
                 }
                 let of = Box::new(left.node);
@@ -97,19 +97,19 @@ impl Parser<'_> {
     fn comparison(&mut self) -> Parsed {
         let mut left = self.unary()?;
         loop {
-            if let Some(comparison) = self.takes_order() {
+            if let Some(comparison) = self.eat_ordering() {
                 left = ordered(comparison, left, self.unary()?)?;
                 continue;
             }
             let not = self.negates_what_follows();
             if not {
-                self.takes_word(Keyword::Not);
+                self.eat_keyword(Keyword::Not);
             }
-            if self.takes_word(Keyword::Between) {
+            if self.eat_keyword(Keyword::Between) {
                 left = self.between(left, not)?;
-            } else if self.takes_word(Keyword::In) {
+            } else if self.eat_keyword(Keyword::In) {
                 left = self.is_in(left, not)?;
-            } else if let Some(how) = self.takes_match() {
+            } else if let Some(how) = self.eat_match() {
                 left = self.matching(left, how, not)?;
             } else {
                 return Ok(left);
@@ -117,7 +117,7 @@ impl Parser<'_> {
         }
     }
 
-    fn takes_order(&mut self) -> Option<Comparison> {
+    fn eat_ordering(&mut self) -> Option<Comparison> {
         let comparison = match self.tokens.first()?.token {
             Token::Less => Comparison::Less,
             Token::LessOrEqual => Comparison::LessOrEqual,
@@ -129,17 +129,20 @@ impl Parser<'_> {
         Some(comparison)
     }
 
-    /// Whether a NOT belongs to the operator behind it.
+    /// Whether the next NOT belongs to the operator after it.
     fn negates_what_follows(&self) -> bool {
         use Keyword::{Between, Contains, EndsWith, In, Not, StartsWith};
         let [first, second, ..] = self.tokens else { return false };
-        first.token == Token::Word(Not)
-            && matches!(second.token, Token::Word(Between | In | Contains | StartsWith | EndsWith))
+        first.token == Token::Keyword(Not)
+            && matches!(
+                second.token,
+                Token::Keyword(Between | In | Contains | StartsWith | EndsWith)
+            )
     }
 
     fn between(&mut self, value: Tree, not: bool) -> Parsed {
         let low = self.unary()?;
-        if !self.takes_word(Keyword::And) {
+        if !self.eat_keyword(Keyword::And) {
             return Err(self.expected("AND"));
         }
         let high = self.unary()?;
@@ -156,20 +159,20 @@ impl Parser<'_> {
 
     fn is_in(&mut self, left: Tree, not: bool) -> Parsed {
         let property = property(left.node, left.at)?;
-        self.must_take(&Token::Open, "(")?;
+        self.expect_token(&Token::Open, "(")?;
         let mut list = vec![self.text()?];
-        while self.takes(&Token::Comma) {
+        while self.eat(&Token::Comma) {
             list.push(self.text()?);
         }
-        self.must_take(&Token::Close, ") or ,")?;
+        self.expect_token(&Token::Close, ") or ,")?;
         tree(Node::In { property, list, not }, left.at, left.levels)
     }
 
-    fn takes_match(&mut self) -> Option<Match> {
+    fn eat_match(&mut self) -> Option<Match> {
         let how = match self.tokens.first()?.token {
-            Token::Word(Keyword::Contains) => Match::Contains,
-            Token::Word(Keyword::StartsWith) => Match::StartsWith,
-            Token::Word(Keyword::EndsWith) => Match::EndsWith,
+            Token::Keyword(Keyword::Contains) => Match::Contains,
+            Token::Keyword(Keyword::StartsWith) => Match::StartsWith,
+            Token::Keyword(Keyword::EndsWith) => Match::EndsWith,
             _ => return None,
         };
         self.tokens = &self.tokens[1..];
@@ -188,15 +191,15 @@ impl Parser<'_> {
 
     fn unary(&mut self) -> Parsed {
         let at = self.at();
-        if self.takes(&Token::Plus) {
-            return self.deeper(Self::unary);
+        if self.eat(&Token::Plus) {
+            return self.nested(Self::unary);
         }
-        if self.takes(&Token::Minus) {
-            let of = self.deeper(Self::unary)?;
+        if self.eat(&Token::Minus) {
+            let of = self.nested(Self::unary)?;
             return tree(Node::Negate(Box::new(of.node)), at, of.levels);
         }
-        if self.takes_word(Keyword::Not) {
-            let of = self.deeper(Self::unary)?;
+        if self.eat_keyword(Keyword::Not) {
+            let of = self.nested(Self::unary)?;
             let of = boolean(of)?;
             return tree(Node::Not(Box::new(of.node)), at, of.levels);
         }
@@ -213,13 +216,13 @@ impl Parser<'_> {
             Token::Int(number) => Node::Int(*number),
             Token::Float(number) => Node::Float(*number),
             Token::Name(name) => Node::Property(name.clone()),
-            Token::Word(Keyword::True) => Node::Bool(true),
-            Token::Word(Keyword::False) => Node::Bool(false),
-            Token::Word(Keyword::Null) => Node::Null,
+            Token::Keyword(Keyword::True) => Node::Bool(true),
+            Token::Keyword(Keyword::False) => Node::Bool(false),
+            Token::Keyword(Keyword::Null) => Node::Null,
             Token::Open => {
                 self.tokens = rest;
-                let inner = self.deeper(Self::or)?;
-                self.must_take(&Token::Close, ") or an operator")?;
+                let inner = self.nested(Self::or)?;
+                self.expect_token(&Token::Close, ") or an operator")?;
                 return Ok(inner);
             }
             _ => return Err(self.expected("a value, a property or (")),
@@ -228,8 +231,8 @@ impl Parser<'_> {
         Ok(Tree { node, at, levels: 1 })
     }
 
-    /// Bounds how deep the parser itself recurses.
-    fn deeper(&mut self, part: impl Fn(&mut Self) -> Parsed) -> Parsed {
+    /// Limits the parser's own recursion depth.
+    fn nested(&mut self, part: impl Fn(&mut Self) -> Parsed) -> Parsed {
         self.depth += 1;
         if self.depth > limits::FILTER_DEPTH {
             return Err(InvalidSql { at: self.at(), what: too_deep() });
@@ -241,7 +244,7 @@ impl Parser<'_> {
 
     fn text(&mut self) -> Result<Box<str>, InvalidSql> {
         match self.tokens {
-            [Placed { token: Token::Text(text), .. }, rest @ ..] => {
+            [Spanned { token: Token::Text(text), .. }, rest @ ..] => {
                 self.tokens = rest;
                 Ok(text.clone())
             }
@@ -249,24 +252,24 @@ impl Parser<'_> {
         }
     }
 
-    fn comes(&self, token: &Token) -> bool {
+    fn next_is(&self, token: &Token) -> bool {
         self.tokens.first().is_some_and(|next| next.token == *token)
     }
 
-    fn takes(&mut self, token: &Token) -> bool {
-        let comes = self.comes(token);
-        if comes {
+    fn eat(&mut self, token: &Token) -> bool {
+        let next_is = self.next_is(token);
+        if next_is {
             self.tokens = &self.tokens[1..];
         }
-        comes
+        next_is
     }
 
-    fn takes_word(&mut self, word: Keyword) -> bool {
-        self.takes(&Token::Word(word))
+    fn eat_keyword(&mut self, word: Keyword) -> bool {
+        self.eat(&Token::Keyword(word))
     }
 
-    fn must_take(&mut self, token: &Token, what: &'static str) -> Result<(), InvalidSql> {
-        if self.takes(token) { Ok(()) } else { Err(self.expected(what)) }
+    fn expect_token(&mut self, token: &Token, what: &'static str) -> Result<(), InvalidSql> {
+        if self.eat(token) { Ok(()) } else { Err(self.expected(what)) }
     }
 
     fn at(&self) -> usize {
@@ -278,7 +281,7 @@ impl Parser<'_> {
     }
 }
 
-/// The same part, if it can be true or false. A property by itself can.
+/// Checks that a subexpression can be a boolean. A bare property can.
 fn boolean(tree: Tree) -> Parsed {
     match tree.node {
         Node::Text(_) | Node::Int(_) | Node::Float(_) | Node::Negate(_) => {
@@ -288,7 +291,7 @@ fn boolean(tree: Tree) -> Parsed {
     }
 }
 
-/// One level above parts that have `levels`.
+/// Builds a node one level above operands of depth `levels`.
 fn tree(node: Node, at: usize, levels: usize) -> Parsed {
     let levels = levels + 1;
     if levels > limits::FILTER_DEPTH {
@@ -325,7 +328,7 @@ fn compare(comparison: Comparison, left: Tree, right: Tree) -> Parsed {
     tree(Node::Compare(comparison, Box::new([left.node, right.node])), at, levels)
 }
 
-/// Numbers have an order, and properties that may hold some.
+/// Only numbers, and properties that may hold them, can be ordered.
 fn check_ordered(part: &Tree) -> Result<(), InvalidSql> {
     match part.node {
         Node::Int(_) | Node::Float(_) | Node::Property(_) | Node::Negate(_) => Ok(()),

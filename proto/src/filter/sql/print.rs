@@ -1,4 +1,4 @@
-//! From an expression to a text that parses into the same.
+//! Prints an expression as text that parses back to it.
 
 use std::fmt::{self, Display, Formatter, Write};
 
@@ -14,7 +14,7 @@ fn node(f: &mut Formatter<'_>, of: &Node) -> fmt::Result {
     match of {
         Node::Text(text) => quoted(f, text),
         Node::Int(number) => write!(f, "{number}"),
-        // With an exponent, or a large one would read as a whole number.
+        // Use an exponent, or a large float would parse as an integer.
         Node::Float(number) => write!(f, "{number:E}"),
         Node::Bool(true) => f.write_str("TRUE"),
         Node::Bool(false) => f.write_str("FALSE"),
@@ -69,7 +69,7 @@ fn chain(f: &mut Formatter<'_>, word: &str, parts: &[Node]) -> fmt::Result {
     Ok(())
 }
 
-/// In parentheses if it has parts itself, and every operator is read as it was meant.
+/// Parenthesizes compound operands, so that precedence is preserved.
 fn operand(f: &mut Formatter<'_>, of: &Node) -> fmt::Result {
     let plain = matches!(
         of,
@@ -88,7 +88,7 @@ fn operand(f: &mut Formatter<'_>, of: &Node) -> fmt::Result {
     f.write_char(')')
 }
 
-/// Signs follow each other without parentheses, so that the text is no deeper than the expression.
+/// Unary operators are chained without parentheses, so the text is no deeper than the expression.
 fn signed(f: &mut Formatter<'_>, of: &Node) -> fmt::Result {
     match of {
         Node::Negate(_) | Node::Not(_) => node(f, of),

@@ -70,7 +70,7 @@ fn numbers_are_compared_as_what_the_literal_is() {
             ("i > + 5", true),
             ("i > - -5", true),
             ("f > 2.4", true),
-            // A whole number has no fraction: this does not compare, either way.
+            // A fraction does not parse as an integer, so neither comparison holds.
             ("f > 2", false),
             ("f <= 2", false),
             ("NOT (f > 2)", false),
@@ -144,7 +144,7 @@ fn what_is_missing_is_neither_true_nor_false() {
             ("NOT (gone CONTAINS '1')", true),
             ("gone IS NULL AND a IS NOT NULL", true),
             ("gone NOT BETWEEN 1 AND 2", false),
-            // On the right it makes = false, and leaves an order open.
+            // A missing right operand makes = false and an ordering unknown.
             ("a = gone", false),
             ("a <> gone", true),
             ("gone = missing", true),
@@ -243,118 +243,117 @@ fn depth_is_bounded_and_breadth_only_by_length() {
     assert!(matches!(long.parse::<Expression>(), Err(InvalidFilter::TooLong { .. })));
 }
 
-/// Another way to the same answer: straight from the rules, without short cuts but those that the
-/// rules have.
+/// A reference evaluator that follows the rules literally, with no short cuts of its own.
 mod naive {
     use super::*;
 
     #[derive(Clone, Debug, PartialEq)]
-    pub(super) enum Found {
-        Nothing,
+    pub(super) enum Value {
+        Missing,
         Truth(bool),
         Number(f64, Option<i64>),
-        Words(String),
-        Nonsense,
+        Text(String),
+        Incomparable,
     }
-    use Found::{Nonsense, Nothing, Number, Truth, Words};
+    use Value::{Incomparable, Missing, Number, Text, Truth};
 
     pub(super) fn wants(node: &Node, of: &Properties) -> bool {
         truth(find(node, of)) == Truth(true)
     }
 
-    fn truth(found: Found) -> Found {
+    fn truth(found: Value) -> Value {
         match found {
-            Number(..) | Words(_) => Truth(false),
+            Number(..) | Text(_) => Truth(false),
             other => other,
         }
     }
 
-    fn not(found: Found) -> Found {
+    fn not(found: Value) -> Value {
         match found {
             Truth(t) => Truth(!t),
             other => other,
         }
     }
 
-    fn either(left: Found, right: impl FnOnce() -> Found) -> Found {
+    fn either(left: Value, right: impl FnOnce() -> Value) -> Value {
         match truth(left) {
             Truth(true) => Truth(true),
-            Nonsense => Nonsense,
+            Incomparable => Incomparable,
             left => match (left, truth(right())) {
-                (_, Nonsense) => Nonsense,
+                (_, Incomparable) => Incomparable,
                 (_, Truth(true)) => Truth(true),
                 (Truth(false), Truth(false)) => Truth(false),
-                _ => Nothing,
+                _ => Missing,
             },
         }
     }
 
-    fn both(left: Found, right: impl FnOnce() -> Found) -> Found {
+    fn both(left: Value, right: impl FnOnce() -> Value) -> Value {
         not(either(not(truth(left)), || not(truth(right()))))
     }
 
     #[expect(clippy::cast_precision_loss, reason = "that is the rule")]
-    fn number(words: &str, whole: bool) -> Option<Found> {
+    fn number(string: &str, whole: bool) -> Option<Value> {
         if whole {
-            return words.parse::<i64>().ok().map(|n| Number(n as f64, Some(n)));
+            return string.parse::<i64>().ok().map(|n| Number(n as f64, Some(n)));
         }
-        if words.contains(|c: char| c.is_alphabetic() && c != 'e' && c != 'E') {
+        if string.contains(|c: char| c.is_alphabetic() && c != 'e' && c != 'E') {
             return None;
         }
-        words.trim().parse().ok().map(|n| Number(n, None))
+        string.trim().parse().ok().map(|n| Number(n, None))
     }
 
-    /// Below, equal or above; `None` for what has no such relation.
-    fn relation(left: &Found, right: &Found) -> Option<i8> {
+    /// -1, 0 or 1; `None` for incomparable values.
+    fn relation(left: &Value, right: &Value) -> Option<i8> {
         let sign = |less: bool, more: bool| i8::from(more) - i8::from(less);
         match (left, right) {
             (Number(_, Some(l)), Number(_, Some(r))) => Some(sign(l < r, l > r)),
             (Number(l, _), Number(r, _)) => Some(sign(l < r, l > r)),
-            (Words(l), Number(_, whole)) => relation(&number(l, whole.is_some())?, right),
-            (Number(_, whole), Words(r)) => relation(left, &number(r, whole.is_some())?),
-            (Words(l), Words(r)) => relation(&number(l, false)?, &number(r, false)?),
+            (Text(l), Number(_, whole)) => relation(&number(l, whole.is_some())?, right),
+            (Number(_, whole), Text(r)) => relation(left, &number(r, whole.is_some())?),
+            (Text(l), Text(r)) => relation(&number(l, false)?, &number(r, false)?),
             _ => None,
         }
     }
 
-    fn ordered(left: &Found, right: &Found, holds: &[i8]) -> Found {
+    fn ordered(left: &Value, right: &Value, holds: &[i8]) -> Value {
         match (left, right) {
-            (Nonsense, _) | (_, Nonsense) => Nonsense,
-            (Nothing, _) | (_, Nothing) => Nothing,
-            _ => relation(left, right).map_or(Nonsense, |r| Truth(holds.contains(&r))),
+            (Incomparable, _) | (_, Incomparable) => Incomparable,
+            (Missing, _) | (_, Missing) => Missing,
+            _ => relation(left, right).map_or(Incomparable, |r| Truth(holds.contains(&r))),
         }
     }
 
-    fn equal(left: &Found, right: &Found) -> Found {
+    fn equal(left: &Value, right: &Value) -> Value {
         match (left, right) {
-            (Nonsense, _) | (_, Nonsense) => Nonsense,
-            (Nothing, Nothing) => Truth(true),
-            (Nothing, _) => Nothing,
-            (_, Nothing) => Truth(false),
-            (Words(l), Words(r)) => Truth(l == r),
+            (Incomparable, _) | (_, Incomparable) => Incomparable,
+            (Missing, Missing) => Truth(true),
+            (Missing, _) => Missing,
+            (_, Missing) => Truth(false),
+            (Text(l), Text(r)) => Truth(l == r),
             (Truth(l), Truth(r)) => Truth(l == r),
-            (Words(l), Truth(r)) => Truth((l.to_lowercase() == "true") == *r),
-            (Truth(_), Words(_)) => Nonsense,
+            (Text(l), Truth(r)) => Truth((l.to_lowercase() == "true") == *r),
+            (Truth(_), Text(_)) => Incomparable,
             (Truth(_), _) | (_, Truth(_)) => Truth(false),
-            _ => relation(left, right).map_or(Nonsense, |r| Truth(r == 0)),
+            _ => relation(left, right).map_or(Incomparable, |r| Truth(r == 0)),
         }
     }
 
     #[expect(clippy::cast_precision_loss, reason = "that is the rule")]
-    fn find(node: &Node, of: &Properties) -> Found {
-        let look_up = |name: &str| of.get(name).map_or(Nothing, |v| Words(v.clone()));
+    fn find(node: &Node, of: &Properties) -> Value {
+        let look_up = |name: &str| of.get(name).map_or(Missing, |v| Text(v.clone()));
         let found = |node: &Node| find(node, of);
         match node {
-            Node::Text(text) => Words(text.to_string()),
+            Node::Text(text) => Text(text.to_string()),
             Node::Int(n) => Number(*n as f64, Some(*n)),
             Node::Float(n) => Number(*n, None),
             Node::Bool(t) => Truth(*t),
-            Node::Null => Nothing,
+            Node::Null => Missing,
             Node::Property(name) => look_up(name),
             Node::Negate(of) => match found(of) {
                 Number(n, whole) => Number(-n, whole.map(|n| -n)),
-                Nonsense => Nonsense,
-                _ => Nothing,
+                Incomparable => Incomparable,
+                _ => Missing,
             },
             Node::Not(of) => not(truth(found(of))),
             Node::And(parts) => {
@@ -375,8 +374,8 @@ mod naive {
                 }
             }
             Node::IsNull { of, not } => match found(of) {
-                Nonsense => Nonsense,
-                found => Truth((found == Nothing) != *not),
+                Incomparable => Incomparable,
+                found => Truth((found == Missing) != *not),
             },
             Node::Between { parts, not } => {
                 let (value, low) = (found(&parts[0]), found(&parts[1]));
@@ -389,15 +388,15 @@ mod naive {
                 }
             }
             Node::In { property, list, not } => match look_up(property) {
-                Words(words) => Truth(list.iter().any(|one| **one == *words) != *not),
+                Text(string) => Truth(list.iter().any(|one| **one == *string) != *not),
                 other => other,
             },
             Node::Match { property, how, text, not } => match look_up(property) {
-                Words(words) => {
+                Text(string) => {
                     let holds = match how {
-                        Match::Contains => words.contains(&**text),
-                        Match::StartsWith => words.starts_with(&**text),
-                        Match::EndsWith => words.ends_with(&**text),
+                        Match::Contains => string.contains(&**text),
+                        Match::StartsWith => string.starts_with(&**text),
+                        Match::EndsWith => string.ends_with(&**text),
                     };
                     Truth(holds != *not)
                 }
@@ -515,7 +514,7 @@ proptest! {
         }
     }
 
-    /// Pieces of expressions in any order, and whole ones with a piece replaced or cut off.
+    /// Fragments in any order, and valid expressions with a part replaced or cut off.
     #[test]
     fn almost_expressions_do_no_harm(
         node in truth(),

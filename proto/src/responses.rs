@@ -1,67 +1,67 @@
-//! The answers to ReceiveMessage and PullMessage with their messages still encoded.
+//! Responses to ReceiveMessage and PullMessage, with their messages still encoded.
 //!
-//! They stand for the messages of `apache.rocketmq.v2` with the same names, and are the same bytes
-//! on the wire. What is in the log goes out without being decoded
-//! ([`EncodedMessage`](crate::EncodedMessage)), and who passes an answer on does not look into it.
-//! Decode a message with `v2::Message::decode(bytes)`; its body is then a slice of these bytes.
+//! They replace the `apache.rocketmq.v2` types of the same names and are identical on the wire.
+//! Stored messages are sent without being decoded ([`EncodedMessage`](crate::EncodedMessage)), and
+//! a forwarding node does not parse them. Decode a message with `v2::Message::decode(bytes)`; its
+//! body is then a slice of these bytes.
 
 use prost::Message;
 
-/// A part of the answer to ReceiveMessage.
+/// One item of the ReceiveMessage response stream.
 #[derive(Clone, PartialEq, Message)]
 pub struct ReceiveMessageResponse {
-    /// What it is.
+    /// The item's content.
     #[prost(oneof = "receive_message_response::Content", tags = "1, 2, 3")]
     pub content: Option<receive_message_response::Content>,
 }
 
-/// Of [`ReceiveMessageResponse`].
+/// Nested types of [`ReceiveMessageResponse`].
 pub mod receive_message_response {
     use bytes::Bytes;
     use prost::Oneof;
 
     use crate::v2;
 
-    /// A part of an answer: the status comes first.
+    /// The content of a stream item. The status is sent first.
     #[derive(Clone, PartialEq, Oneof)]
     pub enum Content {
-        /// How the call ended.
+        /// The status of the call.
         #[prost(message, tag = "1")]
         Status(v2::Status),
         /// An encoded [`v2::Message`].
         #[prost(bytes = "bytes", tag = "2")]
         Message(Bytes),
-        /// When the messages were handed out.
+        /// When the messages were delivered.
         #[prost(message, tag = "3")]
         DeliveryTimestamp(prost_types::Timestamp),
     }
 }
 
-/// A part of the answer to PullMessage.
+/// One item of the PullMessage response stream.
 #[derive(Clone, PartialEq, Message)]
 pub struct PullMessageResponse {
-    /// What it is.
+    /// The item's content.
     #[prost(oneof = "pull_message_response::Content", tags = "1, 2, 3")]
     pub content: Option<pull_message_response::Content>,
 }
 
-/// Of [`PullMessageResponse`].
+/// Nested types of [`PullMessageResponse`].
 pub mod pull_message_response {
     use bytes::Bytes;
     use prost::Oneof;
 
     use crate::v2;
 
-    /// A part of an answer: the status comes first.
+    /// The content of a stream item. The status is sent first.
     #[derive(Clone, PartialEq, Oneof)]
     pub enum Content {
-        /// How the call ended.
+        /// The status of the call.
         #[prost(message, tag = "1")]
         Status(v2::Status),
         /// An encoded [`v2::Message`].
         #[prost(bytes = "bytes", tag = "2")]
         Message(Bytes),
-        /// Where to go on.
+        /// The offset to pull from next.
         #[prost(int64, tag = "3")]
         NextOffset(i64),
     }
