@@ -54,9 +54,9 @@ pub(crate) struct State {
     pub(crate) topics: Learned,
     pub(crate) consumer_groups: ConsumerGroups,
     pub(crate) queue_configs: QueueConfigCache,
-    /// Whose turn it is among the broker groups of a topic, for what has no id.
+    /// Round-robin counter over a topic's broker groups, for requests without a message id.
     pub(crate) turn: AtomicU64,
-    /// Broker groups that gave no answer lately.
+    /// Broker groups that recently failed to respond.
     pub(crate) suspects: Suspects,
     closing: watch::Sender<bool>,
 }

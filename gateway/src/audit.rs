@@ -19,9 +19,9 @@ use tracing::{info, warn};
 /// The `tracing` target of audit events.
 pub(crate) const TARGET: &str = "audit";
 
-/// Equal refusals are logged once in this time; all are counted.
+/// Identical refusals are logged once per interval; all are counted.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
-/// Different refusals that are logged in one interval.
+/// Maximum distinct refusals logged per interval.
 const LINES_PER_INTERVAL: usize = 1000;
 
 /// Why something was refused: the label of the counter.
@@ -52,7 +52,7 @@ struct ReasonLabel {
     reason: &'static str,
 }
 
-/// Who asked for what.
+/// The user, source address and operation of an audit event.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Subject<'a> {
     /// As claimed; empty without credentials.
@@ -74,7 +74,7 @@ pub(crate) struct Audit {
 struct Recent {
     since: Instant,
     seen: HashSet<(Reason, IpAddr, String, String)>,
-    /// Not logged since the last line.
+    /// Refusals suppressed since the last log line.
     suppressed: u64,
 }
 
@@ -102,7 +102,7 @@ impl Audit {
         );
     }
 
-    /// Records a refusal; without `enforced`, one that did not take effect.
+    /// Records a refusal. If `enforced` is false, it did not take effect.
     pub(crate) fn refused(
         &self,
         of: Subject<'_>,
@@ -119,7 +119,7 @@ impl Audit {
         warn!(target: TARGET, user, %source, operation, reason = %why, suppressed, "{event}");
     }
 
-    /// Records an administrative change and how it ended.
+    /// Records an administrative change and its outcome.
     pub(crate) fn changed(&self, of: Subject<'_>, request: &str, outcome: &str) {
         self.changes.inc();
         let Subject { user, source, operation } = of;
@@ -128,7 +128,7 @@ impl Audit {
 }
 
 impl Recent {
-    /// If this refusal is to be logged, the number of those that were not since the last one.
+    /// If this refusal should be logged, returns the number suppressed since the last line.
     fn admit(&mut self, of: Subject<'_>, reason: Reason, now: Instant) -> Option<u64> {
         if now.duration_since(self.since) >= REPEAT_INTERVAL {
             self.since = now;

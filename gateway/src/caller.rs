@@ -1,4 +1,4 @@
-//! Who asks, from where, and until when.
+//! The identity, addresses and deadline of a request's caller.
 
 use std::{
     borrow::Cow,
@@ -24,50 +24,51 @@ use crate::{
     listener::Arrival,
 };
 
-/// What a request says about itself outside of its message.
+/// The metadata and connection info of a request.
 #[derive(Debug, Clone)]
 pub struct Caller {
     /// `x-mq-client-id`; `None` when absent or blank.
     pub client_id: Option<ClientId>,
-    /// `x-mq-language`, by the client's own word.
+    /// `x-mq-language`, as claimed by the client.
     pub language: Language,
     /// `x-mq-client-version` as sent, possibly empty.
     pub version: String,
-    /// The other end of the connection: the client, or the node that forwarded for it.
+    /// The remote address: the client, or the node that forwarded for it.
     pub peer: SocketAddr,
-    /// This end of the connection; unspecified where the transport has no addresses.
+    /// The local address; unspecified if the transport has no addresses.
     pub local: SocketAddr,
-    /// Which of this node's listeners the connection came in on: it decides which address of a
-    /// node the caller is told.
+    /// The index of the listener that accepted the connection. It selects which of a node's
+    /// addresses the caller is given.
     pub listener: usize,
-    /// When the caller stops waiting. A caller that sets no deadline gets [`NO_DEADLINE`].
+    /// The caller's deadline. A caller that sets none gets [`NO_DEADLINE`].
     pub deadline: Instant,
-    /// Another node forwarded this: serve it here or refuse, never forward again.
+    /// Whether another node forwarded the request. If so it is served here or refused, never
+    /// forwarded again.
     pub hop: bool,
-    /// Names a receive call to the leader that performs it.
+    /// Identifies a receive call to the leader that serves it.
     pub call: Option<CallId>,
-    /// An administrator's proof, which travels along: see [`proto::operator`].
+    /// An operator's HMAC token, which is forwarded with the request: see [`proto::operator`].
     pub operator: Option<AsciiMetadataValue>,
-    /// What an admin call is limited to.
+    /// The scope that an admin call is limited to.
     pub scope: Scope,
     /// The principal and its permissions; `None` while `auth.mode` is off, and for this node itself.
     pub access: Option<Access>,
-    /// It sent [`header::BULK_RECEIVE`].
+    /// Whether the caller sent [`header::BULK_RECEIVE`].
     pub bulk_receive: bool,
 }
 
-/// How long a caller without a deadline of its own is served.
+/// The timeout of a request without a deadline.
 pub const NO_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Deadlines farther away are cut to this one. Clients send up to 60 years for Telemetry, which
-/// has no deadline here anyway; the cut keeps clock arithmetic far from overflow.
+/// Longer timeouts are capped at this. Clients send up to 60 years for Telemetry, which has no
+/// deadline here anyway; the cap keeps clock arithmetic from overflowing.
 pub const DEADLINE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 const UNSPECIFIED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 impl Caller {
-    /// Reads a request's metadata and connection. Never fails: what is absent or unreadable is
-    /// treated as not sent, because clients differ in what they send.
+    /// Reads a request's metadata and connection info. Never fails: a missing or malformed header
+    /// is treated as absent, because clients differ in what they send.
     pub fn of<T>(request: &Request<T>) -> Self {
         let metadata = request.metadata();
         let timeout = text(metadata, "grpc-timeout").and_then(parse_timeout);
@@ -91,7 +92,7 @@ impl Caller {
         }
     }
 
-    /// This node itself, asking on its own behalf.
+    /// The caller of this node's own requests.
     pub(crate) fn this_node(deadline: Instant) -> Self {
         Self {
             client_id: None,
@@ -110,10 +111,11 @@ impl Caller {
         }
     }
 
-    /// Checks that the caller may make this request. Until then, the caller is routed nowhere.
+    /// Checks that the caller may make this request. A request is not routed until it is
+    /// authorized.
     ///
     /// # Errors
-    /// It may not.
+    /// The caller lacks a permission.
     pub fn authorize<R: Declared>(&mut self, request: &R) -> Result<(), Denial> {
         self.access.as_mut().map_or(Ok(()), |it| it.authorize(R::OPERATION, request.permissions()))
     }
@@ -136,7 +138,7 @@ impl Caller {
         }
     }
 
-    /// What is left of the caller's patience.
+    /// The time left until the deadline.
     pub fn remaining(&self, now: Instant) -> Duration {
         self.deadline.saturating_duration_since(now)
     }
@@ -146,7 +148,7 @@ fn text<'a>(metadata: &'a MetadataMap, key: &str) -> Option<&'a str> {
     metadata.get(key).and_then(|value| value.to_str().ok())
 }
 
-/// Names as the official clients send them; Node.js calls itself HTTP.
+/// Parses the names that the official clients send; Node.js reports itself as HTTP.
 fn language(text: &str) -> Language {
     match text {
         "JAVA" => Language::Java,

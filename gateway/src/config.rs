@@ -1,23 +1,23 @@
-//! What an operator may choose about an access point.
+//! Settings of an access point.
 
 use std::time::Duration;
 
 /// How QueryRoute presents the cluster to clients.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RouteMode {
-    /// Every queue at the address that the client dialled; the node behind it forwards. A leader's
-    /// death costs clients nothing but the election.
+    /// Every queue is at the address that the client dialled, and that node forwards. A leader
+    /// failure costs clients only the election time.
     #[default]
     AccessPoint,
-    /// Producers that can handle it are spread over the replicas, each under a name of its own;
+    /// Producers that support it are spread over the replicas, each under its own broker name;
     /// consumers stay at the address that they dialled.
     Split,
-    /// Every queue at its leader's advertised address. One hop less, and clients that hold on to
-    /// a dead address.
+    /// Every queue is at its leader's advertised address. Saves a hop, but clients may keep using a
+    /// dead address.
     Direct,
 }
 
-/// A text that is no route mode.
+/// A string that is not a route mode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("route mode {0:?} is none of access-point, split, direct")]
 pub struct UnknownRouteMode(pub String);
@@ -48,27 +48,28 @@ impl std::fmt::Display for RouteMode {
 /// Settings of a [`crate::Gateway`].
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// Names this access point to leaders, for as long as it runs. Any text that no other access
-    /// point of the cluster uses, such as its advertised address.
+    /// Identifies this access point to leaders while it runs. Any string that is unique in the
+    /// cluster, such as its advertised address.
     pub access_point: String,
-    /// Differs from start to start.
+    /// Differs on every start.
     pub boot_id: u64,
     pub route_mode: RouteMode,
-    /// How long a request waits for a leader before it is answered as not done. Under the 3 s that
-    /// clients give a send.
+    /// How long a request waits for a leader before it fails as not applied. Below the clients' 3 s
+    /// send timeout.
     pub hold: Duration,
-    /// Clients that this access point serves at once.
+    /// Maximum number of concurrent clients.
     pub clients_max: usize,
 }
 
-/// Below the send deadline of the official clients, with room for the way back.
+/// Default of [`Config::hold`]: below the send deadline of the official clients, with a margin for
+/// the response.
 pub const HOLD: Duration = Duration::from_millis(2500);
 
-/// Each connected client costs the access point some KiB.
+/// Default of [`Config::clients_max`]. Each connected client costs a few KiB.
 pub const CLIENTS_MAX: usize = 20_000;
 
 impl Config {
-    /// The defaults, for this access point.
+    /// The default settings.
     pub fn new(access_point: impl Into<String>, boot_id: u64) -> Self {
         Self {
             access_point: access_point.into(),

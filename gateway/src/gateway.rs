@@ -1,4 +1,4 @@
-//! The access point: everything that a client may ask of a node, whether it leads or not.
+//! The public, generic handle of an access point, which serves any client request on any node.
 
 use std::{
     fmt,
@@ -33,7 +33,7 @@ use crate::{
     server_config::SettingValues,
 };
 
-/// An access point. Clones share everything; its sessions end with the last clone.
+/// An access point. Clones share its state; its leader sessions end when the last clone is dropped.
 pub struct Gateway<L, D> {
     pub(crate) access_point: AccessPoint,
     local: Arc<L>,
@@ -41,14 +41,14 @@ pub struct Gateway<L, D> {
 }
 
 impl<L: Local, D: Directory> Gateway<L, D> {
-    /// Opens sessions to the leaders that the directory knows, now and later. Must be called within
-    /// a tokio runtime.
+    /// Starts the access point, which keeps a session with every leader in the directory. Must be
+    /// called within a tokio runtime.
     pub fn start(config: Config, local: L, directory: D) -> Self {
         Self::start_secured(&Security::default(), config, local, directory)
     }
 
-    /// The same with this server's security: it follows the leaders' users too. Serve it behind
-    /// [`crate::Admission`].
+    /// Like [`Self::start`], with this server's security; it also syncs users from the leaders.
+    /// Serve it through [`crate::server::Services`], or behind [`crate::Admission`].
     pub fn start_secured(security: &Security, config: Config, local: L, directory: D) -> Self {
         Self::start_with(security, config, SettingValues::default(), local, directory)
     }
@@ -66,12 +66,12 @@ impl<L: Local, D: Directory> Gateway<L, D> {
         Self { access_point, local, directory }
     }
 
-    /// The service for a tonic server, with its limits set.
+    /// The `MessagingService` for a tonic server, with its size limits set.
     pub fn service(&self) -> MessagingServiceServer<Self> {
         limits::messaging_server(self.clone())
     }
 
-    /// The service for sends in a stream.
+    /// The service for streamed sends.
     pub fn produce_service(&self) -> ProduceServer<Self> {
         limits::produce_server(self.clone())
     }
@@ -81,29 +81,29 @@ impl<L: Local, D: Directory> Gateway<L, D> {
         limits::forward_server(self.clone())
     }
 
-    /// The operations of the node itself.
+    /// This node's own broker.
     pub fn local(&self) -> &L {
         &self.local
     }
 
-    /// The view that this access point goes by.
+    /// The directory that this access point routes by.
     pub fn directory(&self) -> &D {
         &self.directory
     }
 
-    /// Clients that this access point knows at the moment.
+    /// The number of clients currently known to this access point.
     pub fn clients(&self) -> usize {
         let state = &self.access_point.inner;
         state.registry.lock().len() + state.classic_clients.load(Ordering::Relaxed)
     }
 
-    /// Counts what is sent on to other nodes.
+    /// The counter of requests forwarded to other nodes.
     pub fn hops(&self) -> &Hops {
         &self.access_point.inner.forwarder.hops
     }
 
-    /// Ends all Telemetry streams, so that a server that waits for its requests can stop. Clients
-    /// open them again at another node.
+    /// Ends all Telemetry streams, so that a graceful shutdown can complete. Clients reopen them on
+    /// another node.
     pub fn close(&self) {
         self.access_point.inner.close();
     }

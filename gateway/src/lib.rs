@@ -2,10 +2,10 @@
 //!
 //! A request passes through these modules in order:
 //!
-//! | module | does |
+//! | module | purpose |
 //! |---|---|
 //! | [`listener`] | accepts connections: PROXY protocol, TLS, node authentication |
-//! | `grpc` | protocol adapter: decodes the request and its credentials, encodes the response |
+//! | `grpc`, [`server`] | protocol adapter: decodes the request and its credentials, encodes the response |
 //! | [`remoting`] | the same for the classic remoting protocol |
 //! | [`auth`] | authenticates the caller, authorizes the request |
 //! | `routing`, [`admin`] | chooses the broker groups that serve it |
@@ -13,7 +13,7 @@
 //!
 //! They use:
 //!
-//! | module | does |
+//! | module | purpose |
 //! |---|---|
 //! | [`directory`] | leaders and topics, learned from NameServers and from the node itself |
 //! | `clients` | connected clients, and the sessions that report them to leaders |
@@ -22,12 +22,16 @@
 //! | [`status`] | the RocketMQ codes of the gateway's own refusals |
 //! | `process` | settings, logging and metrics endpoints |
 //!
-//! What always holds:
+//! Invariants:
 //! - with access control on, a request that was not authorized is not routed;
-//! - a request is forwarded once at most;
-//! - a request that may have been executed never ends as *not done*;
-//! - every wait has a bound, and ends early when the directory changes;
-//! - dropping a client's stream drops what was asked for it.
+//! - a request is forwarded at most once;
+//! - a request that may have been executed never ends as *not applied*;
+//! - every wait is bounded, and ends early when the directory changes;
+//! - dropping a client's stream cancels its requests.
+//!
+//! Generic code and the body of an `async fn` are compiled in the crate that uses them. To keep
+//! this crate from being compiled again in each server, its generic public types only wrap trait
+//! objects, and large futures are boxed before they leave it.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
 mod access_point;

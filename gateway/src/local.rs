@@ -1,4 +1,4 @@
-//! What a gateway may ask of the broker that it lives in.
+//! The interface from a gateway to the broker in the same process.
 
 use std::pin::Pin;
 
@@ -11,37 +11,37 @@ use tonic::Status;
 
 use crate::{Caller, TopicRoute};
 
-/// The answer to ReceiveMessage while it is being written. Dropping it cancels the poll.
+/// The response stream of ReceiveMessage. Dropping it cancels the poll.
 ///
-/// An `Err` as the very first item, made by [`crate::status::refusal`], counts like a [`Miss`]:
-/// nothing was told to the client yet, so the gateway may ask another node.
+/// An `Err` from [`crate::status::refusal`] as the first item counts as a [`Miss`]: the client has
+/// received nothing yet, so the gateway may retry on another node.
 pub type ReceiveStream =
     Pin<Box<dyn Stream<Item = Result<v2::ReceiveMessageResponse, Status>> + Send + 'static>>;
 
-/// The answer to PullMessage while it is being written. Dropping it cancels the pull. Its first item
-/// counts as in a [`ReceiveStream`].
+/// The response stream of PullMessage. Dropping it cancels the pull. Its first item is treated as
+/// in a [`ReceiveStream`].
 pub type PullStream =
     Pin<Box<dyn Stream<Item = Result<v2::PullMessageResponse, Status>> + Send + 'static>>;
 
-/// Why a node gave no answer of its own. Everything a client can be told (a bad name, an overload)
-/// is an answer, and travels in the response's payload instead.
+/// Why a node could not serve a leader operation. Errors meant for the client (an invalid name,
+/// overload) are returned in the response's payload instead.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Miss {
-    /// Another node leads, or none does. Nothing was done.
+    /// Another node is the leader, or none is. Not applied.
     NotLeader {
-        /// Client address of the leader, where it is known.
+        /// Client address of the leader, if it is known.
         leader: Option<String>,
     },
-    /// Refused before anything was proposed. Nothing was done.
+    /// Refused before anything was proposed. Not applied.
     NotDone,
     /// Proposed, and the outcome is not known.
     Unknown,
 }
 
-/// The operations that only the leader of a broker group can perform, on the node at hand.
+/// The operations that only the leader of a broker group can perform, run on this node.
 ///
-/// Each looks at this node alone and never forwards: finding the leader is the gateway's business.
-/// An implementation must answer with [`Miss::NotLeader`] without delay when it does not lead.
+/// They never forward: finding the leader is the gateway's job. On a node that is not the leader,
+/// an implementation must return [`Miss::NotLeader`] immediately.
 #[tonic::async_trait]
 pub trait Local: Send + Sync + 'static {
     /// The broker group that this node replicates; none on a NameServer.
@@ -54,7 +54,7 @@ pub trait Local: Send + Sync + 'static {
         request: SendMessageRequest,
     ) -> Result<v2::SendMessageResponse, Miss>;
 
-    /// Hands out messages. Returns as soon as it is known that this node leads; the wait for
+    /// Delivers messages. Returns as soon as it is known that this node leads; the wait for
     /// messages happens in the stream.
     async fn receive_message(
         &self,
@@ -91,28 +91,28 @@ pub trait Local: Send + Sync + 'static {
         request: v2::UpdateOffsetRequest,
     ) -> Result<v2::UpdateOffsetResponse, Miss>;
 
-    /// The committed offset of a consumer group, by a linearizable read.
+    /// Reads the committed offset of a consumer group. Linearizable.
     async fn get_offset(
         &self,
         caller: &Caller,
         request: v2::GetOffsetRequest,
     ) -> Result<v2::GetOffsetResponse, Miss>;
 
-    /// An offset of a queue, by a linearizable read.
+    /// Looks up an offset of a queue. Linearizable.
     async fn query_offset(
         &self,
         caller: &Caller,
         request: v2::QueryOffsetRequest,
     ) -> Result<v2::QueryOffsetResponse, Miss>;
 
-    /// The living members of a consumer group that share a topic's queues among them, ascending.
+    /// Lists the live members of a consumer group that share a topic's queues, in ascending order.
     async fn group_members(
         &self,
         group: &ConsumerGroup,
         topic: &Topic,
     ) -> Result<Vec<ClientId>, Miss>;
 
-    /// Takes a delayed message back.
+    /// Recalls a delayed message.
     async fn recall_message(
         &self,
         caller: &Caller,
@@ -126,19 +126,19 @@ pub trait Local: Send + Sync + 'static {
         request: v2::EndTransactionRequest,
     ) -> Result<v2::EndTransactionResponse, Miss>;
 
-    /// Gives a message up: it goes to the consumer group's dead-letter queue.
+    /// Moves a message to the consumer group's dead-letter queue.
     async fn forward_message_to_dead_letter_queue(
         &self,
         caller: &Caller,
         request: v2::ForwardMessageToDeadLetterQueueRequest,
     ) -> Result<v2::ForwardMessageToDeadLetterQueueResponse, Miss>;
 
-    /// The topic by a linearizable look-up; with `create`, created on the way where the broker
-    /// creates topics on use. `None` is definite: this group does not have it.
+    /// Looks up a topic. Linearizable, so `None` means that this group does not have it. With
+    /// `create`, a broker that creates topics on use creates it first.
     async fn describe_topic(&self, topic: &Topic, create: bool)
     -> Result<Option<TopicRoute>, Miss>;
 
-    /// What the members of a consumer group must be told.
+    /// Fetches the settings for the members of a consumer group.
     async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, Miss>;
 
     /// Changes the lite topics that a client subscribes to.
@@ -169,7 +169,7 @@ pub trait Local: Send + Sync + 'static {
     }
 }
 
-/// A node that holds no data: every request is for somebody else.
+/// The [`Local`] of a node without data: every request is forwarded.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoLocal;
 

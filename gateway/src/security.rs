@@ -20,7 +20,7 @@ use crate::{
     transport::{self, TlsMode, Transport, TransportError},
 };
 
-/// The security settings of a server. An empty path is one that is not set.
+/// The security settings of a server. An empty path means unset.
 #[derive(Debug, Clone, Copy)]
 pub struct SecurityConfig<'a> {
     pub auth: &'a AuthConfig,
@@ -34,7 +34,7 @@ impl SecurityConfig<'_> {
     /// Checks the settings against each other; reads no file.
     ///
     /// # Errors
-    /// The first that cannot be used.
+    /// The first invalid setting.
     pub fn validate(&self) -> Result<(), InvalidSetting> {
         self.auth.clock_rule()?;
         self.auth.proxies()?;
@@ -93,7 +93,7 @@ impl Security {
             certificate: given(config.certificate_file).zip(given(config.key_file)),
             addresses,
             ca_file: given(config.ca_file),
-            // A node that checks no client must not pass for one that does.
+            // A node that does not check its clients must not be trusted as one that does.
             secret_file: given(&config.auth.secret_file).filter(|_| is_on),
             require_secret: enforce,
         })?;
@@ -102,7 +102,7 @@ impl Security {
         Ok(Self { transport, authorizer, audit, proxies: config.auth.proxies()? })
     }
 
-    /// For connections to other nodes.
+    /// The transport for connections to other nodes.
     pub fn transport(&self) -> &Transport {
         &self.transport
     }

@@ -1,7 +1,7 @@
-//! The gateway's own answers as the clients are told them: the one table.
+//! The single mapping from the gateway's own errors to status codes.
 //!
-//! Clients get RocketMQ's codes in the payload, with gRPC OK. Nodes among themselves use gRPC
-//! UNAVAILABLE with the fate in the metadata, see [`proto::hop`].
+//! Clients get RocketMQ's codes in the payload, with gRPC OK. Between nodes, errors are gRPC
+//! UNAVAILABLE with the outcome in the metadata; see [`proto::hop`].
 #![deny(clippy::wildcard_enum_match_arm)]
 
 pub(crate) mod remoting;
@@ -18,7 +18,7 @@ use tonic::Status;
 
 use crate::{Miss, auth::Denial};
 
-/// Why the gateway answers by itself and not well.
+/// An error that the gateway itself returns to a client.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("client id cannot be empty")]
@@ -49,15 +49,15 @@ pub enum Refusal {
     NoSuchQueue,
     #[error("more than {max} clients at this access point: limits.clients reached")]
     TooManyClients { max: usize },
-    /// A poll that found nothing, as far as the client is concerned: its leader was lost on the way.
+    /// The poll's leader was lost; the client sees an empty poll.
     #[error("no message arrived before the poll timed out")]
     PollEnded,
     #[error("{rpc} is not implemented")]
     NotImplemented { rpc: &'static str },
-    /// Not done.
+    /// Not applied; retryable.
     #[error("broker group {group} has no leader after {} ms; nothing was done", waited.as_millis())]
     NoLeader { group: BrokerName, waited: Duration },
-    /// Not done.
+    /// Not applied; retryable.
     #[error("no broker group is known after {} ms; nothing was done", waited.as_millis())]
     NoGroup { waited: Duration },
     /// Outcome unknown.
@@ -110,7 +110,7 @@ impl Refusal {
         v2::Status { code: self.code().into(), message: self.to_string() }
     }
 
-    /// How the request ended.
+    /// The outcome of the request.
     fn fate(&self) -> Fate {
         match self {
             Self::Denied(Denial::NoUsers) => Fate::NotDone,
@@ -138,7 +138,7 @@ impl Refusal {
         }
     }
 
-    /// The error for an administrator.
+    /// The error for an admin response.
     pub fn to_admin(&self) -> admin::Error {
         admin::Error { fate: self.fate().into(), message: self.to_string() }
     }
@@ -164,7 +164,7 @@ fn name_code(word: Word) -> Code {
     }
 }
 
-/// An administrator's error in the official protocol, which tells fates by codes.
+/// Converts an admin error to the official protocol, which encodes the outcome in the code.
 pub fn of_admin(error: &admin::Error) -> v2::Status {
     let code = match error.fate() {
         Fate::Rejected => Code::BadRequest,
@@ -174,7 +174,7 @@ pub fn of_admin(error: &admin::Error) -> v2::Status {
     v2::Status { code: code.into(), message: error.message.clone() }
 }
 
-/// A denial for a call whose response has no place for it.
+/// A denial as a gRPC error, for a call whose response has no status field.
 pub(crate) fn denied(denial: &Denial) -> Status {
     if *denial == Denial::NoUsers {
         hop::not_done(&denial.to_string(), None)
@@ -183,7 +183,7 @@ pub(crate) fn denied(denial: &Denial) -> Status {
     }
 }
 
-/// What a node answers to another node that asked it for what it cannot do.
+/// The gRPC error that a node returns to the node that forwarded a request it could not serve.
 pub fn refusal(miss: &Miss) -> Status {
     match miss {
         Miss::NotLeader { leader } => hop::not_done("not the leader", leader.as_deref()),
@@ -192,7 +192,7 @@ pub fn refusal(miss: &Miss) -> Status {
     }
 }
 
-/// Whether it says no more than that there is no room just now.
+/// Whether the status only reports overload.
 pub(crate) fn is_busy(status: Option<&v2::Status>) -> bool {
     status.is_some_and(|status| status.code == i32::from(Code::TooManyRequests))
 }

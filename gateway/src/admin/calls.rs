@@ -1,4 +1,4 @@
-//! The calls to one leader.
+//! The admin RPCs as operations on a single leader.
 
 use proto::{
     admin::{self, Error, admin_client::AdminClient, error::Fate},
@@ -13,8 +13,8 @@ use crate::{
     forward::{channels::Lane, operation::Operation, retry::Failure},
 };
 
-/// Refuses a change of which an attempt before may have been made: another one may have followed it
-/// since, which is what this one is refused for.
+/// Turns the rejection of a retried change into an unknown outcome. The earlier attempt may have
+/// been applied, and the retry may be rejected only because another change followed it.
 fn may_be_made(error: Error) -> Error {
     if error.fate() != Fate::Rejected {
         return error;
@@ -40,8 +40,8 @@ macro_rules! call {
                 answer
             }
 
-            /// A leader is always called over the network, also when it is this very node: it tells
-            /// what it does itself from what it passes on by the mark of the hop.
+            /// A leader is always called over the network, even if it is this node: the hop header
+            /// is how it distinguishes calls to execute from calls to forward.
             async fn local(
                 _: &dyn Local,
                 _: &Caller,
@@ -62,7 +62,7 @@ macro_rules! call {
 }
 
 macro_rules! admin_calls {
-    // The one response without an error.
+    // The only response without an error field.
     (@doubted Digest $request:ident) => { |_| () };
     (@doubted $name:ident $request:ident) => {
         |answer| if admin::$request::IS_CHANGE {

@@ -1,4 +1,4 @@
-//! Sends administration to the leaders concerned.
+//! Fans admin calls out to the leaders of the broker groups involved.
 
 use std::{sync::Arc, time::Duration};
 
@@ -46,7 +46,7 @@ use crate::{
     transport::Transport,
 };
 
-/// An administrator waits longer than a producer, but not for ever.
+/// Upper bound for an admin call. Longer than a producer's timeout.
 const CALL_WAIT: Duration = Duration::from_secs(10);
 
 /// The implementation of [`super::AdminFanout`].
@@ -79,7 +79,7 @@ impl Fanout {
         self.forwarder.directory.group(name).map(|group| group.cluster.clone())
     }
 
-    /// The broker groups of a topic, as far as the directory knows.
+    /// The broker groups that host a topic, according to the directory.
     pub(super) fn hosts_of(&self, topic: &str) -> Vec<BrokerName> {
         let route = topic.parse().ok().and_then(|topic| self.forwarder.directory.topic(&topic));
         route.iter().flat_map(|route| &route.placement).map(|(name, _)| name.clone()).collect()
@@ -145,7 +145,7 @@ impl Fanout {
             .map_err(|refusal| refusal.to_admin())
     }
 
-    /// The same read of every group.
+    /// Sends the same repeatable request to every broker group in scope.
     pub(super) async fn ask_all<O: Operation>(
         &self,
         caller: &Caller,
@@ -156,10 +156,11 @@ impl Fanout {
         Ok(Answers::of(self.ask::<O>(caller, groups, request).await, error))
     }
 
-    /// Makes a change; what was to be deleted is absent if no group has it.
+    /// Applies a change. The target of a deletion is reported absent only if no group has it.
     async fn make(&self, caller: &Caller, change: Change) -> Result<ChangeResponse, Error> {
         let change = self.versioned(caller, change).await?;
-        // What only exists where it was created is only changed there; the rest is the same in all.
+        // Group switches and quotas must succeed in every broker group; the other changes only
+        // where their target exists.
         let everywhere = match change {
             Change::RetireTopic(retire) => {
                 self.retire(caller, retire).await?;
@@ -179,7 +180,7 @@ impl Fanout {
         error.map_or(Ok(ChangeResponse { error: None, absent }), Err)
     }
 
-    /// Of every group, or of the one that is named by the transaction to begin after.
+    /// Lists the transactions of every broker group, or of the one that the `after` cursor names.
     async fn transactions(
         &self,
         caller: &Caller,
@@ -198,7 +199,7 @@ impl Fanout {
         })
     }
 
-    /// Looks messages up, where this node has found `own` in its own group already.
+    /// Queries messages. `own` is this node's result for its own broker group, if it has one.
     pub(super) async fn query_beside(
         &self,
         request: Request<QueryMessagesRequest>,
@@ -216,7 +217,7 @@ fn transaction_group(id: &str) -> Result<BrokerName, Error> {
     id.map(|id| id.broker).map_err(|error| Refusal::from(error).to_admin())
 }
 
-/// The named groups, or all when none is named.
+/// The named groups, or all if none is named.
 pub(super) fn chosen(known: &[BrokerName], named: &[String]) -> Result<Vec<BrokerName>, Error> {
     if named.is_empty() {
         return Ok(known.to_vec());
@@ -237,7 +238,7 @@ pub(super) fn rejected(message: String) -> Error {
     Error { fate: Fate::Rejected.into(), message }
 }
 
-/// An administrator's own deadline, if it is nearer than ours.
+/// The request's caller, with its deadline capped at [`CALL_TIMEOUT`].
 pub(super) fn caller<T>(request: &Request<T>) -> Caller {
     let mut caller = Caller::of(request);
     caller.deadline = caller.deadline.min(std::time::Instant::now() + CALL_WAIT);
@@ -263,7 +264,7 @@ fn group_status(group: &GroupView, listener: usize) -> GroupStatus {
     }
 }
 
-/// Answers an error in the field that every response has for it.
+/// Puts an error into the `error` field of the response.
 macro_rules! answer {
     ($response:ident, $answer:expr) => {
         Ok(Response::new($answer.unwrap_or_else(|error| {
@@ -393,7 +394,7 @@ impl Admin for Fanout {
     ) -> Result<Response<RedriveDeadLettersResponse>, Status> {
         let caller = caller(&request);
         let request = request.into_inner();
-        // Each dead letter is put back once, so that asking twice does no harm.
+        // Each dead letter is redriven once, so a retry is safe.
         let answers =
             self.ask_all::<calls::RedriveDeadLetters>(&caller, request, |a| a.error.take());
         answer!(
@@ -436,7 +437,7 @@ impl Admin for Fanout {
         let directory = &self.forwarder.directory;
         let status = |name: BrokerName| match directory.group(&name) {
             Some(group) => group_status(&group, listener),
-            // It hosts a topic by another group's word; that is all.
+            // Known only from the placement that another group reports.
             None => GroupStatus { broker_name: name.to_string(), ..GroupStatus::default() },
         };
         let groups = directory.groups().into_iter().map(status).collect();
@@ -491,7 +492,7 @@ impl Admin for Fanout {
         let request = request.into_inner();
         let answer = async {
             let group = transaction_group(&request.transaction_id)?;
-            // The same verdict twice is one verdict.
+            // Resolving a transaction is idempotent.
             self.call::<calls::ResolveTransaction>(&caller, &group, Repeat::Safe, request).await
         };
         Ok(Response::new(
@@ -624,7 +625,7 @@ impl Admin for Fanout {
             let [group] = &chosen(&groups, &named)?[..] else {
                 unreachable!("one name gives one group");
             };
-            // Once only: a repetition would depose the new leader.
+            // Not retried: a second attempt would depose the new leader.
             let once = Repeat::NotDoneOnly;
             self.call::<calls::TransferLeader>(&caller, group, once, request.clone()).await
         };

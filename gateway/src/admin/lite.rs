@@ -1,4 +1,4 @@
-//! Attributes and lite topics, over all broker groups.
+//! Attributes and lite topics, across all broker groups.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use super::{Fanout, calls, merge::Answers, settings::above};
 use crate::Caller;
 
 impl Fanout {
-    /// The highest version of each, sorted by kind and name.
+    /// The highest version of each attribute set, sorted by kind and name.
     pub(super) async fn attributes(
         &self,
         caller: &Caller,
@@ -31,7 +31,7 @@ impl Fanout {
         Ok(ListAttributesResponse { error, attributes: newest.into_values().collect() })
     }
 
-    /// Those of a consumer group in every broker group; those of a topic where it is hosted.
+    /// Writes a consumer group's attributes to every broker group, and a topic's to its hosts.
     pub(super) async fn set_attributes(
         &self,
         caller: &Caller,
@@ -87,7 +87,8 @@ impl Fanout {
             page.lite_topics.extend(part.lite_topics);
         }
         page.lite_topics.sort_by(|a, b| (&a.name, &a.broker_name).cmp(&(&b.name, &b.broker_name)));
-        // A page ends with a whole name, which is in two groups after the placement has changed.
+        // A page does not split the entries of one name, which is in two groups after a placement
+        // change.
         if let Some(last) = page.lite_topics.get(most - 1).map(|info| info.name.clone()) {
             let count = page.lite_topics.len();
             page.lite_topics.retain(|info| info.name <= last);

@@ -1,4 +1,4 @@
-//! Members of one broker group: their leader is asked.
+//! Membership calls, which go to the leader of one broker group.
 
 use proto::{
     BrokerName,
@@ -12,8 +12,8 @@ use super::{Fanout, calls, fanout::chosen};
 use crate::{Caller, forward::retry::Repeat};
 
 impl Fanout {
-    /// Made twice it is made once, so that a change which its leader did not live to answer is
-    /// taken to the next.
+    /// The change is idempotent, so it is retried on the next leader if the first one fails before
+    /// it responds.
     pub(super) async fn change_members(
         &self,
         caller: &Caller,

@@ -1,4 +1,4 @@
-//! Makes one answer of several. No IO.
+//! Merges the responses of several leaders. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,14 @@ use proto::{
     queues::is_internal,
 };
 
-/// The answers of leaders to one call, apart by how they ended.
+/// The leaders' responses to one call, split into successes and failures.
 pub(super) struct Answers<T> {
     pub(super) good: Vec<T>,
     bad: Vec<(BrokerName, Error)>,
 }
 
 impl<T> Answers<T> {
-    /// Tells good answers from bad ones by the error that they carry.
+    /// Splits responses by the error that `error` extracts from each.
     pub(super) fn of(
         answers: Vec<(BrokerName, Result<T, Error>)>,
         error: impl Fn(&mut T) -> Option<Error>,
@@ -35,13 +35,13 @@ impl<T> Answers<T> {
         sorted
     }
 
-    /// What went wrong anywhere, as one error with the worst fate.
+    /// All failures combined into one error, with the worst outcome.
     pub(super) fn error(&self) -> Option<Error> {
         all(&self.bad)
     }
 
-    /// The same, but that a group rejects what another one knows is no error: not every group holds
-    /// every topic and consumer group.
+    /// Like [`Self::error`], but ignores rejections if any group succeeded: not every broker group
+    /// has every topic and consumer group.
     pub(super) fn error_unless_known(&self) -> Option<Error> {
         if self.good.is_empty() {
             return self.error();
@@ -54,7 +54,8 @@ impl<T> Answers<T> {
 }
 
 fn all(bad: &[(BrokerName, Error)]) -> Option<Error> {
-    // A call that is unknown anywhere is unknown; one that may be repeated is not rejected.
+    // Worst first: one unknown outcome makes the call's unknown, and a retryable failure outranks a
+    // rejection.
     let order = [Fate::Unknown, Fate::NotDone, Fate::Rejected, Fate::Unspecified];
     let fate =
         order.into_iter().find(|fate| bad.iter().any(|(_, e)| e.fate == i32::from(*fate)))?;
@@ -63,8 +64,8 @@ fn all(bad: &[(BrokerName, Error)]) -> Option<Error> {
     Some(Error { fate: fate.into(), message: texts.join("; ") })
 }
 
-/// The higher version of each topic and of its retention, sorted by name. Its number of queues is
-/// that of a group that is open.
+/// The highest version of each topic and of its retention, sorted by name. The queue count is that
+/// of a writable group.
 pub(super) fn topics(lists: impl IntoIterator<Item = TopicInfo>) -> Vec<TopicInfo> {
     let mut merged: BTreeMap<String, TopicInfo> = BTreeMap::new();
     for info in lists {
@@ -103,7 +104,7 @@ fn newer_topic(a: &TopicInfo, b: &TopicInfo) -> TopicInfo {
     newer
 }
 
-/// Each consumer group once, by the highest version of its settings, sorted by name.
+/// The highest version of each consumer group's settings, sorted by name.
 pub(super) fn groups(lists: impl IntoIterator<Item = GroupConfig>) -> Vec<GroupConfig> {
     let mut merged: BTreeMap<String, GroupConfig> = BTreeMap::new();
     for config in lists {
@@ -122,7 +123,7 @@ fn newer_group(a: &GroupConfig, b: &GroupConfig) -> GroupConfig {
     newer
 }
 
-/// Each quota once, by its highest version, sorted by kind and name.
+/// The highest version of each quota, sorted by kind and name.
 pub(super) fn quotas(lists: impl IntoIterator<Item = Quota>) -> Vec<Quota> {
     let mut merged: BTreeMap<(i32, String), Quota> = BTreeMap::new();
     for quota in lists {
@@ -150,7 +151,7 @@ pub(super) fn progress(lists: impl IntoIterator<Item = QueueProgress>) -> Vec<Qu
     merged
 }
 
-/// Each client once per consumer group, by its latest sign of life: every leader knows every client.
+/// The most recently seen entry of each client and consumer group. Every leader lists every client.
 pub(super) fn connections(lists: impl IntoIterator<Item = Connection>) -> Vec<Connection> {
     let mut merged: BTreeMap<(String, String), Connection> = BTreeMap::new();
     for connection in lists {

@@ -1,5 +1,5 @@
-//! Administration at an access point: each call goes to the leaders of the broker groups concerned,
-//! and their answers become one.
+//! The admin API of an access point: each call goes to the leaders of the broker groups involved,
+//! and their responses are merged.
 
 mod calls;
 mod erased;

@@ -26,7 +26,7 @@ pub struct NodeAdmin {
 }
 
 impl NodeAdmin {
-    /// With connections of this transport.
+    /// Connects through `transport`.
     pub fn over(transport: Transport) -> Self {
         Self { channels: Channels::new(transport) }
     }

@@ -1,4 +1,4 @@
-//! `apache.rocketmq.v2.Admin`: RocketMQ's own administration, told in terms of ours.
+//! `apache.rocketmq.v2.Admin`: RocketMQ's admin API, translated to ours.
 
 use std::{collections::HashMap, fmt, sync::Arc};
 
@@ -29,23 +29,23 @@ use crate::{
     status::{self, Refusal},
 };
 
-/// RocketMQ's name for the type of a topic's messages, and its value for several types.
+/// RocketMQ's attribute for a topic's message type, and its value for mixed types.
 const MESSAGE_TYPE: &str = "message.type";
 const MIXED: &str = "MIXED";
 
-/// Serves consoles that speak RocketMQ's own administration.
+/// Serves consoles that use RocketMQ's admin API.
 pub struct OfficialAdmin<A> {
     ours: Arc<A>,
     log: LogLevel,
 }
 
 impl<A: Ours> OfficialAdmin<A> {
-    /// Passes on to `ours`, but for what concerns the process itself.
+    /// Delegates to `ours`, except for the log level, which belongs to this process.
     pub fn new(ours: Arc<A>, log: LogLevel) -> Self {
         Self { ours, log }
     }
 
-    /// To add to a server.
+    /// Wraps this in a tonic service.
     pub fn into_service(self) -> AdminServer<Self> {
         AdminServer::new(self)
     }
@@ -155,11 +155,11 @@ impl<A: Ours> OfficialAdmin<A> {
     }
 }
 
-/// Why a call is not answered as it was meant.
+/// Why a call failed.
 enum Refused {
-    /// The caller is told in the answer.
+    /// Reported in the status field of the response.
     Told(proto::v2::Status),
-    /// gRPC's own error.
+    /// Reported as a gRPC error.
     Failed(Status),
 }
 
@@ -192,7 +192,8 @@ fn answer<T>(
     }
 }
 
-/// The same caller asks in our own terms. Nodes among themselves do not speak this protocol.
+/// Builds a request to our admin API for the same caller. Nodes never forward this protocol, so the
+/// hop header is removed.
 fn again<T, U>(request: &Request<T>, message: U) -> Request<U> {
     let mut ours = Request::new(message);
     *ours.metadata_mut() = request.metadata().clone();
@@ -205,7 +206,7 @@ fn fine(error: Option<admin::Error>) -> Result<(), Refused> {
     error.map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// What is named and would be passed over could be another cluster.
+/// Rejects a deployment name instead of ignoring it: it could refer to another cluster.
 fn one_deployment(name: Option<&str>) -> Result<(), Refused> {
     match name {
         None | Some("") => Ok(()),

@@ -61,7 +61,7 @@ async fn protect<
     if let Some(change) = change {
         change.end(&result.as_ref().map(Response::get_ref).map_err(Status::message));
     }
-    // A listing that another call makes on its way stays complete.
+    // Listings made internally by another operation are not filtered.
     if let Ok(response) = &mut result
         && access.operation() == R::OPERATION
     {

@@ -1,4 +1,4 @@
-//! Offsets and messages: which broker groups are asked, and how their answers become one.
+//! Offset resets and message queries: chooses the broker groups and merges their responses.
 
 use std::cmp::Reverse;
 
@@ -30,7 +30,7 @@ impl Fanout {
         if request.queue_id.is_some() && owners.len() > 1 {
             return Err(rejected("a queue id needs a broker name".to_owned()));
         }
-        // Once only: done again it would undo what was consumed in between.
+        // Not retried: a second reset would undo the progress made in between.
         let calls = owners.into_iter().map(|group| {
             let request = request.clone();
             async move {
@@ -46,7 +46,7 @@ impl Fanout {
         Ok(ResetOffsetsResponse { error, queues })
     }
 
-    /// `own` is what this node has found in its own group, if it may tell.
+    /// `own` is this node's result for its own broker group, if it may serve the query.
     pub(super) async fn query(
         &self,
         caller: &Caller,
@@ -54,7 +54,7 @@ impl Fanout {
         own: Option<(BrokerName, QueryMessagesResponse)>,
     ) -> Result<QueryMessagesResponse, Error> {
         let own = match own {
-            // Nobody else is concerned.
+            // No other broker group is involved.
             Some((name, answer)) if request.broker_name == name.as_str() => return Ok(answer),
             own => own,
         };
@@ -68,7 +68,7 @@ impl Fanout {
         let mut answers = self.ask::<calls::QueryMessages>(caller, owners, request.clone()).await;
         answers.extend(own.map(|(name, answer)| (name, Ok(answer))));
         let answers = Answers::of(answers, |answer| answer.error.take());
-        // Part of the messages would look like all of them.
+        // A partial result would look complete.
         if let Some(error) = answers.error() {
             return Err(error);
         }
@@ -87,7 +87,7 @@ impl Fanout {
         Ok(QueryMessagesResponse { error: None, messages, truncated })
     }
 
-    /// A stretch of each broker group, in the order of their names.
+    /// One range of timers per broker group, sorted by broker name.
     pub(super) async fn timers(
         &self,
         caller: &Caller,
@@ -96,7 +96,7 @@ impl Fanout {
         let owners = self.owners(caller, &request.topic, &request.broker_name).await?;
         let answers = self.ask::<calls::ListTimers>(caller, owners, request).await;
         let answers = Answers::of(answers, |answer| answer.error.take());
-        // Part of the list would look like all of it.
+        // A partial list would look complete.
         if let Some(error) = answers.error() {
             return Err(error);
         }
@@ -117,8 +117,8 @@ impl Fanout {
         self.call::<calls::TrackMessage>(caller, group, Repeat::Safe, request.clone()).await
     }
 
-    /// What each broker group has delivered. A group that does not know the consumers delivered
-    /// nothing to them.
+    /// The in-flight messages of all broker groups. A broker group that does not know the consumer
+    /// group has delivered nothing to it.
     pub(super) async fn in_flight(
         &self,
         caller: &Caller,
@@ -138,7 +138,7 @@ impl Fanout {
         Ok(ListInFlightResponse { error: None, messages, truncated })
     }
 
-    /// The broker groups that host the topic, or the one of them that is named.
+    /// The broker groups that host the topic, or only the named one.
     async fn owners(
         &self,
         caller: &Caller,

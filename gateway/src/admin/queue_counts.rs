@@ -25,7 +25,7 @@ impl Counts {
         Self { read: config.read_queues, write: config.write_queues, permission: config.allowed() }
     }
 
-    /// What a route alone says.
+    /// The counts that a route implies without a queue configuration.
     pub(super) fn plain(write: u32, permission: Permission) -> Self {
         Self { read: write.max(1), write, permission }
     }
@@ -48,7 +48,7 @@ pub(super) struct Edit {
 pub(super) struct Hosts(pub(super) BTreeMap<BrokerName, Counts>);
 
 impl Hosts {
-    /// Edits the chosen groups. One that is new starts like the largest of the others.
+    /// Edits the chosen groups. A new group defaults to the largest write count of the others.
     pub(super) fn edit(&mut self, chosen: &[BrokerName], edit: Edit) {
         let most = self.0.values().map(|counts| counts.write).max().unwrap_or(DEFAULT_QUEUES);
         let permission = if self.0.is_empty() { Permission::ReadWrite } else { self.permission() };
@@ -69,14 +69,14 @@ impl Hosts {
         }
     }
 
-    /// What any broker group allows.
+    /// The union of the permissions of all broker groups.
     pub(super) fn permission(&self) -> Permission {
         let read = self.0.values().any(|counts| can_read(counts.permission));
         queues::permission(read, self.0.values().any(|counts| counts.is_writable()))
     }
 
-    /// Where sends go: not to a read-only group. A topic that is read-only everywhere keeps its
-    /// counts, and [`Self::permission`] refuses its sends.
+    /// The placement for sends, without the queues of read-only groups. A topic that is read-only
+    /// everywhere keeps its counts, and [`Self::permission`] refuses its sends.
     pub(super) fn placement(&self) -> Vec<Placement> {
         let is_writable = can_write(self.permission());
         let place = |(name, counts): (&BrokerName, &Counts)| Placement {

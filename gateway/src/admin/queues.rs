@@ -1,4 +1,4 @@
-//! Read and write counts, and the consumer groups of a topic, over all broker groups.
+//! Read and write counts, and the consumer groups of a topic, across all broker groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,8 +33,8 @@ impl Fanout {
         Ok(response)
     }
 
-    /// A consumer group's progress on every broker group of its topics, also on those that have
-    /// not heard of it yet.
+    /// A consumer group's progress on every broker group of its topics, including those that do not
+    /// know the consumer group yet.
     pub(super) async fn progress(
         &self,
         caller: &Caller,
@@ -87,8 +87,9 @@ impl Fanout {
         self.call::<calls::ListPending>(caller, &group, Repeat::Safe, request).await
     }
 
-    /// Tells one broker group of every consumer group that reads its topics, or one of them, on
-    /// the others. Leaders do so by themselves within seconds, which a removal cannot rely on.
+    /// Copies to the broker group `to` the subscriptions that the other groups have for its topics,
+    /// or for `topic` only. Leaders sync them on their own within seconds, but a removal cannot
+    /// rely on that.
     pub(super) async fn share_subscriptions(
         &self,
         caller: &Caller,

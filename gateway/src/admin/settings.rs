@@ -1,5 +1,5 @@
-//! Settings that are the same in every broker group. Each is written to all of them under one
-//! version, and brought to those that come later.
+//! Settings that are the same in every broker group. Each is written to all groups under one
+//! version, and copied to groups that are added later.
 
 use std::collections::HashMap;
 
@@ -17,16 +17,16 @@ use proto::{
 use super::{Fanout, calls, fanout::chosen, merge, merge::Answers};
 use crate::{Caller, forward::retry::Repeat};
 
-/// Settings on their way to one new group at a time.
+/// Maximum concurrent writes when copying settings to a new group.
 const SHARED_AT_ONCE: usize = 32;
 
-/// A version above the one known.
+/// A version higher than `known`.
 pub(super) fn above(known: u64) -> u64 {
     clock::wall_now().0.max(known + 1)
 }
 
 impl Fanout {
-    /// Consumer groups as all leaders that answer know them.
+    /// The consumer groups, merged from all leaders that respond.
     async fn known_groups(&self, caller: &Caller) -> Result<Vec<GroupConfig>, Error> {
         let answers = self
             .ask_all::<calls::ListGroups>(caller, ListGroupsRequest {}, |a| a.error.take())
@@ -53,7 +53,8 @@ impl Fanout {
         answers.error().map_or(Ok(()), Err)
     }
 
-    /// The change with the version under which all groups are to make it, if it is of a setting.
+    /// Assigns a setting change the version under which all groups apply it. Other changes pass
+    /// unchanged.
     pub(super) async fn versioned(
         &self,
         caller: &Caller,
@@ -87,8 +88,8 @@ impl Fanout {
         Ok(change)
     }
 
-    /// A broker's setting, in one group or in all. Each leader checks it against its own, so that it
-    /// may hold in some groups and be refused by others; the answer names those.
+    /// Changes a live setting in one broker group or in all. Each leader validates it against its
+    /// own configuration, so some may accept it and others reject it; the error names the latter.
     pub(super) async fn put_live_setting(
         &self,
         caller: &Caller,
@@ -103,8 +104,8 @@ impl Fanout {
         Answers::of(answers, |answer| answer.error.take()).error().map_or(Ok(()), Err)
     }
 
-    /// Brings what was set elsewhere to broker groups that may not have it: they are about to host
-    /// a topic, and its consumers must find there what they have in the others.
+    /// Copies consumer group settings and quotas to the broker groups `to`. They are about to host
+    /// a topic, and its consumers must find the same settings there as in the other groups.
     pub(super) async fn share_settings(
         &self,
         caller: &Caller,
@@ -158,7 +159,7 @@ impl Fanout {
         }
     }
 
-    /// One change in one group.
+    /// Applies one change in one broker group.
     pub(super) async fn change_at(
         &self,
         caller: &Caller,
@@ -171,7 +172,7 @@ impl Fanout {
     }
 }
 
-/// What brings one group up to date.
+/// One write that brings a broker group up to date.
 #[derive(Debug, PartialEq)]
 enum Step {
     Put(GroupConfig),

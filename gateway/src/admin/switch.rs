@@ -1,5 +1,5 @@
-//! Administration on a broker: what another node sent here is done here, everything else goes to
-//! the leaders concerned.
+//! The admin API of a broker: calls forwarded by another node run locally, and all others fan out
+//! to the leaders.
 
 use proto::{
     BrokerName,
@@ -18,10 +18,10 @@ use crate::{
     transport::Transport,
 };
 
-/// RPCs that are always about the node that is asked.
+/// RPCs that always apply to the node that receives them.
 const OF_THIS_NODE: [&str; 5] = ["Drain", "BrokerStats", "GetConfig", "MakeSnapshot", "Digest"];
 
-/// `local` for calls that were forwarded to this node, the leaders for the others.
+/// Routes forwarded calls to `local`, and other calls to the leaders.
 #[derive(Debug)]
 pub struct AdminSwitch<A, D> {
     local: A,
@@ -29,13 +29,13 @@ pub struct AdminSwitch<A, D> {
 }
 
 impl<A: Admin, D: Directory> AdminSwitch<A, D> {
-    /// `local` performs calls on this node alone, and refuses by [`crate::status::refusal`] what
-    /// only a leader can do.
+    /// `local` executes calls on this node only. If it is not the leader, it rejects leader-only
+    /// calls with [`crate::status::refusal`].
     pub fn new(local: A, directory: D) -> Self {
         Self::over(Transport::default(), local, directory)
     }
 
-    /// The same, with connections of this transport.
+    /// Like [`Self::new`], but connects through `transport`.
     pub fn over(transport: Transport, local: A, directory: D) -> Self {
         Self { local, fanout: AdminFanout::over(transport, directory) }
     }
@@ -49,12 +49,13 @@ struct Switch<'a> {
 }
 
 impl Switch<'_> {
-    /// All groups by the directory, but the own one by the node's own word.
+    /// The status of all groups: this node's own from its local state, the others from the
+    /// directory.
     async fn all_groups(
         self,
         request: Request<ClusterStatusRequest>,
     ) -> Result<Response<ClusterStatusResponse>, Status> {
-        // With what is known of its connection: that decides which addresses are told.
+        // Keep the connection info: it decides which addresses are reported.
         let (metadata, extensions, asked) = request.into_parts();
         let own = Request::from_parts(metadata.clone(), extensions.clone(), asked);
         let request = Request::from_parts(metadata, extensions, asked);
@@ -70,7 +71,7 @@ impl Switch<'_> {
         Ok(Response::new(ClusterStatusResponse { error: None, groups }))
     }
 
-    /// What this node may answer of its own group is not asked of the leader.
+    /// Serves this node's own group locally where possible, instead of querying its leader.
     async fn query(
         self,
         request: Request<QueryMessagesRequest>,
@@ -79,8 +80,7 @@ impl Switch<'_> {
         Ok(Response::new(self.fanout.query_beside(request, own).await))
     }
 
-    /// This node's group, and what the node itself finds there. `None` where the leader has to be
-    /// asked.
+    /// This node's broker group and its local query result. `None` if the leader must be queried.
     async fn own_answer(
         self,
         request: &QueryMessagesRequest,

@@ -1,4 +1,5 @@
-//! Where a topic lives: created, changed, extended to further broker groups, and taken out of one.
+//! Topic placement: creates and updates a topic, extends it to more broker groups, and retires it
+//! from one.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -34,18 +35,18 @@ use crate::{
 /// A new broker group reaches its feature level within a second of its first election.
 const LEVEL_TIMEOUT: Duration = Duration::from_millis(1200);
 
-/// A change of a topic, as it was asked for.
+/// A requested change of a topic.
 struct Update {
     topic: Topic,
-    /// `None`: where the topic is. Empty: everywhere.
+    /// `None`: the topic's current hosts. Empty: all broker groups.
     broker_names: Option<Vec<String>>,
     edit: Edit,
-    /// `None`: as before.
+    /// `None`: unchanged.
     accepts: Option<Vec<i32>>,
     create_only: bool,
 }
 
-/// A topic as its hosts are to store it.
+/// The configuration of a topic that its hosts will store.
 struct Layout {
     topic: Topic,
     accepts: Vec<i32>,
@@ -54,12 +55,12 @@ struct Layout {
     earlier: Vec<BrokerName>,
 }
 
-/// What each broker group says of a topic.
+/// Each broker group's description of a topic.
 struct Seen(Vec<(BrokerName, Result<Option<TopicRoute>, Error>)>);
 
 impl Seen {
-    /// The newest word. A group that cannot answer may hold the topic too, which matters unless
-    /// another one does.
+    /// The newest route. An unreachable group may host the topic too, so its error is returned
+    /// unless another group has the topic.
     fn newest(&self) -> Result<Option<&TopicRoute>, Error> {
         let routes = self.0.iter().filter_map(|(_, answer)| answer.as_ref().ok()?.as_ref());
         match routes.max_by_key(|route| route.version) {
@@ -71,7 +72,8 @@ impl Seen {
         }
     }
 
-    /// Refuses a change that a group has to make and cannot, before any other one makes it.
+    /// Fails if one of `hosts` did not respond, so that a change is refused before any group
+    /// applies it.
     fn all_answer(&self, hosts: &[BrokerName]) -> Result<(), Error> {
         let silent = self
             .0
@@ -161,7 +163,7 @@ impl Fanout {
         placement.into_iter().collect()
     }
 
-    /// The topic as its leaders have it.
+    /// The topic's route according to its leaders.
     pub(super) async fn topic(
         &self,
         caller: &Caller,
@@ -276,7 +278,7 @@ impl Fanout {
         Ok((version, layout))
     }
 
-    /// The topic as it is on those of `names` that host it.
+    /// The topic's current layout on those of `names` that host it.
     async fn layout(
         &self,
         caller: &Caller,
@@ -306,8 +308,8 @@ impl Fanout {
         Ok(layout)
     }
 
-    /// The same route to every host, under one version: first to those that are `new`, because as
-    /// soon as one host knows the placement all of them are sent messages. Returns the version.
+    /// Writes the same route to every host under one version, and returns the version. The `new`
+    /// hosts come first: as soon as one host has the placement, messages are sent to all of them.
     async fn write(
         &self,
         caller: &Caller,
@@ -380,8 +382,9 @@ impl Fanout {
         join_all(calls).await.into_iter().collect()
     }
 
-    /// Takes a topic out of one group: where it is closed and drained, or whatever is there. The
-    /// group first, since only it can tell; asking again goes on where it ended.
+    /// Removes a topic from one broker group, if it is closed and drained there or `force` is set.
+    /// That group is changed first, since only it can check this. A repeated call resumes where the
+    /// last one stopped.
     pub(super) async fn retire(&self, caller: &Caller, retire: RetireTopic) -> Result<(), Error> {
         let RetireTopic { topic, broker_name, force } = retire;
         let topic = parse(&topic)?;
@@ -390,7 +393,7 @@ impl Fanout {
         let seen = self.seen(caller, &groups, &topic).await;
         let before =
             seen.newest()?.ok_or_else(|| Refusal::TopicNotFound(topic.clone()).to_admin())?;
-        // The retry topic of another broker group knows nothing of this one's.
+        // Another broker group's retry topic is independent of this group's.
         let is_separate = retrying_group(&topic).is_some() && before.placement.len() == 1;
         let hosts = if is_separate { &[][..] } else { &before.placement };
         let others: Vec<_> = hosts.iter().filter(|(name, _)| *name != group).collect();
@@ -414,7 +417,7 @@ impl Fanout {
                 };
                 self.change_at(caller, &group, ChangeRequest { change: Some(change) }).await?;
             }
-            // It is gone from there already.
+            // Already removed from that group.
             Some(Ok(None)) => {}
             // The group is lost, and its messages with it.
             Some(Err(_)) | None if force => {}

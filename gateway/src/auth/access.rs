@@ -30,7 +30,7 @@ pub enum Denial {
         "authentication failed: the client's clock is off by more than auth.max_clock_skew ({max:?}), or its zone is not in auth.client_utc_offsets"
     )]
     ClockSkew { max: Duration },
-    /// Passes once a leader is reached.
+    /// Transient: ends once a leader is reached.
     #[error(
         "this node knows no users yet: it has reached no leader, or no broker has auth.initial_user_file"
     )]
@@ -45,7 +45,7 @@ pub enum Denial {
 
 #[derive(Debug, Clone)]
 pub(super) enum Principal {
-    /// A node of the cluster, which may do anything.
+    /// A node of the cluster, which has all permissions.
     Node,
     User {
         name: Arc<str>,
@@ -66,11 +66,11 @@ pub struct Access {
     operation: Cow<'static, str>,
     /// `None` until the request was authorized.
     permissions: Option<Arc<[Permission]>>,
-    /// A denial takes effect.
+    /// Whether denials take effect.
     enforced: bool,
     /// Another node received the request and declared its permissions.
     forwarded: bool,
-    /// The generation of the users that it was authorized by.
+    /// The generation of the user table at the time of authorization.
     generation: u64,
 }
 
@@ -106,7 +106,7 @@ impl Access {
     /// Checks that the principal has all of `permissions`.
     ///
     /// # Errors
-    /// It has not, and that is enforced. The refusal is in the audit log either way.
+    /// A permission is missing and denials are enforced. The refusal is audited either way.
     pub fn authorize(
         &mut self,
         operation: impl Into<Cow<'static, str>>,
@@ -115,7 +115,7 @@ impl Access {
         if self.forwarded {
             return Ok(());
         }
-        // A dead-letter or retry topic holds what its consumer group was sent.
+        // A dead-letter or retry topic holds messages that were delivered to its consumer group.
         let owners = permissions.iter().filter(|permission| permission.kind() == Kind::Topic);
         let owners: Vec<_> = owners.filter_map(Permission::on_owning_group).collect();
         permissions.extend(owners);
@@ -129,7 +129,7 @@ impl Access {
         self.enforced = true;
     }
 
-    /// Refuses an operation whatever the policies say.
+    /// Refuses an operation regardless of policies.
     pub(crate) fn refuse(&mut self, operation: String, denial: Denial) -> Result<(), Denial> {
         self.operation = operation.into();
         self.deny(denial)
@@ -159,7 +159,7 @@ impl Access {
         }
     }
 
-    /// The items of `stream` while the request is authorized, then those of `refusal`.
+    /// Yields the items of `stream` while the request is authorized, then those of `refusal`.
     pub(crate) fn guard<T: Send + 'static, R: Stream<Item = T> + Send + 'static>(
         self,
         stream: impl Stream<Item = T> + Send + 'static,
@@ -176,7 +176,7 @@ impl Access {
         Box::pin(parts.flatten())
     }
 
-    /// Whether a listing may show what takes this permission.
+    /// Whether a listing may show an item that requires `permission`.
     pub fn may(&self, permission: &Permission) -> bool {
         !self.enforced || self.decide(std::slice::from_ref(permission), None).is_ok()
     }
@@ -189,8 +189,8 @@ impl Access {
         Some(clusters)
     }
 
-    /// The id under which a client is known. Clients choose theirs freely, so in enforce mode each
-    /// user has ids of its own, `user:id`, and cannot pass for another user's client.
+    /// The effective id of a client. Clients choose their ids freely, so in enforce mode the id is
+    /// prefixed with the user (`user:id`), and a client cannot impersonate another user's.
     pub fn client_id<'a>(&self, claimed: &'a str) -> Cow<'a, str> {
         match &self.principal {
             Principal::User { name, .. }
@@ -202,7 +202,7 @@ impl Access {
         }
     }
 
-    /// For the leader, when the request is forwarded; `None` for a node's own request.
+    /// The grant to forward to the leader; `None` for a node's own request.
     pub(crate) fn grant(&self) -> Option<Grant> {
         let (user, key_id) = match &self.principal {
             Principal::Node => return None,
@@ -217,7 +217,7 @@ impl Access {
         Some(Grant { user, key_id, source, operation, permissions })
     }
 
-    /// Begins an administrative change, for the audit log of the node that received it.
+    /// Starts the audit record of an administrative change, which the receiving node logs.
     pub(crate) fn audit_change(&self, request: &dyn fmt::Debug) -> AuditedChange<'_> {
         let outcome = "unknown: the caller left".to_owned();
         AuditedChange { access: self, request: audit_text(request), outcome }
@@ -232,7 +232,7 @@ impl Access {
         }
     }
 
-    /// The client's request, which may have led to the one at hand.
+    /// The operation that the client requested, which may have caused the current one.
     pub(crate) fn operation(&self) -> &str {
         &self.operation
     }

@@ -13,7 +13,8 @@ use sha1::Sha1;
 use super::{Access, Denial, UserStore, access::Principal, clock::ClockRule};
 use crate::audit::Audit;
 
-/// Signatures of unknown users are checked against this, so that they take as long as others.
+/// Signatures of unknown users are checked against this key, so that timing does not reveal whether
+/// a user exists.
 static NOBODY: LazyLock<Hmac<Sha1>> =
     LazyLock::new(|| Hmac::new_from_slice(&[]).expect("HMAC takes keys of any length"));
 
@@ -23,7 +24,7 @@ pub struct Signature<'a> {
     pub user: &'a str,
     pub content: &'a [&'a [u8]],
     pub code: &'a [u8],
-    /// The time among the content, where the protocol has one.
+    /// The signed timestamp, if the protocol has one.
     pub time: Option<&'a str>,
 }
 
@@ -41,7 +42,7 @@ impl Authorizer {
         Arc::new(Self { enforce, clock, users: UserStore::default(), audit })
     }
 
-    /// The users that it goes by.
+    /// The users that requests are checked against.
     pub fn users(&self) -> &UserStore {
         &self.users
     }
@@ -57,7 +58,8 @@ impl Authorizer {
         drop(tokio::time::timeout(within, table.wait_for(|table| table.confirmed)).await);
     }
 
-    /// A client. A failure is kept in the result, and reported when a request is authorized.
+    /// Authenticates a client. A failure is kept in the result, and reported when a request is
+    /// authorized.
     pub fn authenticate(
         self: &Arc<Self>,
         signature: Result<Signature<'_>, Denial>,
@@ -73,12 +75,12 @@ impl Authorizer {
         Access::new(self, principal, source)
     }
 
-    /// Another node, on its own behalf.
+    /// Access for another node, on its own behalf.
     pub(crate) fn node(self: &Arc<Self>, source: IpAddr) -> Access {
         Access::new(self, Principal::Node, source)
     }
 
-    /// Another node, on behalf of a client.
+    /// Access for another node, on behalf of a client.
     pub(crate) fn forwarded(self: &Arc<Self>, grant: Grant) -> Result<Access, Denial> {
         let Grant { user, key_id, source, operation, permissions } = grant;
         let principal = if user.is_empty() {

@@ -1,4 +1,4 @@
-//! The bound on the time in a gRPC signature.
+//! The clock skew check for gRPC signatures.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use jiff::{
 };
 use proto::Timestamp;
 
-/// Minutes east of UTC of the time zones that are not a whole hour from it.
+/// UTC offsets, in minutes, of the time zones that are not a whole number of hours from UTC.
 const FRACTIONAL_OFFSETS: [i32; 13] =
     [-570, -210, -150, 210, 270, 330, 345, 390, 525, 570, 630, 765, 825];
 
-/// Which times are accepted.
+/// The accepted range of signature timestamps.
 #[derive(Debug, Clone)]
 pub(crate) struct ClockRule {
     pub(super) max_skew: Duration,
@@ -37,7 +37,7 @@ impl ClockRule {
         Some(Self { max_skew, offsets })
     }
 
-    /// `signed` is `yyyyMMddTHHmmssZ`, in whichever zone the client is, or RFC 3339.
+    /// `signed` is `yyyyMMddTHHmmssZ` in the client's time zone, or RFC 3339.
     pub(super) fn accepts(&self, signed: &str, now: Timestamp) -> bool {
         let is_near = |time: jiff::Timestamp, offset: i32| {
             let utc = time.as_second() - i64::from(offset);

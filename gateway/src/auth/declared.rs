@@ -17,15 +17,15 @@ const DELETE: Actions = Actions::DELETE;
 /// RocketMQ has one request for creating and changing.
 const PUT: Actions = Actions::CREATE.or(UPDATE);
 
-/// A request that says which permissions it needs. Only such a request can be authorized.
+/// A request that declares the permissions it needs. Only such a request can be authorized.
 pub trait Declared {
-    /// Its name in the audit log.
+    /// The operation's name in the audit log.
     const OPERATION: &'static str;
-    /// It is an administrative change: written to the audit log, and subject to
+    /// Whether this is an administrative change: written to the audit log, and subject to
     /// `admin.secret_file`.
     const IS_CHANGE: bool = false;
 
-    /// All of these are needed; with none, any user may make the request.
+    /// All of these are required; if there are none, any user may make the request.
     fn permissions(&self) -> Vec<Permission>;
 }
 
@@ -132,7 +132,7 @@ declare! {
     users::ChangeUserRequest, "ChangeUser", |_| [Permission::super_user()];
 }
 
-/// On a topic or a consumer group; anything else concerns the cluster.
+/// A permission on a topic or a consumer group; for other kinds, on the cluster.
 fn named(kind: LimitedKind, name: &str, actions: Actions) -> Permission {
     match kind {
         LimitedKind::Topic => Permission::topic(name, actions),

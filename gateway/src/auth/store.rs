@@ -1,5 +1,5 @@
-//! The users that an access point knows: of each, the newest record that any broker group of its
-//! cluster has.
+//! The users known to an access point: for each, the newest record from any broker group of its
+//! cluster.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -42,13 +42,13 @@ impl User {
 
 type ByName = HashMap<Arc<str>, Arc<User>>;
 
-/// All users at one moment.
+/// A snapshot of all users.
 #[derive(Debug, Default)]
 pub(super) struct Table {
     pub(super) clusters: BTreeMap<Arc<str>, ByName>,
-    /// Counts changes.
+    /// A counter that increases with every change.
     pub(super) generation: u64,
-    /// Some of it came from a leader, and not only from a replica that may be behind.
+    /// Whether any records came from a leader, and not only from a replica that may be behind.
     pub(super) confirmed: bool,
 }
 
@@ -68,7 +68,8 @@ impl UserStore {
         self.put(None, cluster, records, true);
     }
 
-    /// Sets the records of a broker group; without `complete`, those that changed.
+    /// Sets the records of a broker group. Unless `complete`, `records` holds only the changed
+    /// ones.
     pub(crate) fn put(
         &self,
         source: Source,
@@ -119,7 +120,7 @@ impl UserStore {
         Some(Arc::clone(&self.table.borrow().clusters.get(cluster)?.get(name)?.record))
     }
 
-    /// Counts changes.
+    /// A counter that increases with every change.
     pub fn generation(&self) -> u64 {
         self.table.borrow().generation
     }

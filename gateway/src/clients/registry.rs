@@ -1,4 +1,4 @@
-//! The clients of this access point, shared by its requests and its sessions.
+//! The client table of this access point, shared by its requests and its leader sessions.
 
 use std::{
     sync::{Mutex, MutexGuard},
@@ -27,7 +27,7 @@ impl Registry {
         self.clients.lock().expect("no holder panics")
     }
 
-    /// Wakes the sessions: there may be news.
+    /// Notifies the sessions that the table may have changed.
     pub(crate) fn changed(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
@@ -73,7 +73,8 @@ impl Registry {
         }
     }
 
-    /// Hands a command to a client's stream. False when it has none here, or does not read.
+    /// Queues a command on a client's stream. Returns false if it has no stream here, or the stream
+    /// is full.
     pub(crate) fn command(&self, id: &str, command: TelemetryCommand) -> bool {
         let outbound = self.lock().outbound(id);
         outbound.is_some_and(|outbound| outbound.try_send(Ok(command)).is_ok())

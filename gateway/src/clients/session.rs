@@ -1,8 +1,8 @@
-//! Tells the leader of each broker group about the clients of this access point, and passes its
-//! commands on to them.
+//! Sessions with the leader of each broker group: they report this access point's clients, and
+//! relay the leader's commands to them.
 //!
-//! A new leader, or a broken stream, means a new session that tells everything again; in between
-//! only what changed is told.
+//! A new leader or a broken stream starts a new session, which sends a full snapshot. After that
+//! only changes are sent.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -35,31 +35,31 @@ use crate::{
     forward::{channels::Lane, forwarder::wait},
 };
 
-/// How often leaders are told who is alive.
+/// Interval between liveness reports to a leader.
 const ALIVE_EVERY: Duration = Duration::from_secs(5);
 
-/// Ids in one such message.
+/// Maximum client ids in one liveness report.
 const ALIVE_IDS: usize = 1000;
 
-/// A leader that does not open the session, or does not read, by then is given up.
+/// Timeout for a leader to open the session, or to read a message.
 const LEADER_WAIT: Duration = Duration::from_secs(3);
 
-/// Pause before the next attempt when nothing changed.
+/// Delay before the next attempt, unless the directory changes first.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long news of answers are collected, so that many go in one message.
+/// How long delivery reports are collected, so that many share one message.
 const COLLECT_ANSWERS: Duration = Duration::from_millis(10);
 
-/// Answers in one such message.
+/// Maximum delivery reports in one message.
 const ANSWERS_AT_ONCE: usize = 2048;
 
-/// Messages on their way to the leader.
+/// Capacity of the queue of messages to the leader.
 const UP_MAX: usize = 64;
 
-/// How often silent clients are looked for.
+/// Interval between scans for timed-out clients.
 const EXPIRE_EVERY: Duration = Duration::from_secs(5);
 
-/// Gives up silent clients, for ever.
+/// Expires timed-out clients. Runs until dropped.
 pub(crate) async fn expire(inner: Arc<State>) {
     let mut ticks = interval(EXPIRE_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -69,7 +69,7 @@ pub(crate) async fn expire(inner: Arc<State>) {
     }
 }
 
-/// Keeps one session with each broker group, for ever.
+/// Maintains one session with each broker group. Runs until dropped.
 pub(crate) async fn keep_all(inner: Arc<State>) {
     let mut changed = inner.forwarder.directory.changed();
     let mut links = JoinSet::new();
@@ -94,7 +94,7 @@ pub(crate) async fn keep_all(inner: Arc<State>) {
     }
 }
 
-/// Keeps a session with one group's leader and follows its users, for ever.
+/// Maintains a session with one group's leader and syncs its users. Runs until dropped.
 async fn keep(inner: Arc<State>, group: BrokerName) {
     let users = async {
         if let Some(authorizer) = &inner.authorizer {
@@ -215,7 +215,7 @@ impl Link<'_> {
         news
     }
 
-    /// Tells how answers ended, if the leader was told of so many. Returns of how many now.
+    /// Sends the delivery reports from position `cursor` on, and returns the next position.
     async fn tell_answers(&self, up: &mpsc::Sender<Up>, mut told: u64) -> Result<u64, End> {
         loop {
             let (answers, now) = self.inner.answers.since(self.group, told, ANSWERS_AT_ONCE);
@@ -252,7 +252,7 @@ impl Link<'_> {
             tonic::Extensions::default(),
             ReceiverStream::new(outgoing),
         );
-        // A question about a transaction holds the message.
+        // A transaction check carries the message.
         let mut sessions = SessionsClient::new(channel).max_decoding_message_size(GRPC_BYTES);
         let opened = timeout(LEADER_WAIT, sessions.open(request)).await;
         match opened {
@@ -262,7 +262,7 @@ impl Link<'_> {
                     Some(leader) => {
                         self.inner.forwarder.directory.report_leader(self.group, leader);
                     }
-                    // A connection that breaks here is broken for all.
+                    // The connection is shared, and broken for all its users.
                     None if hop::fate(&status).is_none() => {
                         channels.drop_connection(self.leader, Lane::Streams);
                     }
@@ -277,7 +277,7 @@ impl Link<'_> {
         }
     }
 
-    /// Returns what the leader wants to know of a command.
+    /// Handles a message from the leader. Returns a receipt if the leader requested one.
     fn hear(&self, down: Down) -> Option<Receipt> {
         match down.event {
             Some(down::Event::Command(to)) => {
@@ -293,7 +293,7 @@ impl Link<'_> {
         None
     }
 
-    /// A consumer group's settings changed: its members are told.
+    /// Pushes a consumer group's changed settings to its members.
     fn pass_on(&self, changed: &GroupSettings) {
         let Ok(group) = changed.group.parse::<ConsumerGroup>() else {
             debug!(group = %changed.group, "settings of a group with an invalid name");
@@ -314,7 +314,7 @@ impl Link<'_> {
     }
 }
 
-/// Tells news; departures first, since a client may have come back.
+/// Sends changes, departures first, since a client may have come back.
 async fn tell(up: &mpsc::Sender<Up>, news: News) -> Result<u64, End> {
     for gone in news.gone {
         say(up, up::Event::Gone(gone)).await?;

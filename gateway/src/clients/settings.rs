@@ -1,7 +1,7 @@
-//! What a client is told in answer to its settings. No IO.
+//! Builds the response to a client's settings. No I/O.
 //!
-//! Each field is what keeps the strictest client going: several refuse to start, or crash, on a
-//! missing one.
+//! Each field is set to satisfy the strictest client: several refuse to start, or crash, if one is
+//! missing.
 
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ use proto::{
     },
 };
 
-/// Attempts of a producer that does not say how many it makes.
+/// Default attempts for a producer that specifies none.
 const PRODUCER_ATTEMPTS: i32 = 3;
 
-/// Deliveries of one message to a consumer group that says nothing else: the first and 16 more.
+/// Default delivery attempts of a consumer group: the first delivery and 16 retries.
 pub const CONSUMER_ATTEMPTS: i32 = 17;
 
-/// RocketMQ's pauses before each further delivery.
+/// RocketMQ's delays before each redelivery.
 pub const CONSUMER_BACKOFF: [Duration; 18] = [
     Duration::from_secs(1),
     Duration::from_secs(5),
@@ -42,11 +42,11 @@ pub const CONSUMER_BACKOFF: [Duration; 18] = [
     Duration::from_secs(7200),
 ];
 
-/// Clients are told the highest quota; the leader enforces that of their consumer group.
+/// Clients are given the highest quota; the leader enforces that of their consumer group.
 const LITE_QUOTA: i32 = proto::lite::MAX_CLIENT_QUOTA.cast_signed();
 
-/// Answers a client's settings. `group` is what the cluster holds about its consumer group; `None`
-/// while nothing is known.
+/// Builds the response to a client's settings. `group` is the cluster's configuration of its
+/// consumer group; `None` while unknown.
 pub(crate) fn merge(
     received: &Settings,
     group: Option<&GroupSettings>,
@@ -69,7 +69,7 @@ pub(crate) fn merge(
     merged
 }
 
-/// A client that says only what kind it is gets an answer of that kind.
+/// Default settings for a client that sends only its type.
 fn empty_pub_sub(kind: ClientType) -> PubSub {
     match kind {
         ClientType::Unspecified | ClientType::Producer => PubSub::Publishing(Publishing::default()),
@@ -106,8 +106,8 @@ fn merge_subscription(
     }
 }
 
-/// Exponential, whatever the client sent: some stop on anything else. The attempts are its own,
-/// since Go takes over what it reads here.
+/// Always exponential: some clients stop on any other strategy. The client's own attempt count is
+/// kept, since the Go client adopts the value it reads here.
 fn producer_backoff(received: Option<&RetryPolicy>) -> RetryPolicy {
     let attempts = received.map_or(0, |policy| policy.max_attempts);
     RetryPolicy {
@@ -116,8 +116,8 @@ fn producer_backoff(received: Option<&RetryPolicy>) -> RetryPolicy {
     }
 }
 
-/// The group's policy in the form that the client's language understands: Node.js only knows
-/// exponential, Python only customized, and nobody copes with none or an empty list.
+/// The group's policy in a form that the client's language supports: Node.js supports only
+/// exponential, Python only customized, and no client handles a missing strategy or an empty list.
 fn consumer_backoff(group: Option<&GroupSettings>, language: Language) -> RetryPolicy {
     let policy = group.and_then(|group| group.backoff.clone()).unwrap_or_default();
     let strategy = match policy.strategy {
@@ -156,7 +156,7 @@ fn customized(pauses: impl IntoIterator<Item = Duration>) -> Strategy {
     Strategy::CustomizedBackoff(CustomizedBackoff { next })
 }
 
-/// From the first pause to the last, doubling.
+/// Converts to a backoff that doubles from the first delay to the last.
 fn as_exponential(custom: &CustomizedBackoff) -> Strategy {
     let pause = |wire: Option<&prost_types::Duration>| wire.and_then(clock::duration);
     let initial = pause(custom.next.first()).unwrap_or(CONSUMER_BACKOFF[0]);
@@ -164,7 +164,7 @@ fn as_exponential(custom: &CustomizedBackoff) -> Strategy {
     exponential(initial, max)
 }
 
-/// The same pauses written out, as many as RocketMQ's own list has.
+/// Expands to an explicit list of delays, as long as RocketMQ's default list.
 fn as_customized(exponential: &ExponentialBackoff) -> Strategy {
     let wire = |wire: Option<&prost_types::Duration>| wire.and_then(clock::duration);
     let mut pause = wire(exponential.initial.as_ref()).unwrap_or(CONSUMER_BACKOFF[0]);

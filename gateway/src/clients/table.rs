@@ -1,8 +1,8 @@
-//! The clients of this access point: who they are, when they were last heard of, and what leaders
-//! must be told about them. No clock, no network.
+//! The clients of this access point: their identities, when they were last seen, and the changes to
+//! report to leaders. No clock, no network.
 //!
-//! Changes are numbered. Each session to a leader remembers the number that it has told, and asks
-//! for what came after; a session that starts anew asks for everything.
+//! Changes have sequence numbers. Each leader session remembers the last number that it reported,
+//! and asks for later changes; a new session asks for a snapshot.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -19,21 +19,21 @@ use proto::{
 use tokio::sync::mpsc;
 use tonic::Status;
 
-/// A client that was not heard of for this long is gone. Clients speak every 10 to 30 s.
+/// A client not seen for this long has timed out. Clients send a request every 10 to 30 s.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(90);
 
-/// Departures and losses that are kept for sessions that have not told them yet. A session that
-/// lags behind more than that starts anew, which tells the same.
+/// Maximum departures and losses kept for sessions that have not reported them yet. A session that
+/// lags further restarts, which has the same effect.
 const DEPARTURES_MAX: usize = 4096;
 
-/// The way to a client: one end of its Telemetry stream.
+/// The sending end of a client's Telemetry stream.
 pub(crate) type Outbound = mpsc::Sender<Result<TelemetryCommand, Status>>;
 
-/// Tells the Telemetry streams of one client apart.
+/// Distinguishes the Telemetry streams of one client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct StreamId(u64);
 
-/// Who a client is besides its id.
+/// The attributes of a client, other than its id.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Identity {
     pub(crate) settings: Settings,
@@ -47,28 +47,29 @@ pub(crate) struct Identity {
 #[derive(Debug)]
 struct Entry {
     heard: Instant,
-    /// `None` for a client that was heard of and has not introduced itself here.
+    /// `None` for a client that was seen but has not sent its settings here.
     identity: Option<Identity>,
-    /// Number of the change that told of the identity; 0 while leaders think it is not here.
+    /// Sequence number of the change that registered the identity; 0 while it is not registered
+    /// with leaders.
     told: u64,
     streams: Vec<(StreamId, Outbound)>,
 }
 
-/// What a session has to tell.
+/// The changes that a session has to report.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct News {
     pub(crate) clients: Vec<session::Client>,
     pub(crate) gone: Vec<Gone>,
     pub(crate) lost: Vec<Lost>,
-    /// The number to ask with next time.
+    /// The sequence number to pass to the next [`Clients::since`].
     pub(crate) upto: u64,
 }
 
-/// The session is too far behind: it must start anew.
+/// The session is too far behind and must restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Behind;
 
-/// No room for one more client.
+/// The client limit is reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Full {
     pub(crate) max: usize,
@@ -81,17 +82,17 @@ enum Change {
     Lost(Lost),
 }
 
-/// Everything about the clients of one access point.
+/// The client table of one access point.
 #[derive(Debug)]
 pub(crate) struct Clients {
     max: usize,
     entries: HashMap<ClientId, Entry>,
-    /// By number. A client is in it at most once as registered.
+    /// By sequence number. Holds at most one registration per client.
     changes: BTreeMap<u64, Change>,
     departures: usize,
-    /// Number of the last change.
+    /// Sequence number of the last change.
     last: u64,
-    /// A departure up to this number was forgotten.
+    /// Sequence number of the last departure that was evicted.
     forgotten: u64,
     streams: u64,
 }
@@ -109,8 +110,8 @@ impl Clients {
         }
     }
 
-    /// Takes note that the client lives. A client that was given up is known again.
-    /// Over the bound a new client is not noted: what it does is served all the same.
+    /// Records that the client is alive, and registers a timed-out client again. At the client
+    /// limit a new client is not recorded, but its requests are still served.
     pub(crate) fn heard(&mut self, id: &ClientId, now: Instant) {
         if let Some(entry) = self.entries.get_mut(id) {
             entry.heard = now;
@@ -123,7 +124,7 @@ impl Clients {
         }
     }
 
-    /// The client says who it is. Returns whether that is news.
+    /// Records the client's identity. Returns whether this is a change for leaders.
     pub(crate) fn register(
         &mut self,
         id: &ClientId,
@@ -142,12 +143,12 @@ impl Clients {
         Ok(news)
     }
 
-    /// What a client says it is, if it has introduced itself here.
+    /// The type that a client declared, if it has sent its settings here.
     pub(crate) fn kind(&self, id: &ClientId) -> Option<ClientType> {
         self.entries.get(id)?.identity.as_ref()?.settings.client_type?.try_into().ok()
     }
 
-    /// Whether a client that has introduced itself may be made known in this cluster.
+    /// Whether a registered client may be reported to this cluster.
     pub(crate) fn is_authorized_in(&self, id: &str, cluster: &str) -> bool {
         let identity = self.entries.get(id).and_then(|entry| entry.identity.as_ref());
         identity.is_some_and(|identity| {
@@ -155,7 +156,7 @@ impl Clients {
         })
     }
 
-    /// Opens a way to the client.
+    /// Adds a Telemetry stream of the client.
     pub(crate) fn attach(
         &mut self,
         id: &ClientId,
@@ -172,22 +173,22 @@ impl Clients {
         Ok(stream)
     }
 
-    /// Closes one. The client is not gone yet: it may come back, or speak on other connections.
+    /// Removes a stream. The client stays: it may reconnect, or use other connections.
     pub(crate) fn detach(&mut self, id: &ClientId, stream: StreamId) {
         if let Some(entry) = self.entries.get_mut(id) {
             entry.streams.retain(|(open, _)| *open != stream);
         }
     }
 
-    /// The client said good-bye. Told even of one that never came here: what it left behind may be
-    /// at a leader.
+    /// Deregisters the client. Reported even for a client that is unknown here, because a leader
+    /// may hold state for it.
     pub(crate) fn terminate(&mut self, id: &ClientId, group: &str) {
         self.drop_entry(id);
         let gone = Gone { client_id: id.to_string(), group: group.to_owned(), terminated: true };
         self.tell_departure(Change::Gone(gone));
     }
 
-    /// The client lost its permissions: leaders forget it until it introduces itself again.
+    /// The client lost its permissions: leaders forget it until it sends its settings again.
     pub(crate) fn revoke(&mut self, id: &ClientId) {
         self.give_up(id);
         if let Some(entry) = self.entries.get_mut(id) {
@@ -195,12 +196,12 @@ impl Clients {
         }
     }
 
-    /// An answer to a receive call may not have reached the client.
+    /// Records that a receive response may not have reached the client.
     pub(crate) fn lost(&mut self, id: &ClientId) {
         self.tell_departure(Change::Lost(Lost { client_id: id.to_string() }));
     }
 
-    /// Gives up those that were silent for too long. Returns how many.
+    /// Expires the clients that have timed out, and returns their number.
     pub(crate) fn expire(&mut self, now: Instant) -> usize {
         let silent: Vec<ClientId> = self
             .entries
@@ -214,7 +215,8 @@ impl Clients {
         silent.len()
     }
 
-    /// One with an open stream keeps its entry, so that it is known again with its next word.
+    /// Reports the client as gone. One with an open stream keeps its entry, so that its next
+    /// message registers it again.
     fn give_up(&mut self, id: &ClientId) {
         let Some(entry) = self.entries.get_mut(id) else { return };
         let told = std::mem::take(&mut entry.told);
@@ -265,16 +267,16 @@ impl Clients {
         }
     }
 
-    /// Every client with an identity, for a session that begins; and the losses that are still
-    /// remembered, which may have happened while there was none.
+    /// The snapshot for a new session: every registered client, and the losses still on record,
+    /// which may have happened while there was no session.
     pub(crate) fn everything(&self, now: Instant) -> News {
         let mut news = self.after(0, now);
         news.gone.clear();
         news
     }
 
-    /// What happened after the change with this number, in order within each kind: a client that
-    /// left and came back is told as gone first.
+    /// The changes after sequence number `number`, in order within each kind. A client that left
+    /// and came back is reported as gone first.
     pub(crate) fn since(&self, number: u64, now: Instant) -> Result<News, Behind> {
         if number < self.forgotten {
             return Err(Behind);
@@ -307,20 +309,20 @@ impl Clients {
         })
     }
 
-    /// Those heard of at or after this moment.
+    /// The ids of the clients seen at or after `since`.
     pub(crate) fn heard_since(&self, since: Instant) -> Vec<String> {
         let alive = self.entries.iter().filter(|(_, entry)| entry.heard >= since);
         alive.map(|(id, _)| id.to_string()).collect()
     }
 
-    /// The newest open ways to a client.
+    /// The client's newest open stream.
     pub(crate) fn outbound(&self, id: &str) -> Option<Outbound> {
         let streams = &self.entries.get(id)?.streams;
         let open = streams.iter().rev().find(|(_, outbound)| !outbound.is_closed());
         open.map(|(_, outbound)| outbound.clone())
     }
 
-    /// Clients for which `matches` holds, with their settings and the ways to them.
+    /// The identities and open streams of the clients whose settings match.
     pub(crate) fn matching(
         &self,
         matches: impl Fn(&Settings) -> bool,
@@ -337,7 +339,7 @@ impl Clients {
         found
     }
 
-    /// Clients known here, introduced or not.
+    /// The number of clients known here, registered or not.
     pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }

@@ -1,6 +1,6 @@
-//! The conversation with a client: its settings in, ours and commands out.
+//! The Telemetry stream of a client: receives its settings, and sends ours and commands.
 //!
-//! Every settings message gets exactly one answer, soon. The stream stays open until the client
+//! Every settings message gets exactly one prompt response. The stream stays open until the client
 //! closes it or this node stops.
 
 use std::{
@@ -33,18 +33,18 @@ use crate::{
     status::{self, Refusal},
 };
 
-/// The stream back to a client.
+/// The outbound stream to a client.
 pub(crate) type Commands =
     Pin<Box<dyn Stream<Item = Result<TelemetryCommand, Status>> + Send + 'static>>;
 
-/// Commands that wait for a client that does not read.
+/// Maximum commands queued for a client that does not read.
 const OUTBOUND_MAX: usize = 64;
 
-/// How long an answer to settings waits for a leader. The first one decides whether a consumer
-/// keeps order, and clients give up after 3 s.
+/// How long a settings response waits for a leader. The first response decides whether a consumer
+/// is FIFO, and clients time out after 3 s.
 const GROUP_WAIT: Duration = Duration::from_millis(1500);
 
-/// Opens the conversation. Returns at once: clients wait for the headers before they speak.
+/// Opens the stream. Returns at once, because clients wait for the headers before they send.
 pub(crate) fn open(
     inner: &Arc<State>,
     mut caller: Caller,
@@ -63,7 +63,7 @@ pub(crate) fn open(
     tokio::spawn(async move {
         converse(&inner, &mut caller, &id, inbound, &outbound).await;
         inner.registry.detach(&id, stream);
-        // Where one stream broke, an answer on another may have gone with it.
+        // When one stream breaks, a response on another may have been lost with it.
         inner.registry.lost(&id);
     });
     Ok(Box::pin(ReceiverStream::new(commands)))
@@ -116,7 +116,7 @@ async fn converse(
     }
 }
 
-/// Registers the client and tells it what it must know.
+/// Registers the client and builds the response to its settings.
 async fn answer(
     inner: &State,
     caller: &mut Caller,
@@ -149,7 +149,7 @@ async fn answer(
     Ok(settings_command(merged))
 }
 
-/// Settings as a command.
+/// Wraps settings in a command.
 pub(crate) fn settings_command(settings: Settings) -> TelemetryCommand {
     TelemetryCommand { status: Some(status::ok()), command: Some(Command::Settings(settings)) }
 }
@@ -164,8 +164,8 @@ pub(crate) fn consumer_group(settings: &Settings) -> Result<Option<ConsumerGroup
     }
 }
 
-/// Refuses a subscription that no receive call could use: better when a consumer starts than while
-/// it polls.
+/// Rejects a subscription with an invalid filter, so that the consumer fails at start-up instead of
+/// while it polls.
 fn check_filters(settings: &Settings) -> Result<(), Refusal> {
     let Some(PubSub::Subscription(subscription)) = &settings.pub_sub else { return Ok(()) };
     for entry in &subscription.subscriptions {
@@ -196,7 +196,7 @@ async fn check_lite_topics(inner: &State, settings: &Settings) -> Result<(), Ref
     Ok(())
 }
 
-/// By the settings' own word, else by the metadata's.
+/// The language in the settings, or else the one from the metadata.
 pub(crate) fn language(settings: &Settings, metadata: Language) -> Language {
     match settings.user_agent.as_ref().map(Ua::language) {
         Some(Language::Unspecified) | None => metadata,

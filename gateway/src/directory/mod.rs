@@ -1,4 +1,4 @@
-//! Who leads what, and where topics are: the view that routes and forwarding go by.
+//! The leaders of broker groups and the placement of topics, as used by routing and forwarding.
 
 mod remote;
 mod shared;
@@ -20,44 +20,44 @@ pub use self::{
     wire::WireError,
 };
 
-/// Where a topic lives, over all broker groups.
+/// The placement of a topic across all broker groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicRoute {
     pub topic: Topic,
     /// Never `Unspecified`.
     pub permission: Permission,
-    /// What the topic accepts; never empty, never `Unspecified`.
+    /// The accepted message types; never empty, never `Unspecified`.
     pub accepts: Vec<MessageType>,
-    /// Broker groups and their number of queues that take messages, sorted by name. At least one has
-    /// some; one with none is only read any more.
+    /// Broker groups and their writable queue counts, sorted by name. At least one count is
+    /// positive; a group with 0 is read-only.
     pub placement: Vec<(BrokerName, u32)>,
     /// The higher version of a topic wins.
     pub version: u64,
 }
 
-/// One replica as the cluster knows it.
+/// The directory's view of one replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberView {
     pub node_id: u64,
     pub raft_address: String,
-    /// `host:port` for clients, and for nodes among themselves; empty while unknown.
+    /// `host:port` for clients and other nodes; empty while unknown.
     pub client_address: String,
-    /// The same for each of its listeners, `client_address` being the first; empty while unknown.
+    /// The address of each listener, `client_address` first; empty while unknown.
     pub client_addresses: Vec<String>,
     pub voter: bool,
-    /// Heard of within the registry's time-out.
+    /// Whether it was seen within the registry's timeout.
     pub alive: bool,
 }
 
 impl MemberView {
-    /// The address for who came in on the listener of this number, at whichever node: listeners of
-    /// one number belong to one network. A node that has fewer has its first one for the others.
+    /// The address for a caller that connected to listener number `listener` of any node: listeners
+    /// with the same number belong to the same network. Falls back to the first listener.
     pub fn address_at(&self, listener: usize) -> &str {
         self.client_addresses.get(listener).unwrap_or(&self.client_address)
     }
 }
 
-/// One broker group as the cluster knows it.
+/// The directory's view of one broker group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupView {
     pub cluster: String,
@@ -74,7 +74,7 @@ pub struct GroupView {
 }
 
 impl GroupView {
-    /// The leader's address for who came in on this listener; `None` while the leader is unknown.
+    /// The leader's address for a caller on this listener; `None` while the leader is unknown.
     pub fn leader_at(&self, listener: usize) -> Option<&str> {
         let leader = self.leader.as_deref()?;
         let member = self.members.iter().find(|member| member.client_address == leader);
@@ -82,22 +82,23 @@ impl GroupView {
     }
 }
 
-/// A view of the cluster that changes under its reader. Answers are immediate and may be stale.
+/// A changing view of the cluster. Lookups never block and may be stale.
 pub trait Directory: Send + Sync + 'static {
-    /// The topic, where any broker group has reported it.
+    /// The topic's route, if any broker group has reported it.
     fn topic(&self, topic: &Topic) -> Option<Arc<TopicRoute>>;
 
-    /// The broker group, where it has been heard of.
+    /// The broker group, if it is known.
     fn group(&self, name: &BrokerName) -> Option<Arc<GroupView>>;
 
-    /// Every broker group heard of, and those that host a topic by another one's word; sorted by name.
+    /// All known broker groups, including those known only from a topic's placement; sorted by
+    /// name.
     fn groups(&self) -> Vec<BrokerName>;
 
-    /// Counts changes: wait on it, then look again.
+    /// A change counter: wait on it, then read again.
     fn changed(&self) -> watch::Receiver<u64>;
 
-    /// A node that refused named this client address as its group's leader. A hint: it counts only
-    /// while no leader is known by a claim.
+    /// Records the leader's client address from a not-leader response. The hint is used only while
+    /// no claim names a leader.
     fn report_leader(&self, name: &BrokerName, client_address: &str);
 
     /// The `remoting.advertise` of the group's leader, or of its last one while it has none.

@@ -1,4 +1,4 @@
-//! Follows every NameServer, and adds what the node knows by itself.
+//! A directory that watches every NameServer and adds the node's local knowledge.
 
 use std::{
     sync::{Arc, Mutex},
@@ -17,23 +17,22 @@ use tracing::{debug, info, warn};
 use super::{Directory, GroupView, Shared, TopicRoute, table::Table};
 use crate::transport::Transport;
 
-/// The node's own group, among the sources.
+/// The source name of the node's own group.
 const OWN: &str = "own";
 
-/// A connection to a NameServer that takes longer is given up.
+/// Timeout for connecting to a NameServer.
 const CONNECT_WAIT: Duration = Duration::from_secs(2);
 
-/// A NameServer that says nothing for this long is dialled again; it speaks at least every 5 s.
+/// Reconnect after this long without a message. A NameServer sends one at least every 5 s.
 const SILENCE_MAX: Duration = Duration::from_secs(12);
 
-/// Pause before the next attempt to reach a NameServer. Short, because a NameServer that comes
-/// back should learn of the brokers at once.
+/// Delay before reconnecting. Short, so that a restarted NameServer learns of the brokers at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
-/// Where to learn from.
+/// The NameServers and cluster to watch.
 #[derive(Debug, Clone, Default)]
 pub struct RemoteDirectoryConfig {
-    /// `host:port` of every NameServer. None: the node's own group is all there is.
+    /// `host:port` of every NameServer. If empty, only the node's own group is known.
     pub name_servers: Vec<String>,
     /// Only groups of this cluster; empty for all.
     pub cluster: String,
@@ -52,17 +51,17 @@ struct Inner {
     transport: Transport,
     table: Mutex<Table>,
     shared: Shared,
-    /// Counts the times that a NameServer was reached; see [`RemoteDirectory::reached`].
+    /// Counts connections to NameServers; see [`RemoteDirectory::connections`].
     reached: watch::Sender<u64>,
 }
 
 impl RemoteDirectory {
-    /// Starts to follow the NameServers. Must be called within a tokio runtime.
+    /// Starts watching the NameServers. Must be called within a tokio runtime.
     pub fn start(config: RemoteDirectoryConfig) -> Self {
         Self::start_over(Transport::default(), config)
     }
 
-    /// The same, with connections of this transport.
+    /// Like [`Self::new`], but connects through `transport`.
     pub fn start_over(transport: Transport, config: RemoteDirectoryConfig) -> Self {
         let inner = Arc::new(Inner {
             transport,
@@ -77,18 +76,19 @@ impl RemoteDirectory {
         Self { inner, _watchers: watchers }
     }
 
-    /// What this node knows of its own group; to be called whenever that changes. It makes the
-    /// node independent of NameServers as far as its own group is concerned.
+    /// Sets this node's view of its own group; call it on every change. The node then needs no
+    /// NameServer for its own group.
     pub fn observe_group(&self, group: GroupView) {
         self.inner.update(|table| table.put_groups(OWN, vec![group]));
     }
 
-    /// The topics that this node's group hosts; to be called whenever they change.
+    /// Sets the topics that this node's group hosts; call it on every change.
     pub fn observe_topics(&self, topics: Vec<TopicRoute>) {
         self.inner.update(|table| table.put_topics(OWN, topics));
     }
 
-    /// Changes each time that a NameServer was reached (again): a good moment to register there.
+    /// Changes whenever a NameServer is connected or reconnected, which is when to register with
+    /// it.
     pub fn reached(&self) -> watch::Receiver<u64> {
         self.inner.reached.subscribe()
     }
@@ -131,7 +131,7 @@ impl Inner {
     }
 }
 
-/// Follows one NameServer for ever.
+/// Watches one NameServer until dropped.
 async fn follow(inner: Arc<Inner>, address: String, cluster: String) {
     let mut told = false;
     loop {
@@ -140,7 +140,7 @@ async fn follow(inner: Arc<Inner>, address: String, cluster: String) {
                 debug!(name_server = %address, "watch ended");
                 told = false;
             }
-            // Said once per outage: a dead NameServer is nothing that others cannot make up for.
+            // Logged once per outage: the other NameServers make up for a dead one.
             Err(reason) if !told => {
                 info!(name_server = %address, %reason, "failed to reach a NameServer");
                 told = true;
@@ -151,7 +151,7 @@ async fn follow(inner: Arc<Inner>, address: String, cluster: String) {
     }
 }
 
-/// One Watch stream from beginning to end. `Err` when it gave nothing.
+/// Runs one Watch stream to its end. `Err` if it could not be opened.
 async fn watch_once(inner: &Inner, address: &str, cluster: &str) -> Result<(), String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| error.to_string())?
@@ -177,7 +177,7 @@ async fn watch_once(inner: &Inner, address: &str, cluster: &str) -> Result<(), S
         });
         match timeout(wake, stream.message()).await {
             Ok(Ok(Some(snapshot))) => {
-                // The same version again only says that the NameServer lives.
+                // A repeated version is only a keep-alive.
                 if last_version != Some(snapshot.version) {
                     last_version = Some(snapshot.version);
                     refresh = inner.take(address, &snapshot);

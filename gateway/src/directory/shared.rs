@@ -1,4 +1,4 @@
-//! A view that one task publishes and everybody reads.
+//! A directory that one task publishes and any task reads.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -17,9 +17,9 @@ pub struct Shared {
     /// Every group that hosts a topic of the view.
     hosts: RwLock<Arc<BTreeSet<BrokerName>>>,
     changes: watch::Sender<u64>,
-    /// Leaders that refusing nodes named; each is dropped once a claim names one.
+    /// Leader hints from not-leader responses; each is dropped once a claim names a leader.
     hints: Mutex<HashMap<BrokerName, String>>,
-    /// Of the groups in the view that advertise one.
+    /// The advertised remoting addresses of the groups in the view.
     remoting_addresses: RwLock<HashMap<BrokerName, String>>,
 }
 
@@ -36,7 +36,7 @@ impl Default for Shared {
 }
 
 impl Shared {
-    /// Replaces the view and wakes those that wait for a change, if it is one.
+    /// Replaces the view, and notifies watchers if it changed.
     pub fn publish(&self, view: View) {
         {
             let mut current = self.view.write().expect("no holder panics");

@@ -1,8 +1,8 @@
-//! Merges what several sources say about one cluster. No clock, no network.
+//! Merges the views of one cluster from several sources. No clock, no network.
 //!
 //! Sources are the NameServers and, on a broker, the node's own group. A claim that names a leader
-//! beats one that names none, and among those the higher Raft term wins; so a NameServer that was
-//! cut off cannot bring back a deposed leader.
+//! beats one that names none, and among those the higher Raft term wins; so a partitioned
+//! NameServer cannot bring back a deposed leader.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,11 +14,11 @@ use proto::{BrokerName, Topic};
 
 use super::{GroupView, MemberView, TopicRoute};
 
-/// How long the last word of a source that started anew still counts. A restarted NameServer knows
+/// How long the last snapshot of a restarted source stays in use. A restarted NameServer knows
 /// nothing until the brokers' next heartbeat.
 pub(super) const WARM_UP: Duration = Duration::from_secs(15);
 
-/// Says which of two claims about a group's leader counts. Greater wins.
+/// Orders claims about a group's leader. The greater one wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim {
     names_leader: bool,
@@ -31,25 +31,25 @@ impl Claim {
     }
 }
 
-/// Whether `new` takes the place of `old`. Equal claims do: they are the same fact, told later.
+/// Whether `new` replaces `old`. An equal claim does: it is a later report of the same fact.
 pub fn better_claim(old: &GroupView, new: &GroupView) -> bool {
     Claim::of(new) >= Claim::of(old)
 }
 
-/// Everything known at one moment.
+/// A snapshot of the directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct View {
     pub groups: BTreeMap<BrokerName, Arc<GroupView>>,
-    /// Shared, because it is large and changes seldom.
+    /// Shared, because it is large and rarely changes.
     pub topics: Arc<HashMap<Topic, Arc<TopicRoute>>>,
 }
 
-/// What one source said last.
+/// The latest state of one source.
 #[derive(Debug, Default)]
 struct Source {
     boot_id: u64,
     said: Word,
-    /// What it said before it started anew, and until when that counts.
+    /// Its last snapshot before it restarted, with the time at which that expires.
     before: Option<(Instant, Word)>,
 }
 
@@ -62,13 +62,13 @@ struct Word {
 #[derive(Debug, Default)]
 pub(super) struct Table {
     sources: BTreeMap<String, Source>,
-    /// Of all sources, as long as none of them said anything else.
+    /// The merged topics of all sources, cached until one of them changes.
     topics: Option<Arc<HashMap<Topic, Arc<TopicRoute>>>>,
 }
 
 impl Table {
-    /// Takes the place of all that this source said before, unless the source started anew. `None`
-    /// for topics that are as before.
+    /// Replaces the source's snapshot. If the source restarted, the old one is kept for
+    /// [`WARM_UP`]. `topics` is `None` if they are unchanged.
     pub(super) fn put(
         &mut self,
         source: &str,
@@ -100,7 +100,7 @@ impl Table {
         self.topics = None;
     }
 
-    /// The merged view, and when it must be asked again although nobody said anything new.
+    /// The merged view, and when to recompute it even if no source changes.
     pub(super) fn view(&mut self, now: Instant) -> (View, Option<Instant>) {
         let mut groups = BTreeMap::new();
         let mut again: Option<Instant> = None;
@@ -129,8 +129,8 @@ impl Table {
     }
 }
 
-/// Each topic once, in its highest version; of equals the later one. Topics for dead letters come
-/// into being in each broker group by itself, so they are wherever any of their versions says.
+/// The highest version of each topic; the later one on a tie. Each broker group creates its
+/// dead-letter topics by itself, so their placement is the union of all versions.
 pub fn newest<'a>(
     routes: impl IntoIterator<Item = &'a Arc<TopicRoute>>,
 ) -> HashMap<Topic, Arc<TopicRoute>> {
@@ -150,7 +150,7 @@ pub fn newest<'a>(
     newest
 }
 
-/// The newer one, also in the broker groups that only the older one names.
+/// The newer route, extended by the broker groups that only the older one names.
 fn together(newer: &Arc<TopicRoute>, older: &TopicRoute) -> Arc<TopicRoute> {
     let names = |name: &BrokerName| newer.placement.iter().any(|(known, _)| known == name);
     let more: Vec<_> = older.placement.iter().filter(|(name, _)| !names(name)).cloned().collect();
@@ -174,7 +174,7 @@ fn merge_groups(merged: &mut BTreeMap<BrokerName, Arc<GroupView>>, said: &[Arc<G
     }
 }
 
-/// The better claim, with what the other one knows about members added.
+/// The better claim, completed with the other one's member details.
 fn combine(old: &GroupView, new: &GroupView) -> GroupView {
     let (better, other) = if better_claim(old, new) { (new, old) } else { (old, new) };
     let mut merged = better.clone();

@@ -1,10 +1,10 @@
-//! Directory entries as the registry protocol carries them.
+//! Converts directory entries to and from the registry protocol.
 
 use proto::{BrokerName, Topic, registry, v2};
 
 use super::{GroupView, MemberView, TopicRoute};
 
-/// An entry that the registry protocol allows and this system does not.
+/// A registry entry that decodes but is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     #[error("topic name {0:?} is not valid")]
@@ -20,14 +20,14 @@ pub enum WireError {
 }
 
 impl TopicRoute {
-    /// Checks an entry as received.
+    /// Validates a received entry.
     pub fn from_wire(wire: &registry::TopicRoute) -> Result<Self, WireError> {
         let topic: Topic = wire.topic.parse().map_err(|_| WireError::Topic(wire.topic.clone()))?;
         let placement = wire.placement.iter().map(|p| (p.broker_name.as_str(), p.queues));
         Self::checked(topic, wire.permission, &wire.accepts, placement, wire.version)
     }
 
-    /// Checks the parts of an entry: see the fields for what must hold.
+    /// Validates the parts of an entry; the fields document the invariants.
     pub fn checked<'a>(
         topic: Topic,
         permission: i32,
@@ -62,7 +62,7 @@ impl TopicRoute {
         Ok(Self { topic, permission, accepts, placement: placed, version })
     }
 
-    /// The entry as it travels.
+    /// Converts to the wire format.
     pub fn to_wire(&self) -> registry::TopicRoute {
         registry::TopicRoute {
             topic: self.topic.to_string(),
@@ -82,7 +82,7 @@ impl TopicRoute {
 }
 
 impl GroupView {
-    /// Checks an entry as received.
+    /// Validates a received entry.
     pub fn from_wire(wire: &registry::GroupRoute) -> Result<Self, WireError> {
         let broker_name =
             wire.broker_name.parse().map_err(|_| WireError::Broker(wire.broker_name.clone()))?;
@@ -96,7 +96,7 @@ impl GroupView {
             .map(|member| MemberView {
                 node_id: member.node_id,
                 raft_address: member.raft_address.clone(),
-                // Who asked was told its own listener's address, and nodes go by the first.
+                // `client_address` is for the requester's listener, but nodes use the first.
                 client_address: member
                     .client_addresses
                     .first()
@@ -120,7 +120,7 @@ impl GroupView {
         })
     }
 
-    /// The entry as it travels to who came in on the listener of this number.
+    /// Converts to the wire format, for a caller on listener number `listener`.
     pub fn to_wire(&self, listener: usize) -> registry::GroupRoute {
         let wire = |member: &MemberView| registry::Member {
             node_id: member.node_id,
@@ -142,7 +142,7 @@ impl GroupView {
     }
 }
 
-/// Client address of a member, where it is known.
+/// Client address of a member, if it is known.
 fn address_of(members: &[MemberView], node_id: u64) -> Option<String> {
     let member = members.iter().find(|member| member.node_id == node_id)?;
     (!member.client_address.is_empty()).then(|| member.client_address.clone())

@@ -1,4 +1,4 @@
-//! An answer to a receive call on its last way, to the client.
+//! Tracks a receive response while it is streamed to the client.
 
 use std::{
     pin::Pin,
@@ -19,16 +19,16 @@ use tracing::debug;
 
 use crate::{ReceiveStream, forward::answers::Answers};
 
-/// A call that was made, or is about to be. When it is dropped the leader is told how it ended.
+/// A receive call to a leader. Dropping it reports its outcome to that leader.
 pub(crate) struct Call {
     answers: Arc<Answers>,
     group: BrokerName,
     pub(crate) id: CallId,
-    /// Messages on their way to the client.
+    /// Number of messages passed to the client.
     passed: u32,
-    /// The client reads what it has, and will have no more.
+    /// The client has read the stream to its end.
     read: bool,
-    /// There is nothing to tell.
+    /// There is nothing to report.
     settled: bool,
 }
 
@@ -38,7 +38,7 @@ impl Call {
         Self { answers, group, id, passed: 0, read: false, settled: false }
     }
 
-    /// The leader did nothing, and says so.
+    /// Skips the report: the call is known not to have been applied.
     pub(crate) fn came_to_nothing(mut self) {
         self.settled = true;
     }
@@ -53,7 +53,7 @@ impl Drop for Call {
     }
 }
 
-/// The answer as the client reads it.
+/// The response stream that the client reads.
 pub(crate) struct Answer {
     call: Call,
     parts: ReceiveStream,
@@ -62,13 +62,13 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// Passes on the parts of the answer to a call.
+    /// Wraps the response stream of `call`.
     pub(crate) fn new(call: Call, parts: ReceiveStream) -> Self {
         Self { call, parts, begun: false, broke_off: false }
     }
 
-    /// A leader that dies in the middle of its answer does not spoil what came before: clients
-    /// would throw it away. The rest comes again.
+    /// Ends the stream normally when the leader fails mid-response, since on an error clients would
+    /// discard the messages received so far. The rest is redelivered.
     fn cut_short(&mut self, status: &Status) -> ReceiveMessageResponse {
         debug!(call = self.call.id.number, %status, "an answer broke off");
         self.broke_off = true;
@@ -94,7 +94,7 @@ impl Stream for Answer {
             }
             None => {
                 self.call.read = true;
-                // An answer without messages is no news, unless there should have been some.
+                // A response without messages needs no report, unless it was truncated.
                 self.call.settled = self.call.passed == 0 && !self.broke_off;
                 None
             }
@@ -121,7 +121,7 @@ mod tests {
         part(Content::Message(bytes::Bytes::new()))
     }
 
-    /// What is told of an answer with these parts of which the client takes so many.
+    /// The reports for a response with these parts, of which the client reads `taken`.
     fn told(
         parts: Vec<Result<ReceiveMessageResponse, Status>>,
         taken: usize,

@@ -1,9 +1,9 @@
-//! What this access point has to tell leaders about their answers to receive calls.
+//! Delivery reports: the outcomes of receive responses, queued for their leaders.
 //!
-//! A leader takes messages for delivered once it has written them. Whether the client got them only
-//! its access point can see, so that it names each call and tells how its answer ended: the leader
-//! takes back what did not arrive. A new session is told the latest of them once more, for the one
-//! before may have broken with some on their way.
+//! A leader considers messages delivered once it has written them. Only the access point can see
+//! whether the client got them, so it gives each call an id and reports how the response ended; the
+//! leader releases the messages that did not arrive. A new session sends the latest reports again,
+//! because the previous one may have broken with some in flight.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -16,11 +16,11 @@ use std::{
 use proto::{BrokerName, hop::CallId, session};
 use tokio::sync::watch;
 
-/// Answers remembered for a group. A session that is told fewer is one that leaders hear of as
-/// late: what they do not hear of in time they take back.
+/// Reports kept per broker group. If a session misses evicted ones, the leader treats them as late,
+/// and releases the messages that are not confirmed in time.
 const REMEMBERED: usize = 16_384;
 
-/// The answers of all groups. No clock, no network.
+/// The delivery reports for all broker groups. No clock, no network.
 #[derive(Debug)]
 pub(crate) struct Answers {
     access_point: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Answers {
 #[derive(Debug, Default)]
 struct Ended {
     latest: VecDeque<session::Answer>,
-    /// The number of the first of them, counted from the first ever.
+    /// The absolute position of the first report in `latest`.
     first: u64,
 }
 
@@ -46,13 +46,13 @@ impl Answers {
         self.ended.lock().expect("no holder panics")
     }
 
-    /// A name for a call that is about to be made.
+    /// Allocates the id of a new call.
     pub(crate) fn name_call(&self) -> CallId {
         let number = self.calls.fetch_add(1, Ordering::Relaxed);
         CallId { access_point: self.access_point, number }
     }
 
-    /// The answer to a call ended so.
+    /// Queues the report of a finished call.
     pub(crate) fn tell(&self, group: &BrokerName, answer: session::Answer) {
         {
             let mut all = self.lock();
@@ -69,13 +69,12 @@ impl Answers {
         self.changes.send_modify(|count| *count += 1);
     }
 
-    /// Wakes the sessions: there is something to tell.
+    /// Notifies the sessions of new reports.
     pub(crate) fn changed(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
-    /// Up to `most` of what the leader of a group has not been told, if it was told so many, and
-    /// how many it will have been told by then.
+    /// Up to `limit` of a group's reports from position `cursor` on, and the next position.
     pub(crate) fn since(
         &self,
         group: &BrokerName,

@@ -1,7 +1,7 @@
 //! Connections to leaders, shared by all requests.
 //!
-//! Unary calls and streams have a connection each: a stream that carries much must not delay the
-//! small answers, and the window of one must not starve the other.
+//! Unary calls and streams use separate connections: a busy stream must not delay small responses,
+//! and neither may exhaust the other's flow-control window.
 
 use std::{
     collections::HashMap,
@@ -23,25 +23,26 @@ pub(crate) enum Lane {
     Streams,
 }
 
-/// A node that does not accept by then is taken for dead, for now.
+/// A node that does not accept within this time is treated as down for now.
 const CONNECT_WAIT: Duration = Duration::from_millis(1000);
 
-/// After a refusal, callers are told so without a new attempt for this long. During an election
-/// hundreds of requests look for the leader at once.
+/// After a failed connect, callers fail fast for this long. During an election hundreds of requests
+/// look for the leader at once.
 const REFUSED_FOR: Duration = Duration::from_millis(40);
 
-/// Nodes that stop answering pings are dropped: a host that vanished sends no reset.
+/// Connections that stop responding to pings are dropped: a vanished host sends no reset.
 const PING_EVERY: Duration = Duration::from_secs(2);
 const PING_WAIT: Duration = Duration::from_secs(2);
 
-/// Bytes in flight from one node: for one stream, and for the connection.
+/// HTTP/2 receive windows in bytes: per stream, and per connection.
 const STREAM_WINDOW: u32 = 8 * 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 64 * 1024 * 1024;
 
-/// Bytes of one frame from a node, which makes a system call for each.
+/// Maximum HTTP/2 frame size. The sending node makes a system call for each frame.
 const FRAME_BYTES: u32 = 64 * 1024;
 
-/// Addresses kept. Far above the size of a cluster; over it, all that are idle are dropped.
+/// Maximum pooled connections, far above any cluster's size. At the limit, all idle ones are
+/// dropped.
 const ADDRESSES_MAX: usize = 1024;
 
 /// The connection could not be made, so nothing was sent.
@@ -72,13 +73,12 @@ impl Channels {
         Self { transport, slots: Mutex::default() }
     }
 
-    /// The connection to this `host:port`, made now if there is none. Callers that come together
-    /// share one attempt.
+    /// The channel to this `host:port`, connecting if needed. Concurrent callers share one attempt.
     pub(crate) async fn get(&self, address: &str, lane: Lane) -> Result<Channel, NotConnected> {
         Ok(self.connection(address, lane).await?.channel.clone())
     }
 
-    /// The same with its stream of sends.
+    /// Like [`Self::get`], with the connection's send stream.
     pub(crate) async fn connection(
         &self,
         address: &str,
@@ -98,7 +98,7 @@ impl Channels {
         Box::pin(slot.connection.get_or_try_init(connect)).await.cloned()
     }
 
-    /// Forgets a connection that failed, so that the next caller dials anew.
+    /// Drops a failed connection, so that the next caller reconnects.
     pub(crate) fn drop_connection(&self, address: &str, lane: Lane) {
         let key = (address.to_owned(), lane);
         self.slots.lock().expect("no holder panics").remove(&key);
@@ -118,7 +118,7 @@ impl Channels {
 
 impl Slot {
     async fn connect(&self, transport: &Transport, address: &str) -> Result<Channel, NotConnected> {
-        // Those who waited for an attempt that failed do not each start their own.
+        // Callers that waited for a failed attempt do not each start another.
         if self.is_refused(Instant::now()) {
             return Err(NotConnected);
         }

@@ -1,4 +1,4 @@
-//! Gets a request to the leader of a broker group and its answer back.
+//! Forwards a request to the leader of a broker group and returns its response.
 
 use std::{
     future::Future,
@@ -22,24 +22,24 @@ use crate::{
     status::Refusal,
 };
 
-/// How long one of several groups may take that all know the answer: a dead one is in the directory
+/// Timeout per group when any of several can serve a request. A dead group stays in the directory
 /// for a while.
 const ANY_WAIT: Duration = Duration::from_millis(400);
 
-/// What one request needs to be forwarded.
+/// The caller, destination and retry policy of a forwarded request.
 pub(crate) struct Passage<'a> {
     pub(crate) caller: &'a Caller,
-    /// The client's own metadata, which travels along.
+    /// The client's metadata, which is forwarded with the request.
     pub(crate) metadata: &'a MetadataMap,
     pub(crate) group: &'a BrokerName,
     pub(crate) repeat: Repeat,
     /// How long to wait for a leader.
     pub(crate) hold: Duration,
-    /// Do not wait as long as nothing was done: another group can take it.
+    /// Another group can take the request, so fail fast as long as it was certainly not applied.
     pub(crate) elsewhere: bool,
 }
 
-/// Reaches leaders: this node itself, or others over the network.
+/// Calls leaders: this node directly, others over the network.
 pub(crate) struct Forwarder {
     pub(crate) local: Arc<dyn Local>,
     pub(crate) directory: Arc<dyn Directory>,
@@ -48,8 +48,7 @@ pub(crate) struct Forwarder {
 }
 
 impl Forwarder {
-    /// Performs the operation wherever the group is led. Ends at the caller's deadline at the
-    /// latest.
+    /// Runs the operation on the group's leader. Returns by the caller's deadline.
     pub(crate) async fn call<O: Operation>(
         &self,
         passage: &Passage<'_>,
@@ -58,7 +57,7 @@ impl Forwarder {
         self.call_by_ref::<O>(passage, &request).await
     }
 
-    /// The same for a request that is needed again.
+    /// Like [`Self::call`], but borrows the request.
     pub(crate) async fn call_by_ref<O: Operation>(
         &self,
         passage: &Passage<'_>,
@@ -83,7 +82,7 @@ impl Forwarder {
                 .unless_tainted_go_elsewhere(elsewhere);
         let mut changed = self.directory.changed();
         loop {
-            // Looked at before the attempt, so that no change in between is missed.
+            // Marked before the attempt, so that a change during it is not missed.
             changed.mark_unchanged();
             if let Some(access) = &caller.access {
                 access.confirm().map_err(|denial| attempts.rejected(denial.into()))?;
@@ -108,7 +107,8 @@ impl Forwarder {
                 }
             };
             let failure = match failure {
-                // Later the leader tells what it knows of the request, or the outcome is unknown.
+                // Keep retrying: either the leader later returns the request's result, or the
+                // outcome is unknown.
                 Ok(response) if attempts.is_tainted() && O::is_busy(&response) => {
                     Failure::NotDone { leader: None }
                 }
@@ -126,8 +126,8 @@ impl Forwarder {
         }
     }
 
-    /// Asks the groups that have a leader one after the other, then the first of all, until one
-    /// answers: for what every group knows. Those named first are asked first.
+    /// Sends a request that any group can serve. Tries the groups that have a leader in the given
+    /// order until one responds; if none has a leader, waits for the first group.
     pub(crate) async fn ask_any<O: Operation>(
         &self,
         caller: &Caller,
@@ -164,8 +164,8 @@ impl Forwarder {
         self.call::<O>(&passage, request).await
     }
 
-    /// One attempt at another node. Given up early when somebody else took the lead and the request
-    /// may be repeated: a leader that was cut off answers nobody.
+    /// One attempt on another node. A repeatable request is abandoned as soon as another leader is
+    /// elected, because a partitioned leader never responds.
     async fn remote<O: Operation>(
         &self,
         passage: &Passage<'_>,
@@ -216,7 +216,7 @@ impl Forwarder {
         }
     }
 
-    /// Returns once another node than this one leads the group in a higher term.
+    /// Returns once a node other than `address` leads the group in a higher term.
     pub(super) async fn superseded(&self, group: &BrokerName, address: &str, term: u64) {
         let mut changed = self.directory.changed();
         loop {
@@ -229,14 +229,14 @@ impl Forwarder {
                 return;
             }
             if changed.changed().await.is_err() {
-                // The directory is gone; nobody will tell of a new leader.
+                // The directory is gone, so no new leader will be announced.
                 return std::future::pending().await;
             }
         }
     }
 }
 
-/// Waits for news, at most this long.
+/// Waits for a directory change, at most for `pause`.
 pub(crate) async fn wait(changed: &mut watch::Receiver<u64>, pause: Duration) {
     tokio::select! {
         Ok(()) = changed.changed() => {}
@@ -251,7 +251,7 @@ async fn in_time<T>(
     timeout_at(until.into(), attempt).await.unwrap_or(Err(Failure::Late))
 }
 
-/// The request as the client sent it, marked as forwarded, with what is left of its time.
+/// Builds the forwarded request: the client's metadata, the hop header and the remaining timeout.
 fn with_metadata<T>(passage: &Passage<'_>, message: T) -> Request<T> {
     let mut metadata = passage.metadata.clone();
     for key in CONNECTION_ONLY {
@@ -263,7 +263,7 @@ fn with_metadata<T>(passage: &Passage<'_>, message: T) -> Request<T> {
     if let Some(grant) = passage.caller.access.as_ref().and_then(Access::grant) {
         hop::put_grant(&mut metadata, &grant);
         metadata.remove(header::AUTHORIZATION);
-        // The id as the user's own.
+        // The user-qualified client id.
         match passage.caller.client_id.as_ref().and_then(|id| id.as_str().parse().ok()) {
             Some(id) => metadata.insert(header::CLIENT_ID, id),
             None => metadata.remove(header::CLIENT_ID),

@@ -1,16 +1,16 @@
-//! How many requests went to other nodes.
+//! The counter of forwarded requests.
 
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering},
 };
 
-/// Requests of clients that a node sent on, counted by attempts. Clones share the count.
+/// Counts the attempts to forward client requests to other nodes. Clones share the count.
 #[derive(Debug, Clone, Default)]
 pub struct Hops(Arc<AtomicU64>);
 
 impl Hops {
-    /// Since the process started.
+    /// The total since the process started.
     pub fn count(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! The requests that go to a leader: how each is performed here, and how elsewhere.
+//! The operations that go to a leader, each with a local and a remote implementation.
 
 pub(crate) mod classic;
 pub(crate) mod offsets;
@@ -34,39 +34,37 @@ pub(crate) trait Operation: Send + Sync + 'static {
     type Response: Send + 'static;
     const LANE: Lane;
 
-    /// How long before the caller's deadline an answer must be here to be of use.
+    /// How long before the caller's deadline a response must arrive to be useful.
     const MARGIN: Duration = Duration::from_millis(150);
 
-    /// Another attempt has less time than the first one had.
+    /// Adapts the request for a retry, which has less time left than the first attempt.
     fn hurry(_request: &mut Self::Request, _left: Duration) {}
 
-    /// What to answer when no leader was reached, so long before the caller's deadline, of the time
-    /// that there was in all.
+    /// Maps the error when no leader was reached, given the remaining and the total time.
     fn given_up(refusal: Refusal, _left: Duration, _whole: Duration) -> Refusal {
         refusal
     }
 
-    /// Whether an answer says no more than that there is no room for the request just now. Of an
-    /// attempt before this one that tells nothing.
+    /// Whether the response only reports overload, which says nothing about an earlier attempt.
     fn is_busy(_answer: &Self::Response) -> bool {
         false
     }
 
-    /// The answer, where an attempt before this one may have been done: what is refused now may be
-    /// refused because of that.
+    /// Adjusts the response to a retry when an earlier attempt may have been applied, and may be
+    /// the cause of a rejection.
     fn doubted(answer: Self::Response) -> Self::Response {
         answer
     }
 
-    /// Performs it on the node at hand.
+    /// Runs the operation on this node.
     fn local(
         local: &dyn Local,
         caller: &Caller,
         request: Self::Request,
     ) -> impl Future<Output = Result<Self::Response, Failure>> + Send;
 
-    /// Performs it over a stream that the connection has for it; `None` if it needs a call. Only
-    /// for requests that may be repeated.
+    /// Runs the operation over a dedicated stream of the connection; `None` if it needs its own
+    /// call. Only used for repeatable requests.
     fn streamed(
         _connection: &Connection,
         _caller_and_group: (&Caller, &BrokerName),
@@ -75,7 +73,7 @@ pub(crate) trait Operation: Send + Sync + 'static {
         std::future::ready(None)
     }
 
-    /// Performs it on the node at the other end.
+    /// Runs the operation on a remote node.
     fn remote(
         channel: Channel,
         request: Request<Self::Request>,
@@ -100,7 +98,7 @@ impl From<Miss> for Failure {
     }
 }
 
-/// What a gRPC error says about the fate of the request.
+/// Derives the outcome of a request from its gRPC error.
 pub(crate) fn classify(status: &Status) -> Failure {
     match hop::fate(status) {
         Some(hop::Fate::NotDone) => {
@@ -134,8 +132,7 @@ fn caused_by_connect(status: &Status) -> bool {
     false
 }
 
-/// A call of the official protocol that is answered with one message, and that a leader performs
-/// under the same name.
+/// Defines a unary RPC of the official protocol that [`Local`] implements under the same name.
 macro_rules! unary {
     ($name:ident, $rpc:ident, $request:ty, $response:ty $(, $more:item)?) => {
         #[derive(Debug)]
@@ -206,11 +203,12 @@ unary!(
     v2::ForwardMessageToDeadLetterQueueResponse
 );
 
-/// Done when the first part of the answer is here; until then it may be asked of another node.
+/// Completes when the first part of the response arrives; until then it may be retried on another
+/// node.
 #[derive(Debug)]
 pub(crate) struct ReceiveMessage;
 
-/// A poll, and whom to tell what became of its answer.
+/// A receive request, with the destination of its delivery report.
 #[derive(Clone)]
 pub(crate) struct ReceiveRequest {
     pub(crate) message: v2::ReceiveMessageRequest,
@@ -222,20 +220,20 @@ impl Operation for ReceiveMessage {
     type Request = ReceiveRequest;
     type Response = ReceiveStream;
     const LANE: Lane = Lane::Streams;
-    /// Leaders end an empty poll 100 ms before the deadline; that answer must get through.
+    /// Leaders end an empty poll 100 ms before the deadline; that response must get through.
     const MARGIN: Duration = Duration::from_millis(30);
 
     fn hurry(request: &mut Self::Request, left: Duration) {
-        // The leader would take it for the client's fault that there is no time to wait. It can look
-        // all the same: what is ready is handed out at once.
+        // The leader would reject a long poll with so little time as the client's error. A poll
+        // without waiting still delivers the messages that are ready.
         if is_short(left) {
             request.message.long_polling_timeout = Some(prost_types::Duration::default());
         }
     }
 
     fn given_up(refusal: Refusal, left: Duration, whole: Duration) -> Refusal {
-        // Who waits for messages asks again after an empty answer. Who does not wait would take it
-        // for the end of what there is.
+        // A long-polling client polls again after an empty response. A client that does not wait
+        // would conclude that no messages are left.
         match refusal {
             Refusal::NoLeader { .. } | Refusal::Lost { .. }
                 if is_short(left) && !is_short(whole) =>
@@ -278,12 +276,12 @@ impl Operation for ReceiveMessage {
     }
 }
 
-/// Whether so much time is too little for a long poll.
+/// Whether `time` is too short for a long poll.
 fn is_short(time: Duration) -> bool {
     time + LONG_POLL_SLACK < LONG_POLL_MIN
 }
 
-/// The answer on its way to the client, or why there is none.
+/// Attaches `call` to the response stream. On an error, reports the call unless it was not applied.
 fn answered<E>(
     call: Call,
     stream: Result<ReceiveStream, E>,
@@ -300,7 +298,7 @@ fn answered<E>(
     }
 }
 
-/// Waits for the first part and puts it back in front. An answer without parts is a broken one.
+/// Waits for the first part and puts it back in front. An empty stream is an error.
 async fn begun<T: Send + 'static>(
     mut stream: Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>,
 ) -> Result<Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>, Status> {
@@ -311,7 +309,7 @@ async fn begun<T: Send + 'static>(
     }
 }
 
-/// The topic as the leader has it.
+/// Fetches a topic's route from a leader.
 #[derive(Debug)]
 pub(crate) struct DescribeTopic;
 
@@ -353,7 +351,7 @@ impl Operation for DescribeTopic {
     }
 }
 
-/// What the members of a consumer group must be told.
+/// Fetches the settings for the members of a consumer group.
 #[derive(Debug)]
 pub(crate) struct DescribeGroup;
 

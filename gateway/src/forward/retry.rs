@@ -1,10 +1,10 @@
-//! Decides what follows when an attempt to reach a leader failed. No clock, no network.
+//! The retry policy for calls to a leader. No clock, no network.
 //!
-//! One request goes through rounds. In a round each place that might lead is asked once; then the
-//! request waits until the directory changes or a tick passes, and a new round begins. It ends with
-//! an answer, at its deadline, or when it was held long enough without a leader.
+//! A request is tried in rounds. Each round tries every candidate leader once; then the request
+//! waits for a directory change or a backoff delay, and a new round begins. It ends with a
+//! response, at its deadline, or when its hold time passes without a leader.
 //!
-//! Invariant: once an attempt may have been executed, the request never ends as *not done*.
+//! Invariant: once an attempt may have been executed, the request never ends as *not applied*.
 
 use std::time::{Duration, Instant};
 
@@ -12,31 +12,31 @@ use proto::BrokerName;
 
 use crate::{GroupView, status::Refusal};
 
-/// Why an attempt gave no answer.
+/// Why an attempt failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// The node said that nothing was done, and perhaps who leads.
+    /// The node did not apply the request, and may have named the leader.
     NotDone { leader: Option<String> },
     /// The request never left this node.
     NotSent,
-    /// The connection broke, or another node took the lead, after the request had left.
+    /// The connection broke, or the leader changed, after the request was sent.
     Broken,
-    /// The node said that the outcome is unknown.
+    /// The node reported an unknown outcome.
     Unknown,
-    /// No answer before the deadline.
+    /// No response before the deadline.
     Late,
-    /// The node does not take the caller for an operator, and did nothing.
+    /// The node did not authenticate the caller, and applied nothing.
     Unauthenticated { message: String },
-    /// The node answered with something that no repetition mends.
+    /// The node returned an error that is not retryable.
     Answered { message: String },
 }
 
-/// Whether a request may be sent again after it may have been executed.
+/// Whether a request may be retried after it may have been executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeat {
-    /// Reads, idempotent requests, and sends that the leader recognises when they come again.
+    /// Reads, idempotent requests, and sends that the leader deduplicates.
     Safe,
-    /// Only when it is certain that nothing was done.
+    /// Retried only if it was certainly not applied.
     NotDoneOnly,
 }
 
@@ -50,31 +50,31 @@ pub(crate) enum Target {
 /// What to do after a failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// Ask for the next target.
+    /// Try the next target.
     Again,
-    /// Answer this.
+    /// Fail with this error.
     GiveUp(Refusal),
 }
 
-/// Pauses between rounds while nothing changes; the last one repeats. A new leader is announced, so
-/// these only cover announcements that were lost.
+/// Delays between rounds while the directory is unchanged; the last one repeats. A new leader is
+/// announced, so these only cover lost announcements.
 const TICKS: [Duration; 3] =
     [Duration::from_millis(50), Duration::from_millis(120), Duration::from_millis(250)];
 
-/// At most this share of the time left is kept for the way back.
+/// At most one part in this many of the remaining time is reserved for the response.
 const MARGIN_SHARE: u32 = 10;
 
-/// The state of one request.
+/// The retry state of one request.
 #[derive(Debug)]
 pub(crate) struct Attempts {
     group: BrokerName,
     repeat: Repeat,
     hold: Duration,
-    /// Another group can take the request as long as this one certainly has not.
+    /// Another group can take the request as long as this one has certainly not applied it.
     elsewhere: bool,
-    /// The last moment at which an answer is of use.
+    /// The last moment at which a response is useful.
     pub(crate) until: Instant,
-    /// First failure since which there is no answer.
+    /// The time of the first failure.
     failing_since: Option<Instant>,
     /// An attempt may have been executed.
     tainted: bool,
@@ -110,8 +110,9 @@ impl Attempts {
         }
     }
 
-    /// Gives up at once while nothing was done, because another group can take the request. Once
-    /// it may have been executed here, only this group can tell, and it is held as usual.
+    /// If `can_reroute`, fails fast while nothing was applied, so that another group can take the
+    /// request. Once it may have been executed, only this group knows the outcome, and the request
+    /// is held as usual.
     pub(crate) fn unless_tainted_go_elsewhere(mut self, elsewhere: bool) -> Self {
         self.elsewhere = elsewhere;
         self
@@ -135,7 +136,7 @@ impl Attempts {
         self.repeat
     }
 
-    /// The next place to ask in this round; `None` when all were asked.
+    /// The next target of this round; `None` when all were tried.
     pub(crate) fn target(&mut self, own: bool, view: Option<&GroupView>) -> Option<Target> {
         let hint = self.hint.take().map(Target::Remote);
         let leader = view.and_then(|view| view.leader.clone()).map(Target::Remote);
@@ -150,8 +151,8 @@ impl Attempts {
         Some(target)
     }
 
-    /// From the second round on, one more living member is asked: it may know the leader although
-    /// no directory does.
+    /// From the second round on, picks one more live member per round: it may know the leader
+    /// although the directory does not.
     fn probe(&mut self, view: Option<&GroupView>) -> Option<Target> {
         if self.round == 0 || self.probed == self.round {
             return None;
@@ -164,7 +165,7 @@ impl Attempts {
             .find(|target| !self.tried.contains(target))
     }
 
-    /// Takes note of a failure.
+    /// Records a failure and decides whether to retry.
     pub(crate) fn failed(&mut self, failure: Failure, now: Instant) -> Next {
         let since = *self.failing_since.get_or_insert(now);
         match failure {
@@ -190,12 +191,13 @@ impl Attempts {
         if self.may_go_on(since, now) { Next::Again } else { self.give_up(now) }
     }
 
-    /// A rejection says that nothing was done, which holds only if no earlier attempt may have been.
+    /// A rejection implies that nothing was applied, so it becomes an unknown outcome if an earlier
+    /// attempt may have been.
     pub(crate) fn rejected(&self, refusal: Refusal) -> Refusal {
         if self.tainted { Refusal::Lost { group: self.group.clone() } } else { refusal }
     }
 
-    /// How long to wait for a change before the next round, or how it ends.
+    /// How long to wait for a change before the next round, or the final error.
     pub(crate) fn pause(&mut self, now: Instant) -> Result<Duration, Refusal> {
         let since = *self.failing_since.get_or_insert(now);
         if !self.may_go_on(since, now) {

@@ -1,6 +1,7 @@
-//! The sends to one leader share a stream, which costs far less than a call for each.
+//! Multiplexes the sends to one leader over a stream, which costs far less than a call for each.
 //!
-//! No send waits for the stream: while it is not open, as with an older leader, they go as calls.
+//! No send waits for the stream: while it is not open, as with an older leader, sends use unary
+//! calls.
 
 use std::{
     collections::BTreeMap,
@@ -25,18 +26,18 @@ use tracing::debug;
 
 use crate::{Caller, auth::Access};
 
-/// Sends that wait for the connection.
+/// Capacity of the queue of sends waiting to be written.
 const QUEUED_SENDS: usize = 1024;
-/// Sends in one gRPC message.
+/// Maximum sends in one gRPC message.
 const FRAME_SENDS: usize = 64;
 /// A larger send would delay the others, and gets a call of its own.
 const SEND_BYTES: usize = 128 << 10;
-/// Between attempts to open the stream.
+/// Delay between attempts to open the stream.
 const REOPEN_AFTER: Duration = Duration::from_secs(1);
 
 type Reply = oneshot::Sender<Result<SendMessageResponse, Status>>;
 type Queued = (forward::Send, Reply);
-/// The sends that were written and have no result; `None` once the stream has ended.
+/// The sends that were written and await a result; `None` once the stream has ended.
 type Written = Mutex<Option<BTreeMap<u64, Reply>>>;
 
 /// Dropping it ends the stream, after the results of the sends in flight.
@@ -53,7 +54,7 @@ enum State {
 }
 
 impl SendStream {
-    /// `None` if the leader has certainly not read the send: it needs a call.
+    /// `None` if the leader has certainly not read the send, which then needs a unary call.
     pub(crate) async fn send(
         &self,
         channel: &Channel,

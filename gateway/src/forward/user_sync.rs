@@ -1,4 +1,4 @@
-//! Keeps an access point's users in step with the leader of one broker group.
+//! Syncs an access point's users from the leader of one broker group.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{GroupView, auth::UserStore};
 
-/// Before the next attempt, unless the directory changes first.
+/// Delay before the next attempt, unless the directory changes first.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 impl Forwarder {

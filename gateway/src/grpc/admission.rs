@@ -1,4 +1,5 @@
-//! The layer before all gRPC services: gives each call its [`Access`], and applies its rule.
+//! The layer in front of all gRPC services: attaches an [`Access`] to each call, and applies the
+//! RPC's rule.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -28,12 +29,13 @@ use crate::{
 /// Characters of a method's name in the audit log.
 const METHOD_CHARS: usize = 64;
 
-/// See the module. Passes everything while `auth.mode` is off.
+/// Authenticates gRPC calls and applies their access rules. Admits everything while `auth.mode` is
+/// off.
 #[derive(Debug, Clone)]
 pub struct Admission(pub(super) Option<Arc<Authorizer>>);
 
 impl Admission {
-    /// Admits by this server's settings.
+    /// Creates the layer from a server's security.
     pub fn new(security: &Security) -> Self {
         Self(security.authorizer().cloned())
     }
@@ -71,7 +73,7 @@ where
         let Some(authorizer) = &self.authorizer else {
             return Either::Left(self.inner.call(request));
         };
-        // A node is never held: this one may be waiting for its call in order to become ready.
+        // A node is never held: this node may need that call to become ready.
         let admitted =
             (authorizer.is_ready() || is_node(&request)).then(|| admit(authorizer, &mut request));
         if let Some(Ok(None)) = admitted {

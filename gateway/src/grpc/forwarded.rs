@@ -1,4 +1,4 @@
-//! `raftmq.forward.v1`: the sends that another access point forwards in a stream.
+//! `raftmq.forward.v1`: the sends that another access point forwards over a stream.
 
 use std::time::{Duration, Instant};
 
@@ -22,9 +22,9 @@ use crate::{
     status,
 };
 
-/// Sends of one stream that are in progress. Further ones are not read.
+/// Maximum sends in flight per stream. At the limit no more are read.
 const IN_FLIGHT: usize = 16_384;
-/// Results in one gRPC message.
+/// Maximum results in one gRPC message.
 const FRAME_RESULTS: usize = 256;
 
 #[tonic::async_trait]

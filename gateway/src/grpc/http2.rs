@@ -7,25 +7,25 @@ use tower::layer::util::{Identity, Stack};
 
 use crate::Dialled;
 
-/// Calls at once on one connection. Each long poll holds one, and clients have one connection for
-/// all their polls.
+/// Maximum concurrent calls per connection. Each long poll holds one, and clients use one
+/// connection for all their polls.
 const CALLS_PER_CONNECTION: u32 = 16_384;
 
-/// Bytes in flight from a client: for one call, and for the connection.
+/// HTTP/2 receive windows in bytes: per call, and per connection.
 const STREAM_WINDOW: u32 = 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
-/// Bytes of one frame from a client, which makes a system call for each.
+/// Maximum HTTP/2 frame size. The client makes a system call for each frame.
 const FRAME: u32 = 64 * 1024;
 
-/// Connections whose other end vanished without a word are closed after this time and that.
+/// A connection whose peer has vanished is closed after the ping interval plus its timeout.
 const PING_EVERY: Duration = Duration::from_secs(30);
 const PING_WAIT: Duration = Duration::from_secs(20);
 
-/// Cancelled calls that may wait to be noticed. One stack cancels and repeats all its polls every
-/// five seconds.
+/// Maximum reset streams pending acceptance. One client library cancels and repeats all its polls
+/// every five seconds.
 const CANCELLED_CALLS: usize = 4096;
 
-/// Notes the `:authority` of each call, see [`Dialled`].
+/// Records the `:authority` of each call as a [`Dialled`] extension.
 pub type NoteDialled = tower::util::MapRequestLayer<NoteFn>;
 
 /// The function of [`NoteDialled`].

@@ -1,8 +1,8 @@
-//! `apache.rocketmq.v2.MessagingService`, every RPC of it: a few are answered here, the others go to
-//! the leader concerned.
+//! `apache.rocketmq.v2.MessagingService`: a few RPCs are served here, and the others are routed to
+//! a leader.
 //!
-//! A client always gets gRPC OK and a status in the payload. Only a node that forwarded gets a gRPC
-//! error, so that it can tell a refusal from an answer.
+//! A client always gets gRPC OK and a status in the payload. Only a forwarding node gets a gRPC
+//! error, so that it can distinguish a refusal from a response.
 
 use futures::{
     StreamExt,
@@ -43,7 +43,7 @@ struct Asked<T> {
 }
 
 impl<T: Declared> Asked<T> {
-    /// The only way to a request's message, so that no RPC goes without authorization.
+    /// The only constructor, so that no RPC skips authorization.
     fn authorized(request: Request<T>) -> Result<Self, Refusal> {
         let mut caller = Caller::of(&request);
         let (metadata, extensions, message) = request.into_parts();
@@ -62,7 +62,7 @@ macro_rules! payload {
     };
 }
 
-/// A unary RPC that a leader performs: `$local` if it was forwarded here, else routed by `$route`.
+/// Serves a unary leader RPC: by `$local` if it was forwarded here, else routed by `$route`.
 macro_rules! unary {
     ($gateway:ident, $request:ident, $local:ident, $route:ident) => {
         match Asked::authorized($request) {
@@ -83,7 +83,7 @@ macro_rules! unary {
 }
 
 impl AccessPoint {
-    /// Whether a forwarded request is for this node's group at all.
+    /// Checks that a forwarded request is for this node's broker group.
     fn check_hop(&self, metadata: &MetadataMap) -> Result<(), Status> {
         let asked: Option<BrokerName> =
             hop::asked(metadata).map_err(|error| hop::not_done(&error.to_string(), None))?;
@@ -97,7 +97,7 @@ impl AccessPoint {
         }
     }
 
-    /// Sends to the broker group that the metadata names, if it names one.
+    /// Sends to the broker group that the metadata names, if any.
     async fn send_as_named(
         &self,
         caller: &Caller,
@@ -214,8 +214,8 @@ impl MessagingService for AccessPoint {
         if caller.client_id.is_none() {
             return Ok(Response::new(only(&Refusal::ClientIdRequired)));
         }
-        // The headers go out at once; some clients wait for them. Dropping the stream drops the
-        // request wherever it is.
+        // Send the headers at once; some clients wait for them. Dropping the stream cancels the
+        // request, also on the leader.
         let gateway = self.clone();
         let answer = stream::once(async move {
             let answer = gateway.receive(&caller, &metadata, message).await;
@@ -238,7 +238,8 @@ impl MessagingService for AccessPoint {
     ) -> Result<Response<ChangeInvisibleDurationResponse>, Status> {
         let handle = request.get_ref().receipt_handle.clone();
         let answer = unary!(self, request, change_invisible_duration, change_invisible);
-        // A client that replaces its handle by the one in the answer must not lose it.
+        // Echo the handle: a client that replaces its own with the one in the response must not
+        // lose it.
         Ok(Response::new(answer.unwrap_or_else(|refusal| ChangeInvisibleDurationResponse {
             status: Some(refusal.to_payload()),
             receipt_handle: handle,
@@ -319,7 +320,7 @@ impl MessagingService for AccessPoint {
             return Ok(until_revoked(access, answer.map_err(|miss| refused(&miss))?, failing));
         }
         self.heard(&caller);
-        // The headers go out at once. Dropping the stream drops the request wherever it is.
+        // Send the headers at once. Dropping the stream cancels the request, also on the leader.
         let gateway = self.clone();
         let answer = stream::once(async move {
             let answer = gateway.pull(&caller, &metadata, message).await;
@@ -332,7 +333,7 @@ impl MessagingService for AccessPoint {
 
 type Parts<T> = BoxStream<'static, Result<T, Status>>;
 
-/// A long poll that ends with `refusal` when its caller loses the permission.
+/// Ends a long poll with `refusal` when its caller loses the permission.
 fn until_revoked<T: Send + 'static>(
     access: Option<Access>,
     parts: Parts<T>,
@@ -344,12 +345,12 @@ fn until_revoked<T: Send + 'static>(
     })
 }
 
-/// A denial for the node that forwarded a poll.
+/// A denial as a gRPC error, for the node that forwarded a poll.
 fn failing<T: Send + 'static>(denial: Denial) -> Parts<T> {
     Box::pin(stream::once(async move { Err(status::denied(&denial)) }))
 }
 
-/// An answer to PullMessage without messages; the client goes on where it is.
+/// A PullMessage response without messages, which leaves the client at its offset.
 fn pulled_nothing(refusal: &Refusal, asked: i64) -> PullStream {
     use pull_message_response::Content;
     let parts = [Content::Status(refusal.to_payload()), Content::NextOffset(asked)];
@@ -357,8 +358,7 @@ fn pulled_nothing(refusal: &Refusal, asked: i64) -> PullStream {
     Box::pin(stream::iter(parts))
 }
 
-/// An answer to ReceiveMessage that holds nothing but a status, and the time that some clients
-/// insist on.
+/// A ReceiveMessage response with only a status, and the timestamp that some clients require.
 fn only(refusal: &Refusal) -> ReceiveStream {
     use receive_message_response::Content;
     let now = proto::clock::wall_now();

@@ -1,5 +1,5 @@
-//! `raftmq.produce.v1`: sends in a stream. Each of them goes the way of a SendMessage of its own;
-//! what is saved is the call around it.
+//! `raftmq.produce.v1`: sends over a stream. Each is routed like a separate SendMessage, without
+//! the overhead of a call.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -17,11 +17,11 @@ use crate::{
     status::{self, Refusal},
 };
 
-/// Sends of one stream that are unanswered at a time. Further ones are not read.
+/// Maximum sends in flight per stream. At the limit no more are read.
 const UNDER_WAY: usize = 4096;
-/// Results that share a message when so many are there at once.
+/// Maximum results in one gRPC message.
 const RESULTS_TOGETHER: usize = 256;
-/// For a send that does not say how long its client waits, and the most that it may ask for.
+/// The default and maximum timeout of a send.
 const WAIT: Duration = Duration::from_secs(10);
 
 type Answers = Pin<Box<dyn Stream<Item = Result<Results, Status>> + Send + 'static>>;
@@ -42,7 +42,8 @@ impl produce_server::Produce for AccessPoint {
         let (metadata, _, sends) = request.into_parts();
         let metadata = Arc::new(metadata);
         let gateway = self.clone();
-        // A stream that breaks is one that ends: what was read is answered as far as it can be.
+        // A broken stream is treated as ended: the sends already read get their results if
+        // possible.
         let sends = sends.take_while(|sends| std::future::ready(sends.is_ok()));
         let results = sends
             .flat_map(|sends| stream::iter(sends.unwrap_or_default().sends))

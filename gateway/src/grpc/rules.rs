@@ -14,9 +14,9 @@ pub(super) enum Rule {
     Node,
     /// The service authorizes the decoded request, which is [`Declared`].
     ByRequest,
-    /// The same permission for every request; with none, any user may make it.
+    /// A fixed permission for every request; with `None`, any user may make it.
     Read(Option<Permission>),
-    /// The same, for a call that changes or copies something.
+    /// A fixed permission, for a call that changes or exports data.
     Change(Permission),
 }
 
@@ -40,7 +40,7 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
             _,
         )
         | (REGISTRY, "Register" | "Unregister") => Rule::Node,
-        // Clients follow the leaders by these. The service decides who is shown the topics.
+        // Clients use these to track leaders. The service decides which callers see the topics.
         (REGISTRY, "Snapshot" | "Watch") => Rule::Read(None),
         ("raftmq.replicas.v1.Replicas", "Mark" | "Read") => {
             Rule::Read(Some(Permission::cluster(Actions::GET)))
@@ -51,8 +51,8 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
     })
 }
 
-/// Whether the RPC at this path changes what others rely on, or copies everything. Changes of users
-/// are not among them: they always take a super user.
+/// Whether the RPC at this path changes shared state or exports all data. User changes are
+/// excluded: they always require a super user.
 pub fn is_administrative_change(path: &str) -> bool {
     macro_rules! changes {
         ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {

@@ -16,21 +16,21 @@ use tonic::transport::server::Connected;
 
 use crate::transport::Stream;
 
-/// How a connection came in. Every request on it carries this among its extensions.
+/// The origin of a connection. Every request on it carries this as an extension.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Arrival {
-    /// Which of the node's listeners took it, from 0 in the order in which they were given.
+    /// The index of the listener that accepted it, in the order in which the listeners were given.
     pub listener: usize,
-    /// The other end; behind a trusted balancer, its client.
+    /// The remote address; behind a trusted balancer, that of its client.
     pub peer: Option<SocketAddr>,
-    /// This end.
+    /// The local address.
     pub local: Option<SocketAddr>,
-    /// The other end knows the cluster secret.
+    /// Whether the peer proved that it knows the cluster secret.
     pub node: bool,
 }
 
-/// A connection that is ready for its first request. Its place among the connections is free again
-/// when it is dropped.
+/// A connection that is ready for its first request. Dropping it frees its slot in the connection
+/// limit.
 #[derive(Debug)]
 pub struct Io {
     stream: Stream,
@@ -50,7 +50,7 @@ impl Io {
         Self { stream, unread, arrival, _slot: slot }
     }
 
-    /// Whether it begins like a frame of the remoting protocol: with a length below 16 MiB.
+    /// Whether the connection starts like a remoting frame: with a length below 16 MiB.
     pub(crate) fn is_remoting(&self) -> bool {
         self.unread.first() == Some(&0)
     }

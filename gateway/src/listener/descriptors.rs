@@ -17,7 +17,7 @@ pub fn raise_open_file_limit() {
     }
 }
 
-/// As many of the `wanted` client connections as the limit of open files leaves room for.
+/// Caps `wanted` client connections at what the limit of open files allows.
 pub(crate) fn connection_limit(wanted: usize) -> usize {
     let open_files = open_files();
     let free = open_files.saturating_sub(RESERVED + open_files / PEER_DESCRIPTOR_SHARE);
@@ -33,7 +33,7 @@ pub(crate) fn connection_limit(wanted: usize) -> usize {
     allowed
 }
 
-/// The connections that the Raft port may have.
+/// The connection limit of the Raft port.
 pub(crate) fn peer_connection_limit() -> usize {
     usize::try_from(open_files() / PEER_DESCRIPTOR_SHARE).unwrap_or(usize::MAX)
 }

@@ -12,12 +12,12 @@ use crate::{
     transport::{MAGIC, Stream, TlsMode, Transport},
 };
 
-/// The rules of one port.
+/// The connection setup rules of one port.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Greeter {
     pub(crate) transport: Transport,
     pub(crate) audit: Arc<Audit>,
-    /// The addresses from which a PROXY protocol header is believed.
+    /// The addresses from which a PROXY protocol header is trusted.
     pub(crate) proxies: Vec<AddressRange>,
     /// The port is not for clients.
     pub(crate) nodes_only: bool,
@@ -80,7 +80,7 @@ impl Greeter {
         Ok(Io::new(stream, unread, arrival, slot))
     }
 
-    /// Records that a connection is closed, unless the peer left by itself.
+    /// Audits a rejected connection, unless the peer closed it.
     fn refuse(&self, peer: SocketAddr, reason: Reason, error: io::Error) -> io::Error {
         if !matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) {
             self.audit.refused(connecting(peer), reason, &error, true);

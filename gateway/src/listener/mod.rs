@@ -1,6 +1,6 @@
-//! One port for plaintext and TLS: the first byte of a connection tells which it is.
+//! One port for plaintext and TLS, distinguished by the first byte of a connection.
 //!
-//! Half of the official clients speak TLS unless told otherwise, the other half plaintext.
+//! Half of the official clients default to TLS, the other half to plaintext.
 
 mod connection;
 mod descriptors;
@@ -29,24 +29,24 @@ pub(crate) use self::{
 use crate::transport::Transport;
 pub use crate::transport::{TlsConfig, TlsError};
 
-/// A connection that is not ready for its first request by then is closed.
+/// A connection that has not completed its setup by then is closed.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Connections that may be undecided or in their handshake at once; more wait in the kernel.
+/// Maximum connections in setup at once; more wait in the kernel's backlog.
 const UNDECIDED_MAX: usize = 1024;
 
-/// Connections at once, unless told otherwise.
+/// The default limit of concurrent connections.
 pub const CONNECTIONS_MAX: usize = 10_000;
 
-/// Connections that are ready and wait for the server.
+/// Capacity of the queue of ready connections for the server.
 const READY_MAX: usize = 64;
 
 /// Pause after the process ran out of file descriptors, so as not to spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Accepts connections at each of the listeners and gives those that are ready for HTTP/2. The
-/// stream never ends and never fails; what goes wrong with one connection ends that connection.
-/// Dropping it closes the ports.
+/// Accepts connections on all listeners and yields those that are ready for HTTP/2. The stream
+/// never ends and never fails; an error on one connection closes only that connection. Dropping the
+/// stream closes the ports.
 pub fn incoming(
     listeners: Vec<TcpListener>,
     tls: TlsConfig,
@@ -54,7 +54,7 @@ pub fn incoming(
     incoming_at_most(listeners, tls, CONNECTIONS_MAX)
 }
 
-/// The same with a bound of one's own: connections over it are closed at once.
+/// Like [`incoming`], with a custom limit. Connections over it are closed at once.
 pub fn incoming_at_most(
     listeners: Vec<TcpListener>,
     tls: TlsConfig,
@@ -64,7 +64,7 @@ pub fn incoming_at_most(
     accept(listeners, greeter, connection_limit(connections))
 }
 
-/// The same by the rules of `greeter`, for at most `connections` at a time.
+/// Like [`incoming`], with the rules of `greeter` and at most `connections` at a time.
 pub(crate) fn accept(
     listeners: Vec<TcpListener>,
     greeter: Greeter,
@@ -88,10 +88,10 @@ pub(crate) fn accept(
     ReceiverStream::new(stream)
 }
 
-/// The task that owns a port. All of them share the bounds.
+/// The accept loop of one port. All ports share the limits.
 struct Accepting {
     listener: TcpListener,
-    /// Its place among the listeners of this node.
+    /// The index of the listener.
     number: usize,
     greeter: Arc<Greeter>,
     ready: mpsc::Sender<io::Result<Io>>,
@@ -128,7 +128,7 @@ impl Accepting {
         tokio::spawn(async move {
             let greeted = timeout(GREETING_TIMEOUT, Box::pin(greeter.greet(socket, number, slot)));
             match greeted.await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                // Fails only when the server is gone, and then nobody is served.
+                // Fails only if the server has stopped.
                 Ok(io) => drop(ready.send(Ok(io)).await),
                 Err(error) => {
                     debug!(%peer, %error, "connection closed before its first request");
@@ -139,7 +139,7 @@ impl Accepting {
     }
 }
 
-/// Aborted connections are the peer's business; anything else is worth a line.
+/// Whether an accept error is worth logging. Connections aborted by the peer are not.
 fn is_exhausted(error: &io::Error) -> bool {
     !matches!(
         error.kind(),

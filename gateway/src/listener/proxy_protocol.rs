@@ -5,11 +5,11 @@ use std::{io, net::SocketAddr};
 use ppp::{v1, v2};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Enough bytes to tell a header from HTTP/2's `PRI`, from TLS and from the other version.
+/// Enough bytes to distinguish a header from HTTP/2's `PRI`, from TLS and from the other version.
 pub(super) const START_BYTES: usize = 3;
 
 const V1_BYTES_MAX: usize = 107;
-/// Up to and including the length of the rest.
+/// The fixed part of a v2 header, which ends with the length of the rest.
 const V2_FIXED_BYTES: usize = 16;
 
 /// Whether a connection that starts with these bytes starts with a header.
@@ -17,8 +17,8 @@ pub(super) fn is_header(start: &[u8]) -> bool {
     start == b"PRO" || start == b"\r\n\r"
 }
 
-/// Reads the rest of a header and nothing beyond it. `None`: the balancer speaks for itself, as in
-/// a health check.
+/// Reads the rest of a header and nothing beyond it. `None` if the connection is the balancer's
+/// own, as in a health check.
 pub(super) async fn read_source(
     mut header: Vec<u8>,
     socket: &mut (impl AsyncRead + Unpin),

@@ -1,4 +1,4 @@
-//! One request in progress: its fields, its caller, and the way to its leader.
+//! One request in flight: its fields, its caller, and access to its leader.
 
 use std::{
     net::SocketAddr,
@@ -22,7 +22,7 @@ use crate::{
     status::remoting::{Rejection, SUCCESS},
 };
 
-/// Bytes of a JSON body in a request.
+/// Maximum bytes of a JSON request body.
 const JSON_BYTES: usize = 1 << 20;
 
 pub(super) type Outcome = Result<Frame, Rejection>;
@@ -32,7 +32,7 @@ pub(super) struct Call {
     pub(super) connection: Arc<Connection>,
     pub(super) frame: Frame,
     pub(super) caller: Caller,
-    /// Counts the requests of the connection.
+    /// The request's sequence number on its connection.
     pub(super) sequence: u64,
 }
 
@@ -44,8 +44,8 @@ pub(super) fn json(body: &serde_json::Value) -> Frame {
     success().with_body(body.to_string())
 }
 
-/// Actions on a topic. As in RocketMQ, a retry topic is its consumer group's, whose members read
-/// and write it.
+/// The permission for actions on a topic. As in RocketMQ, a retry topic belongs to its consumer
+/// group, whose members read and write it.
 pub(super) fn on_topic(topic: &Topic, actions: Actions) -> Permission {
     match remoting::retrying_group(topic) {
         Some(group) if actions == Actions::PUB => Permission::group(group.as_str(), Actions::SUB),
@@ -76,7 +76,7 @@ pub(super) fn store_host(
 }
 
 impl Call {
-    /// A field that may be absent.
+    /// Parses an optional field.
     pub(super) fn optional<T: FromStr>(&self, name: &str) -> Result<Option<T>, Rejection> {
         let invalid = |text| Rejection::invalid(format!("the field {name} is invalid: {text:?}"));
         self.frame.field(name).map(|text| text.parse().map_err(|_| invalid(text))).transpose()
@@ -109,7 +109,7 @@ impl Call {
         Ok(Queue { topic: self.topic()?, id: QueueId(self.required("queueId")?) })
     }
 
-    /// For requests that a client waits longer for than usual.
+    /// Sets a longer timeout, for requests that clients wait longer for.
     pub(super) fn allow(&mut self, time: Duration) {
         self.caller.deadline = Instant::now() + time;
     }
@@ -124,8 +124,7 @@ impl Call {
         Ok(access.authorize(operation, permissions.into_iter().collect())?)
     }
 
-    /// The broker group that the request is for: the one that it names, else this node's, else the
-    /// only one.
+    /// The request's broker group: the one that it names, else this node's, else the only one.
     pub(super) async fn broker_group(&self) -> Result<BrokerName, Rejection> {
         if let Some(name) = self.frame.field("bname").or_else(|| self.frame.field("n")) {
             return Ok(name.parse()?);
@@ -141,7 +140,7 @@ impl Call {
         }
     }
 
-    /// A broker group for what every leader knows: the request's if it has one.
+    /// A broker group for a request that any leader can serve; preferably the request's own.
     pub(super) async fn any_broker_group(&self) -> Result<BrokerName, Rejection> {
         if let Ok(group) = self.broker_group().await {
             return Ok(group);
@@ -170,12 +169,12 @@ impl Call {
         store_host(&self.server, &self.connection, group)
     }
 
-    /// The id under which quotas and replies know a client.
+    /// The effective client id, as used by quotas and replies.
     pub(super) fn own_client_id(&self, claimed: &str) -> String {
         self.caller.access.as_ref().map_or(claimed.into(), |it| it.client_id(claimed)).into_owned()
     }
 
-    /// The same for the client on this connection; empty before its first heartbeat.
+    /// The effective id of the client on this connection; empty before its first heartbeat.
     pub(super) fn client_id(&self) -> String {
         self.own_client_id(&self.server.clients.client_id(self.connection.id).unwrap_or_default())
     }
@@ -186,7 +185,7 @@ impl Call {
 
     /// Sends the response, unless the request is one-way.
     pub(super) fn respond(&self, outcome: Outcome) {
-        // Fails for a request that was never authorized, or is no longer.
+        // Fails if the request was never authorized, or no longer is.
         let confirmed = outcome.and_then(|response| match &self.caller.access {
             Some(access) => Ok(access.confirm().map(|()| response)?),
             None => Ok(response),

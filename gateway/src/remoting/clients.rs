@@ -1,5 +1,5 @@
-//! The classic clients at this access point, one for each connection, and which of their changes
-//! each leader has yet to be told.
+//! The classic clients of this access point, one per connection, and the changes not yet announced
+//! to each leader.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -22,11 +22,11 @@ use tokio::{sync::watch, time::timeout};
 use super::connection::Connection;
 use crate::{Caller, status::remoting::Rejection};
 
-/// A client is gone after this long without a heartbeat, as in RocketMQ.
+/// A client times out after this long without a heartbeat, as in RocketMQ.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long a heartbeat waits for its leaders to have it.
+/// How long a heartbeat waits until it is announced to its leaders.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Bytes of all registrations: they must fit one announcement.
+/// Maximum bytes of all registrations: they must fit in one announcement.
 const CLIENTS_BYTES: usize = GRPC_BYTES / 2;
 
 #[derive(Debug)]
@@ -35,9 +35,9 @@ pub(super) struct Clients {
     /// The number of entries, for metrics.
     count: Arc<AtomicUsize>,
     table: Mutex<Table>,
-    /// Counts changes.
+    /// A counter that increases with every change.
     version: watch::Sender<u64>,
-    /// Up to which version each leader was told.
+    /// The last version announced to each leader.
     announced: watch::Sender<HashMap<BrokerName, u64>>,
 }
 
@@ -54,7 +54,7 @@ struct Table {
 struct Entry {
     client: Client,
     connection: Arc<Connection>,
-    /// Of the last request that changed or confirmed it.
+    /// The caller of the last request that changed or confirmed the entry.
     caller: Caller,
     heard: Instant,
 }
@@ -153,13 +153,13 @@ impl Clients {
             .map(|entry| (Arc::clone(&entry.connection), entry.caller.clone()))
     }
 
-    /// Counts changes; 0 until the first client comes.
+    /// A change counter; 0 until the first client registers.
     pub(super) fn version(&self) -> watch::Receiver<u64> {
         self.version.subscribe()
     }
 
-    /// What a group's leader is to be told next, and the version that it has then. If it does not
-    /// arrive, the next one must be `complete`.
+    /// The next announcement for a group's leader, and the version that it covers. If it is lost,
+    /// the next one must be `complete`.
     pub(super) fn announcement(&self, group: &BrokerName, complete: bool) -> (Announce, u64) {
         let mut table = self.lock();
         table.sequence += 1;
@@ -183,13 +183,13 @@ impl Clients {
         });
     }
 
-    /// A broker group is gone.
+    /// Drops the state for a broker group that has left the directory.
     pub(super) fn forget(&self, group: &BrokerName) {
         self.lock().changed.remove(group);
         self.announced.send_if_modified(|announced| announced.remove(group).is_some());
     }
 
-    /// Waits until these groups' leaders have every change so far, or for a bounded time.
+    /// Waits until all changes so far are announced to these groups' leaders, or until a timeout.
     pub(super) async fn await_announced(&self, groups: &[BrokerName]) {
         let (version, mut announced) = (*self.version.borrow(), self.announced.subscribe());
         let have_it = |told: &HashMap<BrokerName, u64>| {

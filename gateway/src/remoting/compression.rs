@@ -4,12 +4,12 @@ use std::io::Read;
 
 use proto::limits::BODY_BYTES;
 
-/// In a sysFlag.
+/// The compression bit of a sysFlag.
 const COMPRESSED: i32 = 1;
 const FORMAT_SHIFT: u32 = 8;
 
-/// The body that a classic producer compressed with these bits of its sysFlag. `None` if it is not
-/// compressed, is corrupt, or would be larger than a body may be.
+/// Decompresses a body according to the sysFlag of a classic producer. `None` if it is not
+/// compressed, is corrupt, or would exceed the body size limit.
 pub fn decompress(sys_flag: i32, body: &[u8]) -> Option<Vec<u8>> {
     if sys_flag & COMPRESSED == 0 {
         return None;
@@ -22,7 +22,7 @@ pub fn decompress(sys_flag: i32, body: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// The same for the GZIP of gRPC producers.
+/// Like [`decompress`], for the GZIP of gRPC producers.
 pub fn gunzip(body: &[u8]) -> Option<Vec<u8>> {
     read(flate2::bufread::GzDecoder::new(body))
 }

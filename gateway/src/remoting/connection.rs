@@ -16,27 +16,27 @@ use tokio::{
     time::timeout,
 };
 
-/// Bytes of frames that wait for a client that does not read. Over it, the connection is closed.
+/// Maximum bytes queued for a client that does not read. Above it, the connection is closed.
 const UNWRITTEN_BYTES: usize = 96 << 20;
-/// Over this, pulls return no messages.
+/// Above this many queued bytes, pulls return no messages.
 const CONGESTED_BYTES: usize = 32 << 20;
-/// What a waiting frame counts beside its body.
+/// Bytes accounted for a queued frame in addition to its body.
 const FRAME_OVERHEAD: usize = 512;
-/// Queues whose pulls one connection remembers. Over it, all are forgotten.
+/// Maximum cursors per connection. At the limit, all are cleared.
 const CURSORS: usize = 16_384;
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
-/// A queue as one consumer group reads it.
+/// A queue of a broker group, as read by one consumer group.
 pub(super) type Place = (ConsumerGroup, BrokerName, Queue);
 
-/// What a connection did in a [`Place`].
+/// A connection's pull and commit history for one [`Place`].
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
     pub(super) last_pull: Option<u64>,
-    /// The client went back to below this committed offset, so its next commit may too.
+    /// The client seeked to below this committed offset, so its next commit may go back too.
     pub(super) rewound_from: Option<u64>,
-    /// The last commit that rode on a pull.
+    /// The last commit that was piggybacked on a pull.
     pub(super) last_commit: Option<(u64, Instant)>,
 }
 
@@ -105,13 +105,13 @@ impl Connection {
         self.unwritten.load(Ordering::Relaxed) > CONGESTED_BYTES
     }
 
-    /// No further request is read.
+    /// Stops reading requests.
     pub(super) fn close(&self) {
         self.closed.send_replace(true);
     }
 
     pub(super) async fn closed(&self) {
-        // The sender is a field.
+        // Cannot fail: `self` holds the sender.
         let _ = self.closed.subscribe().wait_for(|closed| *closed).await;
     }
 
@@ -128,10 +128,10 @@ impl Connection {
         response
     }
 
-    /// The client responded to a request.
+    /// Completes the pending request that `response` belongs to.
     pub(super) fn responded(&self, response: Frame) {
         if let Some(waiting) = self.awaited().remove(&response.opaque) {
-            // It may have timed out just now.
+            // The request may have just timed out.
             let _ = waiting.send(response);
         }
     }
@@ -145,10 +145,10 @@ impl Connection {
         Change(Arc::clone(self), sequence)
     }
 
-    /// Waits for the commits and unlocks that came before a request. Each has a deadline.
+    /// Waits for the commits and unlocks that preceded a request. Each has a deadline.
     pub(super) async fn changes_before(&self, sequence: u64) {
         let done = |changes: &BTreeSet<u64>| changes.first().is_none_or(|first| *first >= sequence);
-        // The sender is a field.
+        // Cannot fail: `self` holds the sender.
         let _ = self.changes.subscribe().wait_for(done).await;
     }
 

@@ -1,4 +1,4 @@
-//! Authenticates the requests of one connection, in their order, and starts their handlers.
+//! Authenticates the requests of one connection in order, and starts their handlers.
 
 use std::{
     sync::Arc,
@@ -25,9 +25,9 @@ use crate::{
     status::remoting::{QUERY_NOT_FOUND, Rejection},
 };
 
-/// Requests carry no deadline. This is what clients wait by default.
+/// Requests carry no deadline. This is the clients' default timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// The ordinal of RocketMQ 5.0.0.
+/// The version ordinal of RocketMQ 5.0.0.
 const VERSION_5: i32 = 413;
 
 /// The codes that are named more than once.
@@ -52,7 +52,8 @@ impl Dispatcher {
         Self { server, connection, lanes: Lanes::default(), sequence: 0 }
     }
 
-    /// Returns once the request has its place among the others. It holds `permit` until it ends.
+    /// Returns once the request is ordered relative to the others. The request holds `permit` until
+    /// it ends.
     pub(super) async fn dispatch(&mut self, frame: Frame, permit: OwnedSemaphorePermit) {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let Connection { peer, local, listener, .. } = *self.connection;
@@ -167,8 +168,8 @@ async fn administer(call: &mut Call) -> Outcome {
     }
 }
 
-/// Whether the client would take this error for a result, and lose messages or queues by it. Such
-/// a request gets no response: after a timeout every client tries again.
+/// Whether the client would mistake this error for a result, and lose messages or queues. Such a
+/// request gets no response: every client retries after a timeout.
 fn would_be_misread(request: &Frame, rejection: &Rejection) -> bool {
     let java = request.language == "JAVA";
     match request.code {

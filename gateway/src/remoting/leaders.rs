@@ -20,13 +20,13 @@ use crate::{
     status::{Refusal, remoting::Rejection},
 };
 
-/// Of a request's time, what is left for the response when no leader was found.
+/// The part of a request's timeout that is reserved for the response when no leader is found.
 const RESPONSE_RESERVE: Duration = Duration::from_millis(300);
 
 pub(super) struct Leaders(pub(super) AccessPoint);
 
 impl Leaders {
-    /// The broker group of this node; none on a NameServer.
+    /// The broker group of this node; `None` on a NameServer.
     pub(super) fn own_group(&self) -> Option<&BrokerName> {
         self.0.local().broker_name()
     }
@@ -39,12 +39,12 @@ impl Leaders {
         self.0.directory()
     }
 
-    /// The broker groups, once there is one; never empty.
+    /// The broker groups, waiting until one is known; never empty.
     pub(super) async fn groups(&self, caller: &Caller) -> Result<Vec<BrokerName>, Refusal> {
         self.0.inner.forwarder.some_groups(caller, self.0.inner.config.hold).await
     }
 
-    /// Never creates the topic.
+    /// Looks up a topic. Never creates it.
     pub(super) async fn find_topic(
         &self,
         caller: &Caller,

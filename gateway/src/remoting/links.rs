@@ -1,5 +1,5 @@
-//! Tells the leader of each broker group about the classic clients of this access point, and passes
-//! its requests on to them. Nothing runs before the first such client comes.
+//! Announces this access point's classic clients to the leader of each broker group, and relays the
+//! leader's requests to them. Idle until the first such client registers.
 
 use std::{
     collections::HashMap,
@@ -24,10 +24,10 @@ use super::{
 };
 use crate::{Caller, forward::forwarder::wait, status::remoting::Rejection};
 
-/// For one call to a leader. A watch ends shortly before, so the leader hears this often that the
-/// access point lives.
+/// Timeout of one call to a leader. A watch ends shortly before, so this is also the access point's
+/// keep-alive interval.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// For a client's response.
+/// Timeout for a client's response.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const EXPIRE_EVERY: Duration = Duration::from_secs(5);
@@ -37,7 +37,7 @@ const CONSUMER_IDS_CHANGED: i32 = 40;
 
 /// Keeps one link to each broker group, until dropped.
 pub(super) async fn keep_all(server: Arc<Server>) {
-    // The sender is a field of the server.
+    // Cannot fail: the server holds the sender.
     let _ = server.clients.version().wait_for(|version| *version > 0).await;
     let mut changed = server.leaders.view().changed();
     let mut tasks = JoinSet::new();
@@ -75,7 +75,8 @@ impl Link {
         }
     }
 
-    /// Announces everything, then every change. `Ok` when a new leader must be told everything.
+    /// Announces all clients, then each change. Returns `Ok` when a new leader needs a complete
+    /// announcement.
     async fn run(&self) -> Result<(), Rejection> {
         let mut version = self.server.clients.version();
         self.announce(true).await?;
@@ -89,7 +90,7 @@ impl Link {
         }
     }
 
-    /// True if the leader does not know this access point.
+    /// Returns true if the leader does not know this access point.
     async fn announce(&self, complete: bool) -> Result<bool, Rejection> {
         let (mut announce, version) = self.server.clients.announcement(&self.group, complete);
         announce.boot_id = self.server.leaders.boot_id();
@@ -126,7 +127,7 @@ impl Link {
                 None => None,
             };
             if id != 0 {
-                // Without it the leader times out.
+                // If this fails, the leader times out.
                 drop(self.call(Operation::Relayed(Relayed { id, response })).await);
             }
         };
@@ -164,7 +165,8 @@ impl Link {
         connection.send(one_way.one_way()).then(classic::Frame::default)
     }
 
-    /// `None` for a producer that may not send to the topic: anybody can name a producer group.
+    /// Builds a transaction check. `None` for a producer that may not send to the topic, since any
+    /// client can claim a producer group.
     fn check(&self, connection: &Connection, caller: Caller, half: Stored) -> Option<Frame> {
         let message = records::decode(half.message).ok()?;
         let topic = Topic::from_resource(message.topic.as_ref()).ok()?;

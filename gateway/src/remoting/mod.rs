@@ -1,10 +1,10 @@
 //! The adapter for RocketMQ's classic remoting protocol. It ends at the access point: leaders get
 //! the operations of `raftmq.classic.v1`, or admin calls. See `docs/remoting.md`.
 //!
-//! | module | does |
+//! | module | purpose |
 //! |---|---|
 //! | `socket` | reads and writes the frames of a connection |
-//! | `dispatch` | authenticates a request and chooses its handler |
+//! | `dispatch`, `request_code` | authenticates a request and chooses its handler |
 //! | `requests`, `admin` | the handlers for clients, and for tools |
 //! | `call`, `connection`, `server` | the state of one request, one connection, and all of them |
 //! | `clients`, `links` | the clients at this access point, and their reports to leaders |

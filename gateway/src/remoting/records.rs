@@ -1,4 +1,4 @@
-//! Stored messages as the body of a frame.
+//! Encodes stored messages as the body of a frame.
 
 use std::net::SocketAddr;
 
@@ -13,13 +13,13 @@ use proto::{
 use super::compression::gunzip;
 use crate::status::remoting::Rejection;
 
-/// A body takes no further record once it has this many bytes. With one more it fits a frame.
+/// No record is added once a body has this many bytes. With one more record it still fits a frame.
 const BODY_BYTES: usize = 8 << 20;
 
 /// A record is usually at most this much longer than the stored message.
 const RECORD_OVERHEAD: usize = 192;
 
-/// A body that a gRPC producer compressed is decompressed, if that can be done.
+/// Decodes a stored message, and decompresses a gRPC producer's GZIP body if possible.
 pub(super) fn decode(stored: Bytes) -> Result<Message, Rejection> {
     let mut message = Message::decode(stored).map_err(Rejection::failed)?;
     let system = message.system_properties.as_ref();

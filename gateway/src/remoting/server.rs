@@ -13,7 +13,7 @@ pub(super) struct Server {
     pub(super) leaders: Leaders,
     /// Authorizes each call itself.
     pub(super) admin: Arc<dyn Admin>,
-    /// So does this.
+    /// Also authorizes each call itself.
     pub(super) users: Arc<dyn Users>,
     pub(super) authorizer: Option<Arc<Authorizer>>,
     pub(super) clients: Clients,
@@ -23,7 +23,7 @@ pub(super) struct Server {
 impl Server {
     /// Returns when this node is about to stop.
     pub(super) async fn closed(&self) {
-        // A gateway that is gone is closed as well.
+        // A dropped gateway counts as closed.
         let _ = self.closing.clone().wait_for(|closing| *closing).await;
     }
 

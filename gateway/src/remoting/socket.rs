@@ -22,18 +22,19 @@ use crate::{Io, status::remoting::Rejection};
 
 /// As in RocketMQ. Clients send a heartbeat or a route request every 30 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
-/// For one frame to a client.
+/// Timeout for writing one frame to a client.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-/// For the requests in progress when a connection ends. Pulls end at once.
+/// How long requests in flight may finish when a connection ends. Pulls end at once.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// Bytes of the requests in progress on one connection. At the limit no more are read.
+/// Maximum bytes of the requests in flight on one connection. At the limit no more are read.
 const IN_FLIGHT_BYTES: u32 = 32 << 20;
-/// What a request counts beside its body and fields, so 8,192 at most are in progress.
+/// Bytes accounted for a request in addition to its body and fields, so at most 8,192 are in
+/// flight.
 const REQUEST_OVERHEAD: usize = 4 << 10;
 const BUFFER_BYTES: usize = 16 << 10;
 const _: () = assert!(FRAME_BYTES + REQUEST_OVERHEAD < IN_FLIGHT_BYTES as usize);
 
-/// Serves a connection until it breaks, sends something that is no frame, or the node stops.
+/// Serves a connection until it breaks, sends an invalid frame, or the node stops.
 pub(super) async fn serve(server: Arc<Server>, mut io: Io) {
     let arrival = io.connect_info();
     let known = |address: Option<SocketAddr>| address.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
@@ -59,7 +60,8 @@ pub(super) async fn serve(server: Arc<Server>, mut io: Io) {
             () = server.closed() => {}
         }
         connection.close();
-        // The client's last commits come before its departure makes others take over its queues.
+        // The client's last commits must complete before its departure makes other consumers take
+        // over its queues.
         drop(timeout(DRAIN_TIMEOUT, in_flight.acquire_many(IN_FLIGHT_BYTES)).await);
         server.clients.remove(connection.id);
         let _ = drained.send(());

@@ -1,7 +1,7 @@
-//! Splits an AckMessage by the broker groups that its handles name, and joins the answers.
+//! Splits an AckMessage by the broker groups in its receipt handles, and joins the responses.
 //!
-//! Entries of the answer correspond to those of the request, one to one and in order, and with one
-//! entry the status on top is that entry's: clients repeat an acknowledgement for ever otherwise.
+//! Response entries match the request's one to one and in order, and with a single entry the
+//! top-level status is that entry's. Otherwise clients retry an acknowledgement forever.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::status::Refusal;
 /// The entries for one broker group.
 pub(crate) struct Part {
     pub(crate) request: AckMessageRequest,
-    /// Where the entries stand in the client's request.
+    /// The indices of the entries in the client's request.
     places: Vec<usize>,
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct Split {
     pub(crate) parts: BTreeMap<BrokerName, Part>,
 }
 
-/// The broker group of all entries, if they have the same.
+/// The broker group of all entries, if they share one.
 pub(crate) fn only_group(request: &AckMessageRequest) -> Option<BrokerName> {
     let group = |entry: &AckMessageEntry| {
         entry.receipt_handle.parse::<ReceiptHandle>().ok().map(|handle| handle.broker)
@@ -51,8 +51,8 @@ pub(crate) fn split(mut request: AckMessageRequest) -> Split {
 }
 
 impl Split {
-    /// The answer to the client, from those to the parts in their order. A part that got no answer
-    /// is that refusal for each of its entries; a handle that is none of ours is invalid.
+    /// Builds the client's response from the responses to the parts, in their order. Every entry of
+    /// a failed part gets that part's error; a handle that cannot be parsed is invalid.
     pub(crate) fn join(
         self,
         answers: Vec<Result<AckMessageResponse, Refusal>>,
@@ -86,14 +86,14 @@ fn part_statuses(part: &Part, answer: Result<AckMessageResponse, Refusal>) -> Ve
     };
     let top = answer.status.unwrap_or_default();
     if answer.entries.len() != part.places.len() {
-        // Refused as a whole.
+        // The entire part was rejected.
         return vec![top; part.places.len()];
     }
     let entries = answer.entries.into_iter();
     entries.map(|entry| entry.status.unwrap_or_else(|| top.clone())).collect()
 }
 
-/// What all have in common, or that they differ.
+/// The common status, or `MultipleResults` if the codes differ.
 fn common(statuses: &[v2::Status]) -> v2::Status {
     match statuses {
         [first, rest @ ..] if rest.iter().all(|status| status.code == first.code) => first.clone(),

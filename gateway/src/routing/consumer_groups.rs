@@ -1,4 +1,4 @@
-//! What the members of each consumer group must be told, as leaders said last.
+//! Caches the consumer group settings that leaders report.
 
 use std::{
     collections::HashMap,
@@ -15,25 +15,25 @@ use crate::{
     status::Refusal,
 };
 
-/// How long an answer counts. Changes are also announced, so this covers lost announcements.
+/// Lifetime of an entry. Changes are also announced, so this only covers lost announcements.
 const FRESH_FOR: Duration = Duration::from_secs(20);
 
-/// Consumer groups remembered at once; over it, all are forgotten.
+/// Maximum entries; at the limit the cache is cleared.
 const GROUPS_MAX: usize = 16_384;
 
-/// The last answer about each consumer group.
+/// The last known settings of each consumer group.
 #[derive(Debug, Default)]
 pub(crate) struct ConsumerGroups(Mutex<HashMap<ConsumerGroup, (Instant, GroupSettings)>>);
 
 impl ConsumerGroups {
-    /// The last answer, and whether it still counts.
+    /// The cached settings, and whether they are still fresh.
     fn get(&self, group: &ConsumerGroup, now: Instant) -> Option<(GroupSettings, bool)> {
         let groups = self.0.lock().expect("no holder panics");
         let (until, settings) = groups.get(group)?;
         Some((settings.clone(), now < *until))
     }
 
-    /// Takes note of what a leader said.
+    /// Stores the settings that a leader reported.
     pub(crate) fn put(&self, group: ConsumerGroup, settings: GroupSettings) {
         let mut groups = self.0.lock().expect("no holder panics");
         if groups.len() >= GROUPS_MAX {
@@ -44,8 +44,8 @@ impl ConsumerGroups {
 }
 
 impl Forwarder {
-    /// The group's settings within this time. When no leader answers by then: the last answer, or
-    /// `None` when there never was one.
+    /// Loads the group's settings within `within`. If no leader responds in time, returns the stale
+    /// cached settings, or `None` if there are none.
     pub(crate) async fn group_settings(
         &self,
         known: &ConsumerGroups,
@@ -76,7 +76,7 @@ impl Forwarder {
     ) -> Result<GroupSettings, Refusal> {
         let caller = Caller::this_node(Instant::now() + within);
         let mut names = self.some_groups(&caller, within).await?;
-        // Every broker group holds the same; this node's own is the nearest.
+        // Every broker group has the same settings; this node's own is the nearest.
         names.sort_by_key(|name| self.local.broker_name() != Some(name));
         self.ask_any::<DescribeGroup>(&caller, &names, group.clone(), within).await
     }

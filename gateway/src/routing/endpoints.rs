@@ -1,5 +1,5 @@
-//! Addresses as clients are given them: always exactly one, with its right scheme. Several clients
-//! break on more.
+//! The endpoints given to clients: always exactly one address, with the correct scheme. Several
+//! clients fail on more than one.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -29,8 +29,8 @@ fn one(host: &str, port: i32) -> Endpoints {
     Endpoints { scheme: scheme.into(), addresses: vec![Address { host: host.to_owned(), port }] }
 }
 
-/// The address at which the client reached this node: by its own word, else by the `:authority` it
-/// sent, else that of the socket. Of several that it names, the one that it is connected to.
+/// The address at which the client reached this node: from its request, else its `:authority`, else
+/// the socket. If the request names several, prefers the one that it is connected to.
 pub(crate) fn dialled(
     said: Option<&Endpoints>,
     authority: Option<&Dialled>,

@@ -25,7 +25,7 @@ struct SystemHead {
     lite_topic: Option<String>,
 }
 
-/// Only whether a message has an id: as bytes, it is a part of the message and no copy.
+/// Decodes only the message id, as bytes, which avoids a copy.
 #[derive(Clone, PartialEq, Message)]
 struct Identified {
     #[prost(message, optional, tag = "3")]
@@ -38,18 +38,20 @@ struct SystemId {
     message_id: Bytes,
 }
 
-/// What routing needs to know of a send.
+/// The fields of a send that routing needs.
 #[derive(Debug, PartialEq)]
 pub(crate) struct SendHead {
     pub(crate) topic: Topic,
-    /// Of the first message; empty when it has none.
+    /// The id of the first message; empty if it has none.
     pub(crate) message_id: String,
-    /// Or its lite topic, which is placed in the same way. As sent; the leader checks it.
+    /// The message group, or the lite topic, which is placed in the same way. Not validated here;
+    /// the leader does that.
     pub(crate) message_group: Option<String>,
     pub(crate) repeat: Repeat,
 }
 
-/// Looks at a send. Its messages are checked by the leader; only what cannot be routed is refused.
+/// Extracts the routing fields of a send. Rejects only a send that cannot be routed; the leader
+/// validates the messages.
 pub(crate) fn peek(request: &SendMessageRequest) -> Result<SendHead, Refusal> {
     let first: Head = decode(request.messages.first().ok_or(Refusal::NoMessage)?)?;
     let system = first.system.unwrap_or_default();
@@ -61,7 +63,7 @@ pub(crate) fn peek(request: &SendMessageRequest) -> Result<SendHead, Refusal> {
     Ok(SendHead {
         topic: Topic::from_resource(first.topic.as_ref())?,
         message_group: system.message_group.or(system.lite_topic.filter(|name| !name.is_empty())),
-        // The leader recognises a message that it has by the ids of client and message.
+        // The leader deduplicates by client id and message id.
         repeat: if identified { Repeat::Safe } else { Repeat::NotDoneOnly },
         message_id: system.message_id,
     })

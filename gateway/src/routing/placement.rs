@@ -1,12 +1,12 @@
-//! Which broker group a message goes to. Decided here, whatever the client chose: five stacks hash
-//! message groups in five ways.
+//! Chooses the broker group of a message. The client's choice is overridden, because five client
+//! libraries hash message groups in five ways.
 
 use proto::{BrokerName, QueueId};
 
 use crate::TopicRoute;
 
-/// The queue that keeps a message group's order, over all broker groups of the topic. The same for
-/// every node as long as the topic's placement stays the same.
+/// The queue that keeps a message group's order, among all broker groups of the topic. The same on
+/// every node while the topic's placement is unchanged.
 pub fn fifo_queue<'a>(route: &'a TopicRoute, message_group: &str) -> (&'a BrokerName, QueueId) {
     let queues: u64 = route.placement.iter().map(|(_, queues)| u64::from(*queues)).sum();
     assert!(queues > 0, "topic {} has no queues", route.topic);
@@ -22,19 +22,20 @@ pub fn fifo_queue<'a>(route: &'a TopicRoute, message_group: &str) -> (&'a Broker
     unreachable!("the remainder is below the sum");
 }
 
-/// The turn of a message by its id. A client that sends a message again under the same id thereby
-/// comes to the same broker group, which recognises it.
+/// The rotation index of a message, derived from its id. A resend with the same id thus reaches the
+/// same broker group, which deduplicates it.
 pub(crate) fn turn_of(message_id: &str) -> u64 {
     let hash = fnv1a(message_id.as_bytes());
     // The low bits of the hash depend on the low bits of the bytes alone.
     hash ^ (hash >> 32)
 }
 
-/// Broker groups for a message that may go anywhere, best first: the preferred one, or else the one
-/// whose turn it is; then the others that can be reached, then those that cannot. With each, whether
-/// it can, which is asked once for each and told whether the turn is its.
+/// Orders the broker groups for a message that may go to any of them: first the home group (the
+/// preferred one, or else the one that `turn` selects), then the other reachable groups, then the
+/// unreachable ones. Each is returned with its reachability. `is_reachable` is called once per
+/// group, with whether that is the home group.
 ///
-/// Whose turn it is does not depend on who can be reached, and the share of one that cannot is spread
+/// The home group does not depend on reachability, and the share of an unreachable group is spread
 /// over all others.
 pub(crate) fn rotation<'a>(
     names: &[&'a BrokerName],
@@ -54,7 +55,7 @@ pub(crate) fn rotation<'a>(
             false => unreachable.push((*name, false)),
         }
     }
-    // Those that stand in for it take turns too.
+    // The fallback groups rotate too.
     let first = order.first().is_some_and(|(name, _)| *name == names[home]);
     let others = &mut order[usize::from(first)..];
     if let Some(start) = nth(turn / names.len() as u64, others.len()) {
@@ -64,7 +65,7 @@ pub(crate) fn rotation<'a>(
     order
 }
 
-/// Which of so many has the turn.
+/// `turn` modulo `of`; `None` if `of` is 0.
 fn nth(turn: u64, of: usize) -> Option<usize> {
     let nth = turn.checked_rem(u64::try_from(of).ok()?)?;
     usize::try_from(nth).ok()

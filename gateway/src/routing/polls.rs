@@ -1,4 +1,4 @@
-//! Requests that wait for messages, at a node that may stop meanwhile.
+//! Long polls, which end early when this node stops.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use crate::{
     status::Refusal,
 };
 
-/// How long a node that stops looks for a leader on behalf of a poll.
+/// How long the final attempt of a poll waits for a leader when this node stops.
 const LAST_LOOK: Duration = Duration::from_millis(500);
 
 impl AccessPoint {
-    /// Waits for messages until this node stops: its server does not wait for every poll to end. But
-    /// "nothing is there" has to be true, so that it asks once more then, with a request that
-    /// `at_once` has told not to wait.
+    /// Waits for messages until this node stops, since its server does not wait for every poll to
+    /// end. An empty response must still be accurate, so the poll then makes a final attempt, which
+    /// `at_once` modifies not to wait.
     pub(crate) async fn poll<O: Operation>(
         &self,
         passage: &Passage<'_>,

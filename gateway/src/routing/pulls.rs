@@ -1,4 +1,4 @@
-//! Where pulls and offsets go, and how the queues of a topic are shared among those who pull.
+//! Routes pulls and offset requests, and assigns the queues of a topic to pull consumers.
 
 use proto::{
     BrokerName, ClientId, ConsumerGroup, QueueId, Topic, clock, limits,
@@ -41,7 +41,7 @@ impl AccessPoint {
         .await
     }
 
-    /// A commit never takes anything back, so it does no harm when it is done twice.
+    /// A commit never moves an offset back, so it is safe to retry.
     pub(crate) async fn update_offset(
         &self,
         caller: &Caller,
@@ -72,8 +72,8 @@ impl AccessPoint {
         self.repeatable::<QueryOffset>(caller, metadata, &group, request).await
     }
 
-    /// The broker group that holds a queue. An offset means nothing in another one, so it must be
-    /// named, unless the topic lives in one only.
+    /// The broker group that holds a queue. An offset is meaningless in another group, so the
+    /// request must name one unless the topic has only one.
     async fn queue_owner(
         &self,
         caller: &Caller,
@@ -95,7 +95,7 @@ impl AccessPoint {
         owner.cloned().ok_or(Refusal::NoSuchQueue)
     }
 
-    /// The queues that are the caller's share, if it pulls; `None` for everybody else.
+    /// The queues assigned to the caller if it is a pull consumer; otherwise `None`.
     pub(crate) async fn share(
         &self,
         caller: &Caller,
@@ -106,8 +106,9 @@ impl AccessPoint {
         if self.inner.registry.lock().kind(own) != Some(ClientType::PullConsumer) {
             return Ok(None);
         }
-        // All access points ask the same leader, or they would share out differently while news
-        // travels. Every leader knows every member, so another one does when it is gone.
+        // All access points query the same leader, or their assignments would differ while a
+        // membership change propagates. Every leader knows every member, so another can take over
+        // if it fails.
         let hosts: Vec<_> = route.placement.iter().map(|(name, _)| name.clone()).collect();
         let (hold, forwarder) = (self.inner.config.hold, &self.inner.forwarder);
         let question = (group.clone(), route.topic.clone());
@@ -117,8 +118,8 @@ impl AccessPoint {
     }
 }
 
-/// The queues of one member: each gets a stretch of them, and the first members one more while it
-/// does not come out even. `own` counts as a member also before the leader has heard of it.
+/// The queues of one member: each gets a contiguous range, and the first members get one more if
+/// they do not divide evenly. `own` counts as a member even before the leader knows it.
 fn share(
     placement: &[(BrokerName, u32)],
     mut members: Vec<ClientId>,

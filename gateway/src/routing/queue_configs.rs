@@ -23,11 +23,11 @@ use crate::{
     },
 };
 
-/// How long a route waits for a leader. Without its response, the last one counts.
+/// How long a route waits for a leader. Without a response, the cached entry is used.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
-/// A topic that is deleted and created on use has the same version again.
+/// Entries expire, because a topic that is deleted and created on use has the same version again.
 const FRESH_FOR: Duration = Duration::from_secs(30);
-/// Entries at most; beyond it, all are forgotten.
+/// Maximum entries; at the limit the cache is cleared.
 const ENTRIES: usize = 65_536;
 
 /// The last response of each leader for each topic, with its time.
@@ -35,7 +35,7 @@ const ENTRIES: usize = 65_536;
 pub(crate) struct QueueConfigCache(Mutex<HashMap<(Topic, BrokerName), (Instant, QueueConfig)>>);
 
 impl QueueConfigCache {
-    /// One for each broker group of the route, in its order. `None` for a group that never
+    /// One entry for each broker group of the route, in order. `None` for a group that never
     /// responded, or that runs an earlier release.
     pub(crate) async fn get_all(
         &self,

@@ -1,6 +1,6 @@
-//! Routes a receive call: to the broker group that it names and, while that has nothing, to the other
-//! groups of the topic. A simple consumer makes one call at a time, and would otherwise wait out a
-//! long poll at each empty group.
+//! Routes a receive call to the broker group that it names and, while that has no messages, to the
+//! other groups of the topic. A simple consumer makes one call at a time, and would otherwise wait
+//! out a long poll at each empty group.
 
 use std::{sync::Arc, time::Duration};
 
@@ -27,7 +27,7 @@ use crate::{
     status::{self, Refusal},
 };
 
-/// How long the named broker group has the call to itself.
+/// How long only the named broker group is polled.
 const FAN_OUT_DELAY: Duration = Duration::from_millis(100);
 
 impl AccessPoint {
@@ -107,8 +107,8 @@ impl AccessPoint {
         .await
     }
 
-    /// The group that the client's queue names. A name that is not one of the topic's (some clients
-    /// make one up) means any of them.
+    /// The broker group of the client's queue. An unknown name (some clients invent one) means any
+    /// group of the topic.
     async fn receiving_group(
         &self,
         caller: &Caller,

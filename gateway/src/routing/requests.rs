@@ -1,4 +1,4 @@
-//! Where each client request goes: the routing of RPCs to broker groups.
+//! Routes client RPCs to broker groups.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -41,7 +41,7 @@ use crate::{
     status::{self, Refusal},
 };
 
-/// How long QueryAssignment waits to learn whether a group keeps order.
+/// How long QueryAssignment waits to learn whether a consumer group is FIFO.
 const GROUP_WAIT: Duration = Duration::from_millis(1500);
 
 impl AccessPoint {
@@ -52,7 +52,7 @@ impl AccessPoint {
         request: QueryRouteRequest,
     ) -> Result<QueryRouteResponse, Refusal> {
         let topic = Topic::from_resource(request.topic.as_ref())?;
-        // A user who may only look creates no topic on use.
+        // A user with only `Get` permission creates no topic on use.
         let create = caller.may(&Permission::topic(topic.as_str(), Actions::PUB.or(Actions::SUB)));
         let route = self.topic(caller, &topic, create).await?;
         let dialled = endpoints::dialled(request.endpoints.as_ref(), authority, caller.local);
@@ -108,7 +108,7 @@ impl AccessPoint {
         }
     }
 
-    /// The topic, or the refusal that says that it does not exist.
+    /// The topic's route, or [`Refusal::TopicNotFound`].
     pub(crate) async fn topic(
         &self,
         caller: &Caller,
@@ -121,7 +121,7 @@ impl AccessPoint {
         found.ok_or_else(|| Refusal::TopicNotFound(topic.clone()))
     }
 
-    /// Whether somebody leads the group and, as far as is known, answers.
+    /// Whether the group has a leader and is not suspected of being down.
     fn is_reachable(&self, name: &BrokerName, its_turn: bool) -> bool {
         let suspects = &self.inner.suspects;
         self.directory().group(name).is_some_and(|view| {
@@ -130,14 +130,15 @@ impl AccessPoint {
         })
     }
 
-    /// Takes note of a group that did not answer, so that others are asked first for a while.
+    /// Marks a group that did not respond, so that others are tried first for a while.
     fn suspect(&self, name: &BrokerName) {
         if let Some(view) = self.directory().group(name) {
             self.inner.suspects.add(name, view.term, Instant::now());
         }
     }
 
-    /// Sends to the broker group `wanted` where it can take the message; the empty name stands for any.
+    /// Sends to the broker group `wanted` if it can take the message; an empty name means any
+    /// group.
     pub(crate) async fn send(
         &self,
         caller: &Caller,
@@ -182,8 +183,8 @@ impl AccessPoint {
         Err(end)
     }
 
-    /// Broker groups for what may go anywhere, the one first that the client chose: by its name, or
-    /// where routes name addresses by coming to this node.
+    /// Orders the broker groups for a request that may go to any. The client's choice comes first:
+    /// the group that it names or, if routes carry node addresses, the group of this node.
     pub(crate) fn rotate<'a>(
         &self,
         names: &[&'a BrokerName],
@@ -237,7 +238,7 @@ impl AccessPoint {
         self.repeatable::<ChangeInvisibleDuration>(caller, metadata, &handle.broker, request).await
     }
 
-    /// A message is taken back once, however often that is asked for.
+    /// Recalling a message is idempotent.
     pub(crate) async fn recall(
         &self,
         caller: &Caller,
@@ -249,7 +250,7 @@ impl AccessPoint {
         self.repeatable::<RecallMessage>(caller, metadata, &handle.broker, request).await
     }
 
-    /// The same verdict twice is one verdict.
+    /// Resolving a transaction is idempotent.
     pub(crate) async fn end(
         &self,
         caller: &Caller,
@@ -275,7 +276,7 @@ impl AccessPoint {
         self.repeatable::<ForwardToDeadLetterQueue>(caller, metadata, &handle.broker, request).await
     }
 
-    /// Forwards what does no harm when it is done twice.
+    /// Forwards a request that is safe to retry.
     pub(crate) async fn repeatable<O: Operation>(
         &self,
         caller: &Caller,

@@ -1,7 +1,7 @@
-//! What clients are told about where queues are.
+//! Builds the routes and assignments that clients are given.
 //!
-//! Every answer obeys the strictest client: one address per broker, broker id 0, queue ids from 0,
-//! no unspecified permission or type, never empty, and the same order each time.
+//! Every response satisfies the strictest client: one address per broker, broker id 0, queue ids
+//! from 0, no unspecified permission or type, never empty, and a stable order.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -21,23 +21,23 @@ use crate::{
 /// broker name contains it.
 const REPLICA_MARK: char = '~';
 
-/// Who asks, and what they see.
+/// The properties of a client that its route depends on.
 pub(crate) struct Asker<'a> {
     pub(crate) mode: RouteMode,
     pub(crate) language: Language,
     /// The address that the client dialled.
     pub(crate) dialled: Endpoints,
-    /// The listener that took its connection: other nodes are named by the address that belongs
-    /// to theirs of the same number.
+    /// The index of the listener that accepted its connection. Other nodes are given by the address
+    /// of their listener with the same index.
     pub(crate) listener: usize,
     /// The topic as the client spelled it.
     pub(crate) topic: Resource,
-    /// The directory.
+    /// Looks up a broker group in the directory.
     pub(crate) group: &'a dyn Fn(&BrokerName) -> Option<Arc<GroupView>>,
 }
 
 impl Asker<'_> {
-    /// The answer to QueryRoute; never empty.
+    /// The queues of a QueryRoute response; never empty.
     pub(crate) fn queues(&self, route: &TopicRoute) -> Vec<MessageQueue> {
         match self.mode {
             RouteMode::AccessPoint => self.all_queues(route, |_| self.dialled.clone()),
@@ -72,24 +72,23 @@ impl Asker<'_> {
         }
     }
 
-    /// The answer to QueryAssignment; `None` when the topic cannot be read.
+    /// The assignments of a QueryAssignment response; `None` if the topic is not readable.
     pub(crate) fn assignments(&self, route: &TopicRoute, fifo: bool) -> Option<Vec<Assignment>> {
         if !readable(route) {
             return None;
         }
         let mut assignments = Vec::new();
         for (name, queues) in &route.placement {
-            // A consumer that keeps no order gets one assignment that stands for every queue. Where the
-            // topic is only read any more, one is enough for those that do as well: it leads to all
-            // that there are.
+            // An unordered consumer gets one assignment that covers every queue. Where the topic is
+            // read-only, one is enough for FIFO consumers too: it leads to all queues there.
             let ids = if fifo { 0..id((*queues).max(1)) } else { -1..0 };
             assignments.extend(ids.map(|id| self.assignment(route, name, id)));
         }
         Some(assignments)
     }
 
-    /// The answer to QueryAssignment for a member that shares the queues with others; `None` when
-    /// the topic cannot be read, and no assignment when there are more members than queues.
+    /// The assignments of a member that shares the queues with others. `None` if the topic is not
+    /// readable; may be empty if there are more members than queues.
     pub(crate) fn shared(
         &self,
         route: &TopicRoute,
@@ -118,7 +117,7 @@ impl Asker<'_> {
             all.extend((0..id(*queues)).map(|id| {
                 self.queue(route, id, route.permission, name.as_str(), endpoints.clone())
             }));
-            // Nothing is sent there any more, but what is there must be found.
+            // The group takes no more sends, but consumers must still find its messages.
             if *queues == 0 && readable(route) {
                 all.push(self.queue(route, 0, Permission::Read, name.as_str(), endpoints));
             }
@@ -126,15 +125,15 @@ impl Asker<'_> {
         all
     }
 
-    /// The leader's address; while there is none, the node that was asked, which waits and forwards.
+    /// The leader's address; while there is none, this node's, which waits and forwards.
     fn leader(&self, name: &BrokerName) -> Endpoints {
         (self.group)(name)
             .and_then(|group| group.leader_at(self.listener).and_then(of_text))
             .unwrap_or_else(|| self.dialled.clone())
     }
 
-    /// Whether this client copes with several names for one broker group: it must move to another
-    /// one when an address dies, and order within message groups must not hang on the choice.
+    /// Whether this client can handle several names for one broker group: it must switch to another
+    /// when an address dies, and FIFO order must not depend on its choice.
     fn splits(&self, route: &TopicRoute) -> bool {
         let copes = match self.language {
             Language::Java | Language::DotNet | Language::Python | Language::NodeJs => true,
@@ -151,7 +150,7 @@ impl Asker<'_> {
         copes && !route.accepts.contains(&MessageType::Fifo)
     }
 
-    /// Consumers stay at the address that they dialled; producers may also use each living replica,
+    /// Consumers stay at the address that they dialled; producers may also use each live replica,
     /// under a name that never moves to another address.
     fn split(&self, route: &TopicRoute) -> Vec<MessageQueue> {
         let mut all: Vec<_> = route
@@ -172,7 +171,7 @@ impl Asker<'_> {
             .filter(|(_, queues)| *queues > 0)
             .map(|(name, _)| self.replicas(name, (self.group)(name).as_deref(), &dialled))
             .collect();
-        // Group by group in turn: a client that tries the next entry then tries another group.
+        // Interleave the groups, so that a client that tries the next entry tries another group.
         let most = replicas.iter().map(Vec::len).max().unwrap_or(0);
         for nth in 0..most {
             for (name, endpoints) in replicas.iter().filter_map(|group| group.get(nth)) {
@@ -225,7 +224,7 @@ fn id(queues: u32) -> i32 {
     i32::try_from(queues).unwrap_or(i32::MAX)
 }
 
-/// The broker group behind a name from a route; `None` when it is no name of ours.
+/// The broker group of a broker name from a route; `None` if the name is invalid.
 pub(crate) fn group_of(name: &str) -> Option<BrokerName> {
     let group: Cow<'_, str> = match name.split_once(REPLICA_MARK) {
         Some((group, _node)) => group.into(),
@@ -258,7 +257,7 @@ mod tests {
             node_id,
             raft_address: String::new(),
             client_address: format!("10.0.0.1:{}", port + node_id),
-            // The second node has one listener alone.
+            // The second node has only one listener.
             client_addresses: match node_id {
                 2 => Vec::new(),
                 _ => ["10.0.0.1", "mq.example"]

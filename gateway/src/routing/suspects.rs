@@ -1,6 +1,7 @@
-//! Broker groups that gave no answer lately although somebody leads them by the directory's word.
+//! Broker groups that recently failed to respond although the directory lists a leader.
 //!
-//! A dead group is in the directory for seconds. Meanwhile what may go to any group goes to others.
+//! A dead group stays in the directory for seconds. Meanwhile, requests that may go to any group
+//! avoid it.
 
 use std::{
     collections::HashMap,
@@ -13,13 +14,13 @@ use std::{
 
 use proto::BrokerName;
 
-/// How long a group is passed over before one request tries it again.
+/// How long a group is skipped before one request probes it again.
 const PASSED_OVER: Duration = Duration::from_secs(3);
 
-/// Who is passed over. As small as the number of broker groups.
+/// The suspected groups; at most one entry per broker group.
 #[derive(Debug, Default)]
 pub(crate) struct Suspects {
-    /// So that nobody takes the lock while there is none, which is nearly always.
+    /// Avoids the lock while no group is suspected, which is nearly always.
     any: AtomicBool,
     groups: Mutex<HashMap<BrokerName, Suspicion>>,
 }
@@ -27,19 +28,19 @@ pub(crate) struct Suspects {
 #[derive(Debug)]
 struct Suspicion {
     until: Instant,
-    /// The term in which the group was led then: a new leader is not suspected.
+    /// The term at the time of the failure: a new leader is not suspected.
     term: u64,
 }
 
 impl Suspects {
-    /// The group, which is led in this term, gave no answer.
+    /// Records that the group's leader of this term did not respond.
     pub(crate) fn add(&self, group: &BrokerName, term: u64, now: Instant) {
         let suspicion = Suspicion { until: now + PASSED_OVER, term };
         self.groups.lock().expect("no holder panics").insert(group.clone(), suspicion);
         self.any.store(true, Ordering::Release);
     }
 
-    /// The group answers.
+    /// Records that the group responded.
     pub(crate) fn clear(&self, group: &BrokerName) {
         if self.any.load(Ordering::Acquire) {
             let mut groups = self.groups.lock().expect("no holder panics");
@@ -48,8 +49,8 @@ impl Suspects {
         }
     }
 
-    /// Whether a request should pass the group over, which is led in this term. When it was passed
-    /// over long enough, one request whose turn it is may try it.
+    /// Whether a request should skip the group, given its current term. Once it has been skipped
+    /// long enough, one request that has it as its home group may probe it.
     pub(crate) fn pass_over(
         &self,
         group: &BrokerName,

@@ -1,4 +1,4 @@
-//! Finds topics, also those that the directory has not heard of yet.
+//! Looks up topics, including those that are not in the directory yet.
 
 use std::{
     collections::HashMap,
@@ -20,17 +20,16 @@ use crate::{
     status::Refusal,
 };
 
-/// How long an answer of a leader counts while the directory has none. A topic that was just
-/// created is in the directory long before.
+/// Lifetime of a route learned from a leader. A new topic reaches the directory long before.
 const LEARNED_FOR: Duration = Duration::from_secs(15);
 
-/// Topics remembered at once; over it, all are forgotten.
+/// Maximum entries; at the limit the cache is cleared.
 const LEARNED_MAX: usize = 4096;
 
-/// Pause while no broker group is known at all.
+/// Delay between checks while no broker group is known.
 const NO_GROUP_PAUSE: Duration = Duration::from_millis(100);
 
-/// What leaders said about topics that the directory does not have.
+/// Routes learned from leaders, for topics that the directory does not have.
 #[derive(Debug, Default)]
 pub(crate) struct Learned(Mutex<HashMap<Topic, (Instant, Arc<TopicRoute>)>>);
 
@@ -51,8 +50,8 @@ impl Learned {
 }
 
 impl Forwarder {
-    /// The topic's route; `None` when it certainly does not exist. With `create` the brokers may
-    /// create it on the way, where they are set so.
+    /// The topic's route; `None` if it certainly does not exist. With `create`, brokers that create
+    /// topics on use may create it.
     pub(crate) async fn find_topic(
         &self,
         learned: &Learned,
@@ -80,7 +79,8 @@ impl Forwarder {
         }))
     }
 
-    /// The broker groups, once there is one: a NameServer that has just started knows none.
+    /// The broker groups, waiting until one is known: a NameServer that has just started knows
+    /// none.
     pub(crate) async fn some_groups(
         &self,
         caller: &Caller,
@@ -108,7 +108,7 @@ impl Forwarder {
         }
     }
 
-    /// Several groups: any of them may have it, and only when all say no may one create it.
+    /// Queries all groups, since any may have the topic. It is created only if none has it.
     async fn ask_all(
         &self,
         caller: &Caller,
@@ -132,7 +132,7 @@ impl Forwarder {
         match (best, refusal) {
             (Some(route), _) => Ok(Some(route)),
             (None, Some(refusal)) => Err(refusal),
-            // The same group for all who ask at once, so that it is created once.
+            // Concurrent callers all pick the same group, so that the topic is created once.
             (None, None) if create => self.ask(caller, &groups[0], topic, true, hold).await,
             (None, None) => Ok(None),
         }

@@ -1,4 +1,5 @@
-//! The response codes of the remoting protocol, and which refusal gets which.
+//! The response codes of the remoting protocol, named as in RocketMQ's `ResponseCode`, and the
+//! mapping of errors to them.
 //!
 //! Producers retry a synchronous send on 1, 14, 16 and 17. Codes 10 to 12 are never used: clients
 //! return them to the application as results.
@@ -54,7 +55,7 @@ impl Rejection {
         Self::new(SYSTEM_BUSY, remark)
     }
 
-    /// For what RocketMQ has no better code for either.
+    /// A generic failure, for which RocketMQ has no better code either.
     pub(crate) fn failed(remark: impl Display) -> Self {
         Self::new(SYSTEM_ERROR, remark)
     }

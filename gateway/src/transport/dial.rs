@@ -16,7 +16,7 @@ use tracing::warn;
 
 use super::{Keys, Stream, TlsMode, Transport};
 
-/// For TCP, TLS and the node handshake together, unless the endpoint allows less.
+/// Timeout for TCP, TLS and the node handshake together, unless the endpoint's is shorter.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
@@ -29,7 +29,7 @@ impl Transport {
         node.connect_with_connector_lazy(self.connector())
     }
 
-    /// The same, connected now.
+    /// Like [`Self::channel`], but connects now.
     pub(crate) async fn connect(&self, node: &Endpoint) -> Result<Channel, Error> {
         node.connect_with_connector(self.connector()).await
     }
@@ -62,7 +62,7 @@ impl Transport {
         }
     }
 
-    /// Logs a handshake that failed; a node is dialled again many times a second.
+    /// Logs a failed handshake, rate-limited because a node is redialled many times a second.
     fn failed(&self, uri: &Uri, error: io::Error) -> io::Error {
         let mut warned = self.0.warned.lock().expect("no holder panics");
         if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {

@@ -47,7 +47,8 @@ impl ClusterSecret {
         Ok(Self(secrets))
     }
 
-    /// The dialler's side. `Unsupported`: the peer has no secret. `PermissionDenied`: another one.
+    /// The dialler's side. Fails with `Unsupported` if the peer has no secret, and with
+    /// `PermissionDenied` if it has a different one.
     pub(super) async fn initiate(&self, stream: &mut Stream) -> io::Result<()> {
         let ours: Block = rand::random();
         send(stream, &[&MAGIC[..], &ours].concat()).await?;

@@ -1,7 +1,7 @@
-//! The security of connections: TLS, and the handshake by which nodes authenticate each other.
+//! Connection security: TLS, and the handshake by which nodes authenticate each other.
 //!
-//! Until a setting requires them, a node offers both and does without where its peer has none. That
-//! is what lets a running cluster turn them on node by node.
+//! Until a setting requires them, a node offers both and falls back if its peer lacks one. This
+//! lets a running cluster enable them node by node.
 
 mod dial;
 mod handshake;
@@ -36,11 +36,11 @@ pub struct Settings {
     pub certificate: Option<(PathBuf, PathBuf)>,
     /// `host:port` by which this node is dialled.
     pub addresses: Vec<String>,
-    /// With it, other nodes are dialled over TLS.
+    /// If set, other nodes are dialled over TLS.
     pub ca_file: Option<PathBuf>,
-    /// With it, this node takes part in the node handshake.
+    /// If set, this node takes part in the node handshake.
     pub secret_file: Option<PathBuf>,
-    /// Other nodes must know the secret.
+    /// Whether other nodes must know the secret.
     pub require_secret: bool,
 }
 

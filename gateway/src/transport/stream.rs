@@ -51,7 +51,7 @@ impl Stream {
         Ok(Self::first_byte(socket).await? == TLS_HANDSHAKE)
     }
 
-    /// Equal at both ends of one TLS session and in no other; zeros for plaintext.
+    /// A value that is equal at both ends of a TLS session and unique to it; zeros for plaintext.
     pub(super) fn channel_binding(&self) -> io::Result<[u8; 32]> {
         let Self::Tls(stream) = self else { return Ok([0; 32]) };
         match &**stream {

@@ -1,4 +1,4 @@
-//! Certificates, and the rustls configurations that are made of them.
+//! Certificates, and the rustls configurations built from them.
 
 use std::{
     collections::BTreeSet,
@@ -16,10 +16,10 @@ use rustls::{
 use serde::{Deserialize, Serialize};
 use tokio_rustls::TlsAcceptor;
 
-/// Go and .NET insist on a negotiated h2.
+/// The Go and .NET clients require a negotiated h2.
 const ALPN: &[u8] = b"h2";
 
-/// What a node demands of connections, in both directions.
+/// The TLS requirement for inbound and outbound connections.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TlsMode {
@@ -97,7 +97,7 @@ impl Identity {
         Ok(Self { chain, key })
     }
 
-    /// With `client_roots`, clients must show a certificate from one of them.
+    /// With `client_roots`, clients must present a certificate issued by one of them.
     pub(super) fn server(
         &self,
         client_roots: Option<Arc<RootCertStore>>,
@@ -116,7 +116,7 @@ impl Identity {
         Ok(TlsConfig(Arc::new(config)))
     }
 
-    /// For dialling nodes whose certificates are from `roots`.
+    /// The configuration for dialling nodes whose certificates are issued by `roots`.
     pub(super) fn client(&self, roots: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, TlsError> {
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?

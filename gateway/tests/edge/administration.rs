@@ -1,4 +1,4 @@
-//! Administration at an access point reaches the leaders concerned.
+//! Admin calls at an access point reach the leaders involved.
 
 use std::{sync::Arc, time::Duration};
 
@@ -97,7 +97,8 @@ async fn a_change_must_be_made_everywhere_or_wherever_its_object_is() {
     assert_eq!(listed.into_inner().quotas.len(), 1);
 }
 
-/// Others may have changed it since: then it is refused, and was made.
+/// Another change may have followed, so the retry is rejected although the first attempt was
+/// applied.
 #[tokio::test]
 async fn a_change_that_may_have_been_made_is_not_called_refused() {
     let (directory, a, _b) = two_groups().await;
@@ -154,7 +155,7 @@ async fn a_group_without_a_leader_is_not_done() {
     assert_eq!(answer.error.expect("nobody leads").fate(), Fate::NotDone);
 }
 
-/// Both groups, the second one without a leader; the topic lives in both.
+/// Two groups that both host the topic; the second has no leader.
 async fn one_missing() -> (AdminFanout<Arc<Shared>>, Noted) {
     let (directory, a, _b) = two_groups().await;
     let address = directory.view().groups.values().next().and_then(|a| a.leader.clone());
@@ -171,17 +172,17 @@ fn within<T>(time: Duration, message: T) -> Request<T> {
     request
 }
 
-/// For what ends with the first group that does not answer.
+/// A short timeout, for calls that fail with the first unresponsive group.
 fn soon<T>(message: T) -> Request<T> {
     within(Duration::from_millis(500), message)
 }
 
-/// For what goes on without it.
+/// A long timeout, for calls that proceed without that group.
 fn later<T>(message: T) -> Request<T> {
     within(Duration::from_secs(8), message)
 }
 
-/// It says which group is missing, and that nothing was done there.
+/// Asserts that the error names the missing group, and is retryable.
 fn names_the_missing(what: &str, error: Option<Error>) {
     let error = error.unwrap_or_else(|| panic!("{what}: a part passes for the whole"));
     assert_eq!(error.fate(), Fate::NotDone, "{what}: {error:?}");
@@ -324,7 +325,7 @@ async fn a_brokers_setting_is_changed_where_it_is_asked_for_under_one_version() 
     };
     assert_eq!(put("broker-b").await, None);
     assert_eq!((a.notes().changes.len(), b.notes().changes.len()), (0, 1));
-    // This leader refuses every change, which stops no other one.
+    // This leader rejects every change, which does not stop the other.
     let refused = put("").await.expect("a refusal");
     assert!(refused.message.contains("broker-a"), "{refused:?}");
     assert_eq!((a.notes().changes.len(), b.notes().changes.len()), (1, 2));

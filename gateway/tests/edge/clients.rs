@@ -1,4 +1,4 @@
-//! Clients introduce themselves, and leaders learn of them.
+//! Clients register through Telemetry, and are reported to leaders.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
-/// Clients wait no longer for the answer to their settings.
+/// The clients' timeout for the response to their settings.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 struct Conversation {
@@ -28,7 +28,7 @@ struct Conversation {
 }
 
 impl Conversation {
-    /// Opens the stream and says nothing yet.
+    /// Opens the stream without sending anything.
     async fn open(address: &str) -> Self {
         let (say, said) = mpsc::channel(8);
         let mut request = from_client(ReceiverStream::new(said));
@@ -60,7 +60,7 @@ fn lead(directory: &Shared, term: u64, node: &Node) {
     publish(directory, vec![group("broker-a", term, Some(address), &[address])], vec![]);
 }
 
-/// Ids of the clients that a session told of.
+/// Ids of the clients that a session reported.
 fn introduced(broker: &ScriptedBroker, session: usize) -> Option<Vec<String>> {
     let scene = broker.scene();
     let events = scene.sessions.get(session)?;

@@ -1,4 +1,4 @@
-//! A request reaches the leader, whoever that is by then, and its end is told truly.
+//! Requests reach the current leader through failovers, and their outcome is reported accurately.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -33,7 +33,7 @@ async fn led_by(leader: &ScriptedBroker) -> (Node, Node) {
     (node, access)
 }
 
-/// Two members of a group, of which the first one leads, and an access point that knows them.
+/// Two members of a group, of which the first leads, and an access point that knows them.
 struct Succession {
     old: Node,
     new: Node,
@@ -50,7 +50,7 @@ impl Succession {
         succession
     }
 
-    /// The second one leads from now on.
+    /// Makes the second member the leader.
     fn takes_place(&self) {
         self.publish(2, &self.new);
     }
@@ -65,8 +65,7 @@ impl Succession {
     }
 }
 
-/// Two broker groups with a leader each, and an access point that knows them and who hosts the
-/// topic.
+/// Two broker groups with a leader each, and an access point that knows them and the topic's hosts.
 async fn two_groups(
     (a, b): (&ScriptedBroker, &ScriptedBroker),
     hosts: &[&str],
@@ -171,7 +170,7 @@ async fn a_follower_names_the_leader() {
     let follower = ScriptedBroker::following("broker-a", Some(&leader_node.address));
     let follower_node = Node::broker(&follower).await;
     let (access, directory) = access_point().await;
-    // The directory is behind: it takes the follower for the leader.
+    // The directory is stale: it lists the follower as the leader.
     let members = [follower_node.address.as_str(), leader_node.address.as_str()];
     publish(
         &directory,
@@ -262,7 +261,7 @@ async fn a_poll_moves_to_the_next_leader() {
     assert_eq!(status.code, 20000);
 }
 
-/// Nobody is told that there is no message before a leader has looked.
+/// A client gets no empty response before a leader has checked for messages.
 #[tokio::test]
 async fn a_short_poll_moves_to_the_next_leader_too_however_late_it_is() {
     let (old, new) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-a"));
@@ -317,7 +316,7 @@ async fn the_leader_hears_of_a_client_that_gives_a_poll_up() {
     assert_eq!(leader.scene().calls, [Some(call_of(answer))]);
 }
 
-/// What an access point said last about an answer.
+/// The last delivery report that the leader received.
 fn heard_of_an_answer(leader: &ScriptedBroker) -> Option<Answer> {
     let scene = leader.scene();
     let mut said = scene.sessions.iter().flatten().filter_map(|event| match event {
@@ -327,7 +326,7 @@ fn heard_of_an_answer(leader: &ScriptedBroker) -> Option<Answer> {
     said.next_back()
 }
 
-/// As the access point of the tests names it.
+/// The call id of a report, as the tests' access point assigns it.
 fn call_of(answer: Answer) -> hop::CallId {
     hop::CallId { access_point: 7, number: answer.call }
 }
@@ -449,7 +448,7 @@ async fn clients_name_themselves() {
     assert_eq!(code(answer.get_ref().status.as_ref()), 40017);
 }
 
-/// The end of a transaction by its id.
+/// A request to commit the transaction `id`.
 fn end(id: &str) -> v2::EndTransactionRequest {
     v2::EndTransactionRequest {
         topic: Some(v2::Resource { name: ORDERS.into(), ..Default::default() }),
@@ -467,7 +466,7 @@ async fn the_end_of_a_transaction_goes_to_the_broker_that_its_id_names() {
     let groups = [("broker-a", &a_node.address), ("broker-b", &b_node.address)];
     let groups = groups.map(|(name, at)| group(name, 1, Some(at), &[at]));
     publish(&directory, groups.to_vec(), vec![topic(ORDERS, &["broker-a", "broker-b"])]);
-    // It is repeated when nobody knows what became of it.
+    // The request is retried after an unknown outcome.
     b.scene().script.push_back(Script::Miss(Miss::Unknown));
     let id = TransactionId { broker: name("broker-b"), number: 7 }.to_string();
     let mut producer = client(&access.address).await;

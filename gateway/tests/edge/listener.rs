@@ -86,7 +86,7 @@ async fn garbage_ends_its_connection_and_no_other() {
         socket.write_all(garbage).await.expect("open");
         let mut rest = Vec::new();
         let end = timeout(Duration::from_secs(5), socket.read_to_end(&mut rest)).await;
-        // Closed with or without a last word; only an open connection would be wrong.
+        // Closed with or without a response; only an open connection would be wrong.
         assert!(end.is_ok(), "{garbage:?} keeps its connection");
     }
     let beat = client(&access.address).await.heartbeat(HeartbeatRequest::default()).await;

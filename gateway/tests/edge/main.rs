@@ -1,4 +1,4 @@
-//! The edge that brokers and NameServers share, between real clients and scripted leaders.
+//! Tests of the gateway between real clients and scripted leaders.
 
 #![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
 

@@ -1,4 +1,4 @@
-//! What clients are told about where queues are.
+//! The routes and assignments that clients are given.
 
 use crate::cast::{
     Node, ScriptedBroker, access_point, client, code, from_client, group, publish, resource, topic,

@@ -1,4 +1,4 @@
-//! A topic that lives in several broker groups.
+//! A topic that spans several broker groups.
 
 use std::{
     sync::Arc,
@@ -17,7 +17,7 @@ const OK: i32 = 20000;
 const NO_LEADER: i32 = 50002;
 const TIMEOUT: i32 = 50400;
 
-/// Two broker groups that lead themselves, and an access point.
+/// Two broker groups with a leader each, and an access point.
 struct Stage {
     a: ScriptedBroker,
     b: ScriptedBroker,
@@ -36,7 +36,7 @@ impl Stage {
         stage
     }
 
-    /// Both groups as led in this term.
+    /// Publishes both groups with their leaders in this term.
     fn publish(&self, term: u64) {
         let view = |n: usize, name| {
             let address = self.nodes[n].address.as_str();
@@ -61,7 +61,7 @@ impl Stage {
         broker.scene().sends.iter().filter(|sent| **sent == send(ORDERS, id)).count()
     }
 
-    /// An id of which it is this broker's turn.
+    /// Finds a message id that is routed to this broker.
     async fn id_for(&self, broker: &ScriptedBroker) -> String {
         for n in 0..64 {
             let id = format!("probe-{n}");
@@ -149,7 +149,7 @@ async fn ordered_messages_wait_for_their_group_and_never_go_elsewhere() {
 async fn nothing_is_said_not_to_exist_while_a_group_is_away_that_may_have_it() {
     let stage = Stage::new().await;
     let address = stage.nodes[0].address.as_str();
-    // Nobody has heard of the second group, but the first one names it.
+    // The second group is known only from the topic's placement.
     let groups = vec![group("broker-a", 1, Some(address), &[address])];
     publish(&stage.directory, groups, vec![topic(ORDERS, &["broker-a", "broker-b"])]);
     let route = |name: &str| v2::QueryRouteRequest {

@@ -16,7 +16,7 @@ pub(super) enum EditError {
     NotFound,
 }
 
-/// The account after `change`; `None` for no user. Applying it again changes nothing more.
+/// The account after `change`; `None` for no user. Idempotent.
 pub(super) fn edited(
     before: Option<&Account>,
     change: Change,

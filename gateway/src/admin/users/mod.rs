@@ -1,8 +1,9 @@
 //! `raftmq.users.v1.Users`: reads a user from every broker group of the cluster, and writes the
 //! changed record back to all of them.
 //!
-//! A group takes a record only if it has none newer than the one that the change was made to. Groups
-//! are written in name order, so of two concurrent changes one is made again on top of the other.
+//! A group accepts a record only if it has none newer than the version that the change is based on.
+//! Groups are written in name order, so one of two concurrent changes is retried on top of the
+//! other.
 
 mod edit;
 
@@ -30,16 +31,16 @@ use crate::{
     status,
 };
 
-/// Attempts of a change that meets concurrent ones.
+/// Maximum attempts of a change that conflicts with concurrent ones.
 const ATTEMPTS: usize = 16;
 
-/// What the broker groups of one cluster have.
+/// The user records read from the broker groups of one cluster.
 struct Found {
     cluster: String,
     /// The newest record of each user.
     records: BTreeMap<String, Record>,
     reached: Vec<BrokerName>,
-    /// One line for each of the other groups.
+    /// One error message for each group that was not reached.
     failures: Vec<String>,
 }
 
@@ -73,7 +74,7 @@ impl Fanout {
         last_error.filter(|_| found.reached.is_empty()).map_or(Ok(found), Err)
     }
 
-    /// Returns whether the user was as requested already.
+    /// Returns whether the user was already in the requested state.
     async fn edit_user(
         &self,
         caller: &Caller,
@@ -144,7 +145,7 @@ impl Found {
     }
 }
 
-/// Users are protected in audit mode too: a user that is planted then would outlast it.
+/// Enforces access in audit mode too: a user created by an attacker then would outlast that mode.
 fn authorized<R: Declared>(request: &Request<R>) -> Result<(Caller, Access), Status> {
     let mut caller = caller(request);
     let off = "auth.mode is off on this node; users need audit or enforce on every node";

@@ -12,7 +12,7 @@ use crate::{
     forward::{channels::Lane, retry::Failure},
 };
 
-/// `BULK` for those that wait, or whose responses are large.
+/// `BULK` is set for operations that wait, or whose responses are large.
 #[derive(Debug)]
 pub(crate) struct Classic<const BULK: bool>;
 

@@ -1,4 +1,4 @@
-//! Pulling and offsets, and who shares a topic's queues.
+//! The operations for pulls, offsets and consumer group membership.
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ use crate::{
     forward::{channels::Lane, retry::Failure},
 };
 
-/// Done when the first part of the answer is here; until then it may be asked of another node.
+/// Completes when the first part of the response arrives; until then it may be retried on another
+/// node.
 #[derive(Debug)]
 pub(crate) struct PullMessage;
 
@@ -26,7 +27,7 @@ impl Operation for PullMessage {
     type Request = PullMessageRequest;
     type Response = PullStream;
     const LANE: Lane = Lane::Streams;
-    /// Leaders end an empty pull 100 ms before the deadline; that answer must get through.
+    /// Leaders end an empty pull 100 ms before the deadline; that response must get through.
     const MARGIN: Duration = Duration::from_millis(30);
 
     async fn local(
@@ -51,7 +52,7 @@ unary!(UpdateOffset, update_offset, UpdateOffsetRequest, UpdateOffsetResponse);
 unary!(GetOffset, get_offset, GetOffsetRequest, GetOffsetResponse);
 unary!(QueryOffset, query_offset, QueryOffsetRequest, QueryOffsetResponse);
 
-/// The living members of a consumer group that share a topic's queues, ascending.
+/// Lists the live members of a consumer group that share a topic's queues, in ascending order.
 #[derive(Debug)]
 pub(crate) struct ListMembers;
 

@@ -8,7 +8,7 @@ use proto::{
 use super::admin;
 use crate::{remoting::call::Call, status::remoting::Rejection};
 
-/// Applies those of `changes` (`+name=value`, `-name`) that name such an attribute.
+/// Applies the `changes` (`+name=value`, `-name`) that name a lite or priority attribute.
 pub(super) async fn edit(
     call: &mut Call,
     kind: LimitedKind,

@@ -1,4 +1,4 @@
-//! Consumer groups and connected clients, for tools.
+//! Admin requests for consumer groups and connected clients.
 
 use std::{
     collections::BTreeMap,
@@ -43,10 +43,10 @@ struct Settings {
     attributes: Option<BTreeMap<String, String>>,
 }
 
-/// RocketMQ's default.
+/// RocketMQ's default number of retries.
 const RETRIES: u32 = 16;
 
-/// In every broker group of the cluster. The group keeps its backoff.
+/// Creates or updates a consumer group in every broker group of the cluster. Its backoff is kept.
 pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
     let settings: Settings = call.body()?;
     let group = settings.group_name;
@@ -73,7 +73,7 @@ pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
     Ok(success())
 }
 
-/// In every broker group of the cluster, with its offsets.
+/// Deletes a consumer group and its offsets in every broker group of the cluster.
 pub(in crate::remoting) async fn delete(call: &mut Call) -> Outcome {
     admin!(
         call,
@@ -144,7 +144,7 @@ pub(in crate::remoting) async fn all_progress(call: &mut Call) -> Outcome {
     )))
 }
 
-/// In the queues of the request's broker group.
+/// The progress in the queues of the request's broker group.
 async fn progress_here(
     call: &mut Call,
     request: GroupProgressRequest,
@@ -167,7 +167,8 @@ fn consume_stats(queues: Vec<QueueProgress>) -> String {
     }))
 }
 
-/// Running consumers learn of it from their next pull, broadcasting ones from the leader.
+/// Resets offsets. Running consumers learn of it from their next pull, broadcasting ones from the
+/// leader.
 pub(in crate::remoting) async fn reset(call: &mut Call) -> Outcome {
     let topic = call.topic()?;
     call.authorize("ResetOffset", [])?;
@@ -244,14 +245,14 @@ pub(in crate::remoting) async fn producer_connections(call: &mut Call) -> Outcom
     Ok(json(&json!({ "connectionSet": connections(&found) })))
 }
 
-/// One for each client, which may be connected to several nodes.
+/// One entry per client, although it may be connected to several nodes.
 fn connections(clients: &[Client]) -> Vec<Value> {
     let by_id: BTreeMap<_, _> = clients.iter().map(|client| (&client.client_id, client)).collect();
     let connection = |it: &Client| json!({ "clientId": it.client_id, "clientAddr": it.address, "language": it.language, "version": it.version });
     by_id.into_values().map(connection).collect()
 }
 
-/// Passed on to a member of the group, whose response comes back.
+/// Relays the request to a member of the group, and returns its response.
 pub(in crate::remoting) async fn running_info(call: &mut Call) -> Outcome {
     let (group, client_id): (ConsumerGroup, String) =
         (call.required("consumerGroup")?, call.required("clientId")?);
@@ -265,7 +266,7 @@ pub(in crate::remoting) async fn running_info(call: &mut Call) -> Outcome {
     ask_member(call, &group, client_id, request).await
 }
 
-/// The response of a group's member to a request.
+/// Relays a request to a member of a consumer group, and returns its response.
 pub(super) async fn ask_member(
     call: &Call,
     group: &ConsumerGroup,

@@ -20,10 +20,10 @@ use crate::{
     status::remoting::{QUERY_NOT_FOUND, Rejection},
 };
 
-/// For the consumer's listener.
+/// Timeout for the consumer's message listener.
 const CONSUME_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// By key, or by the producer's id.
+/// Queries messages by key, or by the producer's message id.
 pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
     let topic = call.topic()?;
     call.authorize("QueryMessage", [on_topic(&topic, Actions::GET)])?;
@@ -51,14 +51,14 @@ pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
         .with_body(found))
 }
 
-/// By the ticket in an `offsetMsgId`.
+/// Reads a message by the ticket in its `offsetMsgId`.
 pub(in crate::remoting) async fn view(call: &mut Call) -> Outcome {
     call.authorize("ViewMessageById", [])?;
     let ticket = call.required::<i64>("offset")?.cast_unsigned();
     Ok(success().with_body(by_ticket(call, ticket, "ViewMessageById", None).await?))
 }
 
-/// Has one member of a group consume a message now, whatever the group's offset is.
+/// Makes one member of a group consume a message now, regardless of the group's offset.
 pub(in crate::remoting) async fn consume_directly(call: &mut Call) -> Outcome {
     let (group, client_id): (ConsumerGroup, _) =
         (call.required("consumerGroup")?, call.required("clientId")?);

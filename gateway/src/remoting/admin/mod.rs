@@ -18,7 +18,7 @@ use tonic::Request;
 use super::call::Call;
 use crate::status::remoting::Rejection;
 
-/// Tools wait at least this long.
+/// Timeout of an admin call. Tools wait at least this long.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Calls an RPC of the admin service for a [`Call`], and returns its response unless that has an
@@ -36,7 +36,8 @@ macro_rules! admin {
 }
 use admin;
 
-/// The message with the caller's identity, for the cluster of the broker that the caller dialled.
+/// Wraps `message` with the caller's identity, scoped to the cluster of the broker that the caller
+/// dialled.
 async fn request<T>(call: &mut Call, message: T) -> Result<Request<T>, Rejection> {
     let mut request = Request::new(message);
     request.set_timeout(ADMIN_TIMEOUT);

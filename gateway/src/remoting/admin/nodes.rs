@@ -13,7 +13,7 @@ use crate::{
     status::remoting::Rejection,
 };
 
-/// Our own keys, as Java properties.
+/// Returns RaftMQ's own settings, as Java properties.
 pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
     let entries = admin!(call, admin.get_config, GetConfigRequest {}).entries;
     let lines: Vec<String> = entries.iter().map(|it| format!("{}={}", it.key, it.value)).collect();

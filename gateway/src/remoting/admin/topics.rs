@@ -1,4 +1,4 @@
-//! Topics, for tools.
+//! Admin requests for topics.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -73,7 +73,7 @@ pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
     Ok(success())
 }
 
-/// In every broker group of the cluster.
+/// Deletes a topic in every broker group of the cluster.
 pub(in crate::remoting) async fn delete(call: &mut Call) -> Outcome {
     admin!(
         call,
@@ -89,7 +89,7 @@ pub(in crate::remoting) fn nothing_to_delete(call: &mut Call) -> Outcome {
     Ok(success())
 }
 
-/// With a retry topic for each consumer group: tools find the groups that way.
+/// Lists topic names, plus a retry topic for each consumer group: tools find the groups that way.
 pub(in crate::remoting) async fn names(call: &mut Call) -> Outcome {
     let mut topics = admin!(call, admin.list_topics, ListTopicsRequest {}).topics;
     let groups = admin!(call, admin.list_groups, ListGroupsRequest {}).groups;
@@ -150,7 +150,7 @@ pub(in crate::remoting) async fn stats(call: &mut Call) -> Outcome {
     let broker = call.broker_group().await?;
     let mut entries = Vec::new();
     for info in queues.into_iter().filter(|queue| queue.broker_name == broker.as_str()) {
-        // Each time costs a read. The offsets matter more, so they do not wait or fail for it.
+        // Each timestamp costs a read. The offsets matter more, so they do not wait or fail for it.
         let mut updated = None;
         if info.max_offset > info.min_offset && Instant::now() < call.caller.deadline {
             let queue = Queue { topic: topic.clone(), id: QueueId(info.queue_id) };

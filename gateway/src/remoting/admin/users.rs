@@ -137,7 +137,7 @@ pub(in crate::remoting) async fn list_acls(call: &mut Call) -> Outcome {
     Ok(json(&wanted.filter_map(|record| acl_info(record, call.text("resourceFilter"))).collect()))
 }
 
-/// Without the secret key.
+/// Omits the secret key.
 fn user_info(record: &Record) -> Value {
     let account = record.account.clone().unwrap_or_default();
     json!({

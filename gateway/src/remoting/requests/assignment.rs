@@ -14,7 +14,7 @@ use crate::{
     status::remoting::{CONSUMER_NOT_ONLINE, Rejection},
 };
 
-/// The queue id that stands for all queues of a broker.
+/// The queue id that means all queues of a broker.
 const ALL_QUEUES: i32 = -1;
 
 #[derive(Deserialize)]

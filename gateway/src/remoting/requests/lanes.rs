@@ -1,5 +1,5 @@
-//! Keeps the sends of one connection to one queue in order: one call to the leader at a time, with
-//! all the sends that have come meanwhile.
+//! Keeps the sends of one connection to one queue in order: one call to the leader at a time,
+//! batching the sends that arrived meanwhile.
 
 use std::{
     collections::{HashMap, VecDeque, hash_map::Entry},
@@ -22,14 +22,14 @@ use crate::{
     status::{Refusal, remoting::Rejection},
 };
 
-/// Sends in one call, and the bytes from which it takes no further one.
+/// Limits of one batch: the number of sends, and the size at which no further send is added.
 const BATCH_SENDS: usize = 512;
 const BATCH_BYTES: usize = 4 << 20;
 
-/// With the user: a call carries the permissions of one.
+/// Includes the user, because a call carries the permissions of one user.
 type Lane = (BrokerName, Queue, String);
 
-/// A lane is there while a task works it off.
+/// A lane exists while a task drains it.
 #[derive(Clone, Default)]
 pub(in crate::remoting) struct Lanes(Arc<Mutex<HashMap<Lane, VecDeque<Waiting>>>>);
 
@@ -79,7 +79,7 @@ impl Lanes {
         }
     }
 
-    /// The next sends of a lane; `None` ends it.
+    /// Takes the next batch of a lane; removes the lane and returns `None` if it is empty.
     fn take(&self, lane: &Lane) -> Option<Vec<Waiting>> {
         let mut lanes = self.0.lock().expect("no holder panics");
         let (waiting, mut batch, mut bytes) = (lanes.get_mut(lane)?, Vec::new(), 0);
@@ -98,7 +98,7 @@ impl Lanes {
     }
 }
 
-/// One result for each send.
+/// Forwards a batch, and returns one result per send.
 async fn forward(batch: &[Waiting]) -> Result<Vec<SendResult>, Rejection> {
     let Some(Waiting { call, prepared, .. }) = batch.last() else { return Ok(Vec::new()) };
     let sends = Sends {
@@ -114,7 +114,7 @@ async fn forward(batch: &[Waiting]) -> Result<Vec<SendResult>, Rejection> {
     }
 }
 
-/// Only if no broker group has the topic, and only in the first one.
+/// A send may create its topic only if no broker group has it, and only in the first group.
 async fn may_create(call: &Call, prepared: &Prepared) -> bool {
     let (leaders, topic) = (&call.server.leaders, &prepared.queue.topic);
     prepared.create_queues > 0

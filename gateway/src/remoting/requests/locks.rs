@@ -43,8 +43,9 @@ pub(in crate::remoting) async fn unlock(call: &mut Call) -> Outcome {
     Ok(success())
 }
 
-/// `None` if the request names no queue. Returns after the connection's earlier commits and
-/// unlocks: the next holder must find the former, and the latter must not free a newer lock.
+/// Parses and authorizes a lock request; `None` if it names no queue. Waits for the connection's
+/// earlier commits and unlocks: the next holder must see the commits, and an unlock must not
+/// release a newer lock.
 async fn read(
     call: &mut Call,
     operation: &'static str,

@@ -1,4 +1,4 @@
-//! Heartbeats and departures, and the members of a consumer group.
+//! Heartbeats, deregistration, and the members of a consumer group.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ use crate::{
     },
 };
 
-/// Go writes null for what is empty.
+/// The Go client writes null for empty collections.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Heartbeat {
@@ -90,7 +90,7 @@ impl From<GroupData> for Consumer {
     }
 }
 
-/// Answered once the leader has it, since the client asks for the group's members next.
+/// Responds once the leader has the heartbeat, since the client asks for the group's members next.
 pub(in crate::remoting) async fn heartbeat(call: &mut Call) -> Outcome {
     let Heartbeat { client_id, producer_data_set, consumer_data_set } = call.body()?;
     let mut consumers: Vec<Consumer> =
@@ -100,7 +100,7 @@ pub(in crate::remoting) async fn heartbeat(call: &mut Call) -> Outcome {
         consumers.iter().map(|it| Permission::group(&it.group, Actions::SUB)),
     )?;
     proto::ClientId::check(&client_id)?;
-    // Sets come in any order, which is no change.
+    // Sets arrive in any order; sort them so that a reordering is not a change.
     consumers.sort_by(|a, b| a.group.cmp(&b.group));
     let producers: BTreeSet<_> =
         producer_data_set.into_iter().flatten().map(|it| it.group_name).collect();

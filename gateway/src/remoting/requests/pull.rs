@@ -1,4 +1,4 @@
-//! Pulls, and the commits that ride on them.
+//! Pulls, and the commits piggybacked on them.
 
 use std::{
     sync::Arc,
@@ -33,14 +33,14 @@ use crate::{
 const HAS_COMMIT: i32 = 1;
 const MAY_SUSPEND: i32 = 2;
 const HAS_SUBSCRIPTION: i32 = 4;
-/// Of the commits that ride on the pulls of one queue, one in this time is made. Clients send the
-/// latest one every 5 s, and when they give the queue up.
+/// At most one piggybacked commit per queue is applied in this interval. Clients send their latest
+/// offset every 5 s, and when they release the queue.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
-/// Before a client that does not read fast enough is told to pull again.
+/// Delay before a client that reads too slowly is asked to pull again.
 const CONGESTION_PAUSE: Duration = Duration::from_millis(100);
 /// Clients before version 5 name no byte limit, and rely on RocketMQ's default for a response.
 const DEFAULT_MAX_MESSAGES: u32 = 32;
-/// A pull that fails with less time left was held for as long as it could be.
+/// A pull that fails with less time left has been held as long as possible.
 const NEARLY_OVER: Duration = Duration::from_secs(1);
 
 pub(in crate::remoting) async fn pull(call: &mut Call, change: Option<Change>) -> Outcome {
@@ -83,7 +83,8 @@ pub(in crate::remoting) async fn pull(call: &mut Call, change: Option<Change>) -
                 "the group's current subscription is not known yet; it comes with a heartbeat";
             return Err(Rejection::new(SUBSCRIPTION_NOT_EXIST, remark));
         }
-        // It was held for a leader all its time. An error would only make the client pause.
+        // The pull waited for a leader until its deadline. An error would only make the client
+        // pause.
         Err(rejection)
             if !wait.is_zero()
                 && rejection.is_transient()
@@ -131,7 +132,7 @@ fn header(code: i32, pulled: &Response, next: u64) -> Frame {
         .with("maxOffset", pulled.max_offset.max(next))
 }
 
-/// Commits beside the pull, which neither waits for that nor fails with it.
+/// Commits in the background; the pull neither waits for the commit nor fails with it.
 fn commit_aside(call: &Call, place: &Place, offset: Option<u64>, change: Option<Change>) {
     let Some(offset) = offset else { return };
     let is_due = call.connection.cursor(place, |cursor| {

@@ -1,4 +1,4 @@
-//! A consumer sends a message back that it failed to consume.
+//! Send-back of a message that a consumer failed to consume.
 
 use proto::{
     ConsumerGroup,

@@ -21,17 +21,17 @@ use crate::{
     },
 };
 
-/// Its route tells a producer where a send creates a topic.
+/// The topic whose route shows producers where a send creates a topic.
 pub(super) const TEMPLATE_TOPIC: &str = "TBW102";
-/// Follows the cluster's name in that of the topic for replies.
+/// Appended to the cluster name to form the name of the reply topic.
 const REPLY_SUFFIX: &str = "_REPLY_TOPIC";
 /// Bits of `perm`.
 const INHERIT: u32 = 1;
 pub(in crate::remoting) const WRITE: u32 = 2;
 pub(in crate::remoting) const READ: u32 = 4;
-/// The ordinal of Java 4.9.8, which names the broker in its requests.
+/// The version ordinal of Java 4.9.8, which names the broker in its requests.
 const NAMES_BROKER: i32 = 409;
-/// How long a route waits to learn of queues that are only read any more.
+/// How long a route waits for the count of queues that are now read-only.
 const DRAINING_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A topic's queues in one broker group.
@@ -97,7 +97,8 @@ pub(in crate::remoting) async fn cluster(call: &mut Call) -> Outcome {
     Ok(json(&json!({ "brokerAddrTable": brokers, "clusterAddrTable": clusters })))
 }
 
-/// Only the first broker group creates topics on use, so that no two create the same one.
+/// Only the first broker group creates topics on use, so that two groups never create the same
+/// topic.
 async fn template(call: &mut Call) -> Result<Vec<Share>, Rejection> {
     call.authorize("GetRouteInfo", [])?;
     let group = call.server.leaders.groups(&call.caller).await?.swap_remove(0);

@@ -21,7 +21,7 @@ use crate::{
 
 /// Plain, with short field names, and a batch.
 pub(in crate::remoting) const CODES: [i32; 3] = [10, 310, 320];
-/// Producer groups that half messages enrol one connection in.
+/// Maximum producer groups that half messages register for one connection.
 const PRODUCER_GROUPS: usize = 1024;
 
 /// A send that is authorized and translated.
@@ -29,14 +29,15 @@ const PRODUCER_GROUPS: usize = 1024;
 pub(in crate::remoting) struct Prepared {
     pub(super) group: BrokerName,
     pub(super) queue: Queue,
-    /// For a topic that the send may create; else 0.
+    /// The queue count if the send may create its topic; else 0.
     pub(super) create_queues: u32,
     pub(super) send: classic::Send,
-    /// Of a half message: its id.
+    /// The message id, if this is a half message.
     pub(super) transaction_id: Option<String>,
 }
 
-/// The name of a field in this request: codes 10 and 324 have long ones, the others letters.
+/// The name of a field in this request: `SEND_MESSAGE` and `SEND_REPLY_MESSAGE` use long names, the
+/// others single letters.
 pub(super) fn name<'a>(request: &Frame, long: &'a str, short: &'a str) -> &'a str {
     if matches!(request.code, 10 | 324) { long } else { short }
 }
@@ -97,7 +98,7 @@ fn enrol(call: &Call, message: &mut classic::Message) -> Result<Option<String>, 
         return Ok(None);
     };
     let half = system.message_type() == MessageType::Transaction;
-    // A consumer that sends a request on for a retry is not who waits for the reply.
+    // A consumer that resends a request for a retry is not the client waiting for the reply.
     let is_retry = classic.properties.contains_key(properties::RETRY_TOPIC);
     let reply_to = classic.properties.get_mut(properties::REPLY_TO_CLIENT).filter(|_| !is_retry);
     let reply_to = reply_to.map(|claimed| {
@@ -125,7 +126,7 @@ fn enrol(call: &Call, message: &mut classic::Message) -> Result<Option<String>, 
     Ok(half.then(|| system.message_id.clone()))
 }
 
-/// The response to a send that the leader has dealt with.
+/// Builds the response to a send from the leader's result.
 pub(super) fn response(call: &Call, prepared: &Prepared, result: classic::SendResult) -> Outcome {
     Rejection::check(result.status)?;
     let host = call.store_host(&prepared.group);

@@ -7,8 +7,8 @@ use proto::{
 
 use crate::{remoting::call::Call, status::remoting::Rejection};
 
-/// The queue of the message, and its offset unless it is a half message. `None` if there is none.
-/// The caller learns nothing of it here: it must be authorized for the topic next.
+/// The queue of the message, and its offset unless it is a half message. `None` if there is no such
+/// message. Nothing may be revealed to the caller before it is authorized for the topic.
 pub(in crate::remoting) async fn locate(
     call: &Call,
     broker: &BrokerName,

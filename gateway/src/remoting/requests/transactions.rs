@@ -1,4 +1,4 @@
-//! A producer ends a transaction.
+//! A producer's commit or rollback of a transaction.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A broker that does as it is told.
+//! A scripted broker.
 
 use std::{
     collections::VecDeque,
@@ -21,40 +21,40 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// What a broker does with the next request.
+/// The broker's reaction to the next request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Script {
-    /// Never answers.
+    /// Never responds.
     Hang,
     Miss(Miss),
 }
 
-/// What a broker does with polls.
+/// The broker's reaction to polls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Poll {
     #[default]
     Answer,
     /// Holds them, and counts those that were dropped.
     Hold,
-    /// Breaks off after the first message.
+    /// Fails after the first message.
     Break,
 }
 
-/// What a broker saw and what it will do.
+/// The broker's script, and the requests that it has recorded.
 #[derive(Debug, Default)]
 pub struct Scene {
     pub leads: bool,
-    /// Named to those who ask a node that does not lead.
+    /// The leader hint in not-leader responses.
     pub leader: Option<String>,
     pub script: VecDeque<Script>,
-    /// So many sends are refused for lack of room.
+    /// Number of sends to reject as overloaded.
     pub busy: usize,
     pub polls: Poll,
     pub polls_held: usize,
     pub polls_dropped: usize,
-    /// What the last poll said.
+    /// Whether the last poll had a zero timeout.
     pub told_not_to_wait: bool,
-    /// The names of polls that came here.
+    /// The call ids of the polls received.
     pub calls: Vec<Option<CallId>>,
     pub sends: Vec<SendMessageRequest>,
     pub ends: Vec<v2::EndTransactionRequest>,
@@ -63,14 +63,14 @@ pub struct Scene {
     pub creates_topics: bool,
     pub fifo_groups: Vec<String>,
     pub committed: i64,
-    /// Who pulls, whatever group and topic.
+    /// The pull consumers, for every group and topic.
     pub members: Vec<String>,
-    /// What access points said, by session: the streams opened and all that came up.
+    /// The events received from access points, one list per session.
     pub sessions: Vec<Vec<up::Event>>,
     pub down: Option<mpsc::Sender<Result<Down, Status>>>,
 }
 
-/// A scripted broker; clones are the same one.
+/// A scripted broker; clones share its state.
 #[derive(Debug, Clone)]
 pub struct ScriptedBroker {
     name: BrokerName,

@@ -1,4 +1,4 @@
-//! Nodes for the tests: real gateways on real ports, with a scripted broker inside.
+//! Test nodes: real gateways on real ports, with a scripted broker inside.
 #![allow(
     dead_code,
     unreachable_pub,
@@ -63,7 +63,7 @@ pub fn topic(text: &str, groups: &[&str]) -> TopicRoute {
     }
 }
 
-/// A group of which these addresses are the members, the first with id 1.
+/// A broker group with these addresses as its members, numbered from 1.
 pub fn group(text: &str, term: u64, leader: Option<&str>, members: &[&str]) -> GroupView {
     let members: Vec<_> = (1..)
         .zip(members)
@@ -94,14 +94,14 @@ pub fn publish(directory: &Shared, groups: Vec<GroupView>, topics: Vec<TopicRout
     directory.publish(View { groups, topics: Arc::new(topics) });
 }
 
-/// Settings of an access point for tests: it gives up waiting for a leader soon.
+/// Access point settings with a short wait for a leader.
 pub fn config() -> Config {
     let mut config = Config::new("access point", 7);
     config.hold = Duration::from_millis(600);
     config
 }
 
-/// An access point that holds nothing itself, with its directory.
+/// An access point without a broker, and its directory.
 pub async fn access_point() -> (Node, Arc<Shared>) {
     let directory = Arc::new(Shared::default());
     let seen = Arc::clone(&directory);
@@ -109,7 +109,7 @@ pub async fn access_point() -> (Node, Arc<Shared>) {
     (node, directory)
 }
 
-/// A client with an id of its own.
+/// Connects a gRPC client.
 pub async fn client(address: &str) -> MessagingServiceClient<Channel> {
     MessagingServiceClient::connect(format!("http://{address}")).await.expect("the node listens")
 }
@@ -125,7 +125,7 @@ pub fn from_client<T>(message: T) -> Request<T> {
     request
 }
 
-/// One message with this id; without an id the leader cannot recognise it when it comes again.
+/// A send of one message with this id. Without an id the leader cannot deduplicate it.
 pub fn send(topic: &str, message_id: &str) -> SendMessageRequest {
     SendMessageRequest::of(&[v2::Message {
         topic: Some(resource(topic)),

@@ -1,4 +1,4 @@
-//! A node with a port and a runtime of its own, so that it can die at once.
+//! A node with its own port and runtime, so that it can be killed at once.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -11,10 +11,10 @@ use tokio::{net::TcpListener, runtime::Runtime, sync::oneshot};
 
 use super::ScriptedBroker;
 
-/// How long tasks may take to notice that they are gone.
+/// Timeout for the runtime to shut down.
 const DEATH: Duration = Duration::from_secs(10);
 
-/// A gateway that serves. It dies when it is dropped.
+/// A running gateway. Dropping it kills it.
 #[derive(Debug)]
 pub struct Node {
     pub address: String,
@@ -53,7 +53,7 @@ impl Node {
         Self { address, runtime: Some(runtime) }
     }
 
-    /// A broker with an access point of its own; its directory knows nothing.
+    /// A broker with its own access point and an empty directory.
     pub async fn broker(broker: &ScriptedBroker) -> Self {
         let (local, sessions) = (broker.clone(), broker.clone());
         let build = move || {
@@ -63,10 +63,10 @@ impl Node {
         Self::start(build, Some(sessions)).await
     }
 
-    /// Ends at once: connections are reset, and the port refuses.
+    /// Kills the node: connections are reset, and the port is closed.
     pub fn kill(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // Not from within a runtime; and only once its sockets are closed is it dead.
+            // A runtime cannot be shut down from within one. Wait, so that its sockets are closed.
             let dead = std::thread::spawn(move || runtime.shutdown_timeout(DEATH));
             dead.join().expect("nothing panics");
         }

@@ -1,4 +1,4 @@
-//! The administration of scripted broker groups.
+//! A fake admin service for scripted broker groups.
 
 use std::sync::{Arc, Mutex};
 
@@ -31,22 +31,22 @@ use tonic::{Request, Response, Status};
 
 use super::{ScriptedBroker, group, publish};
 
-/// A broker's own administration: notes what it was asked.
+/// A broker's local admin service, which records its requests.
 #[derive(Debug, Clone)]
 pub struct Noted {
     pub name: &'static str,
-    /// Says which topics the group has.
+    /// Provides the group's topics.
     pub scripted: ScriptedBroker,
     pub notes: Arc<Mutex<Notes>>,
 }
 
-/// What a group was asked, and what it lists.
+/// The recorded requests, and the consumer groups to list.
 #[derive(Debug, Default)]
 pub struct Notes {
     pub puts: Vec<PutTopicRequest>,
     pub group_puts: Vec<GroupConfig>,
     pub changes: Vec<Change>,
-    /// Consumer groups with settings under a version.
+    /// Consumer groups with versioned settings.
     pub groups: Vec<GroupConfig>,
 }
 
@@ -118,7 +118,7 @@ impl Admin for Noted {
     async fn change(&self, request: Request<ChangeRequest>) -> Answer<ChangeResponse> {
         let change = request.into_inner().change.expect("it is checked before");
         let quota = matches!(change, Change::PutQuota(_));
-        // Who deletes again finds it gone in one group and not yet in the other.
+        // A repeated deletion finds the topic gone in one group and still present in the other.
         let again = matches!(&change, Change::DeleteTopic(name) if name == "again");
         let gone = matches!(&change, Change::DeleteTopic(name) if name == "gone");
         let unsure = matches!(&change, Change::DeleteTopic(name) if name == "unsure");
@@ -249,7 +249,8 @@ impl Admin for Noted {
     }
 }
 
-/// A broker with administration, sharing the directory; its address and what it notes.
+/// Starts a broker with an admin service on the shared directory. Returns its address and that
+/// service.
 pub async fn broker(name: &'static str, directory: &Arc<Shared>) -> (String, Noted) {
     let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = port.local_addr().expect("bound").to_string();
