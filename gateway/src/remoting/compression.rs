@@ -7,6 +7,11 @@ use proto::limits::BODY_BYTES;
 /// The compression bit of a sysFlag.
 const COMPRESSED: i32 = 1;
 const FORMAT_SHIFT: u32 = 8;
+/// The compression formats in a sysFlag.
+const UNSPECIFIED: i32 = 0;
+const LZ4: i32 = 1;
+const ZSTD: i32 = 2;
+const ZLIB: i32 = 3;
 
 /// Decompresses a body according to the sysFlag of a classic producer. `None` if it is not
 /// compressed, is corrupt, or would exceed the body size limit.
@@ -15,9 +20,9 @@ pub fn decompress(sys_flag: i32, body: &[u8]) -> Option<Vec<u8>> {
         return None;
     }
     match sys_flag >> FORMAT_SHIFT {
-        0 | 3 => read(flate2::bufread::ZlibDecoder::new(body)),
-        1 => read(lz4_flex::frame::FrameDecoder::new(body)),
-        2 => read(ruzstd::decoding::StreamingDecoder::new(body).ok()?),
+        UNSPECIFIED | ZLIB => read(flate2::bufread::ZlibDecoder::new(body)),
+        LZ4 => read(lz4_flex::frame::FrameDecoder::new(body)),
+        ZSTD => read(ruzstd::decoding::StreamingDecoder::new(body).ok()?),
         _ => None,
     }
 }

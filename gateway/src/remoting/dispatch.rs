@@ -13,6 +13,7 @@ use super::{
     admin::{groups, messages, nodes, topics, users},
     call::{Call, Outcome},
     connection::{Change, Connection},
+    request_code as code,
     requests::{
         assignment, lanes::Lanes, locks, members, offsets, pop, pull, reply, retry, routes, send,
         transactions,
@@ -29,15 +30,6 @@ use crate::{
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The version ordinal of RocketMQ 5.0.0.
 const VERSION_5: i32 = 413;
-
-/// The codes that are named more than once.
-const PULL: i32 = 11;
-const LITE_PULL: i32 = 361;
-const QUERY_OFFSET: i32 = 14;
-const UPDATE_OFFSET: i32 = 15;
-const SEND_BACK: i32 = 36;
-const CONSUMER_LIST: i32 = 38;
-const UNLOCK: i32 = 42;
 
 pub(super) struct Dispatcher {
     server: Arc<Server>,
@@ -69,7 +61,13 @@ impl Dispatcher {
             }
             return;
         }
-        let changes = matches!(call.frame.code, PULL | LITE_PULL | UPDATE_OFFSET | UNLOCK);
+        let changes = matches!(
+            call.frame.code,
+            code::PULL_MESSAGE
+                | code::LITE_PULL_MESSAGE
+                | code::UPDATE_CONSUMER_OFFSET
+                | code::UNLOCK_BATCH_MQ
+        );
         let change = changes.then(|| call.connection.begin_change(call.sequence));
         tokio::spawn(async move {
             match handle(&mut call, change).await {
@@ -99,72 +97,76 @@ impl Dispatcher {
 
 async fn handle(call: &mut Call, change: Option<Change>) -> Outcome {
     match call.frame.code {
-        PULL | LITE_PULL => pull::pull(call, change).await,
-        QUERY_OFFSET => offsets::query(call).await,
-        UPDATE_OFFSET => offsets::update(call).await,
-        29 => offsets::search(call).await,
-        30 => offsets::max(call).await,
-        31 => offsets::min(call).await,
-        34 => members::heartbeat(call).await,
-        35 => members::unregister(call).await,
-        SEND_BACK => retry::send_back(call).await,
-        37 => transactions::end(call).await,
-        CONSUMER_LIST => members::consumer_ids(call).await,
-        41 => locks::lock(call).await,
-        UNLOCK => locks::unlock(call).await,
-        46 => members::check_subscription(call),
-        105 => routes::route(call).await,
-        106 => routes::cluster(call).await,
-        324 | 325 => reply::reply(call).await,
-        370 => send::recall(call).await,
-        400 => assignment::query(call).await,
-        401 => assignment::set_mode(call),
-        200_050 => pop::pop(call).await,
-        200_051 => pop::ack(call).await,
-        200_053 => pop::change_invisible(call).await,
+        code::PULL_MESSAGE | code::LITE_PULL_MESSAGE => pull::pull(call, change).await,
+        code::QUERY_CONSUMER_OFFSET => offsets::query(call).await,
+        code::UPDATE_CONSUMER_OFFSET => offsets::update(call).await,
+        code::SEARCH_OFFSET_BY_TIMESTAMP => offsets::search(call).await,
+        code::GET_MAX_OFFSET => offsets::max(call).await,
+        code::GET_MIN_OFFSET => offsets::min(call).await,
+        code::HEART_BEAT => members::heartbeat(call).await,
+        code::UNREGISTER_CLIENT => members::unregister(call).await,
+        code::CONSUMER_SEND_MSG_BACK => retry::send_back(call).await,
+        code::END_TRANSACTION => transactions::end(call).await,
+        code::GET_CONSUMER_LIST_BY_GROUP => members::consumer_ids(call).await,
+        code::LOCK_BATCH_MQ => locks::lock(call).await,
+        code::UNLOCK_BATCH_MQ => locks::unlock(call).await,
+        code::CHECK_CLIENT_CONFIG => members::check_subscription(call),
+        code::GET_ROUTEINFO_BY_TOPIC => routes::route(call).await,
+        code::GET_BROKER_CLUSTER_INFO => routes::cluster(call).await,
+        code::SEND_REPLY_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => reply::reply(call).await,
+        code::RECALL_MESSAGE => send::recall(call).await,
+        code::QUERY_ASSIGNMENT => assignment::query(call).await,
+        code::SET_MESSAGE_REQUEST_MODE => assignment::set_mode(call),
+        code::POP_MESSAGE => pop::pop(call).await,
+        code::ACK_MESSAGE => pop::ack(call).await,
+        code::CHANGE_MESSAGE_INVISIBLETIME => pop::change_invisible(call).await,
         _ => Box::pin(administer(call)).await,
     }
 }
 
 async fn administer(call: &mut Call) -> Outcome {
     match call.frame.code {
-        12 => messages::query(call).await,
-        17 => topics::put(call).await,
-        21 => topics::all_configs(call).await,
-        25 => nodes::update_config(call).await,
-        26 => nodes::config(call).await,
-        28 => nodes::runtime(call).await,
-        32 => messages::earliest_time(call).await,
-        33 => messages::view(call).await,
-        102 | 216 => topics::nothing_to_delete(call),
-        200 => groups::put(call).await,
-        201 => groups::all_configs(call).await,
-        202 => topics::stats(call).await,
-        203 => groups::consumer_connections(call).await,
-        204 => groups::producer_connections(call).await,
-        206 | 224 => topics::names(call).await,
-        207 => groups::delete(call).await,
-        208 => groups::progress(call).await,
-        215 => topics::delete(call).await,
-        222 => groups::reset(call).await,
-        300 => topics::consumer_groups(call).await,
-        304 | 305 => topics::system_names(call),
-        307 => groups::running_info(call).await,
-        309 => messages::consume_directly(call).await,
-        315 => nodes::rates(call).await,
-        317 => groups::all_progress(call).await,
-        351 => topics::config(call).await,
-        352 => groups::config(call).await,
-        3001 => users::create(call).await,
-        3002 => users::update(call).await,
-        3003 => users::delete(call).await,
-        3004 => users::get(call).await,
-        3005 => users::list(call).await,
-        3006 | 3007 => users::put_acl(call).await,
-        3008 => users::delete_acl(call).await,
-        3009 => users::get_acl(call).await,
-        3010 => users::list_acls(call).await,
-        code => Err(Rejection::unsupported(code)),
+        code::QUERY_MESSAGE => messages::query(call).await,
+        code::UPDATE_AND_CREATE_TOPIC => topics::put(call).await,
+        code::GET_ALL_TOPIC_CONFIG => topics::all_configs(call).await,
+        code::UPDATE_BROKER_CONFIG => nodes::update_config(call).await,
+        code::GET_BROKER_CONFIG => nodes::config(call).await,
+        code::GET_BROKER_RUNTIME_INFO => nodes::runtime(call).await,
+        code::GET_EARLIEST_MSG_STORETIME => messages::earliest_time(call).await,
+        code::VIEW_MESSAGE_BY_ID => messages::view(call).await,
+        code::DELETE_KV_CONFIG | code::DELETE_TOPIC_IN_NAMESRV => topics::nothing_to_delete(call),
+        code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => groups::put(call).await,
+        code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG => groups::all_configs(call).await,
+        code::GET_TOPIC_STATS_INFO => topics::stats(call).await,
+        code::GET_CONSUMER_CONNECTION_LIST => groups::consumer_connections(call).await,
+        code::GET_PRODUCER_CONNECTION_LIST => groups::producer_connections(call).await,
+        code::GET_ALL_TOPIC_LIST_FROM_NAMESERVER | code::GET_TOPICS_BY_CLUSTER => {
+            topics::names(call).await
+        }
+        code::DELETE_SUBSCRIPTIONGROUP => groups::delete(call).await,
+        code::GET_CONSUME_STATS => groups::progress(call).await,
+        code::DELETE_TOPIC_IN_BROKER => topics::delete(call).await,
+        code::INVOKE_BROKER_TO_RESET_OFFSET => groups::reset(call).await,
+        code::QUERY_TOPIC_CONSUME_BY_WHO => topics::consumer_groups(call).await,
+        code::GET_SYSTEM_TOPIC_LIST_FROM_NS | code::GET_SYSTEM_TOPIC_LIST_FROM_BROKER => {
+            topics::system_names(call)
+        }
+        code::GET_CONSUMER_RUNNING_INFO => groups::running_info(call).await,
+        code::CONSUME_MESSAGE_DIRECTLY => messages::consume_directly(call).await,
+        code::VIEW_BROKER_STATS_DATA => nodes::rates(call).await,
+        code::GET_BROKER_CONSUME_STATS => groups::all_progress(call).await,
+        code::GET_TOPIC_CONFIG => topics::config(call).await,
+        code::GET_SUBSCRIPTIONGROUP_CONFIG => groups::config(call).await,
+        code::AUTH_CREATE_USER => users::create(call).await,
+        code::AUTH_UPDATE_USER => users::update(call).await,
+        code::AUTH_DELETE_USER => users::delete(call).await,
+        code::AUTH_GET_USER => users::get(call).await,
+        code::AUTH_LIST_USER => users::list(call).await,
+        code::AUTH_CREATE_ACL | code::AUTH_UPDATE_ACL => users::put_acl(call).await,
+        code::AUTH_DELETE_ACL => users::delete_acl(call).await,
+        code::AUTH_GET_ACL => users::get_acl(call).await,
+        code::AUTH_LIST_ACL => users::list_acls(call).await,
+        other => Err(Rejection::unsupported(other)),
     }
 }
 
@@ -174,10 +176,14 @@ fn would_be_misread(request: &Frame, rejection: &Rejection) -> bool {
     let java = request.language == "JAVA";
     match request.code {
         // Java 4.9 takes any error for "no offset", and skips the backlog.
-        QUERY_OFFSET if rejection.code == QUERY_NOT_FOUND => false,
-        QUERY_OFFSET => rejection.is_transient() || !java || request.version < VERSION_5,
+        code::QUERY_CONSUMER_OFFSET if rejection.code == QUERY_NOT_FOUND => false,
+        code::QUERY_CONSUMER_OFFSET => {
+            rejection.is_transient() || !java || request.version < VERSION_5
+        }
         // Go takes any response for success, or for an empty group.
-        SEND_BACK | CONSUMER_LIST => rejection.is_transient() || !java,
+        code::CONSUMER_SEND_MSG_BACK | code::GET_CONSUMER_LIST_BY_GROUP => {
+            rejection.is_transient() || !java
+        }
         _ => false,
     }
 }

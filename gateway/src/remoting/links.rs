@@ -20,6 +20,7 @@ use super::{
     call::{on_topic, store_host},
     connection::Connection,
     records,
+    request_code::{CHECK_TRANSACTION_STATE, NOTIFY_CONSUMER_IDS_CHANGED},
     server::Server,
 };
 use crate::{Caller, forward::forwarder::wait, status::remoting::Rejection};
@@ -31,9 +32,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const EXPIRE_EVERY: Duration = Duration::from_secs(5);
-
-const CHECK_TRANSACTION_STATE: i32 = 39;
-const CONSUMER_IDS_CHANGED: i32 = 40;
 
 /// Keeps one link to each broker group, until dropped.
 pub(super) async fn keep_all(server: Arc<Server>) {
@@ -146,7 +144,7 @@ impl Link {
     ) -> Option<classic::Frame> {
         let one_way = match content {
             Content::GroupChanged(group) => {
-                Frame::new(CONSUMER_IDS_CHANGED).with("consumerGroup", group)
+                Frame::new(NOTIFY_CONSUMER_IDS_CHANGED).with("consumerGroup", group)
             }
             Content::Check(half) => self.check(connection, caller, half)?,
             Content::Request(classic::Frame { code, fields, body, .. }) => {

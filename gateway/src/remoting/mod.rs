@@ -19,6 +19,7 @@ mod dispatch;
 mod leaders;
 mod links;
 mod records;
+mod request_code;
 mod requests;
 mod server;
 mod socket;

@@ -19,7 +19,7 @@ pub(crate) const SUCCESS: i32 = 0;
 /// The outcome is unknown.
 const SYSTEM_ERROR: i32 = 1;
 const SYSTEM_BUSY: i32 = 2;
-const NOT_SUPPORTED: i32 = 3;
+const REQUEST_CODE_NOT_SUPPORTED: i32 = 3;
 const MESSAGE_ILLEGAL: i32 = 13;
 /// Not applied; retryable.
 const SERVICE_NOT_AVAILABLE: i32 = 14;
@@ -31,7 +31,7 @@ pub(crate) const PULL_OFFSET_MOVED: i32 = 21;
 pub(crate) const QUERY_NOT_FOUND: i32 = 22;
 const SUBSCRIPTION_PARSE_FAILED: i32 = 23;
 pub(crate) const SUBSCRIPTION_NOT_EXIST: i32 = 24;
-pub(crate) const GROUP_NOT_EXIST: i32 = 26;
+pub(crate) const SUBSCRIPTION_GROUP_NOT_EXIST: i32 = 26;
 const INVALID_PARAMETER: i32 = 29;
 pub(crate) const CONSUMER_NOT_ONLINE: i32 = 206;
 
@@ -61,7 +61,10 @@ impl Rejection {
     }
 
     pub(crate) fn unsupported(code: i32) -> Self {
-        Self::new(NOT_SUPPORTED, format!("request code {code} is not supported by RaftMQ"))
+        Self::new(
+            REQUEST_CODE_NOT_SUPPORTED,
+            format!("request code {code} is not supported by RaftMQ"),
+        )
     }
 
     /// Whether the same request may succeed soon.
@@ -98,9 +101,9 @@ impl From<v2::Status> for Rejection {
             (Code::Unauthorized, NO_PERMISSION),
             (Code::Forbidden, NO_PERMISSION),
             (Code::TopicNotFound, TOPIC_NOT_EXIST),
-            (Code::ConsumerGroupNotFound, GROUP_NOT_EXIST),
+            (Code::ConsumerGroupNotFound, SUBSCRIPTION_GROUP_NOT_EXIST),
             (Code::IllegalFilterExpression, SUBSCRIPTION_PARSE_FAILED),
-            (Code::NotImplemented, NOT_SUPPORTED),
+            (Code::NotImplemented, REQUEST_CODE_NOT_SUPPORTED),
             (Code::MessageCorrupted, MESSAGE_ILLEGAL),
             (Code::MessageBodyTooLarge, MESSAGE_ILLEGAL),
             (Code::MessagePropertiesTooLarge, MESSAGE_ILLEGAL),

@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use super::{admin, data_version, topics::message_queue};
 use crate::{
     remoting::call::{Call, Outcome, json, success},
-    status::remoting::{CONSUMER_NOT_ONLINE, GROUP_NOT_EXIST, Rejection},
+    status::remoting::{CONSUMER_NOT_ONLINE, Rejection, SUBSCRIPTION_GROUP_NOT_EXIST},
 };
 
 /// A client may dump all its threads for its response.
@@ -95,7 +95,9 @@ pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
     let groups = list(call).await?;
     let found = groups.iter().find(|it| it.group == call.text("group"));
     Ok(json(&group_config(
-        found.ok_or_else(|| Rejection::new(GROUP_NOT_EXIST, "no such consumer group"))?,
+        found.ok_or_else(|| {
+            Rejection::new(SUBSCRIPTION_GROUP_NOT_EXIST, "no such consumer group")
+        })?,
     )))
 }
 

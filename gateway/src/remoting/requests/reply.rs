@@ -9,11 +9,13 @@ use proto::{
 
 use super::send::name;
 use crate::{
-    remoting::call::{Call, Outcome, on_topic, success},
+    remoting::{
+        call::{Call, Outcome, on_topic, success},
+        request_code::PUSH_REPLY_MESSAGE_TO_CLIENT,
+    },
     status::remoting::{Rejection, SUCCESS},
 };
 
-const PUSH_REPLY: i32 = 326;
 /// Long and short names of the fields that are passed on.
 const FIELDS: [(&str, &str); 9] = [
     ("producerGroup", "a"),
@@ -45,7 +47,12 @@ pub(in crate::remoting) async fn reply(call: &mut Call) -> Outcome {
     ];
     let fields = passed_on.into_iter().chain(added).map(|(name, value)| (name.to_owned(), value));
     let (fields, body) = (fields.collect(), call.frame.body.clone());
-    let request = Some(classic::Frame { code: PUSH_REPLY, remark: String::new(), fields, body });
+    let request = Some(classic::Frame {
+        code: PUSH_REPLY_MESSAGE_TO_CLIENT,
+        remark: String::new(),
+        fields,
+        body,
+    });
     let relay = Relay { client_id: to.to_owned(), group: String::new(), request };
     match call.at(&broker, Operation::Relay(relay)).await?.frame {
         Some(response) if response.code == SUCCESS => Ok(success()

@@ -15,12 +15,13 @@ use crate::{
     remoting::{
         call::{Call, Outcome, on_topic, success},
         config::RemotingRoute,
+        request_code::{SEND_BATCH_MESSAGE, SEND_MESSAGE, SEND_MESSAGE_V2, SEND_REPLY_MESSAGE},
     },
     status::remoting::Rejection,
 };
 
-/// Plain, with short field names, and a batch.
-pub(in crate::remoting) const CODES: [i32; 3] = [10, 310, 320];
+/// The request codes that are sends.
+pub(in crate::remoting) const CODES: [i32; 3] = [SEND_MESSAGE, SEND_MESSAGE_V2, SEND_BATCH_MESSAGE];
 /// Maximum producer groups that half messages register for one connection.
 const PRODUCER_GROUPS: usize = 1024;
 
@@ -39,7 +40,7 @@ pub(in crate::remoting) struct Prepared {
 /// The name of a field in this request: `SEND_MESSAGE` and `SEND_REPLY_MESSAGE` use long names, the
 /// others single letters.
 pub(super) fn name<'a>(request: &Frame, long: &'a str, short: &'a str) -> &'a str {
-    if matches!(request.code, 10 | 324) { long } else { short }
+    if matches!(request.code, SEND_MESSAGE | SEND_REPLY_MESSAGE) { long } else { short }
 }
 
 pub(in crate::remoting) async fn prepare(call: &mut Call) -> Result<Prepared, Rejection> {
@@ -63,14 +64,15 @@ pub(in crate::remoting) async fn prepare(call: &mut Call) -> Result<Prepared, Re
         nonce: rand::random(),
     };
     let body = call.frame.body.clone();
-    let mut messages = match call.frame.code == 320 || call.text(name("batch", "m")) == "true" {
-        true => envelope.batch(body)?,
-        false => vec![envelope.message(
-            number("flag", "h")?,
-            call.text(name("properties", "i")),
-            body,
-        )?],
-    };
+    let mut messages =
+        match call.frame.code == SEND_BATCH_MESSAGE || call.text(name("batch", "m")) == "true" {
+            true => envelope.batch(body)?,
+            false => vec![envelope.message(
+                number("flag", "h")?,
+                call.text(name("properties", "i")),
+                body,
+            )?],
+        };
     let transaction_id = match &mut messages[..] {
         [only] => enrol(call, only)?,
         _ => None,

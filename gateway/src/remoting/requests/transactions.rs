@@ -16,13 +16,13 @@ use crate::{
 
 /// The request is one-way, so no client repeats it: it is held through a failover.
 const END_TIMEOUT: Duration = Duration::from_secs(15);
-const COMMIT: i32 = 8;
-const ROLLBACK: i32 = 12;
+const TRANSACTION_COMMIT_TYPE: i32 = 8;
+const TRANSACTION_ROLLBACK_TYPE: i32 = 12;
 
 pub(in crate::remoting) async fn end(call: &mut Call) -> Outcome {
     call.authorize("EndTransaction", [])?;
     let verdict: i32 = call.required("commitOrRollback")?;
-    if verdict != COMMIT && verdict != ROLLBACK {
+    if verdict != TRANSACTION_COMMIT_TYPE && verdict != TRANSACTION_ROLLBACK_TYPE {
         return Ok(success());
     }
     call.allow(END_TIMEOUT);
@@ -33,7 +33,11 @@ pub(in crate::remoting) async fn end(call: &mut Call) -> Outcome {
         return Err(Rejection::invalid("no such transaction, or it has ended"));
     };
     call.authorize("EndTransaction", [on_topic(&queue.topic, Actions::PUB)])?;
-    let end = EndTransaction { topic: queue.topic.to_string(), number, commit: verdict == COMMIT };
+    let end = EndTransaction {
+        topic: queue.topic.to_string(),
+        number,
+        commit: verdict == TRANSACTION_COMMIT_TYPE,
+    };
     call.at(&broker, Operation::EndTransaction(end)).await?;
     Ok(success())
 }
