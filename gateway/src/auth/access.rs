@@ -1,63 +1,20 @@
 //! The principal of one request and the permissions that the request needs.
 
-use std::{borrow::Cow, fmt, net::IpAddr, pin::Pin, sync::Arc, time::Duration};
+use std::{borrow::Cow, fmt, net::IpAddr, pin::Pin, sync::Arc};
 
 use futures::{Stream, StreamExt, future::Either, stream};
 use proto::{
-    acl,
+    acl, limits,
     users::{Grant, Permission, permission::Kind},
 };
 
-use super::{Authorizer, UserStore, store::User};
+use super::{Authorizer, Denial, Signature, UserStore, principal::Principal, store::User};
 use crate::audit::{Reason, Subject};
 
 /// Characters of a request or a response in the audit log.
 const AUDIT_TEXT_CHARS: usize = 2000;
 
-/// Why a request is refused.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum Denial {
-    #[error("authentication failed: the request is not signed; set an access key and a secret key")]
-    NoCredentials,
-    #[error("authentication failed: the signature cannot be read")]
-    Malformed,
-    #[error("authentication failed: unknown access key or wrong secret key")]
-    WrongCredentials,
-    #[error("authentication failed: the user is disabled")]
-    Disabled,
-    #[error(
-        "authentication failed: the client's clock is off by more than auth.max_clock_skew ({max:?}), or its zone is not in auth.client_utc_offsets"
-    )]
-    ClockSkew { max: Duration },
-    /// Transient: ends once a leader is reached.
-    #[error(
-        "this node knows no users yet: it has reached no leader, or no broker has auth.initial_user_file"
-    )]
-    NoUsers,
-    #[error("no permission: user {user} needs {permission}")]
-    Forbidden { user: String, permission: Permission },
-    #[error("only nodes with the cluster secret (auth.secret_file) may make this request")]
-    NotANode,
-    #[error("no permission is declared for this request")]
-    Undeclared,
-}
-
-#[derive(Debug, Clone)]
-pub(super) enum Principal {
-    /// A node of the cluster, which has all permissions.
-    Node,
-    User {
-        name: Arc<str>,
-        key_id: u64,
-    },
-    Unknown {
-        claimed: String,
-        why: Denial,
-    },
-}
-
-/// See the module.
+/// The principal of one request, and the permissions that the request was authorized for.
 #[derive(Clone)]
 pub struct Access {
     authorizer: Arc<Authorizer>,
@@ -74,8 +31,44 @@ pub struct Access {
     generation: u64,
 }
 
+impl Authorizer {
+    /// Authenticates a client. A failure is kept in the result, and reported when a request is
+    /// authorized.
+    pub fn authenticate(
+        self: &Arc<Self>,
+        signature: Result<Signature<'_>, Denial>,
+        source: IpAddr,
+    ) -> Access {
+        let principal = match signature {
+            Ok(signature) => self.verify(signature).unwrap_or_else(|why| {
+                let claimed = signature.user.chars().take(limits::USER_NAME_CHARS).collect();
+                Principal::Unknown { claimed, why }
+            }),
+            Err(why) => Principal::Unknown { claimed: String::new(), why },
+        };
+        Access::new(self, principal, source)
+    }
+
+    /// Access for another node, on its own behalf.
+    pub(crate) fn node(self: &Arc<Self>, source: IpAddr) -> Access {
+        Access::new(self, Principal::Node, source)
+    }
+
+    /// Access for another node, on behalf of a client.
+    pub(crate) fn forwarded(self: &Arc<Self>, grant: Grant) -> Result<Access, Denial> {
+        let Grant { user, key_id, source, operation, permissions } = grant;
+        let principal = if user.is_empty() {
+            Principal::Unknown { claimed: user, why: Denial::NoCredentials }
+        } else {
+            Principal::User { name: user.into(), key_id }
+        };
+        let source = source.parse().map_err(|_| Denial::Malformed)?;
+        Access::new(self, principal, source).into_forwarded(operation, permissions)
+    }
+}
+
 impl Access {
-    pub(super) fn new(authorizer: &Arc<Authorizer>, principal: Principal, source: IpAddr) -> Self {
+    fn new(authorizer: &Arc<Authorizer>, principal: Principal, source: IpAddr) -> Self {
         Self {
             authorizer: Arc::clone(authorizer),
             principal,
@@ -88,7 +81,7 @@ impl Access {
         }
     }
 
-    pub(super) fn into_forwarded(
+    fn into_forwarded(
         mut self,
         operation: String,
         permissions: Vec<Permission>,

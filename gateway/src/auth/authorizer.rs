@@ -1,16 +1,15 @@
 //! Authenticates callers.
 
 use std::{
-    net::IpAddr,
     sync::{Arc, LazyLock},
     time::Duration,
 };
 
 use hmac::{Hmac, KeyInit, Mac};
-use proto::{clock, limits, users::Grant};
+use proto::clock;
 use sha1::Sha1;
 
-use super::{Access, Denial, UserStore, access::Principal, clock::ClockRule};
+use super::{Denial, UserStore, clock::ClockRule, principal::Principal};
 use crate::audit::Audit;
 
 /// Signatures of unknown users are checked against this key, so that timing does not reveal whether
@@ -58,41 +57,7 @@ impl Authorizer {
         drop(tokio::time::timeout(within, table.wait_for(|table| table.confirmed)).await);
     }
 
-    /// Authenticates a client. A failure is kept in the result, and reported when a request is
-    /// authorized.
-    pub fn authenticate(
-        self: &Arc<Self>,
-        signature: Result<Signature<'_>, Denial>,
-        source: IpAddr,
-    ) -> Access {
-        let principal = match signature {
-            Ok(signature) => self.verify(signature).unwrap_or_else(|why| {
-                let claimed = signature.user.chars().take(limits::USER_NAME_CHARS).collect();
-                Principal::Unknown { claimed, why }
-            }),
-            Err(why) => Principal::Unknown { claimed: String::new(), why },
-        };
-        Access::new(self, principal, source)
-    }
-
-    /// Access for another node, on its own behalf.
-    pub(crate) fn node(self: &Arc<Self>, source: IpAddr) -> Access {
-        Access::new(self, Principal::Node, source)
-    }
-
-    /// Access for another node, on behalf of a client.
-    pub(crate) fn forwarded(self: &Arc<Self>, grant: Grant) -> Result<Access, Denial> {
-        let Grant { user, key_id, source, operation, permissions } = grant;
-        let principal = if user.is_empty() {
-            Principal::Unknown { claimed: user, why: Denial::NoCredentials }
-        } else {
-            Principal::User { name: user.into(), key_id }
-        };
-        let source = source.parse().map_err(|_| Denial::Malformed)?;
-        Access::new(self, principal, source).into_forwarded(operation, permissions)
-    }
-
-    fn verify(&self, signature: Signature<'_>) -> Result<Principal, Denial> {
+    pub(super) fn verify(&self, signature: Signature<'_>) -> Result<Principal, Denial> {
         let fits = |key: &Hmac<Sha1>| {
             let mac = signature.content.iter().fold(key.clone(), Mac::chain_update);
             mac.verify_slice(signature.code).is_ok()

@@ -10,12 +10,14 @@ mod clock;
 mod config;
 mod declared;
 pub mod keys;
+mod principal;
 mod store;
 
 pub use self::{
-    access::{Access, Denial},
+    access::Access,
     authorizer::{Authorizer, Signature},
     config::{AuthConfig, AuthMode, InvalidSetting, read_initial_user},
     declared::Declared,
+    principal::Denial,
     store::UserStore,
 };

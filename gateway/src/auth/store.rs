@@ -55,7 +55,7 @@ pub(super) struct Table {
 /// The leader of a broker group, or for `None` this node's own replica.
 type Source = Option<BrokerName>;
 
-/// See the module.
+/// The users of all broker groups, merged per cluster.
 #[derive(Debug, Default)]
 pub struct UserStore {
     sources: Mutex<HashMap<Source, (Arc<str>, ByName)>>,

@@ -21,7 +21,7 @@ use proto::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{admin, data_version, topics::message_queue};
+use super::{admin, data_version, message_queue};
 use crate::{
     remoting::call::{Call, Outcome, json, success},
     status::remoting::{CONSUMER_NOT_ONLINE, Rejection, SUBSCRIPTION_GROUP_NOT_EXIST},

@@ -12,7 +12,10 @@ pub(super) mod users;
 
 use std::time::Duration;
 
-use proto::scope::Scope;
+use proto::{
+    remoting::{self, json::MessageQueue},
+    scope::Scope,
+};
 use tonic::Request;
 
 use super::call::Call;
@@ -59,4 +62,8 @@ async fn request<T>(call: &mut Call, message: T) -> Result<Request<T>, Rejection
 /// RocketMQ's version of a table, which tools compare between the pages of a listing.
 fn data_version() -> serde_json::Value {
     serde_json::json!({ "counter": 0, "stateVersion": 0, "timestamp": 0 })
+}
+
+fn message_queue(topic: &str, broker_name: String, queue_id: u32) -> MessageQueue {
+    MessageQueue { broker_name, queue_id, topic: remoting::topic_name(topic).to_owned() }
 }

@@ -15,15 +15,12 @@ use proto::{
     },
     classic::request::Operation,
     queues,
-    remoting::{
-        self,
-        json::{MessageQueue, offset_table},
-    },
+    remoting::{self, json::offset_table},
     v2::MessageType,
 };
 use serde_json::{Value, json};
 
-use super::{admin, data_version, messages::store_time};
+use super::{admin, data_version, message_queue, messages::store_time};
 use crate::{
     remoting::{
         call::{Call, Outcome, json, on_topic, success},
@@ -171,10 +168,6 @@ pub(in crate::remoting) async fn consumer_groups(call: &mut Call) -> Outcome {
     call.authorize("QueryTopicConsumeByWho", [on_topic(&topic, Actions::GET)])?;
     let groups = call.at_leader(Operation::GroupsOf(topic.to_string())).await?.groups;
     Ok(json(&json!({ "groupList": groups })))
-}
-
-pub(super) fn message_queue(topic: &str, broker_name: String, queue_id: u32) -> MessageQueue {
-    MessageQueue { broker_name, queue_id, topic: remoting::topic_name(topic).to_owned() }
 }
 
 /// The name and settings of a topic, if the broker group has it.
