@@ -3,7 +3,10 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use proto::v2::{Address, AddressScheme, Endpoints};
+use proto::{
+    address::{join_address, split_address, strip_brackets},
+    v2::{Address, AddressScheme, Endpoints},
+};
 
 /// The `:authority` that a client sent: the address as it dialled it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -11,9 +14,8 @@ pub struct Dialled(pub String);
 
 /// One address as `Endpoints`; `None` when it is not `host:port`.
 pub(crate) fn of_text(address: &str) -> Option<Endpoints> {
-    let (host, port) = address.rsplit_once(':')?;
-    let port = port.parse::<u16>().ok().filter(|port| *port != 0)?;
-    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    let (host, port) = split_address(address).filter(|(_, port)| *port != 0)?;
+    let host = strip_brackets(host);
     if host.is_empty() {
         return None;
     }
@@ -51,10 +53,7 @@ pub(crate) fn dialled(
 
 /// `host:port` of the only address.
 pub(crate) fn to_text(endpoints: &Endpoints) -> String {
-    endpoints.addresses.first().map_or_else(String::new, |a| match a.host.contains(':') {
-        true => format!("[{}]:{}", a.host, a.port),
-        false => format!("{}:{}", a.host, a.port),
-    })
+    endpoints.addresses.first().map_or_else(String::new, |a| join_address(&a.host, a.port))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
+use proto::address::strip_brackets;
 use rustls::pki_types::ServerName;
 use tokio::{net::TcpStream, time::timeout};
 use tokio_rustls::TlsConnector;
@@ -73,7 +74,7 @@ impl Transport {
     }
 
     async fn open(&self, uri: &Uri, keys: &Keys) -> io::Result<Stream> {
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let host = strip_brackets(uri.host().unwrap_or_default());
         let tcp = async || {
             let socket = TcpStream::connect((host, uri.port_u16().unwrap_or_default())).await?;
             socket.set_nodelay(true).map(|()| socket)

@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use proto::address::{split_address, strip_brackets};
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
     crypto::CryptoProvider,
@@ -133,8 +134,8 @@ fn provider() -> Arc<CryptoProvider> {
 
 /// The loopback names, and the hosts of these `host:port`.
 pub(super) fn host_names(addresses: &[String]) -> Vec<String> {
-    let hosts = addresses.iter().filter_map(|address| address.rsplit_once(':'));
-    let hosts = hosts.map(|(host, _)| host.trim_matches(['[', ']']));
+    let hosts = addresses.iter().filter_map(|address| split_address(address));
+    let hosts = hosts.map(|(host, _)| strip_brackets(host));
     let names: BTreeSet<&str> = hosts.chain(["localhost", "127.0.0.1", "::1"]).collect();
     names.into_iter().map(str::to_owned).collect()
 }
