@@ -21,7 +21,7 @@ use tonic::{
 
 use crate::{
     auth::{Access, Declared, Denial},
-    listener::Arrival,
+    listener::ConnectionInfo,
 };
 
 /// The metadata and connection info of a request.
@@ -72,7 +72,7 @@ impl Caller {
     pub fn of<T>(request: &Request<T>) -> Self {
         let metadata = request.metadata();
         let timeout = text(metadata, "grpc-timeout").and_then(parse_timeout);
-        let arrival = request.extensions().get::<Arrival>();
+        let arrival = request.extensions().get::<ConnectionInfo>();
         let access = request.extensions().get::<Access>();
         let client_id = |id| access.map_or(Cow::Borrowed(id), |it| it.client_id(id)).parse().ok();
         Self {
@@ -84,8 +84,8 @@ impl Caller {
             listener: arrival.map_or(0, |arrival| arrival.listener),
             deadline: Instant::now() + timeout.unwrap_or(NO_DEADLINE).min(DEADLINE_MAX),
             hop: metadata.contains_key(hop::HOP),
-            call: metadata.contains_key(hop::HOP).then(|| hop::call(metadata)).flatten(),
-            operator: metadata.get(operator::PROOF).cloned(),
+            call: metadata.contains_key(hop::HOP).then(|| hop::call_id(metadata)).flatten(),
+            operator: metadata.get(operator::TOKEN_HEADER).cloned(),
             scope: Scope::read(metadata),
             access: access.cloned(),
             bulk_receive: metadata.contains_key(header::BULK_RECEIVE),

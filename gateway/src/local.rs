@@ -9,11 +9,13 @@ use proto::{
 };
 use tonic::Status;
 
+#[doc(hidden)]
+pub use self::LeaderError as Miss;
 use crate::{Caller, TopicRoute};
 
 /// The response stream of ReceiveMessage. Dropping it cancels the poll.
 ///
-/// An `Err` from [`crate::status::refusal`] as the first item counts as a [`Miss`]: the client has
+/// An `Err` from [`crate::status::refusal`] as the first item counts as a [`LeaderError`]: the client has
 /// received nothing yet, so the gateway may retry on another node.
 pub type ReceiveStream =
     Pin<Box<dyn Stream<Item = Result<v2::ReceiveMessageResponse, Status>> + Send + 'static>>;
@@ -26,7 +28,7 @@ pub type PullStream =
 /// Why a node could not serve a leader operation. Errors meant for the client (an invalid name,
 /// overload) are returned in the response's payload instead.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Miss {
+pub enum LeaderError {
     /// Another node is the leader, or none is. Not applied.
     NotLeader {
         /// Client address of the leader, if it is known.
@@ -41,7 +43,7 @@ pub enum Miss {
 /// The operations that only the leader of a broker group can perform, run on this node.
 ///
 /// They never forward: finding the leader is the gateway's job. On a node that is not the leader,
-/// an implementation must return [`Miss::NotLeader`] immediately.
+/// an implementation must return [`LeaderError::NotLeader`] immediately.
 #[tonic::async_trait]
 pub trait Local: Send + Sync + 'static {
     /// The broker group that this node replicates; none on a NameServer.
@@ -52,7 +54,7 @@ pub trait Local: Send + Sync + 'static {
         &self,
         caller: &Caller,
         request: SendMessageRequest,
-    ) -> Result<v2::SendMessageResponse, Miss>;
+    ) -> Result<v2::SendMessageResponse, LeaderError>;
 
     /// Delivers messages. Returns as soon as it is known that this node leads; the wait for
     /// messages happens in the stream.
@@ -60,21 +62,21 @@ pub trait Local: Send + Sync + 'static {
         &self,
         caller: &Caller,
         request: v2::ReceiveMessageRequest,
-    ) -> Result<ReceiveStream, Miss>;
+    ) -> Result<ReceiveStream, LeaderError>;
 
     /// Marks deliveries as consumed.
     async fn ack_message(
         &self,
         caller: &Caller,
         request: v2::AckMessageRequest,
-    ) -> Result<v2::AckMessageResponse, Miss>;
+    ) -> Result<v2::AckMessageResponse, LeaderError>;
 
     /// Moves the time at which a delivery becomes visible again.
     async fn change_invisible_duration(
         &self,
         caller: &Caller,
         request: v2::ChangeInvisibleDurationRequest,
-    ) -> Result<v2::ChangeInvisibleDurationResponse, Miss>;
+    ) -> Result<v2::ChangeInvisibleDurationResponse, LeaderError>;
 
     /// Reads messages from an offset on. Returns as soon as it is known that this node leads; the
     /// wait for messages happens in the stream.
@@ -82,71 +84,74 @@ pub trait Local: Send + Sync + 'static {
         &self,
         caller: &Caller,
         request: v2::PullMessageRequest,
-    ) -> Result<PullStream, Miss>;
+    ) -> Result<PullStream, LeaderError>;
 
     /// Commits an offset of a consumer group.
     async fn update_offset(
         &self,
         caller: &Caller,
         request: v2::UpdateOffsetRequest,
-    ) -> Result<v2::UpdateOffsetResponse, Miss>;
+    ) -> Result<v2::UpdateOffsetResponse, LeaderError>;
 
     /// Reads the committed offset of a consumer group. Linearizable.
     async fn get_offset(
         &self,
         caller: &Caller,
         request: v2::GetOffsetRequest,
-    ) -> Result<v2::GetOffsetResponse, Miss>;
+    ) -> Result<v2::GetOffsetResponse, LeaderError>;
 
     /// Looks up an offset of a queue. Linearizable.
     async fn query_offset(
         &self,
         caller: &Caller,
         request: v2::QueryOffsetRequest,
-    ) -> Result<v2::QueryOffsetResponse, Miss>;
+    ) -> Result<v2::QueryOffsetResponse, LeaderError>;
 
     /// Lists the live members of a consumer group that share a topic's queues, in ascending order.
     async fn group_members(
         &self,
         group: &ConsumerGroup,
         topic: &Topic,
-    ) -> Result<Vec<ClientId>, Miss>;
+    ) -> Result<Vec<ClientId>, LeaderError>;
 
     /// Recalls a delayed message.
     async fn recall_message(
         &self,
         caller: &Caller,
         request: v2::RecallMessageRequest,
-    ) -> Result<v2::RecallMessageResponse, Miss>;
+    ) -> Result<v2::RecallMessageResponse, LeaderError>;
 
     /// Commits a transaction or rolls it back.
     async fn end_transaction(
         &self,
         caller: &Caller,
         request: v2::EndTransactionRequest,
-    ) -> Result<v2::EndTransactionResponse, Miss>;
+    ) -> Result<v2::EndTransactionResponse, LeaderError>;
 
     /// Moves a message to the consumer group's dead-letter queue.
     async fn forward_message_to_dead_letter_queue(
         &self,
         caller: &Caller,
         request: v2::ForwardMessageToDeadLetterQueueRequest,
-    ) -> Result<v2::ForwardMessageToDeadLetterQueueResponse, Miss>;
+    ) -> Result<v2::ForwardMessageToDeadLetterQueueResponse, LeaderError>;
 
     /// Looks up a topic. Linearizable, so `None` means that this group does not have it. With
     /// `create`, a broker that creates topics on use creates it first.
-    async fn describe_topic(&self, topic: &Topic, create: bool)
-    -> Result<Option<TopicRoute>, Miss>;
+    async fn describe_topic(
+        &self,
+        topic: &Topic,
+        create: bool,
+    ) -> Result<Option<TopicRoute>, LeaderError>;
 
     /// Fetches the settings for the members of a consumer group.
-    async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, Miss>;
+    async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, LeaderError>;
 
     /// Changes the lite topics that a client subscribes to.
     async fn sync_lite_subscription(
         &self,
         _caller: &Caller,
         _request: v2::SyncLiteSubscriptionRequest,
-    ) -> Result<v2::SyncLiteSubscriptionResponse, Miss> {
+    ) -> Result<v2::SyncLiteSubscriptionResponse, LeaderError> {
         Err(NOBODY)
     }
 
@@ -155,7 +160,7 @@ pub trait Local: Send + Sync + 'static {
         &self,
         _caller: &Caller,
         _request: classic::Request,
-    ) -> Result<classic::Response, Miss> {
+    ) -> Result<classic::Response, LeaderError> {
         Err(NOBODY)
     }
 
@@ -164,7 +169,7 @@ pub trait Local: Send + Sync + 'static {
     async fn queue_configs(
         &self,
         _request: admin::ListQueueConfigsRequest,
-    ) -> Result<admin::ListQueueConfigsResponse, Miss> {
+    ) -> Result<admin::ListQueueConfigsResponse, LeaderError> {
         Ok(admin::ListQueueConfigsResponse::default())
     }
 }
@@ -173,7 +178,7 @@ pub trait Local: Send + Sync + 'static {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoLocal;
 
-const NOBODY: Miss = Miss::NotLeader { leader: None };
+const NOBODY: LeaderError = LeaderError::NotLeader { leader: None };
 
 #[tonic::async_trait]
 impl Local for NoLocal {
@@ -185,7 +190,7 @@ impl Local for NoLocal {
         &self,
         _: &Caller,
         _: SendMessageRequest,
-    ) -> Result<v2::SendMessageResponse, Miss> {
+    ) -> Result<v2::SendMessageResponse, LeaderError> {
         Err(NOBODY)
     }
 
@@ -193,7 +198,7 @@ impl Local for NoLocal {
         &self,
         _: &Caller,
         _: v2::ReceiveMessageRequest,
-    ) -> Result<ReceiveStream, Miss> {
+    ) -> Result<ReceiveStream, LeaderError> {
         Err(NOBODY)
     }
 
@@ -201,7 +206,7 @@ impl Local for NoLocal {
         &self,
         _: &Caller,
         _: v2::AckMessageRequest,
-    ) -> Result<v2::AckMessageResponse, Miss> {
+    ) -> Result<v2::AckMessageResponse, LeaderError> {
         Err(NOBODY)
     }
 
@@ -209,7 +214,7 @@ impl Local for NoLocal {
         &self,
         _: &Caller,
         _: v2::ChangeInvisibleDurationRequest,
-    ) -> Result<v2::ChangeInvisibleDurationResponse, Miss> {
+    ) -> Result<v2::ChangeInvisibleDurationResponse, LeaderError> {
         Err(NOBODY)
     }
 
@@ -217,7 +222,7 @@ impl Local for NoLocal {
         &self,
         _: &Caller,
         _: v2::PullMessageRequest,
-    ) -> Result<PullStream, Miss> {
+    ) -> Result<PullStream, LeaderError> {
         Err(NOBODY)
     }
 
@@ -225,7 +230,7 @@ impl Local for NoLocal {
         &self,
         _: &Caller,
         _: v2::UpdateOffsetRequest,
-    ) -> Result<v2::UpdateOffsetResponse, Miss> {
+    ) -> Result<v2::UpdateOffsetResponse, LeaderError> {
         Err(NOBODY)
     }
 
@@ -233,7 +238,7 @@ impl Local for NoLocal {
         &self,
         _: &Caller,
         _: v2::GetOffsetRequest,
-    ) -> Result<v2::GetOffsetResponse, Miss> {
+    ) -> Result<v2::GetOffsetResponse, LeaderError> {
         Err(NOBODY)
     }
 
@@ -241,11 +246,15 @@ impl Local for NoLocal {
         &self,
         _: &Caller,
         _: v2::QueryOffsetRequest,
-    ) -> Result<v2::QueryOffsetResponse, Miss> {
+    ) -> Result<v2::QueryOffsetResponse, LeaderError> {
         Err(NOBODY)
     }
 
-    async fn group_members(&self, _: &ConsumerGroup, _: &Topic) -> Result<Vec<ClientId>, Miss> {
+    async fn group_members(
+        &self,
+        _: &ConsumerGroup,
+        _: &Topic,
+    ) -> Result<Vec<ClientId>, LeaderError> {
         Err(NOBODY)
     }
 
@@ -253,7 +262,7 @@ impl Local for NoLocal {
         &self,
         _: &Caller,
         _: v2::RecallMessageRequest,
-    ) -> Result<v2::RecallMessageResponse, Miss> {
+    ) -> Result<v2::RecallMessageResponse, LeaderError> {
         Err(NOBODY)
     }
 
@@ -261,7 +270,7 @@ impl Local for NoLocal {
         &self,
         _: &Caller,
         _: v2::EndTransactionRequest,
-    ) -> Result<v2::EndTransactionResponse, Miss> {
+    ) -> Result<v2::EndTransactionResponse, LeaderError> {
         Err(NOBODY)
     }
 
@@ -269,15 +278,15 @@ impl Local for NoLocal {
         &self,
         _: &Caller,
         _: v2::ForwardMessageToDeadLetterQueueRequest,
-    ) -> Result<v2::ForwardMessageToDeadLetterQueueResponse, Miss> {
+    ) -> Result<v2::ForwardMessageToDeadLetterQueueResponse, LeaderError> {
         Err(NOBODY)
     }
 
-    async fn describe_topic(&self, _: &Topic, _: bool) -> Result<Option<TopicRoute>, Miss> {
+    async fn describe_topic(&self, _: &Topic, _: bool) -> Result<Option<TopicRoute>, LeaderError> {
         Err(NOBODY)
     }
 
-    async fn group_settings(&self, _: &ConsumerGroup) -> Result<GroupSettings, Miss> {
+    async fn group_settings(&self, _: &ConsumerGroup) -> Result<GroupSettings, LeaderError> {
         Err(NOBODY)
     }
 }

@@ -117,7 +117,7 @@ impl Security {
         self.audit.register(registry);
     }
 
-    /// Accepts clients and nodes, as [`listener::incoming_at_most`] does.
+    /// Accepts clients and nodes, as [`listener::incoming_with_limit`] does.
     pub fn incoming(
         &self,
         listeners: Vec<TcpListener>,

@@ -9,14 +9,15 @@ pub(crate) mod remoting;
 use std::time::Duration;
 
 use proto::{
-    BrokerName, InvalidFilter, InvalidName, InvalidRecallHandle, InvalidTransactionId, Topic, Word,
+    BrokerName, InvalidFilter, InvalidName, InvalidRecallHandle, InvalidTransactionId, NameKind,
+    Topic,
     admin::{self, error::Fate},
     hop, v2,
     v2::Code,
 };
 use tonic::Status;
 
-use crate::{Miss, auth::Denial};
+use crate::{LeaderError, auth::Denial};
 
 /// An error that the gateway itself returns to a client.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -153,14 +154,14 @@ impl Refusal {
     }
 }
 
-fn name_code(word: Word) -> Code {
-    match word {
-        Word::Topic => Code::IllegalTopic,
-        Word::ConsumerGroup => Code::IllegalConsumerGroup,
-        Word::BrokerName => Code::BadRequest,
-        Word::ClientId => Code::ClientIdRequired,
-        Word::MessageGroup => Code::IllegalMessageGroup,
-        Word::MessageId => Code::IllegalMessageId,
+fn name_code(kind: NameKind) -> Code {
+    match kind {
+        NameKind::Topic => Code::IllegalTopic,
+        NameKind::ConsumerGroup => Code::IllegalConsumerGroup,
+        NameKind::BrokerName => Code::BadRequest,
+        NameKind::ClientId => Code::ClientIdRequired,
+        NameKind::MessageGroup => Code::IllegalMessageGroup,
+        NameKind::MessageId => Code::IllegalMessageId,
     }
 }
 
@@ -177,18 +178,18 @@ pub fn of_admin(error: &admin::Error) -> v2::Status {
 /// A denial as a gRPC error, for a call whose response has no status field.
 pub(crate) fn denied(denial: &Denial) -> Status {
     if *denial == Denial::NoUsers {
-        hop::not_done(&denial.to_string(), None)
+        hop::not_applied(&denial.to_string(), None)
     } else {
         Status::unauthenticated(denial.to_string())
     }
 }
 
 /// The gRPC error that a node returns to the node that forwarded a request it could not serve.
-pub fn refusal(miss: &Miss) -> Status {
+pub fn refusal(miss: &LeaderError) -> Status {
     match miss {
-        Miss::NotLeader { leader } => hop::not_done("not the leader", leader.as_deref()),
-        Miss::NotDone => hop::not_done("not done", None),
-        Miss::Unknown => hop::unknown("outcome unknown"),
+        LeaderError::NotLeader { leader } => hop::not_applied("not the leader", leader.as_deref()),
+        LeaderError::NotDone => hop::not_applied("not done", None),
+        LeaderError::Unknown => hop::unknown("outcome unknown"),
     }
 }
 

@@ -25,11 +25,11 @@ pub struct AdminFanout<D> {
 impl<D: Directory> AdminFanout<D> {
     /// Finds leaders in `directory`.
     pub fn new(directory: D) -> Self {
-        Self::over(Transport::default(), directory)
+        Self::with_transport(Transport::default(), directory)
     }
 
     /// Like [`Self::new`], but connects through `transport`.
-    pub fn over(transport: Transport, directory: D) -> Self {
+    pub fn with_transport(transport: Transport, directory: D) -> Self {
         let inner = Arc::new(Fanout::new(transport, Arc::new(directory)));
         Self { inner, directory: PhantomData }
     }

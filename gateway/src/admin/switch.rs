@@ -32,12 +32,12 @@ impl<A: Admin, D: Directory> AdminSwitch<A, D> {
     /// `local` executes calls on this node only. If it is not the leader, it rejects leader-only
     /// calls with [`crate::status::refusal`].
     pub fn new(local: A, directory: D) -> Self {
-        Self::over(Transport::default(), local, directory)
+        Self::with_transport(Transport::default(), local, directory)
     }
 
     /// Like [`Self::new`], but connects through `transport`.
-    pub fn over(transport: Transport, local: A, directory: D) -> Self {
-        Self { local, fanout: AdminFanout::over(transport, directory) }
+    pub fn with_transport(transport: Transport, local: A, directory: D) -> Self {
+        Self { local, fanout: AdminFanout::with_transport(transport, directory) }
     }
 }
 

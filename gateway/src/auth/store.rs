@@ -104,7 +104,7 @@ impl UserStore {
     }
 
     /// Whether the records of this broker group have arrived.
-    pub fn has_heard(&self, group: &BrokerName) -> bool {
+    pub fn has_synced(&self, group: &BrokerName) -> bool {
         self.sources.lock().expect("no holder panics").contains_key(&Some(group.clone()))
     }
 

@@ -236,8 +236,8 @@ impl Link<'_> {
         let hello = Hello {
             access_point: config.access_point.clone(),
             boot_id: config.boot_id,
-            wire_oldest: wire::ours().oldest(),
-            wire_newest: wire::ours().newest(),
+            wire_oldest: wire::supported().oldest(),
+            wire_newest: wire::supported().newest(),
         };
         say(up, up::Event::Hello(hello)).await?;
         let channels = &self.inner.forwarder.channels;
@@ -263,7 +263,7 @@ impl Link<'_> {
                         self.inner.forwarder.directory.report_leader(self.group, leader);
                     }
                     // The connection is shared, and broken for all its users.
-                    None if hop::fate(&status).is_none() => {
+                    None if hop::outcome(&status).is_none() => {
                         channels.drop_connection(self.leader, Lane::Streams);
                     }
                     None => {}

@@ -15,10 +15,12 @@ use tokio::sync::watch;
 
 pub use self::{
     remote::{RemoteDirectory, RemoteDirectoryConfig},
-    shared::Shared,
-    table::{Claim, View, better_claim, newest},
+    shared::SharedDirectory,
+    table::{Claim, View, better_claim, merge_topics},
     wire::WireError,
 };
+#[doc(hidden)]
+pub use self::{shared::SharedDirectory as Shared, table::merge_topics as newest};
 
 /// The placement of a topic across all broker groups.
 #[derive(Debug, Clone, PartialEq, Eq)]

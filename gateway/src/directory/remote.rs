@@ -14,7 +14,7 @@ use tokio::{sync::watch, task::JoinSet, time::timeout};
 use tonic::{Status, transport::Endpoint};
 use tracing::{debug, info, warn};
 
-use super::{Directory, GroupView, Shared, TopicRoute, table::Table};
+use super::{Directory, GroupView, SharedDirectory, TopicRoute, table::Table};
 use crate::transport::Transport;
 
 /// The source name of the node's own group.
@@ -50,24 +50,24 @@ pub struct RemoteDirectory {
 struct Inner {
     transport: Transport,
     table: Mutex<Table>,
-    shared: Shared,
+    shared: SharedDirectory,
     /// Counts connections to NameServers; see [`RemoteDirectory::connections`].
-    reached: watch::Sender<u64>,
+    connections: watch::Sender<u64>,
 }
 
 impl RemoteDirectory {
     /// Starts watching the NameServers. Must be called within a tokio runtime.
     pub fn start(config: RemoteDirectoryConfig) -> Self {
-        Self::start_over(Transport::default(), config)
+        Self::start_with_transport(Transport::default(), config)
     }
 
-    /// Like [`Self::new`], but connects through `transport`.
-    pub fn start_over(transport: Transport, config: RemoteDirectoryConfig) -> Self {
+    /// Like [`Self::start`], but connects through `transport`.
+    pub fn start_with_transport(transport: Transport, config: RemoteDirectoryConfig) -> Self {
         let inner = Arc::new(Inner {
             transport,
             table: Mutex::default(),
-            shared: Shared::default(),
-            reached: watch::Sender::new(0),
+            shared: SharedDirectory::default(),
+            connections: watch::Sender::new(0),
         });
         let mut watchers = JoinSet::new();
         for address in config.name_servers {
@@ -89,8 +89,8 @@ impl RemoteDirectory {
 
     /// Changes whenever a NameServer is connected or reconnected, which is when to register with
     /// it.
-    pub fn reached(&self) -> watch::Receiver<u64> {
-        self.inner.reached.subscribe()
+    pub fn connections(&self) -> watch::Receiver<u64> {
+        self.inner.connections.subscribe()
     }
 }
 
@@ -168,7 +168,7 @@ async fn watch_once(inner: &Inner, address: &str, cluster: &str) -> Result<(), S
         .map_err(|status| status.to_string())?
         .into_inner();
     info!(name_server = %address, "connected to a NameServer");
-    inner.reached.send_modify(|count| *count += 1);
+    inner.connections.send_modify(|count| *count += 1);
     let mut last_version = None;
     let mut refresh: Option<Instant> = None;
     loop {

@@ -12,7 +12,7 @@ use super::{Directory, GroupView, TopicRoute, View};
 
 /// Holds the newest [`View`]. Readers never wait for a publisher.
 #[derive(Debug)]
-pub struct Shared {
+pub struct SharedDirectory {
     view: RwLock<Arc<View>>,
     /// Every group that hosts a topic of the view.
     hosts: RwLock<Arc<BTreeSet<BrokerName>>>,
@@ -23,7 +23,7 @@ pub struct Shared {
     remoting_addresses: RwLock<HashMap<BrokerName, String>>,
 }
 
-impl Default for Shared {
+impl Default for SharedDirectory {
     fn default() -> Self {
         Self {
             view: RwLock::default(),
@@ -35,7 +35,7 @@ impl Default for Shared {
     }
 }
 
-impl Shared {
+impl SharedDirectory {
     /// Replaces the view, and notifies watchers if it changed.
     pub fn publish(&self, view: View) {
         {
@@ -79,7 +79,7 @@ impl Shared {
     }
 }
 
-impl Directory for Shared {
+impl Directory for SharedDirectory {
     fn topic(&self, topic: &Topic) -> Option<Arc<TopicRoute>> {
         self.view.read().expect("no holder panics").topics.get(topic).cloned()
     }
@@ -170,13 +170,13 @@ mod tests {
         View { groups: [(name, Arc::new(group))].into(), ..View::default() }
     }
 
-    fn leader(shared: &Shared) -> Option<String> {
+    fn leader(shared: &SharedDirectory) -> Option<String> {
         shared.group(&"broker-a".parse().expect("valid")).expect("known").leader.clone()
     }
 
     #[test]
     fn the_same_view_again_is_no_change() {
-        let shared = Shared::default();
+        let shared = SharedDirectory::default();
         shared.publish(view(None));
         let changed = shared.changed();
         shared.publish(view(None));
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_group_that_hosts_a_topic_exists_although_nobody_heard_of_it() {
-        let shared = Shared::default();
+        let shared = SharedDirectory::default();
         let names = |list: &[&str]| -> Vec<BrokerName> {
             list.iter().map(|name| name.parse().expect("valid")).collect()
         };
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn a_hint_counts_only_while_no_leader_is_known() {
-        let shared = Shared::default();
+        let shared = SharedDirectory::default();
         let name = "broker-a".parse().expect("valid");
         shared.publish(view(None));
         shared.report_leader(&name, "c2");

@@ -123,7 +123,7 @@ impl Table {
             let before = self.sources.values().filter_map(|source| source.before.as_ref());
             let before = before.flat_map(|(_, word)| &word.topics);
             let said = self.sources.values().flat_map(|source| &source.said.topics);
-            Arc::new(newest(before.chain(said)))
+            Arc::new(merge_topics(before.chain(said)))
         });
         Arc::clone(merged)
     }
@@ -131,7 +131,7 @@ impl Table {
 
 /// The highest version of each topic; the later one on a tie. Each broker group creates its
 /// dead-letter topics by itself, so their placement is the union of all versions.
-pub fn newest<'a>(
+pub fn merge_topics<'a>(
     routes: impl IntoIterator<Item = &'a Arc<TopicRoute>>,
 ) -> HashMap<Topic, Arc<TopicRoute>> {
     let mut newest: HashMap<Topic, Arc<TopicRoute>> = HashMap::new();
@@ -309,7 +309,7 @@ mod tests {
                 route(name, 3, &["broker-b", "broker-d"]),
                 route(name, 2, &["broker-a", "broker-b"]),
             ];
-            let merged = newest(&all).remove(&all[0].topic).expect("it is there");
+            let merged = merge_topics(&all).remove(&all[0].topic).expect("it is there");
             assert_eq!(merged.version, 3);
             merged.placement.iter().map(|(name, _)| name.as_str()[7..].to_owned()).collect()
         };

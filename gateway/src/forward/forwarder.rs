@@ -258,7 +258,7 @@ fn with_metadata<T>(passage: &Passage<'_>, message: T) -> Request<T> {
         metadata.remove(key);
     }
     if let Some(proof) = &passage.caller.operator {
-        metadata.insert(operator::PROOF, proof.clone());
+        metadata.insert(operator::TOKEN_HEADER, proof.clone());
     }
     if let Some(grant) = passage.caller.access.as_ref().and_then(Access::grant) {
         hop::put_grant(&mut metadata, &grant);

@@ -18,7 +18,7 @@ use proto::{
 use tonic::{Code, ConnectError, Request, Status, transport::Channel};
 
 use crate::{
-    Caller, Local, Miss, ReceiveStream, TopicRoute,
+    Caller, LeaderError, Local, ReceiveStream, TopicRoute,
     forward::{
         answer::{Answer, Call},
         answers::Answers,
@@ -88,23 +88,23 @@ fn sessions(channel: Channel) -> SessionsClient<Channel> {
     SessionsClient::new(channel).max_decoding_message_size(GRPC_BYTES)
 }
 
-impl From<Miss> for Failure {
-    fn from(miss: Miss) -> Self {
+impl From<LeaderError> for Failure {
+    fn from(miss: LeaderError) -> Self {
         match miss {
-            Miss::NotLeader { leader } => Self::NotDone { leader },
-            Miss::NotDone => Self::NotDone { leader: None },
-            Miss::Unknown => Self::Unknown,
+            LeaderError::NotLeader { leader } => Self::NotDone { leader },
+            LeaderError::NotDone => Self::NotDone { leader: None },
+            LeaderError::Unknown => Self::Unknown,
         }
     }
 }
 
 /// Derives the outcome of a request from its gRPC error.
 pub(crate) fn classify(status: &Status) -> Failure {
-    match hop::fate(status) {
-        Some(hop::Fate::NotDone) => {
+    match hop::outcome(status) {
+        Some(hop::Outcome::NotDone) => {
             return Failure::NotDone { leader: hop::leader(status).map(str::to_owned) };
         }
-        Some(hop::Fate::Unknown) => return Failure::Unknown,
+        Some(hop::Outcome::Unknown) => return Failure::Unknown,
         None => {}
     }
     if caused_by_connect(status) {
@@ -264,7 +264,7 @@ impl Operation for ReceiveMessage {
     ) -> Result<Self::Response, Status> {
         let (mut metadata, extensions, request) = request.into_parts();
         let call = Call::begin(&request.answers, &request.group);
-        hop::name_call(&mut metadata, call.id);
+        hop::put_call_id(&mut metadata, call.id);
         let request = Request::from_parts(metadata, extensions, request.message);
         let stream = match messaging(channel).receive_message(request).await {
             Ok(answer) => begun(Box::pin(answer.into_inner())).await,
@@ -385,9 +385,9 @@ mod tests {
 
     #[test]
     fn a_fate_in_the_metadata_counts() {
-        let refused = crate::status::refusal(&Miss::NotLeader { leader: Some("c2".into()) });
+        let refused = crate::status::refusal(&LeaderError::NotLeader { leader: Some("c2".into()) });
         assert_eq!(classify(&refused), Failure::NotDone { leader: Some("c2".into()) });
-        assert_eq!(classify(&crate::status::refusal(&Miss::Unknown)), Failure::Unknown);
+        assert_eq!(classify(&crate::status::refusal(&LeaderError::Unknown)), Failure::Unknown);
     }
 
     #[test]

@@ -18,8 +18,8 @@ use proto::{
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
-    Caller, access_point::AccessPoint, auth::Denial, caller::DEADLINE_MAX, listener::Arrival,
-    status,
+    Caller, access_point::AccessPoint, auth::Denial, caller::DEADLINE_MAX,
+    listener::ConnectionInfo, status,
 };
 
 /// Maximum sends in flight per stream. At the limit no more are read.
@@ -37,7 +37,8 @@ impl Forward for AccessPoint {
     ) -> Result<Response<Self::OpenStream>, Status> {
         // Audit mode admits a node without the cluster secret. It has to forward each send as a
         // call, which carries the client's signature.
-        let is_node = request.extensions().get::<Arrival>().is_some_and(|arrival| arrival.node);
+        let is_node =
+            request.extensions().get::<ConnectionInfo>().is_some_and(|arrival| arrival.node);
         if self.inner.authorizer.is_some() && !is_node {
             return Err(status::denied(&Denial::NotANode));
         }
@@ -71,7 +72,7 @@ async fn serve(
     send: forward::Send,
 ) -> Result<SendMessageResponse, Status> {
     if gateway.local().broker_name().is_none_or(|own| own.as_str() != send.broker_name) {
-        return Err(hop::not_done(
+        return Err(hop::not_applied(
             &format!("broker group {} is not hosted on this node", send.broker_name),
             None,
         ));
@@ -95,6 +96,6 @@ fn error(status: &Status) -> forward::Error {
     forward::Error {
         code: status.code().into(),
         message: status.message().to_owned(),
-        metadata: [hop::FATE, hop::LEADER].into_iter().filter_map(entry).collect(),
+        metadata: [hop::OUTCOME, hop::LEADER].into_iter().filter_map(entry).collect(),
     }
 }

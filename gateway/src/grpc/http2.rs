@@ -5,7 +5,7 @@ use std::time::Duration;
 use tonic::transport::Server;
 use tower::layer::util::{Identity, Stack};
 
-use crate::Dialled;
+use crate::DialledAuthority;
 
 /// Maximum concurrent calls per connection. Each long poll holds one, and clients use one
 /// connection for all their polls.
@@ -25,23 +25,23 @@ const PING_WAIT: Duration = Duration::from_secs(20);
 /// every five seconds.
 const CANCELLED_CALLS: usize = 4096;
 
-/// Records the `:authority` of each call as a [`Dialled`] extension.
-pub type NoteDialled = tower::util::MapRequestLayer<NoteFn>;
+/// Records the `:authority` of each call as a [`DialledAuthority`] extension.
+pub type AuthorityLayer = tower::util::MapRequestLayer<AuthorityFn>;
 
-/// The function of [`NoteDialled`].
-pub type NoteFn = fn(http::Request<tonic::body::Body>) -> http::Request<tonic::body::Body>;
+/// The function of [`AuthorityLayer`].
+pub type AuthorityFn = fn(http::Request<tonic::body::Body>) -> http::Request<tonic::body::Body>;
 
 fn note_dialled(mut request: http::Request<tonic::body::Body>) -> http::Request<tonic::body::Body> {
     let authority = request.uri().authority().map(|authority| authority.as_str().to_owned());
     if let Some(authority) = authority {
-        request.extensions_mut().insert(Dialled(authority));
+        request.extensions_mut().insert(DialledAuthority(authority));
     }
     request
 }
 
 /// A server builder with windows, limits and keep-alive set. Add services, then serve
 /// [`crate::listener::incoming`].
-pub fn builder() -> Server<Stack<NoteDialled, Identity>> {
+pub fn builder() -> Server<Stack<AuthorityLayer, Identity>> {
     Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
@@ -50,5 +50,5 @@ pub fn builder() -> Server<Stack<NoteDialled, Identity>> {
         .http2_keepalive_interval(Some(PING_EVERY))
         .http2_keepalive_timeout(Some(PING_WAIT))
         .http2_max_pending_accept_reset_streams(Some(CANCELLED_CALLS))
-        .layer(NoteDialled::new(note_dialled as NoteFn))
+        .layer(AuthorityLayer::new(note_dialled as AuthorityFn))
 }

@@ -27,7 +27,7 @@ use proto::{
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use crate::{
-    Caller, Miss, PullStream, ReceiveStream,
+    Caller, LeaderError, PullStream, ReceiveStream,
     access_point::AccessPoint,
     auth::{Access, Declared, Denial},
     clients::telemetry,
@@ -38,7 +38,7 @@ use crate::{
 struct Asked<T> {
     caller: Caller,
     metadata: MetadataMap,
-    dialled: Option<crate::Dialled>,
+    dialled: Option<crate::DialledAuthority>,
     message: T,
 }
 
@@ -86,10 +86,10 @@ impl AccessPoint {
     /// Checks that a forwarded request is for this node's broker group.
     fn check_hop(&self, metadata: &MetadataMap) -> Result<(), Status> {
         let asked: Option<BrokerName> =
-            hop::asked(metadata).map_err(|error| hop::not_done(&error.to_string(), None))?;
+            hop::target(metadata).map_err(|error| hop::not_applied(&error.to_string(), None))?;
         match (asked, self.local().broker_name()) {
             (Some(asked), Some(own)) if asked == *own => Ok(()),
-            (Some(asked), _) => Err(hop::not_done(
+            (Some(asked), _) => Err(hop::not_applied(
                 &format!("broker group {asked} is not hosted on this node"),
                 None,
             )),
@@ -115,7 +115,7 @@ impl AccessPoint {
     }
 }
 
-fn refused(miss: &Miss) -> Status {
+fn refused(miss: &LeaderError) -> Status {
     status::refusal(miss)
 }
 

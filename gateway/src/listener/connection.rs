@@ -18,7 +18,7 @@ use crate::transport::Stream;
 
 /// The origin of a connection. Every request on it carries this as an extension.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Arrival {
+pub struct ConnectionInfo {
     /// The index of the listener that accepted it, in the order in which the listeners were given.
     pub listener: usize,
     /// The remote address; behind a trusted balancer, that of its client.
@@ -36,7 +36,7 @@ pub struct Io {
     stream: Stream,
     /// Bytes that were read to recognize the protocol, and are read again.
     unread: Vec<u8>,
-    arrival: Arrival,
+    arrival: ConnectionInfo,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -44,7 +44,7 @@ impl Io {
     pub(super) fn new(
         stream: Stream,
         unread: Vec<u8>,
-        arrival: Arrival,
+        arrival: ConnectionInfo,
         slot: OwnedSemaphorePermit,
     ) -> Self {
         Self { stream, unread, arrival, _slot: slot }
@@ -74,9 +74,9 @@ impl Io {
 }
 
 impl Connected for Io {
-    type ConnectInfo = Arrival;
+    type ConnectInfo = ConnectionInfo;
 
-    fn connect_info(&self) -> Arrival {
+    fn connect_info(&self) -> ConnectionInfo {
         self.arrival
     }
 }

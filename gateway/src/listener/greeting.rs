@@ -6,7 +6,7 @@ use std::{io, net::SocketAddr, sync::Arc};
 use proto::acl::AddressRange;
 use tokio::{io::AsyncReadExt, net::TcpStream, sync::OwnedSemaphorePermit};
 
-use super::{Arrival, Io, proxy_protocol};
+use super::{ConnectionInfo, Io, proxy_protocol};
 use crate::{
     audit::{Audit, Reason, Subject},
     transport::{MAGIC, Stream, TlsMode, Transport},
@@ -76,7 +76,7 @@ impl Greeter {
             }
             self.audit.refused(connecting(peer), Reason::Node, &error, false);
         }
-        let arrival = Arrival { listener, peer: Some(peer), local: Some(local), node };
+        let arrival = ConnectionInfo { listener, peer: Some(peer), local: Some(local), node };
         Ok(Io::new(stream, unread, arrival, slot))
     }
 

@@ -18,8 +18,10 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{debug, warn};
 
+#[doc(hidden)]
+pub use self::{connection::ConnectionInfo as Arrival, incoming_with_limit as incoming_at_most};
 pub use self::{
-    connection::{Arrival, Io},
+    connection::{ConnectionInfo, Io},
     descriptors::raise_open_file_limit,
 };
 pub(crate) use self::{
@@ -51,11 +53,11 @@ pub fn incoming(
     listeners: Vec<TcpListener>,
     tls: TlsConfig,
 ) -> impl Stream<Item = io::Result<Io>> + Send + 'static {
-    incoming_at_most(listeners, tls, CONNECTIONS_MAX)
+    incoming_with_limit(listeners, tls, CONNECTIONS_MAX)
 }
 
 /// Like [`incoming`], with a custom limit. Connections over it are closed at once.
-pub fn incoming_at_most(
+pub fn incoming_with_limit(
     listeners: Vec<TcpListener>,
     tls: TlsConfig,
     connections: usize,

@@ -10,7 +10,7 @@ use proto::{
 
 /// The `:authority` that a client sent: the address as it dialled it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Dialled(pub String);
+pub struct DialledAuthority(pub String);
 
 /// One address as `Endpoints`; `None` when it is not `host:port`.
 pub(crate) fn of_text(address: &str) -> Option<Endpoints> {
@@ -35,7 +35,7 @@ fn one(host: &str, port: i32) -> Endpoints {
 /// the socket. If the request names several, prefers the one that it is connected to.
 pub(crate) fn dialled(
     said: Option<&Endpoints>,
-    authority: Option<&Dialled>,
+    authority: Option<&DialledAuthority>,
     local: SocketAddr,
 ) -> Endpoints {
     let said = said.and_then(|endpoints| {
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn the_clients_word_counts_first() {
         let said = many(&[("mq.example", 9876)]);
-        let authority = Dialled("other.example:1".into());
+        let authority = DialledAuthority("other.example:1".into());
         let answer = dialled(Some(&said), Some(&authority), local());
         assert_eq!(to_text(&answer), "mq.example:9876");
         assert_eq!(answer.scheme(), AddressScheme::DomainName);
@@ -107,9 +107,9 @@ mod tests {
     #[test]
     fn without_a_word_the_authority_counts_and_then_the_socket() {
         let empty = many(&[]);
-        let authority = Dialled("mq.example:9876".into());
+        let authority = DialledAuthority("mq.example:9876".into());
         assert_eq!(to_text(&dialled(Some(&empty), Some(&authority), local())), "mq.example:9876");
-        let literal = Dialled("IPAuthority".into());
+        let literal = DialledAuthority("IPAuthority".into());
         assert_eq!(to_text(&dialled(None, Some(&literal), local())), "127.0.0.1:8081");
     }
 }

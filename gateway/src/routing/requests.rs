@@ -22,7 +22,7 @@ use proto::{
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller, Dialled, RouteMode, TopicRoute,
+    Caller, DialledAuthority, RouteMode, TopicRoute,
     access_point::AccessPoint,
     forward::{
         forwarder::Passage,
@@ -48,7 +48,7 @@ impl AccessPoint {
     pub(crate) async fn route(
         &self,
         caller: &Caller,
-        authority: Option<&Dialled>,
+        authority: Option<&DialledAuthority>,
         request: QueryRouteRequest,
     ) -> Result<QueryRouteResponse, Refusal> {
         let topic = Topic::from_resource(request.topic.as_ref())?;
@@ -67,7 +67,7 @@ impl AccessPoint {
     pub(crate) async fn assignments(
         &self,
         caller: &Caller,
-        authority: Option<&Dialled>,
+        authority: Option<&DialledAuthority>,
         request: QueryAssignmentRequest,
     ) -> Result<QueryAssignmentResponse, Refusal> {
         let topic = Topic::from_resource(request.topic.as_ref())?;

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use crate::cast::{Noted, group, publish, topic, two_groups};
-use gateway::{AdminFanout, AdminSwitch, Shared};
+use gateway::{AdminFanout, AdminSwitch, SharedDirectory};
 use proto::{
     TransactionId,
     admin::{
@@ -146,7 +146,7 @@ async fn a_broker_tells_of_all_groups_and_of_its_own_by_itself() {
 
 #[tokio::test]
 async fn a_group_without_a_leader_is_not_done() {
-    let directory = Arc::new(Shared::default());
+    let directory = Arc::new(SharedDirectory::default());
     publish(&directory, vec![group("broker-a", 1, None, &[])], vec![]);
     let admin = AdminFanout::new(directory);
     let mut request = Request::new(put(&[]));
@@ -156,7 +156,7 @@ async fn a_group_without_a_leader_is_not_done() {
 }
 
 /// Two groups that both host the topic; the second has no leader.
-async fn one_missing() -> (AdminFanout<Arc<Shared>>, Noted) {
+async fn one_missing() -> (AdminFanout<Arc<SharedDirectory>>, Noted) {
     let (directory, a, _b) = two_groups().await;
     let address = directory.view().groups.values().next().and_then(|a| a.leader.clone());
     let led = group("broker-a", 1, address.as_deref(), &[address.as_deref().expect("it leads")]);

@@ -7,7 +7,7 @@ use crate::cast::{
     group, publish, resource, settings_command,
 };
 use futures::StreamExt;
-use gateway::Shared;
+use gateway::SharedDirectory;
 use proto::{
     session::{Down, GroupSettings, ToClient, down, up},
     v2::{
@@ -55,7 +55,7 @@ impl Conversation {
     }
 }
 
-fn lead(directory: &Shared, term: u64, node: &Node) {
+fn lead(directory: &SharedDirectory, term: u64, node: &Node) {
     let address = node.address.as_str();
     publish(directory, vec![group("broker-a", term, Some(address), &[address])], vec![]);
 }

@@ -8,7 +8,7 @@ use crate::cast::{
     name, poll, publish, send, topic,
 };
 use futures::StreamExt;
-use gateway::{Miss, Shared};
+use gateway::{LeaderError, SharedDirectory};
 use proto::{
     ConsumerGroup, QueueId, QueueOffset, ReceiptHandle, TransactionId, hop, limits, produce,
     produce::produce_client::ProduceClient,
@@ -38,7 +38,7 @@ struct Succession {
     old: Node,
     new: Node,
     access: Node,
-    directory: Arc<Shared>,
+    directory: Arc<SharedDirectory>,
 }
 
 impl Succession {
@@ -192,12 +192,12 @@ async fn a_forwarded_request_is_never_forwarded_again() {
     let mut other = client(&node.address).await;
     let refused = other.send_message(request).await.expect_err("it does not lead");
     assert_eq!(refused.code(), Code::Unavailable);
-    assert_eq!(hop::fate(&refused), Some(hop::Fate::NotDone));
+    assert_eq!(hop::outcome(&refused), Some(hop::Outcome::NotDone));
     assert_eq!(hop::leader(&refused), Some("10.0.0.9:8081"));
     let mut request = from_client(send(ORDERS, "m1"));
     hop::mark(request.metadata_mut(), &name("broker-b"));
     let refused = other.send_message(request).await.expect_err("another group's request");
-    assert_eq!(hop::fate(&refused), Some(hop::Fate::NotDone));
+    assert_eq!(hop::outcome(&refused), Some(hop::Outcome::NotDone));
 }
 
 #[tokio::test]
@@ -205,10 +205,10 @@ async fn an_unknown_outcome_is_tried_again_where_that_is_safe() {
     let leader = ScriptedBroker::leading("broker-a");
     let (_node, access) = led_by(&leader).await;
     let mut producer = client(&access.address).await;
-    leader.scene().script.push_back(Script::Miss(Miss::Unknown));
+    leader.scene().script.push_back(Script::LeaderError(LeaderError::Unknown));
     let answer = producer.send_message(from_client(send(ORDERS, "m1"))).await.expect("an answer");
     assert_eq!(code(answer.get_ref().status.as_ref()), 20000);
-    leader.scene().script.push_back(Script::Miss(Miss::Unknown));
+    leader.scene().script.push_back(Script::LeaderError(LeaderError::Unknown));
     let answer = producer.send_message(from_client(send(ORDERS, ""))).await.expect("an answer");
     assert_eq!(code(answer.get_ref().status.as_ref()), 50001);
 }
@@ -223,7 +223,7 @@ async fn a_leader_without_room_does_not_undo_what_may_have_been_done() {
     {
         leader.scene().busy = busy;
         if may_have_been_done {
-            leader.scene().script.push_back(Script::Miss(Miss::Unknown));
+            leader.scene().script.push_back(Script::LeaderError(LeaderError::Unknown));
         }
         let answer = producer.send_message(from_client(send(ORDERS, "m1"))).await;
         let answer = answer.expect("an answer").into_inner();
@@ -334,7 +334,7 @@ fn call_of(answer: Answer) -> hop::CallId {
 #[tokio::test]
 async fn each_attempt_of_a_poll_is_a_call_of_its_own() {
     let leader = ScriptedBroker::leading("broker-a");
-    leader.scene().script.push_back(Script::Miss(Miss::Unknown));
+    leader.scene().script.push_back(Script::LeaderError(LeaderError::Unknown));
     let (_node, access) = led_by(&leader).await;
     let mut consumer = client(&access.address).await;
     let stream = consumer.receive_message(from_client(poll(ORDERS, "broker-a"))).await;
@@ -467,7 +467,7 @@ async fn the_end_of_a_transaction_goes_to_the_broker_that_its_id_names() {
     let groups = groups.map(|(name, at)| group(name, 1, Some(at), &[at]));
     publish(&directory, groups.to_vec(), vec![topic(ORDERS, &["broker-a", "broker-b"])]);
     // The request is retried after an unknown outcome.
-    b.scene().script.push_back(Script::Miss(Miss::Unknown));
+    b.scene().script.push_back(Script::LeaderError(LeaderError::Unknown));
     let id = TransactionId { broker: name("broker-b"), number: 7 }.to_string();
     let mut producer = client(&access.address).await;
     let answer = producer.end_transaction(from_client(end(&id))).await.expect("an answer");
@@ -552,9 +552,9 @@ async fn a_streamed_send_follows_the_hint_of_a_former_leader() {
     let (old, new) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-a"));
     let succession = Succession::of(&old, &new).await;
     open_the_stream(&succession.access, &old).await;
-    old.scene()
-        .script
-        .push_back(Script::Miss(Miss::NotLeader { leader: Some(succession.new.address.clone()) }));
+    old.scene().script.push_back(Script::LeaderError(LeaderError::NotLeader {
+        leader: Some(succession.new.address.clone()),
+    }));
     let mut producer = client(&succession.access.address).await;
     let response = producer.send_message(from_client(send(ORDERS, "m1"))).await.expect("OK");
     assert_eq!(code(response.get_ref().status.as_ref()), 20000);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::cast::{access_point, client, code, config, from_client};
-use gateway::{Gateway, NoLocal, Shared, TlsConfig, listener};
+use gateway::{Gateway, NoLocal, SharedDirectory, TlsConfig, listener};
 use hyper_util::rt::TokioIo;
 use proto::v2::{HeartbeatRequest, messaging_service_client::MessagingServiceClient};
 use raftmq_client::Tls;
@@ -63,7 +63,7 @@ async fn a_certificate_from_files_is_shown_to_clients_that_verify() {
 
     let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = port.local_addr().expect("bound").to_string();
-    let gateway = Gateway::start(config(), NoLocal, Shared::default());
+    let gateway = Gateway::start(config(), NoLocal, SharedDirectory::default());
     tokio::spawn(
         gateway::server::builder()
             .add_service(gateway.service())
@@ -98,11 +98,11 @@ async fn connections_over_the_bound_are_closed_at_once() {
     let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = port.local_addr().expect("bound");
     let tls = TlsConfig::self_signed(&["localhost".into()]).expect("a certificate");
-    let gateway = Gateway::start(config(), NoLocal, Shared::default());
+    let gateway = Gateway::start(config(), NoLocal, SharedDirectory::default());
     tokio::spawn(
         gateway::server::builder()
             .add_service(gateway.service())
-            .serve_with_incoming(listener::incoming_at_most(vec![port], tls, 1)),
+            .serve_with_incoming(listener::incoming_with_limit(vec![port], tls, 1)),
     );
     let first = client(&address.to_string()).await;
     let beat = first.clone().heartbeat(HeartbeatRequest::default()).await;

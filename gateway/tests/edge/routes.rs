@@ -3,7 +3,7 @@
 use crate::cast::{
     Node, ScriptedBroker, access_point, client, code, from_client, group, publish, resource, topic,
 };
-use gateway::Shared;
+use gateway::SharedDirectory;
 use proto::v2::{
     Address, AddressScheme, Endpoints, QueryAssignmentRequest, QueryRouteRequest,
     QueryRouteResponse,
@@ -21,7 +21,7 @@ async fn route(address: &str, topic: &str, endpoints: Option<Endpoints>) -> Quer
 }
 
 /// One group with one broker that leads it.
-fn publish_leader(directory: &Shared, node: &Node) {
+fn publish_leader(directory: &SharedDirectory, node: &Node) {
     let address = node.address.as_str();
     publish(directory, vec![group("broker-a", 1, Some(address), &[address])], vec![]);
 }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use gateway::{
-    AdminFanout, Gateway, LogLevel, NoLocal, Protected, Shared, TlsConfig, listener,
+    AdminFanout, Gateway, LogLevel, NoLocal, Protected, SharedDirectory, TlsConfig, listener,
     server::Services,
 };
 use proto::{forward::forward_client::ForwardClient, v2::HeartbeatRequest};
@@ -18,8 +18,8 @@ async fn the_last_layer_sees_calls_first_and_shutdown_ends_the_server() {
     let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = port.local_addr().expect("bound").to_string();
     let tls = TlsConfig::self_signed(&["localhost".into()]).expect("a certificate");
-    let gateway = Gateway::start(config(), NoLocal, Shared::default());
-    let admin = || AdminFanout::new(Shared::default());
+    let gateway = Gateway::start(config(), NoLocal, SharedDirectory::default());
+    let admin = || AdminFanout::new(SharedDirectory::default());
     let rejecting = |message: &'static str| {
         layer_fn(move |_inner| {
             service_fn(move |_: http::Request<Body>| {

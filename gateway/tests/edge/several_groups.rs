@@ -9,7 +9,7 @@ use crate::cast::{
     Node, Script, ScriptedBroker, access_point, client, code, from_client, group, publish,
     resource, send, topic,
 };
-use gateway::{Miss, Shared};
+use gateway::{LeaderError, SharedDirectory};
 use proto::{SendMessageRequest, v2};
 
 const ORDERS: &str = "orders";
@@ -22,7 +22,7 @@ struct Stage {
     a: ScriptedBroker,
     b: ScriptedBroker,
     access: Node,
-    directory: Arc<Shared>,
+    directory: Arc<SharedDirectory>,
     nodes: Vec<Node>,
 }
 
@@ -110,7 +110,7 @@ async fn a_group_that_does_not_answer_costs_one_send_and_gets_others_again_when_
 async fn a_group_that_refuses_is_left_for_another_at_once() {
     let stage = Stage::new().await;
     let id = stage.id_for(&stage.b).await;
-    stage.b.scene().script.push_back(Script::Miss(Miss::NotDone));
+    stage.b.scene().script.push_back(Script::LeaderError(LeaderError::NotDone));
     let start = Instant::now();
     assert_eq!(stage.sends(&id).await, OK);
     assert!(start.elapsed() < Duration::from_millis(400), "{:?}", start.elapsed());

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use gateway::{Caller, Local, Miss, PullStream, ReceiveStream, TopicRoute};
+use gateway::{Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute};
 use proto::{
     BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic,
     hop::CallId,
@@ -26,7 +26,7 @@ use tonic::{Request, Response, Status, Streaming};
 pub enum Script {
     /// Never responds.
     Hang,
-    Miss(Miss),
+    LeaderError(LeaderError),
 }
 
 /// The broker's reaction to polls.
@@ -94,17 +94,17 @@ impl ScriptedBroker {
         self.scene.lock().expect("no holder panics")
     }
 
-    async fn gate(&self) -> Result<(), Miss> {
+    async fn gate(&self) -> Result<(), LeaderError> {
         let script = {
             let mut scene = self.scene();
             if !scene.leads {
-                return Err(Miss::NotLeader { leader: scene.leader.clone() });
+                return Err(LeaderError::NotLeader { leader: scene.leader.clone() });
             }
             scene.script.pop_front()
         };
         match script {
             Some(Script::Hang) => std::future::pending().await,
-            Some(Script::Miss(miss)) => Err(miss),
+            Some(Script::LeaderError(miss)) => Err(miss),
             None => Ok(()),
         }
     }
@@ -124,7 +124,7 @@ impl Local for ScriptedBroker {
         &self,
         caller: &Caller,
         request: SendMessageRequest,
-    ) -> Result<v2::SendMessageResponse, Miss> {
+    ) -> Result<v2::SendMessageResponse, LeaderError> {
         if self.scene().leads {
             let mut scene = self.scene();
             scene.sends.push(request.clone());
@@ -146,7 +146,7 @@ impl Local for ScriptedBroker {
         &self,
         caller: &Caller,
         request: v2::ReceiveMessageRequest,
-    ) -> Result<ReceiveStream, Miss> {
+    ) -> Result<ReceiveStream, LeaderError> {
         if self.scene().leads {
             self.scene().calls.push(caller.call);
         }
@@ -170,7 +170,7 @@ impl Local for ScriptedBroker {
         &self,
         _: &Caller,
         request: v2::AckMessageRequest,
-    ) -> Result<v2::AckMessageResponse, Miss> {
+    ) -> Result<v2::AckMessageResponse, LeaderError> {
         self.gate().await?;
         let entries = request.entries.into_iter().map(|entry| v2::AckMessageResultEntry {
             message_id: entry.message_id,
@@ -184,7 +184,7 @@ impl Local for ScriptedBroker {
         &self,
         _: &Caller,
         request: v2::ChangeInvisibleDurationRequest,
-    ) -> Result<v2::ChangeInvisibleDurationResponse, Miss> {
+    ) -> Result<v2::ChangeInvisibleDurationResponse, LeaderError> {
         self.gate().await?;
         let receipt_handle = request.receipt_handle;
         Ok(v2::ChangeInvisibleDurationResponse { status: Some(ok()), receipt_handle })
@@ -194,7 +194,7 @@ impl Local for ScriptedBroker {
         &self,
         _: &Caller,
         request: v2::PullMessageRequest,
-    ) -> Result<PullStream, Miss> {
+    ) -> Result<PullStream, LeaderError> {
         use v2::pull_message_response::Content;
         self.gate().await?;
         let parts = [Content::Status(ok()), Content::NextOffset(request.offset + 1)];
@@ -206,7 +206,7 @@ impl Local for ScriptedBroker {
         &self,
         _: &Caller,
         request: v2::UpdateOffsetRequest,
-    ) -> Result<v2::UpdateOffsetResponse, Miss> {
+    ) -> Result<v2::UpdateOffsetResponse, LeaderError> {
         self.gate().await?;
         self.scene().committed = request.offset;
         Ok(v2::UpdateOffsetResponse { status: Some(ok()) })
@@ -216,7 +216,7 @@ impl Local for ScriptedBroker {
         &self,
         _: &Caller,
         _: v2::GetOffsetRequest,
-    ) -> Result<v2::GetOffsetResponse, Miss> {
+    ) -> Result<v2::GetOffsetResponse, LeaderError> {
         self.gate().await?;
         let offset = self.scene().committed;
         Ok(v2::GetOffsetResponse { status: Some(ok()), offset })
@@ -226,12 +226,16 @@ impl Local for ScriptedBroker {
         &self,
         _: &Caller,
         _: v2::QueryOffsetRequest,
-    ) -> Result<v2::QueryOffsetResponse, Miss> {
+    ) -> Result<v2::QueryOffsetResponse, LeaderError> {
         self.gate().await?;
         Ok(v2::QueryOffsetResponse { status: Some(ok()), offset: 7 })
     }
 
-    async fn group_members(&self, _: &ConsumerGroup, _: &Topic) -> Result<Vec<ClientId>, Miss> {
+    async fn group_members(
+        &self,
+        _: &ConsumerGroup,
+        _: &Topic,
+    ) -> Result<Vec<ClientId>, LeaderError> {
         self.gate().await?;
         let members = self.scene().members.clone();
         Ok(members.iter().map(|id| id.parse().expect("a client id")).collect())
@@ -241,7 +245,7 @@ impl Local for ScriptedBroker {
         &self,
         _: &Caller,
         request: v2::RecallMessageRequest,
-    ) -> Result<v2::RecallMessageResponse, Miss> {
+    ) -> Result<v2::RecallMessageResponse, LeaderError> {
         self.gate().await?;
         Ok(v2::RecallMessageResponse { status: Some(ok()), message_id: request.recall_handle })
     }
@@ -250,7 +254,7 @@ impl Local for ScriptedBroker {
         &self,
         _: &Caller,
         request: v2::EndTransactionRequest,
-    ) -> Result<v2::EndTransactionResponse, Miss> {
+    ) -> Result<v2::EndTransactionResponse, LeaderError> {
         if self.scene().leads {
             self.scene().ends.push(request);
         }
@@ -262,7 +266,7 @@ impl Local for ScriptedBroker {
         &self,
         _: &Caller,
         _: v2::ForwardMessageToDeadLetterQueueRequest,
-    ) -> Result<v2::ForwardMessageToDeadLetterQueueResponse, Miss> {
+    ) -> Result<v2::ForwardMessageToDeadLetterQueueResponse, LeaderError> {
         self.gate().await?;
         Ok(v2::ForwardMessageToDeadLetterQueueResponse { status: Some(ok()) })
     }
@@ -271,7 +275,7 @@ impl Local for ScriptedBroker {
         &self,
         topic: &Topic,
         create: bool,
-    ) -> Result<Option<TopicRoute>, Miss> {
+    ) -> Result<Option<TopicRoute>, LeaderError> {
         self.gate().await?;
         let mut scene = self.scene();
         if let Some(known) = scene.topics.iter().find(|route| route.topic == *topic) {
@@ -285,7 +289,7 @@ impl Local for ScriptedBroker {
         Ok(Some(created))
     }
 
-    async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, Miss> {
+    async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, LeaderError> {
         self.gate().await?;
         let fifo = self.scene().fifo_groups.iter().any(|name| name == group.as_str());
         Ok(GroupSettings { group: group.to_string(), fifo, backoff: None, exists: true })
@@ -329,7 +333,7 @@ impl Sessions for ScriptedBroker {
         let nth = {
             let mut scene = self.scene();
             if !scene.leads {
-                let miss = Miss::NotLeader { leader: scene.leader.clone() };
+                let miss = LeaderError::NotLeader { leader: scene.leader.clone() };
                 return Err(gateway::status::refusal(&miss));
             }
             scene.down = Some(down);

@@ -16,7 +16,7 @@ use std::{
 };
 
 use gateway::{
-    Config, Gateway, GroupView, MemberView, NoLocal, Shared, TopicRoute, directory::View,
+    Config, Gateway, GroupView, MemberView, NoLocal, SharedDirectory, TopicRoute, directory::View,
 };
 use proto::{
     BrokerName, SendMessageRequest,
@@ -88,7 +88,7 @@ pub fn group(text: &str, term: u64, leader: Option<&str>, members: &[&str]) -> G
     }
 }
 
-pub fn publish(directory: &Shared, groups: Vec<GroupView>, topics: Vec<TopicRoute>) {
+pub fn publish(directory: &SharedDirectory, groups: Vec<GroupView>, topics: Vec<TopicRoute>) {
     let groups = groups.into_iter().map(|g| (g.broker_name.clone(), Arc::new(g))).collect();
     let topics = topics.into_iter().map(|t| (t.topic.clone(), Arc::new(t))).collect();
     directory.publish(View { groups, topics: Arc::new(topics) });
@@ -102,8 +102,8 @@ pub fn config() -> Config {
 }
 
 /// An access point without a broker, and its directory.
-pub async fn access_point() -> (Node, Arc<Shared>) {
-    let directory = Arc::new(Shared::default());
+pub async fn access_point() -> (Node, Arc<SharedDirectory>) {
+    let directory = Arc::new(SharedDirectory::default());
     let seen = Arc::clone(&directory);
     let node = Node::start(move || Gateway::start(config(), NoLocal, seen), None).await;
     (node, directory)

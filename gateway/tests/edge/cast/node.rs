@@ -3,8 +3,8 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use gateway::{
-    AdminFanout, Directory, Gateway, Local, LogLevel, Protected, Shared, TlsConfig, listener,
-    server::Services,
+    AdminFanout, Directory, Gateway, Local, LogLevel, Protected, SharedDirectory, TlsConfig,
+    listener, server::Services,
 };
 use proto::session::sessions_server::SessionsServer;
 use tokio::{net::TcpListener, runtime::Runtime, sync::oneshot};
@@ -38,7 +38,7 @@ impl Node {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
             told.send(listener.local_addr().expect("bound")).expect("the test waits");
             let tls = TlsConfig::self_signed(&["localhost".into()]).expect("a certificate");
-            let admin = || AdminFanout::new(Shared::default());
+            let admin = || AdminFanout::new(SharedDirectory::default());
             let protected = Arc::new(Protected(admin()));
             let mut services = Services::new(&build(), protected, &admin(), LogLevel::default());
             if let Some(broker) = broker {
@@ -57,7 +57,7 @@ impl Node {
     pub async fn broker(broker: &ScriptedBroker) -> Self {
         let (local, sessions) = (broker.clone(), broker.clone());
         let build = move || {
-            let directory = Shared::default();
+            let directory = SharedDirectory::default();
             Gateway::start(gateway::Config::new("broker", 1), local, directory)
         };
         Self::start(build, Some(sessions)).await

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use gateway::{
-    AdminFanout, AdminSwitch, Gateway, LogLevel, Protected, Shared, TlsConfig, listener,
+    AdminFanout, AdminSwitch, Gateway, LogLevel, Protected, SharedDirectory, TlsConfig, listener,
     server::Services,
 };
 use proto::{
@@ -251,7 +251,7 @@ impl Admin for Noted {
 
 /// Starts a broker with an admin service on the shared directory. Returns its address and that
 /// service.
-pub async fn broker(name: &'static str, directory: &Arc<Shared>) -> (String, Noted) {
+pub async fn broker(name: &'static str, directory: &Arc<SharedDirectory>) -> (String, Noted) {
     let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = port.local_addr().expect("bound").to_string();
     let scripted = ScriptedBroker::leading(name);
@@ -269,8 +269,8 @@ pub async fn broker(name: &'static str, directory: &Arc<Shared>) -> (String, Not
     (address, noted)
 }
 
-pub async fn two_groups() -> (Arc<Shared>, Noted, Noted) {
-    let directory = Arc::new(Shared::default());
+pub async fn two_groups() -> (Arc<SharedDirectory>, Noted, Noted) {
+    let directory = Arc::new(SharedDirectory::default());
     let (a, noted_a) = broker("broker-a", &directory).await;
     let (b, noted_b) = broker("broker-b", &directory).await;
     let groups = vec![group("broker-a", 1, Some(&a), &[&a]), group("broker-b", 1, Some(&b), &[&b])];
