@@ -11,10 +11,10 @@ use crate::{
     Config, Directory, Hops, Local, Security,
     auth::Authorizer,
     clients::registry::Registry,
-    forward::{answers::Answers, channels::Channels, forwarder::Forwarder},
+    forward::{channels::Channels, delivery_reports::DeliveryReports, forwarder::Forwarder},
     routing::{
-        consumer_groups::ConsumerGroups, queue_configs::QueueConfigCache, suspects::Suspects,
-        topics::Learned,
+        consumer_groups::GroupSettingsCache, queue_configs::QueueConfigCache, suspects::Suspects,
+        topics::TopicCache,
     },
     server_config::SettingValues,
 };
@@ -50,9 +50,9 @@ pub(crate) struct State {
     pub(crate) registry: Registry,
     /// Registered connections of classic clients.
     pub(crate) classic_clients: Arc<AtomicUsize>,
-    pub(crate) answers: Arc<Answers>,
-    pub(crate) topics: Learned,
-    pub(crate) consumer_groups: ConsumerGroups,
+    pub(crate) reports: Arc<DeliveryReports>,
+    pub(crate) topics: TopicCache,
+    pub(crate) consumer_groups: GroupSettingsCache,
     pub(crate) queue_configs: QueueConfigCache,
     /// Round-robin counter over a topic's broker groups, for requests without a message id.
     pub(crate) turn: AtomicU64,
@@ -73,7 +73,7 @@ impl State {
             authorizer: security.authorizer().cloned(),
             registry: Registry::new(config.clients_max),
             classic_clients: Arc::default(),
-            answers: Arc::new(Answers::new(config.boot_id)),
+            reports: Arc::new(DeliveryReports::new(config.boot_id)),
             config,
             settings,
             forwarder: Forwarder {
@@ -82,8 +82,8 @@ impl State {
                 channels: Channels::new(security.transport().clone()),
                 hops: Hops::default(),
             },
-            topics: Learned::default(),
-            consumer_groups: ConsumerGroups::default(),
+            topics: TopicCache::default(),
+            consumer_groups: GroupSettingsCache::default(),
             queue_configs: QueueConfigCache::default(),
             turn: AtomicU64::new(0),
             suspects: Suspects::default(),

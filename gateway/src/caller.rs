@@ -72,16 +72,16 @@ impl Caller {
     pub fn of<T>(request: &Request<T>) -> Self {
         let metadata = request.metadata();
         let timeout = text(metadata, "grpc-timeout").and_then(parse_timeout);
-        let arrival = request.extensions().get::<ConnectionInfo>();
+        let info = request.extensions().get::<ConnectionInfo>();
         let access = request.extensions().get::<Access>();
         let client_id = |id| access.map_or(Cow::Borrowed(id), |it| it.client_id(id)).parse().ok();
         Self {
             client_id: text(metadata, header::CLIENT_ID).and_then(client_id),
             language: text(metadata, header::LANGUAGE).map_or(Language::Unspecified, language),
             version: text(metadata, header::CLIENT_VERSION).unwrap_or_default().to_owned(),
-            peer: arrival.and_then(|arrival| arrival.peer).unwrap_or(UNSPECIFIED),
-            local: arrival.and_then(|arrival| arrival.local).unwrap_or(UNSPECIFIED),
-            listener: arrival.map_or(0, |arrival| arrival.listener),
+            peer: info.and_then(|info| info.peer).unwrap_or(UNSPECIFIED),
+            local: info.and_then(|info| info.local).unwrap_or(UNSPECIFIED),
+            listener: info.map_or(0, |info| info.listener),
             deadline: Instant::now() + timeout.unwrap_or(NO_DEADLINE).min(DEADLINE_MAX),
             hop: metadata.contains_key(hop::HOP),
             call: metadata.contains_key(hop::HOP).then(|| hop::call_id(metadata)).flatten(),

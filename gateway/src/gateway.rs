@@ -119,7 +119,7 @@ fn start(
 ) -> AccessPoint {
     let state = Arc::new(State::new(security, config, settings, local, directory));
     let mut tasks = JoinSet::new();
-    tasks.spawn(session::keep_all(Arc::clone(&state)));
+    tasks.spawn(session::run_all(Arc::clone(&state)));
     tasks.spawn(session::expire(Arc::clone(&state)));
     AccessPoint::new(state, tasks)
 }

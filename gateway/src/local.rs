@@ -15,8 +15,8 @@ use crate::{Caller, TopicRoute};
 
 /// The response stream of ReceiveMessage. Dropping it cancels the poll.
 ///
-/// An `Err` from [`crate::status::refusal`] as the first item counts as a [`LeaderError`]: the client has
-/// received nothing yet, so the gateway may retry on another node.
+/// An `Err` from [`crate::status::refusal`] as the first item counts as a [`LeaderError`]: the
+/// client has received nothing yet, so the gateway may retry on another node.
 pub type ReceiveStream =
     Pin<Box<dyn Stream<Item = Result<v2::ReceiveMessageResponse, Status>> + Send + 'static>>;
 
@@ -152,7 +152,7 @@ pub trait Local: Send + Sync + 'static {
         _caller: &Caller,
         _request: v2::SyncLiteSubscriptionRequest,
     ) -> Result<v2::SyncLiteSubscriptionResponse, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     /// Runs an operation of a classic client.
@@ -161,7 +161,7 @@ pub trait Local: Send + Sync + 'static {
         _caller: &Caller,
         _request: classic::Request,
     ) -> Result<classic::Response, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     /// The read and write counts of this broker group's topics. The default reports none, like a
@@ -178,7 +178,7 @@ pub trait Local: Send + Sync + 'static {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoLocal;
 
-const NOBODY: LeaderError = LeaderError::NotLeader { leader: None };
+const NOT_LEADER: LeaderError = LeaderError::NotLeader { leader: None };
 
 #[tonic::async_trait]
 impl Local for NoLocal {
@@ -191,7 +191,7 @@ impl Local for NoLocal {
         _: &Caller,
         _: SendMessageRequest,
     ) -> Result<v2::SendMessageResponse, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     async fn receive_message(
@@ -199,7 +199,7 @@ impl Local for NoLocal {
         _: &Caller,
         _: v2::ReceiveMessageRequest,
     ) -> Result<ReceiveStream, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     async fn ack_message(
@@ -207,7 +207,7 @@ impl Local for NoLocal {
         _: &Caller,
         _: v2::AckMessageRequest,
     ) -> Result<v2::AckMessageResponse, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     async fn change_invisible_duration(
@@ -215,7 +215,7 @@ impl Local for NoLocal {
         _: &Caller,
         _: v2::ChangeInvisibleDurationRequest,
     ) -> Result<v2::ChangeInvisibleDurationResponse, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     async fn pull_message(
@@ -223,7 +223,7 @@ impl Local for NoLocal {
         _: &Caller,
         _: v2::PullMessageRequest,
     ) -> Result<PullStream, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     async fn update_offset(
@@ -231,7 +231,7 @@ impl Local for NoLocal {
         _: &Caller,
         _: v2::UpdateOffsetRequest,
     ) -> Result<v2::UpdateOffsetResponse, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     async fn get_offset(
@@ -239,7 +239,7 @@ impl Local for NoLocal {
         _: &Caller,
         _: v2::GetOffsetRequest,
     ) -> Result<v2::GetOffsetResponse, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     async fn query_offset(
@@ -247,7 +247,7 @@ impl Local for NoLocal {
         _: &Caller,
         _: v2::QueryOffsetRequest,
     ) -> Result<v2::QueryOffsetResponse, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     async fn group_members(
@@ -255,7 +255,7 @@ impl Local for NoLocal {
         _: &ConsumerGroup,
         _: &Topic,
     ) -> Result<Vec<ClientId>, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     async fn recall_message(
@@ -263,7 +263,7 @@ impl Local for NoLocal {
         _: &Caller,
         _: v2::RecallMessageRequest,
     ) -> Result<v2::RecallMessageResponse, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     async fn end_transaction(
@@ -271,7 +271,7 @@ impl Local for NoLocal {
         _: &Caller,
         _: v2::EndTransactionRequest,
     ) -> Result<v2::EndTransactionResponse, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     async fn forward_message_to_dead_letter_queue(
@@ -279,14 +279,14 @@ impl Local for NoLocal {
         _: &Caller,
         _: v2::ForwardMessageToDeadLetterQueueRequest,
     ) -> Result<v2::ForwardMessageToDeadLetterQueueResponse, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     async fn describe_topic(&self, _: &Topic, _: bool) -> Result<Option<TopicRoute>, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 
     async fn group_settings(&self, _: &ConsumerGroup) -> Result<GroupSettings, LeaderError> {
-        Err(NOBODY)
+        Err(NOT_LEADER)
     }
 }

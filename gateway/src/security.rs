@@ -16,7 +16,7 @@ use tracing::warn;
 use crate::{
     audit::Audit,
     auth::{AuthConfig, AuthMode, Authorizer, InvalidSetting, keys},
-    listener::{self, Greeter, Io},
+    listener::{self, ConnectionSetup, Io},
     transport::{self, TlsMode, Transport, TransportError},
 };
 
@@ -132,8 +132,8 @@ impl Security {
                 "auth.mode is not enforce: any client that reaches this port can read and write every topic"
             );
         }
-        let greeter = Greeter { proxies: self.proxies.clone(), ..self.greeter() };
-        listener::accept(listeners, greeter, listener::connection_limit(connections))
+        let setup = ConnectionSetup { proxies: self.proxies.clone(), ..self.setup() };
+        listener::accept(listeners, setup, listener::connection_limit(connections))
     }
 
     /// Accepts HTTP/1 connections, under the same TLS mode and trusted proxies as clients.
@@ -142,8 +142,8 @@ impl Security {
         listener: TcpListener,
         connections: usize,
     ) -> impl Stream<Item = io::Result<Io>> + Send + use<> {
-        let greeter = Greeter { proxies: self.proxies.clone(), http1: true, ..self.greeter() };
-        listener::accept(vec![listener], greeter, connections)
+        let setup = ConnectionSetup { proxies: self.proxies.clone(), http1: true, ..self.setup() };
+        listener::accept(vec![listener], setup, connections)
     }
 
     /// Whether plaintext connections are refused.
@@ -156,15 +156,15 @@ impl Security {
         &self,
         listener: TcpListener,
     ) -> impl Stream<Item = io::Result<Io>> + Send + use<> {
-        let greeter = Greeter { nodes_only: true, ..self.greeter() };
-        listener::accept(vec![listener], greeter, listener::peer_connection_limit())
+        let setup = ConnectionSetup { nodes_only: true, ..self.setup() };
+        listener::accept(vec![listener], setup, listener::peer_connection_limit())
     }
 
-    fn greeter(&self) -> Greeter {
-        Greeter {
+    fn setup(&self) -> ConnectionSetup {
+        ConnectionSetup {
             transport: self.transport.clone(),
             audit: Arc::clone(&self.audit),
-            ..Greeter::default()
+            ..ConnectionSetup::default()
         }
     }
 }

@@ -112,7 +112,7 @@ impl Refusal {
     }
 
     /// The outcome of the request.
-    fn fate(&self) -> Fate {
+    fn outcome(&self) -> Fate {
         match self {
             Self::Denied(Denial::NoUsers) => Fate::NotDone,
             Self::ClientIdRequired
@@ -141,7 +141,7 @@ impl Refusal {
 
     /// The error for an admin response.
     pub fn to_admin(&self) -> admin::Error {
-        admin::Error { fate: self.fate().into(), message: self.to_string() }
+        admin::Error { fate: self.outcome().into(), message: self.to_string() }
     }
 
     /// The status for a Telemetry stream, which has no payload for it.
@@ -185,8 +185,8 @@ pub(crate) fn denied(denial: &Denial) -> Status {
 }
 
 /// The gRPC error that a node returns to the node that forwarded a request it could not serve.
-pub fn refusal(miss: &LeaderError) -> Status {
-    match miss {
+pub fn refusal(error: &LeaderError) -> Status {
+    match error {
         LeaderError::NotLeader { leader } => hop::not_applied("not the leader", leader.as_deref()),
         LeaderError::NotDone => hop::not_applied("not done", None),
         LeaderError::Unknown => hop::unknown("outcome unknown"),

@@ -15,7 +15,7 @@ use crate::{
 
 /// Turns the rejection of a retried change into an unknown outcome. The earlier attempt may have
 /// been applied, and the retry may be rejected only because another change followed it.
-fn may_be_made(error: Error) -> Error {
+fn to_unknown_outcome(error: Error) -> Error {
     if error.fate() != Fate::Rejected {
         return error;
     }
@@ -24,7 +24,7 @@ fn may_be_made(error: Error) -> Error {
 }
 
 macro_rules! call {
-    ($name:ident, $client:ident::$rpc:ident($request:ty) -> $response:ty, $doubted:expr) => {
+    ($name:ident, $client:ident::$rpc:ident($request:ty) -> $response:ty, $mark:expr) => {
         #[derive(Debug)]
         #[allow(dead_code, reason = "some RPCs are never forwarded")]
         pub(super) struct $name;
@@ -34,10 +34,10 @@ macro_rules! call {
             type Response = $response;
             const LANE: Lane = Lane::Unary;
 
-            fn doubted(mut answer: Self::Response) -> Self::Response {
-                let doubt: fn(&mut $response) = $doubted;
-                doubt(&mut answer);
-                answer
+            fn mark_unconfirmed(mut response: Self::Response) -> Self::Response {
+                let mark: fn(&mut $response) = $mark;
+                mark(&mut response);
+                response
             }
 
             /// A leader is always called over the network, even if it is this node: the hop header
@@ -63,17 +63,17 @@ macro_rules! call {
 
 macro_rules! admin_calls {
     // The only response without an error field.
-    (@doubted Digest $request:ident) => { |_| () };
-    (@doubted $name:ident $request:ident) => {
-        |answer| if admin::$request::IS_CHANGE {
-            answer.error = answer.error.take().map(may_be_made);
+    (@mark_unconfirmed Digest $request:ident) => { |_| () };
+    (@mark_unconfirmed $name:ident $request:ident) => {
+        |response| if admin::$request::IS_CHANGE {
+            response.error = response.error.take().map(to_unknown_outcome);
         }
     };
     ($($name:ident $rpc:ident($request:ident) -> $response:ident;)*) => {$(
         call!(
             $name,
             AdminClient::$rpc(admin::$request) -> admin::$response,
-            admin_calls!(@doubted $name $request)
+            admin_calls!(@mark_unconfirmed $name $request)
         );
     )*};
 }
@@ -83,5 +83,5 @@ call!(ReadUsers, UserRecordsClient::read(users::ReadRequest) -> users::Records, 
 call!(
     WriteUser,
     UserRecordsClient::write(users::WriteRequest) -> users::WriteResponse,
-    |answer| answer.error = answer.error.take().map(may_be_made)
+    |response| response.error = response.error.take().map(to_unknown_outcome)
 );

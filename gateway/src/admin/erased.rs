@@ -1,6 +1,6 @@
 //! Erases the types of an admin call, so that the retry loop is compiled once for all admin RPCs.
 //!
-//! Only for unary operations: of [`Operation`], it passes on `remote` and `doubted` alone.
+//! Only for unary operations: of [`Operation`], it uses just `remote` and `mark_unconfirmed`.
 
 use std::{any::Any, sync::Arc};
 
@@ -21,13 +21,13 @@ pub(super) struct AnyRequest(Arc<dyn Fn(Channel, Request<()>) -> Attempt + Send 
 pub(super) struct AnyResponse {
     message: Box<dyn Any + Send>,
     /// An earlier attempt may have been applied.
-    doubted: bool,
+    unconfirmed: bool,
 }
 
 pub(super) fn request<O: Operation>(message: O::Request) -> AnyRequest {
     AnyRequest(Arc::new(move |channel, request| {
         O::remote(channel, request.map(|()| message.clone()))
-            .map_ok(|message| AnyResponse { message: Box::new(message), doubted: false })
+            .map_ok(|message| AnyResponse { message: Box::new(message), unconfirmed: false })
             .boxed()
     }))
 }
@@ -35,7 +35,7 @@ pub(super) fn request<O: Operation>(message: O::Request) -> AnyRequest {
 /// `response` must belong to a [`request`] of the same operation.
 pub(super) fn response<O: Operation>(response: AnyResponse) -> O::Response {
     let message = *response.message.downcast().expect("the response type of this operation");
-    if response.doubted { O::doubted(message) } else { message }
+    if response.unconfirmed { O::mark_unconfirmed(message) } else { message }
 }
 
 pub(super) struct AnyCall;
@@ -45,8 +45,8 @@ impl Operation for AnyCall {
     type Response = AnyResponse;
     const LANE: Lane = Lane::Unary;
 
-    fn doubted(response: AnyResponse) -> AnyResponse {
-        AnyResponse { doubted: true, ..response }
+    fn mark_unconfirmed(response: AnyResponse) -> AnyResponse {
+        AnyResponse { unconfirmed: true, ..response }
     }
 
     /// Never called: a fan-out reaches every leader over the network.

@@ -32,22 +32,22 @@ use super::{
     calls,
     erased::{self, AnyCall, AnyRequest, AnyResponse},
     merge,
-    merge::Answers,
+    merge::Responses,
 };
 use crate::{
     Caller, Directory, GroupView, HOLD, Hops, NoLocal,
     forward::{
         channels::Channels,
-        forwarder::{Forwarder, Passage},
+        forwarder::{ForwardContext, Forwarder},
         operation::Operation,
-        retry::Repeat,
+        retry::Retry,
     },
     status::Refusal,
     transport::Transport,
 };
 
 /// Upper bound for an admin call. Longer than a producer's timeout.
-const CALL_WAIT: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The implementation of [`super::AdminFanout`].
 pub(crate) struct Fanout {
@@ -62,7 +62,7 @@ impl Fanout {
 
     /// The broker groups in the caller's scope.
     pub(super) async fn groups(&self, caller: &Caller) -> Result<Vec<BrokerName>, Error> {
-        let groups = self.forwarder.some_groups(caller, HOLD).await;
+        let groups = self.forwarder.await_groups(caller, HOLD).await;
         let mut groups = groups.map_err(|refusal| refusal.to_admin())?;
         let Some(wanted) = &caller.scope.cluster else { return Ok(groups) };
         // With one cluster, a group that is known only from a topic's placement belongs to it.
@@ -89,23 +89,24 @@ impl Fanout {
         &self,
         caller: &Caller,
         group: &BrokerName,
-        repeat: Repeat,
+        retry: Retry,
         request: O::Request,
     ) -> Result<O::Response, Error> {
-        let response = self.call_erased(caller, group, repeat, erased::request::<O>(request));
+        let response = self.call_erased(caller, group, retry, erased::request::<O>(request));
         response.await.map(erased::response::<O>)
     }
 
-    /// Sends the same repeatable request to each of `groups`, concurrently.
-    pub(super) async fn ask<O: Operation>(
+    /// Sends the same idempotent request to each of `groups`, concurrently.
+    pub(super) async fn call_each<O: Operation>(
         &self,
         caller: &Caller,
         groups: Vec<BrokerName>,
         request: O::Request,
     ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
         let request = erased::request::<O>(request);
-        let calls =
-            groups.iter().map(|it| self.call_erased(caller, it, Repeat::Safe, request.clone()));
+        let calls = groups
+            .iter()
+            .map(|it| self.call_erased(caller, it, Retry::Idempotent, request.clone()));
         let responses = join_all(calls.collect::<Vec<_>>()).await;
         groups
             .into_iter()
@@ -117,17 +118,17 @@ impl Fanout {
         &'a self,
         caller: &'a Caller,
         group: &'a BrokerName,
-        repeat: Repeat,
+        retry: Retry,
         request: AnyRequest,
     ) -> BoxFuture<'a, Result<AnyResponse, Error>> {
-        Box::pin(self.forward(caller, group, repeat, request))
+        Box::pin(self.forward(caller, group, retry, request))
     }
 
     async fn forward(
         &self,
         caller: &Caller,
         group: &BrokerName,
-        repeat: Repeat,
+        retry: Retry,
         request: AnyRequest,
     ) -> Result<AnyResponse, Error> {
         if let Some(wanted) = &caller.scope.cluster
@@ -137,27 +138,33 @@ impl Fanout {
         }
         let mut metadata = MetadataMap::new();
         caller.scope.write(&mut metadata);
-        let passage =
-            Passage { caller, metadata: &metadata, group, repeat, hold: HOLD, elsewhere: false };
+        let context = ForwardContext {
+            caller,
+            metadata: &metadata,
+            group,
+            retry,
+            hold: HOLD,
+            can_reroute: false,
+        };
         self.forwarder
-            .call::<AnyCall>(&passage, request)
+            .call::<AnyCall>(&context, request)
             .await
             .map_err(|refusal| refusal.to_admin())
     }
 
-    /// Sends the same repeatable request to every broker group in scope.
-    pub(super) async fn ask_all<O: Operation>(
+    /// Sends the same idempotent request to every broker group in scope.
+    pub(super) async fn call_all<O: Operation>(
         &self,
         caller: &Caller,
         request: O::Request,
         error: impl Fn(&mut O::Response) -> Option<Error>,
-    ) -> Result<Answers<O::Response>, Error> {
+    ) -> Result<Responses<O::Response>, Error> {
         let groups = self.groups(caller).await?;
-        Ok(Answers::of(self.ask::<O>(caller, groups, request).await, error))
+        Ok(Responses::of(self.call_each::<O>(caller, groups, request).await, error))
     }
 
     /// Applies a change. The target of a deletion is reported absent only if no group has it.
-    async fn make(&self, caller: &Caller, change: Change) -> Result<ChangeResponse, Error> {
+    async fn apply_change(&self, caller: &Caller, change: Change) -> Result<ChangeResponse, Error> {
         let change = self.versioned(caller, change).await?;
         // Group switches and quotas must succeed in every broker group; the other changes only
         // where their target exists.
@@ -174,9 +181,10 @@ impl Fanout {
             Change::DeleteTopic(_) | Change::DeleteGroup(_) | Change::PutRetention(_) => false,
         };
         let request = ChangeRequest { change: Some(change) };
-        let answers = self.ask_all::<calls::Change>(caller, request, |a| a.error.take()).await?;
-        let error = if everywhere { answers.error() } else { answers.error_unless_known() };
-        let absent = !answers.good.is_empty() && answers.good.iter().all(|answer| answer.absent);
+        let responses = self.call_all::<calls::Change>(caller, request, |a| a.error.take()).await?;
+        let error = if everywhere { responses.error() } else { responses.error_unless_known() };
+        let absent = !responses.succeeded.is_empty()
+            && responses.succeeded.iter().all(|response| response.absent);
         error.map_or(Ok(ChangeResponse { error: None, absent }), Err)
     }
 
@@ -188,19 +196,23 @@ impl Fanout {
     ) -> Result<ListTransactionsResponse, Error> {
         if !request.after.is_empty() {
             let group = transaction_group(&request.after)?;
-            let repeat = Repeat::Safe;
-            return self.call::<calls::ListTransactions>(caller, &group, repeat, request).await;
+            let retry = Retry::Idempotent;
+            return self.call::<calls::ListTransactions>(caller, &group, retry, request).await;
         }
-        let answers =
-            self.ask_all::<calls::ListTransactions>(caller, request, |a| a.error.take()).await?;
+        let responses =
+            self.call_all::<calls::ListTransactions>(caller, request, |a| a.error.take()).await?;
         Ok(ListTransactionsResponse {
-            error: answers.error(),
-            transactions: answers.good.into_iter().flat_map(|list| list.transactions).collect(),
+            error: responses.error(),
+            transactions: responses
+                .succeeded
+                .into_iter()
+                .flat_map(|list| list.transactions)
+                .collect(),
         })
     }
 
     /// Queries messages. `own` is this node's result for its own broker group, if it has one.
-    pub(super) async fn query_beside(
+    pub(super) async fn query_with_local(
         &self,
         request: Request<QueryMessagesRequest>,
         own: Option<(BrokerName, QueryMessagesResponse)>,
@@ -241,7 +253,7 @@ pub(super) fn rejected(message: String) -> Error {
 /// The request's caller, with its deadline capped at [`CALL_TIMEOUT`].
 pub(super) fn caller<T>(request: &Request<T>) -> Caller {
     let mut caller = Caller::of(request);
-    caller.deadline = caller.deadline.min(std::time::Instant::now() + CALL_WAIT);
+    caller.deadline = caller.deadline.min(std::time::Instant::now() + CALL_TIMEOUT);
     caller
 }
 
@@ -265,9 +277,9 @@ fn group_status(group: &GroupView, listener: usize) -> GroupStatus {
 }
 
 /// Puts an error into the `error` field of the response.
-macro_rules! answer {
-    ($response:ident, $answer:expr) => {
-        Ok(Response::new($answer.unwrap_or_else(|error| {
+macro_rules! respond {
+    ($response:ident, $result:expr) => {
+        Ok(Response::new($result.unwrap_or_else(|error| {
             let mut response = <$response>::default();
             response.error.replace(error);
             response
@@ -282,7 +294,7 @@ impl Admin for Fanout {
         request: Request<PutTopicRequest>,
     ) -> Result<Response<PutTopicResponse>, Status> {
         let caller = caller(&request);
-        answer!(PutTopicResponse, self.put(&caller, request.into_inner()).await)
+        respond!(PutTopicResponse, self.put(&caller, request.into_inner()).await)
     }
 
     async fn update_topic(
@@ -290,7 +302,7 @@ impl Admin for Fanout {
         request: Request<UpdateTopicRequest>,
     ) -> Result<Response<UpdateTopicResponse>, Status> {
         let caller = caller(&request);
-        answer!(UpdateTopicResponse, self.update(&caller, request.into_inner()).await)
+        respond!(UpdateTopicResponse, self.update(&caller, request.into_inner()).await)
     }
 
     async fn list_queue_configs(
@@ -298,7 +310,7 @@ impl Admin for Fanout {
         request: Request<ListQueueConfigsRequest>,
     ) -> Result<Response<ListQueueConfigsResponse>, Status> {
         let caller = caller(&request);
-        answer!(ListQueueConfigsResponse, self.queue_configs(&caller, request.into_inner()).await)
+        respond!(ListQueueConfigsResponse, self.queue_configs(&caller, request.into_inner()).await)
     }
 
     async fn add_subscriptions(
@@ -307,7 +319,7 @@ impl Admin for Fanout {
     ) -> Result<Response<AddSubscriptionsResponse>, Status> {
         let caller = caller(&request);
         let added = self.add_subscriptions_at(&caller, request.into_inner()).await;
-        answer!(AddSubscriptionsResponse, added.map(|()| AddSubscriptionsResponse::default()))
+        respond!(AddSubscriptionsResponse, added.map(|()| AddSubscriptionsResponse::default()))
     }
 
     async fn list_pending(
@@ -315,7 +327,7 @@ impl Admin for Fanout {
         request: Request<ListPendingRequest>,
     ) -> Result<Response<ListPendingResponse>, Status> {
         let caller = caller(&request);
-        answer!(ListPendingResponse, self.pending(&caller, request.into_inner()).await)
+        respond!(ListPendingResponse, self.pending(&caller, request.into_inner()).await)
     }
 
     async fn list_topics(
@@ -323,13 +335,13 @@ impl Admin for Fanout {
         request: Request<ListTopicsRequest>,
     ) -> Result<Response<ListTopicsResponse>, Status> {
         let caller = caller(&request);
-        let answers =
-            self.ask_all::<calls::ListTopics>(&caller, request.into_inner(), |a| a.error.take());
-        answer!(
+        let responses =
+            self.call_all::<calls::ListTopics>(&caller, request.into_inner(), |a| a.error.take());
+        respond!(
             ListTopicsResponse,
-            answers.await.map(|answers| ListTopicsResponse {
-                error: answers.error(),
-                topics: merge::topics(answers.good.into_iter().flat_map(|list| list.topics)),
+            responses.await.map(|responses| ListTopicsResponse {
+                error: responses.error(),
+                topics: merge::topics(responses.succeeded.into_iter().flat_map(|list| list.topics)),
             })
         )
     }
@@ -340,16 +352,17 @@ impl Admin for Fanout {
     ) -> Result<Response<DescribeTopicResponse>, Status> {
         let caller = caller(&request);
         let request = request.into_inner();
-        let answers = self.ask_all::<calls::DescribeTopic>(&caller, request, |a| a.error.take());
-        answer!(
+        let responses = self.call_all::<calls::DescribeTopic>(&caller, request, |a| a.error.take());
+        respond!(
             DescribeTopicResponse,
-            answers.await.map(|answers| {
-                let error = answers.error_unless_known();
-                let infos = answers.good.iter().filter_map(|answer| answer.topic.clone());
+            responses.await.map(|responses| {
+                let error = responses.error_unless_known();
+                let infos =
+                    responses.succeeded.iter().filter_map(|response| response.topic.clone());
                 DescribeTopicResponse {
                     error,
                     topic: merge::topics(infos).into_iter().next(),
-                    queues: merge::queues(answers.good.into_iter().flat_map(|a| a.queues)),
+                    queues: merge::queues(responses.succeeded.into_iter().flat_map(|a| a.queues)),
                 }
             })
         )
@@ -369,13 +382,13 @@ impl Admin for Fanout {
         request: Request<ListGroupsRequest>,
     ) -> Result<Response<ListGroupsResponse>, Status> {
         let caller = caller(&request);
-        let answers =
-            self.ask_all::<calls::ListGroups>(&caller, request.into_inner(), |a| a.error.take());
-        answer!(
+        let responses =
+            self.call_all::<calls::ListGroups>(&caller, request.into_inner(), |a| a.error.take());
+        respond!(
             ListGroupsResponse,
-            answers.await.map(|answers| ListGroupsResponse {
-                error: answers.error(),
-                groups: merge::groups(answers.good.into_iter().flat_map(|list| list.groups)),
+            responses.await.map(|responses| ListGroupsResponse {
+                error: responses.error(),
+                groups: merge::groups(responses.succeeded.into_iter().flat_map(|list| list.groups)),
             })
         )
     }
@@ -385,7 +398,7 @@ impl Admin for Fanout {
         request: Request<GroupProgressRequest>,
     ) -> Result<Response<GroupProgressResponse>, Status> {
         let caller = caller(&request);
-        answer!(GroupProgressResponse, self.progress(&caller, request.into_inner()).await)
+        respond!(GroupProgressResponse, self.progress(&caller, request.into_inner()).await)
     }
 
     async fn redrive_dead_letters(
@@ -395,14 +408,18 @@ impl Admin for Fanout {
         let caller = caller(&request);
         let request = request.into_inner();
         // Each dead letter is redriven once, so a retry is safe.
-        let answers =
-            self.ask_all::<calls::RedriveDeadLetters>(&caller, request, |a| a.error.take());
-        answer!(
+        let responses =
+            self.call_all::<calls::RedriveDeadLetters>(&caller, request, |a| a.error.take());
+        respond!(
             RedriveDeadLettersResponse,
-            answers.await.map(|answers| RedriveDeadLettersResponse {
-                error: answers.error(),
-                count: answers.good.iter().map(|answer| answer.count).sum(),
-                other_groups: answers.good.iter().flat_map(|a| a.other_groups.clone()).collect(),
+            responses.await.map(|responses| RedriveDeadLettersResponse {
+                error: responses.error(),
+                count: responses.succeeded.iter().map(|response| response.count).sum(),
+                other_groups: responses
+                    .succeeded
+                    .iter()
+                    .flat_map(|a| a.other_groups.clone())
+                    .collect(),
             })
         )
     }
@@ -413,16 +430,20 @@ impl Admin for Fanout {
     ) -> Result<Response<ListConnectionsResponse>, Status> {
         let caller = caller(&request);
         let request = request.into_inner();
-        let answers = self.ask_all::<calls::ListConnections>(&caller, request, |a| a.error.take());
-        answer!(
+        let responses =
+            self.call_all::<calls::ListConnections>(&caller, request, |a| a.error.take());
+        respond!(
             ListConnectionsResponse,
-            answers.await.map(|answers| {
-                let error = answers.error();
-                let mut conflicts: Vec<_> =
-                    answers.good.iter().flat_map(|answer| answer.conflicts.clone()).collect();
+            responses.await.map(|responses| {
+                let error = responses.error();
+                let mut conflicts: Vec<_> = responses
+                    .succeeded
+                    .iter()
+                    .flat_map(|response| response.conflicts.clone())
+                    .collect();
                 conflicts.sort();
                 conflicts.dedup();
-                let connections = answers.good.into_iter().flat_map(|a| a.connections);
+                let connections = responses.succeeded.into_iter().flat_map(|a| a.connections);
                 let connections = merge::connections(connections);
                 ListConnectionsResponse { error, connections, conflicts }
             })
@@ -454,10 +475,10 @@ impl Admin for Fanout {
     ) -> Result<Response<ChangeResponse>, Status> {
         let caller = caller(&request);
         let changed = match request.into_inner().change {
-            Some(change) => self.make(&caller, change).await,
+            Some(change) => self.apply_change(&caller, change).await,
             None => Err(rejected("the change is missing".to_owned())),
         };
-        answer!(ChangeResponse, changed)
+        respond!(ChangeResponse, changed)
     }
 
     async fn list_quotas(
@@ -466,12 +487,12 @@ impl Admin for Fanout {
     ) -> Result<Response<ListQuotasResponse>, Status> {
         let caller = caller(&request);
         let request = request.into_inner();
-        let answers = self.ask_all::<calls::ListQuotas>(&caller, request, |a| a.error.take());
-        answer!(
+        let responses = self.call_all::<calls::ListQuotas>(&caller, request, |a| a.error.take());
+        respond!(
             ListQuotasResponse,
-            answers.await.map(|answers| ListQuotasResponse {
-                error: answers.error(),
-                quotas: merge::quotas(answers.good.into_iter().flat_map(|list| list.quotas)),
+            responses.await.map(|responses| ListQuotasResponse {
+                error: responses.error(),
+                quotas: merge::quotas(responses.succeeded.into_iter().flat_map(|list| list.quotas)),
             })
         )
     }
@@ -481,7 +502,7 @@ impl Admin for Fanout {
         request: Request<ListTransactionsRequest>,
     ) -> Result<Response<ListTransactionsResponse>, Status> {
         let caller = caller(&request);
-        answer!(ListTransactionsResponse, self.transactions(&caller, request.into_inner()).await)
+        respond!(ListTransactionsResponse, self.transactions(&caller, request.into_inner()).await)
     }
 
     async fn resolve_transaction(
@@ -490,13 +511,16 @@ impl Admin for Fanout {
     ) -> Result<Response<ResolveTransactionResponse>, Status> {
         let caller = caller(&request);
         let request = request.into_inner();
-        let answer = async {
+        let response = async {
             let group = transaction_group(&request.transaction_id)?;
             // Resolving a transaction is idempotent.
-            self.call::<calls::ResolveTransaction>(&caller, &group, Repeat::Safe, request).await
+            self.call::<calls::ResolveTransaction>(&caller, &group, Retry::Idempotent, request)
+                .await
         };
         Ok(Response::new(
-            answer.await.unwrap_or_else(|error| ResolveTransactionResponse { error: Some(error) }),
+            response
+                .await
+                .unwrap_or_else(|error| ResolveTransactionResponse { error: Some(error) }),
         ))
     }
 
@@ -505,14 +529,14 @@ impl Admin for Fanout {
         request: Request<ResetOffsetsRequest>,
     ) -> Result<Response<ResetOffsetsResponse>, Status> {
         let caller = caller(&request);
-        answer!(ResetOffsetsResponse, self.reset(&caller, request.into_inner()).await)
+        respond!(ResetOffsetsResponse, self.reset(&caller, request.into_inner()).await)
     }
 
     async fn query_messages(
         &self,
         request: Request<QueryMessagesRequest>,
     ) -> Result<Response<QueryMessagesResponse>, Status> {
-        Ok(Response::new(self.query_beside(request, None).await))
+        Ok(Response::new(self.query_with_local(request, None).await))
     }
 
     async fn list_timers(
@@ -520,7 +544,7 @@ impl Admin for Fanout {
         request: Request<ListTimersRequest>,
     ) -> Result<Response<ListTimersResponse>, Status> {
         let caller = caller(&request);
-        answer!(ListTimersResponse, self.timers(&caller, request.into_inner()).await)
+        respond!(ListTimersResponse, self.timers(&caller, request.into_inner()).await)
     }
 
     async fn track_message(
@@ -528,7 +552,7 @@ impl Admin for Fanout {
         request: Request<TrackMessageRequest>,
     ) -> Result<Response<TrackMessageResponse>, Status> {
         let caller = caller(&request);
-        answer!(TrackMessageResponse, self.track(&caller, request.into_inner()).await)
+        respond!(TrackMessageResponse, self.track(&caller, request.into_inner()).await)
     }
 
     async fn change_membership(
@@ -537,7 +561,7 @@ impl Admin for Fanout {
     ) -> Result<Response<ChangeMembershipResponse>, Status> {
         let caller = caller(&request);
         let changed = self.change_members(&caller, request.into_inner()).await;
-        answer!(ChangeMembershipResponse, changed)
+        respond!(ChangeMembershipResponse, changed)
     }
 
     async fn raft_status(
@@ -545,7 +569,7 @@ impl Admin for Fanout {
         request: Request<RaftStatusRequest>,
     ) -> Result<Response<RaftStatusResponse>, Status> {
         let caller = caller(&request);
-        answer!(RaftStatusResponse, self.raft_status_of(&caller, request.into_inner()).await)
+        respond!(RaftStatusResponse, self.raft_status_of(&caller, request.into_inner()).await)
     }
 
     async fn broker_stats(
@@ -578,7 +602,7 @@ impl Admin for Fanout {
         request: Request<ListInFlightRequest>,
     ) -> Result<Response<ListInFlightResponse>, Status> {
         let caller = caller(&request);
-        answer!(ListInFlightResponse, self.in_flight(&caller, request.into_inner()).await)
+        respond!(ListInFlightResponse, self.in_flight(&caller, request.into_inner()).await)
     }
 
     async fn put_attributes(
@@ -596,7 +620,7 @@ impl Admin for Fanout {
         request: Request<ListAttributesRequest>,
     ) -> Result<Response<ListAttributesResponse>, Status> {
         let caller = caller(&request);
-        answer!(ListAttributesResponse, self.attributes(&caller, request.into_inner()).await)
+        respond!(ListAttributesResponse, self.attributes(&caller, request.into_inner()).await)
     }
 
     async fn list_lite_topics(
@@ -604,7 +628,7 @@ impl Admin for Fanout {
         request: Request<ListLiteTopicsRequest>,
     ) -> Result<Response<ListLiteTopicsResponse>, Status> {
         let caller = caller(&request);
-        answer!(ListLiteTopicsResponse, self.lite_topics(&caller, request.into_inner()).await)
+        respond!(ListLiteTopicsResponse, self.lite_topics(&caller, request.into_inner()).await)
     }
 
     async fn drain(&self, _: Request<DrainRequest>) -> Result<Response<DrainResponse>, Status> {
@@ -619,16 +643,16 @@ impl Admin for Fanout {
     ) -> Result<Response<TransferLeaderResponse>, Status> {
         let caller = caller(&request);
         let request = request.into_inner();
-        let answer = async {
+        let response = async {
             let groups = self.groups(&caller).await?;
             let named = [request.broker_name.clone()];
             let [group] = &chosen(&groups, &named)?[..] else {
                 unreachable!("one name gives one group");
             };
             // Not retried: a second attempt would depose the new leader.
-            let once = Repeat::NotDoneOnly;
+            let once = Retry::IfNotApplied;
             self.call::<calls::TransferLeader>(&caller, group, once, request.clone()).await
         };
-        answer!(TransferLeaderResponse, answer.await)
+        respond!(TransferLeaderResponse, response.await)
     }
 }

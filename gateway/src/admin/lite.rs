@@ -11,7 +11,7 @@ use proto::{
     limits::LITE_TOPICS_LISTED,
 };
 
-use super::{Fanout, calls, merge::Answers, settings::above};
+use super::{Fanout, calls, merge::Responses, settings::next_version};
 use crate::Caller;
 
 impl Fanout {
@@ -21,10 +21,11 @@ impl Fanout {
         caller: &Caller,
         request: ListAttributesRequest,
     ) -> Result<ListAttributesResponse, Error> {
-        let answers =
-            self.ask_all::<calls::ListAttributes>(caller, request, |a| a.error.take()).await?;
-        let error = answers.error();
-        let mut all: Vec<_> = answers.good.into_iter().flat_map(|list| list.attributes).collect();
+        let responses =
+            self.call_all::<calls::ListAttributes>(caller, request, |a| a.error.take()).await?;
+        let error = responses.error();
+        let mut all: Vec<_> =
+            responses.succeeded.into_iter().flat_map(|list| list.attributes).collect();
         all.sort_by_key(|attributes| attributes.version);
         let newest: BTreeMap<_, _> =
             all.into_iter().map(|it| ((it.kind, it.name.clone()), it)).collect();
@@ -40,17 +41,17 @@ impl Fanout {
         let request =
             ListAttributesRequest { kind: attributes.kind, name: attributes.name.clone() };
         let known = self.attributes(caller, request).await?.attributes;
-        attributes.version = above(known.iter().map(|it| it.version).max().unwrap_or(0));
+        attributes.version = next_version(known.iter().map(|it| it.version).max().unwrap_or(0));
         let everywhere = attributes.kind() == LimitedKind::Group;
         let request = PutAttributesRequest { attributes: Some(attributes) };
-        let answers =
-            self.ask_all::<calls::PutAttributes>(caller, request, |a| a.error.take()).await?;
-        let error = if everywhere { answers.error() } else { answers.error_unless_known() };
+        let responses =
+            self.call_all::<calls::PutAttributes>(caller, request, |a| a.error.take()).await?;
+        let error = if everywhere { responses.error() } else { responses.error_unless_known() };
         error.map_or(Ok(()), Err)
     }
 
     /// Copies the attributes of a topic and of all consumer groups to the topic's new hosts.
-    pub(super) async fn share_attributes(
+    pub(super) async fn copy_attributes(
         &self,
         caller: &Caller,
         topic: &Topic,
@@ -61,8 +62,11 @@ impl Fanout {
         for attributes in all {
             if attributes.kind() == LimitedKind::Group || attributes.name == topic.as_str() {
                 let request = PutAttributesRequest { attributes: Some(attributes) };
-                let answers = self.ask::<calls::PutAttributes>(caller, to.to_vec(), request).await;
-                Answers::of(answers, |answer| answer.error.take()).error().map_or(Ok(()), Err)?;
+                let responses =
+                    self.call_each::<calls::PutAttributes>(caller, to.to_vec(), request).await;
+                Responses::of(responses, |response| response.error.take())
+                    .error()
+                    .map_or(Ok(()), Err)?;
             }
         }
         Ok(())
@@ -73,15 +77,15 @@ impl Fanout {
         caller: &Caller,
         request: ListLiteTopicsRequest,
     ) -> Result<ListLiteTopicsResponse, Error> {
-        let most = match request.max as usize {
+        let limit = match request.max as usize {
             0 => LITE_TOPICS_LISTED,
             max => max.min(LITE_TOPICS_LISTED),
         };
-        let answers =
-            self.ask_all::<calls::ListLiteTopics>(caller, request, |a| a.error.take()).await?;
+        let responses =
+            self.call_all::<calls::ListLiteTopics>(caller, request, |a| a.error.take()).await?;
         let mut page =
-            ListLiteTopicsResponse { error: answers.error_unless_known(), ..Default::default() };
-        for part in answers.good {
+            ListLiteTopicsResponse { error: responses.error_unless_known(), ..Default::default() };
+        for part in responses.succeeded {
             page.total += part.total;
             page.truncated |= part.truncated;
             page.lite_topics.extend(part.lite_topics);
@@ -89,7 +93,7 @@ impl Fanout {
         page.lite_topics.sort_by(|a, b| (&a.name, &a.broker_name).cmp(&(&b.name, &b.broker_name)));
         // A page does not split the entries of one name, which is in two groups after a placement
         // change.
-        if let Some(last) = page.lite_topics.get(most - 1).map(|info| info.name.clone()) {
+        if let Some(last) = page.lite_topics.get(limit - 1).map(|info| info.name.clone()) {
             let count = page.lite_topics.len();
             page.lite_topics.retain(|info| info.name <= last);
             page.truncated |= page.lite_topics.len() < count;

@@ -9,7 +9,7 @@ use proto::{
 };
 
 use super::{Fanout, calls, fanout::chosen};
-use crate::{Caller, forward::retry::Repeat};
+use crate::{Caller, forward::retry::Retry};
 
 impl Fanout {
     /// The change is idempotent, so it is retried on the next leader if the first one fails before
@@ -20,7 +20,7 @@ impl Fanout {
         request: ChangeMembershipRequest,
     ) -> Result<ChangeMembershipResponse, Error> {
         let group = self.one_group(caller, &request.broker_name).await?;
-        self.call::<calls::ChangeMembership>(caller, &group, Repeat::Safe, request).await
+        self.call::<calls::ChangeMembership>(caller, &group, Retry::Idempotent, request).await
     }
 
     pub(super) async fn raft_status_of(
@@ -29,7 +29,7 @@ impl Fanout {
         request: RaftStatusRequest,
     ) -> Result<RaftStatusResponse, Error> {
         let group = self.one_group(caller, &request.broker_name).await?;
-        self.call::<calls::RaftStatus>(caller, &group, Repeat::Safe, request).await
+        self.call::<calls::RaftStatus>(caller, &group, Retry::Idempotent, request).await
     }
 
     pub(super) async fn one_group(&self, caller: &Caller, name: &str) -> Result<BrokerName, Error> {

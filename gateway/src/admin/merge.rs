@@ -11,25 +11,25 @@ use proto::{
 };
 
 /// The leaders' responses to one call, split into successes and failures.
-pub(super) struct Answers<T> {
-    pub(super) good: Vec<T>,
-    bad: Vec<(BrokerName, Error)>,
+pub(super) struct Responses<T> {
+    pub(super) succeeded: Vec<T>,
+    failed: Vec<(BrokerName, Error)>,
 }
 
-impl<T> Answers<T> {
+impl<T> Responses<T> {
     /// Splits responses by the error that `error` extracts from each.
     pub(super) fn of(
-        answers: Vec<(BrokerName, Result<T, Error>)>,
+        responses: Vec<(BrokerName, Result<T, Error>)>,
         error: impl Fn(&mut T) -> Option<Error>,
     ) -> Self {
-        let mut sorted = Self { good: Vec::new(), bad: Vec::new() };
-        for (name, answer) in answers {
-            match answer {
-                Ok(mut answer) => match error(&mut answer) {
-                    None => sorted.good.push(answer),
-                    Some(error) => sorted.bad.push((name, error)),
+        let mut sorted = Self { succeeded: Vec::new(), failed: Vec::new() };
+        for (name, response) in responses {
+            match response {
+                Ok(mut response) => match error(&mut response) {
+                    None => sorted.succeeded.push(response),
+                    Some(error) => sorted.failed.push((name, error)),
                 },
-                Err(error) => sorted.bad.push((name, error)),
+                Err(error) => sorted.failed.push((name, error)),
             }
         }
         sorted
@@ -37,30 +37,30 @@ impl<T> Answers<T> {
 
     /// All failures combined into one error, with the worst outcome.
     pub(super) fn error(&self) -> Option<Error> {
-        all(&self.bad)
+        all(&self.failed)
     }
 
     /// Like [`Self::error`], but ignores rejections if any group succeeded: not every broker group
     /// has every topic and consumer group.
     pub(super) fn error_unless_known(&self) -> Option<Error> {
-        if self.good.is_empty() {
+        if self.succeeded.is_empty() {
             return self.error();
         }
         let rejected = i32::from(Fate::Rejected);
         let rest: Vec<_> =
-            self.bad.iter().filter(|(_, error)| error.fate != rejected).cloned().collect();
+            self.failed.iter().filter(|(_, error)| error.fate != rejected).cloned().collect();
         all(&rest)
     }
 }
 
-fn all(bad: &[(BrokerName, Error)]) -> Option<Error> {
+fn all(failed: &[(BrokerName, Error)]) -> Option<Error> {
     // Worst first: one unknown outcome makes the call's unknown, and a retryable failure outranks a
     // rejection.
     let order = [Fate::Unknown, Fate::NotDone, Fate::Rejected, Fate::Unspecified];
     let fate =
-        order.into_iter().find(|fate| bad.iter().any(|(_, e)| e.fate == i32::from(*fate)))?;
+        order.into_iter().find(|fate| failed.iter().any(|(_, e)| e.fate == i32::from(*fate)))?;
     let texts: Vec<_> =
-        bad.iter().map(|(name, error)| format!("{name}: {}", error.message)).collect();
+        failed.iter().map(|(name, error)| format!("{name}: {}", error.message)).collect();
     Some(Error { fate: fate.into(), message: texts.join("; ") })
 }
 
@@ -76,11 +76,11 @@ pub(super) fn topics(lists: impl IntoIterator<Item = TopicInfo>) -> Vec<TopicInf
         }
     }
     for info in merged.values_mut() {
-        let most = info.placement.iter().map(|place| place.queues).max();
-        if let (Some(config), Some(most)) = (&mut info.config, most)
+        let largest = info.placement.iter().map(|place| place.queues).max();
+        if let (Some(config), Some(largest)) = (&mut info.config, largest)
             && config.queues == 0
         {
-            config.queues = most;
+            config.queues = largest;
         }
     }
     merged.into_values().collect()
@@ -178,16 +178,16 @@ mod tests {
         Error { fate: fate.into(), message: format!("{fate:?}") }
     }
 
-    fn answers(list: &[(&str, Option<Fate>)]) -> Answers<()> {
-        let answers = list
+    fn responses(list: &[(&str, Option<Fate>)]) -> Responses<()> {
+        let responses = list
             .iter()
             .map(|(broker, fate)| (name(broker), fate.map_or(Ok(()), |fate| Err(error(fate)))));
-        Answers::of(answers.collect(), |()| None)
+        Responses::of(responses.collect(), |()| None)
     }
 
     #[test]
     fn the_worst_fate_counts_and_every_group_is_named() {
-        let mixed = answers(&[
+        let mixed = responses(&[
             ("a", Some(Fate::Rejected)),
             ("b", None),
             ("c", Some(Fate::Unknown)),
@@ -200,11 +200,11 @@ mod tests {
 
     #[test]
     fn what_one_group_knows_the_others_need_not() {
-        let known = answers(&[("a", None), ("b", Some(Fate::Rejected))]);
+        let known = responses(&[("a", None), ("b", Some(Fate::Rejected))]);
         assert_eq!(known.error_unless_known(), None);
-        let nowhere = answers(&[("a", Some(Fate::Rejected)), ("b", Some(Fate::Rejected))]);
+        let nowhere = responses(&[("a", Some(Fate::Rejected)), ("b", Some(Fate::Rejected))]);
         assert_eq!(nowhere.error_unless_known().expect("bad").fate(), Fate::Rejected);
-        let partly = answers(&[("a", None), ("b", Some(Fate::NotDone))]);
+        let partly = responses(&[("a", None), ("b", Some(Fate::NotDone))]);
         assert_eq!(partly.error_unless_known().expect("bad").fate(), Fate::NotDone);
     }
 

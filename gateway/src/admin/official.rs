@@ -7,7 +7,7 @@ use proto::{
     admin::{
         self, DescribeTopicRequest, GroupProgressRequest, ListConnectionsRequest,
         QueryMessagesRequest, QueueChoice, QueueProgress, ResetOffsetsRequest,
-        admin_server::Admin as Ours, query_messages_request::By, reset_offsets_request::To,
+        admin_server::Admin as RaftMqAdmin, query_messages_request::By, reset_offsets_request::To,
     },
     hop,
     v2::{
@@ -39,7 +39,7 @@ pub struct OfficialAdmin<A> {
     log: LogLevel,
 }
 
-impl<A: Ours> OfficialAdmin<A> {
+impl<A: RaftMqAdmin> OfficialAdmin<A> {
     /// Delegates to `ours`, except for the log level, which belongs to this process.
     pub fn new(ours: Arc<A>, log: LogLevel) -> Self {
         Self { ours, log }
@@ -53,13 +53,13 @@ impl<A: Ours> OfficialAdmin<A> {
     async fn topic_status(
         &self,
         request: Request<DescribeTopicStatusRequest>,
-    ) -> Result<DescribeTopicStatusResponse, Refused> {
-        let asked = request.get_ref();
-        one_deployment(asked.deployment_name.as_deref())?;
-        let topic = Topic::from_resource(asked.topic.as_ref())?.to_string();
-        let ours = again(&request, DescribeTopicRequest { topic });
+    ) -> Result<DescribeTopicStatusResponse, CallError> {
+        let params = request.get_ref();
+        reject_deployment(params.deployment_name.as_deref())?;
+        let topic = Topic::from_resource(params.topic.as_ref())?.to_string();
+        let ours = admin_request(&request, DescribeTopicRequest { topic });
         let found = self.ours.describe_topic(ours).await?.into_inner();
-        fine(found.error)?;
+        check_error(found.error)?;
         let config = found.topic.and_then(|topic| topic.config).unwrap_or_default();
         let accepted: Vec<MessageType> =
             config.accepts.iter().filter_map(|kind| MessageType::try_from(*kind).ok()).collect();
@@ -78,16 +78,16 @@ impl<A: Ours> OfficialAdmin<A> {
     async fn accumulation(
         &self,
         request: Request<DescribeGroupAccumulationRequest>,
-    ) -> Result<DescribeGroupAccumulationResponse, Refused> {
-        let asked = request.get_ref();
-        one_deployment(asked.deployment_name.as_deref())?;
-        no_lite_topic(asked.lite_topic.as_deref())?;
-        let group = ConsumerGroup::from_resource(asked.group.as_ref())?.to_string();
-        let topics = asked.topics.iter().map(|topic| Topic::from_resource(Some(topic)));
+    ) -> Result<DescribeGroupAccumulationResponse, CallError> {
+        let params = request.get_ref();
+        reject_deployment(params.deployment_name.as_deref())?;
+        reject_lite_topic(params.lite_topic.as_deref())?;
+        let group = ConsumerGroup::from_resource(params.group.as_ref())?.to_string();
+        let topics = params.topics.iter().map(|topic| Topic::from_resource(Some(topic)));
         let topics = topics.collect::<Result<Vec<Topic>, InvalidName>>()?;
-        let ours = again(&request, GroupProgressRequest { group, topic: String::new() });
+        let ours = admin_request(&request, GroupProgressRequest { group, topic: String::new() });
         let progress = self.ours.group_progress(ours).await?.into_inner();
-        fine(progress.error)?;
+        check_error(progress.error)?;
         let all = &progress.queues;
         let of = |topic: &Topic| {
             let topic = topic.to_string();
@@ -104,16 +104,16 @@ impl<A: Ours> OfficialAdmin<A> {
     async fn consumers(
         &self,
         request: Request<ListConsumerConnectionRequest>,
-    ) -> Result<ListConsumerConnectionResponse, Refused> {
-        let asked = request.get_ref();
-        one_deployment(asked.deployment_name.as_deref())?;
-        no_lite_topic(asked.lite_topic.as_deref())?;
-        let group = ConsumerGroup::from_resource(asked.group.as_ref())?;
-        let topic = asked.topic.as_ref().map(|topic| Topic::from_resource(Some(topic)));
+    ) -> Result<ListConsumerConnectionResponse, CallError> {
+        let params = request.get_ref();
+        reject_deployment(params.deployment_name.as_deref())?;
+        reject_lite_topic(params.lite_topic.as_deref())?;
+        let group = ConsumerGroup::from_resource(params.group.as_ref())?;
+        let topic = params.topic.as_ref().map(|topic| Topic::from_resource(Some(topic)));
         let topic = topic.transpose()?;
-        let ours = again(&request, ListConnectionsRequest {});
+        let ours = admin_request(&request, ListConnectionsRequest {});
         let all = self.ours.list_connections(ours).await?.into_inner();
-        fine(all.error)?;
+        check_error(all.error)?;
         let wanted = |client: &admin::Connection| {
             let reads = |topic: &Topic| client.topics.contains_key(topic.as_str());
             client.group == group.as_str() && topic.as_ref().is_none_or(reads)
@@ -125,27 +125,29 @@ impl<A: Ours> OfficialAdmin<A> {
     async fn reset(
         &self,
         request: Request<ResetGroupOffsetRequest>,
-    ) -> Result<ResetGroupOffsetResponse, Refused> {
-        let asked = request.get_ref();
-        one_deployment(asked.deployment_name.as_deref())?;
-        let time = asked.reset_timestamp.as_ref().ok_or_else(|| missing("the time"))?;
+    ) -> Result<ResetGroupOffsetResponse, CallError> {
+        let params = request.get_ref();
+        reject_deployment(params.deployment_name.as_deref())?;
+        let time = params.reset_timestamp.as_ref().ok_or_else(|| missing("the time"))?;
         let ours = ResetOffsetsRequest {
-            group: ConsumerGroup::from_resource(asked.group.as_ref())?.to_string(),
-            topic: Topic::from_resource(asked.topic.as_ref())?.to_string(),
+            group: ConsumerGroup::from_resource(params.group.as_ref())?.to_string(),
+            topic: Topic::from_resource(params.topic.as_ref())?.to_string(),
             to: Some(To::TimeMs(Timestamp::from(time).0)),
             ..Default::default()
         };
-        fine(self.ours.reset_offsets(again(&request, ours)).await?.into_inner().error)?;
+        check_error(
+            self.ours.reset_offsets(admin_request(&request, ours)).await?.into_inner().error,
+        )?;
         Ok(ResetGroupOffsetResponse { status: Some(status::ok()) })
     }
 
     async fn messages(
         &self,
         request: Request<ListMessageRequest>,
-    ) -> Result<ListMessageResponse, Refused> {
-        let ours = again(&request, query(request.get_ref())?);
+    ) -> Result<ListMessageResponse, CallError> {
+        let ours = admin_request(&request, query(request.get_ref())?);
         let found = self.ours.query_messages(ours).await?.into_inner();
-        fine(found.error)?;
+        check_error(found.error)?;
         let mut status = status::ok();
         if found.truncated {
             status.message = "there may be more: narrow the time range".to_owned();
@@ -156,45 +158,45 @@ impl<A: Ours> OfficialAdmin<A> {
 }
 
 /// Why a call failed.
-enum Refused {
+enum CallError {
     /// Reported in the status field of the response.
-    Told(proto::v2::Status),
+    Payload(proto::v2::Status),
     /// Reported as a gRPC error.
-    Failed(Status),
+    Grpc(Status),
 }
 
-impl From<admin::Error> for Refused {
+impl From<admin::Error> for CallError {
     fn from(error: admin::Error) -> Self {
-        Self::Told(status::of_admin(&error))
+        Self::Payload(status::of_admin(&error))
     }
 }
 
-impl From<InvalidName> for Refused {
+impl From<InvalidName> for CallError {
     fn from(error: InvalidName) -> Self {
-        Self::Told(Refusal::from(error).to_payload())
+        Self::Payload(Refusal::from(error).to_payload())
     }
 }
 
-impl From<Status> for Refused {
+impl From<Status> for CallError {
     fn from(status: Status) -> Self {
-        Self::Failed(status)
+        Self::Grpc(status)
     }
 }
 
-fn answer<T>(
-    result: Result<T, Refused>,
-    telling: impl FnOnce(Option<proto::v2::Status>) -> T,
+fn respond<T>(
+    result: Result<T, CallError>,
+    from_status: impl FnOnce(Option<proto::v2::Status>) -> T,
 ) -> Result<Response<T>, Status> {
     match result {
-        Ok(answer) => Ok(Response::new(answer)),
-        Err(Refused::Told(status)) => Ok(Response::new(telling(Some(status)))),
-        Err(Refused::Failed(status)) => Err(status),
+        Ok(response) => Ok(Response::new(response)),
+        Err(CallError::Payload(status)) => Ok(Response::new(from_status(Some(status)))),
+        Err(CallError::Grpc(status)) => Err(status),
     }
 }
 
 /// Builds a request to our admin API for the same caller. Nodes never forward this protocol, so the
 /// hop header is removed.
-fn again<T, U>(request: &Request<T>, message: U) -> Request<U> {
+fn admin_request<T, U>(request: &Request<T>, message: U) -> Request<U> {
     let mut ours = Request::new(message);
     *ours.metadata_mut() = request.metadata().clone();
     *ours.extensions_mut() = request.extensions().clone();
@@ -202,12 +204,12 @@ fn again<T, U>(request: &Request<T>, message: U) -> Request<U> {
     ours
 }
 
-fn fine(error: Option<admin::Error>) -> Result<(), Refused> {
+fn check_error(error: Option<admin::Error>) -> Result<(), CallError> {
     error.map_or(Ok(()), |error| Err(error.into()))
 }
 
 /// Rejects a deployment name instead of ignoring it: it could refer to another cluster.
-fn one_deployment(name: Option<&str>) -> Result<(), Refused> {
+fn reject_deployment(name: Option<&str>) -> Result<(), CallError> {
     match name {
         None | Some("") => Ok(()),
         Some(name) => {
@@ -216,7 +218,7 @@ fn one_deployment(name: Option<&str>) -> Result<(), Refused> {
     }
 }
 
-fn no_lite_topic(name: Option<&str>) -> Result<(), Refused> {
+fn reject_lite_topic(name: Option<&str>) -> Result<(), CallError> {
     match name {
         None | Some("") => Ok(()),
         Some(name) => Err(rejected(format!(
@@ -226,7 +228,7 @@ fn no_lite_topic(name: Option<&str>) -> Result<(), Refused> {
     }
 }
 
-fn missing(what: &str) -> Refused {
+fn missing(what: &str) -> CallError {
     rejected(format!("{what} is missing")).into()
 }
 
@@ -253,42 +255,42 @@ fn client_info(client: admin::Connection) -> ClientInfo {
     }
 }
 
-fn query(asked: &ListMessageRequest) -> Result<QueryMessagesRequest, Refused> {
-    one_deployment(asked.deployment_name.as_deref())?;
-    let pages = asked.page_num.or(asked.page_size).is_some();
-    if pages || asked.scroll_id.as_ref().is_some_and(|id| !id.is_empty()) {
+fn query(params: &ListMessageRequest) -> Result<QueryMessagesRequest, CallError> {
+    reject_deployment(params.deployment_name.as_deref())?;
+    let pages = params.page_num.or(params.page_size).is_some();
+    if pages || params.scroll_id.as_ref().is_some_and(|id| !id.is_empty()) {
         return Err(rejected("paging is not supported: narrow the time range".to_owned()).into());
     }
     let number = |number: i32, what: &str| {
-        u32::try_from(number).map_err(|_| Refused::from(rejected(format!("{what} is negative"))))
+        u32::try_from(number).map_err(|_| CallError::from(rejected(format!("{what} is negative"))))
     };
-    let queue_id = asked.queue_id.map(|id| number(id, "the queue")).transpose()?;
-    let by = match &asked.search_key {
+    let queue_id = params.queue_id.map(|id| number(id, "the queue")).transpose()?;
+    let by = match &params.search_key {
         Some(SearchKey::MessageId(id)) => By::MessageId(id.clone()),
         Some(SearchKey::MessageKey(key)) => By::Key(key.clone()),
         Some(SearchKey::Subscription(_)) => {
             return Err(rejected("messages are not looked up by subscription".to_owned()).into());
         }
         Some(SearchKey::LiteTopic(name)) => {
-            no_lite_topic(Some(name))?;
+            reject_lite_topic(Some(name))?;
             return Err(missing("the lite topic"));
         }
         None => By::Any(QueueChoice { queue_id }),
     };
     let ms = |time: &prost_types::Timestamp| Timestamp::from(time).0;
     Ok(QueryMessagesRequest {
-        topic: Topic::from_resource(asked.topic.as_ref())?.to_string(),
-        broker_name: asked.broker_name.clone().unwrap_or_default(),
+        topic: Topic::from_resource(params.topic.as_ref())?.to_string(),
+        broker_name: params.broker_name.clone().unwrap_or_default(),
         by: Some(by),
-        from_ms: asked.begin_timestamp.as_ref().map_or(0, ms),
-        until_ms: asked.end_timestamp.as_ref().map_or(0, |end| ms(end).saturating_add(1)),
-        max: number(asked.max_message_nums, "the number of messages")?,
+        from_ms: params.begin_timestamp.as_ref().map_or(0, ms),
+        until_ms: params.end_timestamp.as_ref().map_or(0, |end| ms(end).saturating_add(1)),
+        max: number(params.max_message_nums, "the number of messages")?,
         ..Default::default()
     })
 }
 
 #[tonic::async_trait]
-impl<A: Ours> Admin for OfficialAdmin<A> {
+impl<A: RaftMqAdmin> Admin for OfficialAdmin<A> {
     async fn change_log_level(
         &self,
         request: Request<ChangeLogLevelRequest>,
@@ -300,39 +302,40 @@ impl<A: Ours> Admin for OfficialAdmin<A> {
         &self,
         request: Request<DescribeTopicStatusRequest>,
     ) -> Result<Response<DescribeTopicStatusResponse>, Status> {
-        let told = |status| DescribeTopicStatusResponse { status, ..Default::default() };
-        answer(self.topic_status(request).await, told)
+        let from_status = |status| DescribeTopicStatusResponse { status, ..Default::default() };
+        respond(self.topic_status(request).await, from_status)
     }
 
     async fn describe_group_accumulation(
         &self,
         request: Request<DescribeGroupAccumulationRequest>,
     ) -> Result<Response<DescribeGroupAccumulationResponse>, Status> {
-        let told = |status| DescribeGroupAccumulationResponse { status, ..Default::default() };
-        answer(self.accumulation(request).await, told)
+        let from_status =
+            |status| DescribeGroupAccumulationResponse { status, ..Default::default() };
+        respond(self.accumulation(request).await, from_status)
     }
 
     async fn list_consumer_connection(
         &self,
         request: Request<ListConsumerConnectionRequest>,
     ) -> Result<Response<ListConsumerConnectionResponse>, Status> {
-        let told = |status| ListConsumerConnectionResponse { status, ..Default::default() };
-        answer(self.consumers(request).await, told)
+        let from_status = |status| ListConsumerConnectionResponse { status, ..Default::default() };
+        respond(self.consumers(request).await, from_status)
     }
 
     async fn reset_group_offset(
         &self,
         request: Request<ResetGroupOffsetRequest>,
     ) -> Result<Response<ResetGroupOffsetResponse>, Status> {
-        answer(self.reset(request).await, |status| ResetGroupOffsetResponse { status })
+        respond(self.reset(request).await, |status| ResetGroupOffsetResponse { status })
     }
 
     async fn query_message(
         &self,
         request: Request<ListMessageRequest>,
     ) -> Result<Response<ListMessageResponse>, Status> {
-        let told = |status| ListMessageResponse { status, ..Default::default() };
-        answer(self.messages(request).await, told)
+        let from_status = |status| ListMessageResponse { status, ..Default::default() };
+        respond(self.messages(request).await, from_status)
     }
 }
 

@@ -34,7 +34,9 @@ macro_rules! protect {
 
         impl<A: Admin> Admin for Protected<A> {
             delegate! {$(
-                fn $rpc(this, request: admin::$request) -> admin::$response { $rpc(&this.0, request) }
+                fn $rpc(this, request: admin::$request) -> admin::$response {
+                    $rpc(&this.0, request)
+                }
             )*}
         }
     };

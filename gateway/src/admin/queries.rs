@@ -16,9 +16,9 @@ use proto::{
 use super::{
     Fanout, calls,
     fanout::{chosen, rejected},
-    merge::Answers,
+    merge::Responses,
 };
-use crate::{Caller, forward::retry::Repeat, status::Refusal};
+use crate::{Caller, forward::retry::Retry, status::Refusal};
 
 impl Fanout {
     pub(super) async fn reset(
@@ -34,14 +34,15 @@ impl Fanout {
         let calls = owners.into_iter().map(|group| {
             let request = request.clone();
             async move {
-                let once = Repeat::NotDoneOnly;
-                let answer = self.call::<calls::ResetOffsets>(caller, &group, once, request).await;
-                (group, answer)
+                let once = Retry::IfNotApplied;
+                let response =
+                    self.call::<calls::ResetOffsets>(caller, &group, once, request).await;
+                (group, response)
             }
         });
-        let answers = Answers::of(join_all(calls).await, |answer| answer.error.take());
-        let error = answers.error();
-        let mut queues: Vec<_> = answers.good.into_iter().flat_map(|a| a.queues).collect();
+        let responses = Responses::of(join_all(calls).await, |response| response.error.take());
+        let error = responses.error();
+        let mut queues: Vec<_> = responses.succeeded.into_iter().flat_map(|a| a.queues).collect();
         queues.sort_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
         Ok(ResetOffsetsResponse { error, queues })
     }
@@ -55,25 +56,27 @@ impl Fanout {
     ) -> Result<QueryMessagesResponse, Error> {
         let own = match own {
             // No other broker group is involved.
-            Some((name, answer)) if request.broker_name == name.as_str() => return Ok(answer),
+            Some((name, response)) if request.broker_name == name.as_str() => return Ok(response),
             own => own,
         };
         let mut owners = self.owners(caller, &request.topic, &request.broker_name).await?;
-        let by_place = matches!(request.by, Some(By::Place(_)));
-        if by_place && owners.len() > 1 {
+        let by_offset = matches!(request.by, Some(By::Place(_)));
+        if by_offset && owners.len() > 1 {
             return Err(rejected("an offset needs a broker name".to_owned()));
         }
         let own = own.filter(|(name, _)| owners.contains(name));
         owners.retain(|owner| own.as_ref().is_none_or(|(name, _)| owner != name));
-        let mut answers = self.ask::<calls::QueryMessages>(caller, owners, request.clone()).await;
-        answers.extend(own.map(|(name, answer)| (name, Ok(answer))));
-        let answers = Answers::of(answers, |answer| answer.error.take());
+        let mut responses =
+            self.call_each::<calls::QueryMessages>(caller, owners, request.clone()).await;
+        responses.extend(own.map(|(name, response)| (name, Ok(response))));
+        let responses = Responses::of(responses, |response| response.error.take());
         // A partial result would look complete.
-        if let Some(error) = answers.error() {
+        if let Some(error) = responses.error() {
             return Err(error);
         }
-        let mut truncated = answers.good.iter().any(|answer| answer.truncated);
-        let mut messages: Vec<_> = answers.good.into_iter().flat_map(|a| a.messages).collect();
+        let mut truncated = responses.succeeded.iter().any(|response| response.truncated);
+        let mut messages: Vec<_> =
+            responses.succeeded.into_iter().flat_map(|a| a.messages).collect();
         if matches!(request.by, Some(By::MessageId(_) | By::Key(_))) {
             messages.sort_by_key(|message| Reverse(message.stored_ms));
         } else {
@@ -81,9 +84,9 @@ impl Fanout {
                 |a: &proto::admin::StoredMessage| (a.broker_name.clone(), a.queue_id, a.offset);
             messages.sort_by_key(place);
         }
-        let most = if request.max == 0 { usize::MAX } else { request.max as usize };
-        truncated |= messages.len() > most;
-        messages.truncate(most);
+        let limit = if request.max == 0 { usize::MAX } else { request.max as usize };
+        truncated |= messages.len() > limit;
+        messages.truncate(limit);
         Ok(QueryMessagesResponse { error: None, messages, truncated })
     }
 
@@ -94,13 +97,14 @@ impl Fanout {
         request: ListTimersRequest,
     ) -> Result<ListTimersResponse, Error> {
         let owners = self.owners(caller, &request.topic, &request.broker_name).await?;
-        let answers = self.ask::<calls::ListTimers>(caller, owners, request).await;
-        let answers = Answers::of(answers, |answer| answer.error.take());
+        let responses = self.call_each::<calls::ListTimers>(caller, owners, request).await;
+        let responses = Responses::of(responses, |response| response.error.take());
         // A partial list would look complete.
-        if let Some(error) = answers.error() {
+        if let Some(error) = responses.error() {
             return Err(error);
         }
-        let mut stretches: Vec<_> = answers.good.into_iter().flat_map(|a| a.stretches).collect();
+        let mut stretches: Vec<_> =
+            responses.succeeded.into_iter().flat_map(|a| a.stretches).collect();
         stretches.sort_by(|a, b| a.broker_name.cmp(&b.broker_name));
         Ok(ListTimersResponse { error: None, stretches })
     }
@@ -114,7 +118,7 @@ impl Fanout {
         let [group] = &owners[..] else {
             return Err(rejected("an offset needs a broker name".to_owned()));
         };
-        self.call::<calls::TrackMessage>(caller, group, Repeat::Safe, request.clone()).await
+        self.call::<calls::TrackMessage>(caller, group, Retry::Idempotent, request.clone()).await
     }
 
     /// The in-flight messages of all broker groups. A broker group that does not know the consumer
@@ -124,13 +128,14 @@ impl Fanout {
         caller: &Caller,
         request: ListInFlightRequest,
     ) -> Result<ListInFlightResponse, Error> {
-        let answers =
-            self.ask_all::<calls::ListInFlight>(caller, request, |a| a.error.take()).await?;
-        if let Some(error) = answers.error_unless_known() {
+        let responses =
+            self.call_all::<calls::ListInFlight>(caller, request, |a| a.error.take()).await?;
+        if let Some(error) = responses.error_unless_known() {
             return Err(error);
         }
-        let truncated = answers.good.iter().any(|answer| answer.truncated);
-        let mut messages: Vec<_> = answers.good.into_iter().flat_map(|a| a.messages).collect();
+        let truncated = responses.succeeded.iter().any(|response| response.truncated);
+        let mut messages: Vec<_> =
+            responses.succeeded.into_iter().flat_map(|a| a.messages).collect();
         messages.sort_by(|a, b| {
             let place = |m: &InFlight| (m.topic.clone(), m.broker_name.clone());
             (place(a), a.queue_id, a.offset).cmp(&(place(b), b.queue_id, b.offset))

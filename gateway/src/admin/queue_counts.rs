@@ -50,9 +50,9 @@ pub(super) struct Hosts(pub(super) BTreeMap<BrokerName, Counts>);
 impl Hosts {
     /// Edits the chosen groups. A new group defaults to the largest write count of the others.
     pub(super) fn edit(&mut self, chosen: &[BrokerName], edit: Edit) {
-        let most = self.0.values().map(|counts| counts.write).max().unwrap_or(DEFAULT_QUEUES);
+        let largest = self.0.values().map(|counts| counts.write).max().unwrap_or(DEFAULT_QUEUES);
         let permission = if self.0.is_empty() { Permission::ReadWrite } else { self.permission() };
-        let new = Counts::plain(edit.write.or(edit.read).unwrap_or(most), permission);
+        let new = Counts::plain(edit.write.or(edit.read).unwrap_or(largest), permission);
         for name in chosen {
             let counts = self.0.entry(name.clone()).or_insert(new);
             let follows = edit.read.filter(|_| counts.read == counts.write);

@@ -13,10 +13,10 @@ use proto::{
     queues::SUBSCRIPTIONS_PER_REQUEST,
 };
 
-use super::{Fanout, calls, merge, merge::Answers};
+use super::{Fanout, calls, merge, merge::Responses};
 use crate::{
     Caller,
-    forward::{operation::queues::QueueConfigs, retry::Repeat},
+    forward::{operation::queues::QueueConfigs, retry::Retry},
 };
 
 impl Fanout {
@@ -25,10 +25,10 @@ impl Fanout {
         caller: &Caller,
         request: ListQueueConfigsRequest,
     ) -> Result<ListQueueConfigsResponse, Error> {
-        let answers = self.ask_all::<QueueConfigs>(caller, request, |a| a.error.take()).await?;
+        let responses = self.call_all::<QueueConfigs>(caller, request, |a| a.error.take()).await?;
         let mut response = ListQueueConfigsResponse::default();
-        response.error = answers.error();
-        response.queues = answers.good.into_iter().flat_map(|list| list.queues).collect();
+        response.error = responses.error();
+        response.queues = responses.succeeded.into_iter().flat_map(|list| list.queues).collect();
         response.queues.sort_by(|a, b| (&a.topic, &a.broker_name).cmp(&(&b.topic, &b.broker_name)));
         Ok(response)
     }
@@ -41,10 +41,10 @@ impl Fanout {
         request: GroupProgressRequest,
     ) -> Result<GroupProgressResponse, Error> {
         let (group, of_all_topics) = (request.group.clone(), request.topic.is_empty());
-        let answers =
-            self.ask_all::<calls::GroupProgress>(caller, request, |a| a.error.take()).await?;
-        let error = answers.error_unless_known();
-        let mut queues: Vec<_> = answers.good.into_iter().flat_map(|a| a.queues).collect();
+        let responses =
+            self.call_all::<calls::GroupProgress>(caller, request, |a| a.error.take()).await?;
+        let error = responses.error_unless_known();
+        let mut queues: Vec<_> = responses.succeeded.into_iter().flat_map(|a| a.queues).collect();
         if of_all_topics && error.is_none() {
             let groups = self.groups(caller).await?;
             let seen: BTreeSet<_> =
@@ -57,12 +57,12 @@ impl Fanout {
                 });
                 let request =
                     GroupProgressRequest { group: group.clone(), topic: topic.to_owned() };
-                self.ask::<calls::GroupProgress>(caller, hosts, request)
+                self.call_each::<calls::GroupProgress>(caller, hosts, request)
             });
-            let answers = join_all(calls).await.into_iter().flatten().collect();
-            let answers = Answers::of(answers, |answer| answer.error.take());
-            answers.error().map_or(Ok(()), Err)?;
-            queues.extend(answers.good.into_iter().flat_map(|answer| answer.queues));
+            let responses = join_all(calls).await.into_iter().flatten().collect();
+            let responses = Responses::of(responses, |response| response.error.take());
+            responses.error().map_or(Ok(()), Err)?;
+            queues.extend(responses.succeeded.into_iter().flat_map(|response| response.queues));
         }
         Ok(GroupProgressResponse { error, queues: merge::progress(queues) })
     }
@@ -73,7 +73,8 @@ impl Fanout {
         request: AddSubscriptionsRequest,
     ) -> Result<(), Error> {
         let group = self.one_group(caller, &request.broker_name).await?;
-        let added = self.call::<calls::AddSubscriptions>(caller, &group, Repeat::Safe, request);
+        let added =
+            self.call::<calls::AddSubscriptions>(caller, &group, Retry::Idempotent, request);
         added.await?.error.map_or(Ok(()), Err)
     }
 
@@ -83,14 +84,14 @@ impl Fanout {
         request: ListPendingRequest,
     ) -> Result<ListPendingResponse, Error> {
         let group = self.one_group(caller, &request.broker_name).await?;
-        self.share_subscriptions(caller, None, self.groups(caller).await?, &group).await?;
-        self.call::<calls::ListPending>(caller, &group, Repeat::Safe, request).await
+        self.copy_subscriptions(caller, None, self.groups(caller).await?, &group).await?;
+        self.call::<calls::ListPending>(caller, &group, Retry::Idempotent, request).await
     }
 
     /// Copies to the broker group `to` the subscriptions that the other groups have for its topics,
     /// or for `topic` only. Leaders sync them on their own within seconds, but a removal cannot
     /// rely on that.
-    pub(super) async fn share_subscriptions(
+    pub(super) async fn copy_subscriptions(
         &self,
         caller: &Caller,
         topic: Option<&Topic>,
@@ -101,11 +102,11 @@ impl Fanout {
         request.topic = topic.map(Topic::to_string).unwrap_or_default();
         request.with_subscriptions = true;
         let groups = groups.into_iter().filter(|it| self.cluster_of(it) == self.cluster_of(to));
-        let answers = self.ask::<QueueConfigs>(caller, groups.collect(), request).await;
-        let answers = Answers::of(answers, |answer| answer.error.take());
-        answers.error().map_or(Ok(()), Err)?;
+        let responses = self.call_each::<QueueConfigs>(caller, groups.collect(), request).await;
+        let responses = Responses::of(responses, |response| response.error.take());
+        responses.error().map_or(Ok(()), Err)?;
 
-        let configs = answers.good.into_iter().flat_map(|list| list.queues);
+        let configs = responses.succeeded.into_iter().flat_map(|list| list.queues);
         let (here, elsewhere): (Vec<QueueConfig>, Vec<_>) =
             configs.partition(|config| config.broker_name == to.as_str());
         let mut known: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();

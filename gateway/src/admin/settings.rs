@@ -14,24 +14,24 @@ use proto::{
     clock,
 };
 
-use super::{Fanout, calls, fanout::chosen, merge, merge::Answers};
-use crate::{Caller, forward::retry::Repeat};
+use super::{Fanout, calls, fanout::chosen, merge, merge::Responses};
+use crate::{Caller, forward::retry::Retry};
 
 /// Maximum concurrent writes when copying settings to a new group.
-const SHARED_AT_ONCE: usize = 32;
+const COPY_CONCURRENCY: usize = 32;
 
 /// A version higher than `known`.
-pub(super) fn above(known: u64) -> u64 {
+pub(super) fn next_version(known: u64) -> u64 {
     clock::wall_now().0.max(known + 1)
 }
 
 impl Fanout {
     /// The consumer groups, merged from all leaders that respond.
     async fn known_groups(&self, caller: &Caller) -> Result<Vec<GroupConfig>, Error> {
-        let answers = self
-            .ask_all::<calls::ListGroups>(caller, ListGroupsRequest {}, |a| a.error.take())
+        let responses = self
+            .call_all::<calls::ListGroups>(caller, ListGroupsRequest {}, |a| a.error.take())
             .await?;
-        Ok(merge::groups(answers.good.into_iter().flat_map(|list| list.groups)))
+        Ok(merge::groups(responses.succeeded.into_iter().flat_map(|list| list.groups)))
     }
 
     async fn known_group(&self, caller: &Caller, name: &str) -> Result<GroupConfig, Error> {
@@ -47,10 +47,11 @@ impl Fanout {
         request: PutGroupRequest,
     ) -> Result<(), Error> {
         let mut config = request.config.unwrap_or_default();
-        config.version = above(self.known_group(caller, &config.group).await?.version);
+        config.version = next_version(self.known_group(caller, &config.group).await?.version);
         let request = PutGroupRequest { config: Some(config) };
-        let answers = self.ask_all::<calls::PutGroup>(caller, request, |a| a.error.take()).await?;
-        answers.error().map_or(Ok(()), Err)
+        let responses =
+            self.call_all::<calls::PutGroup>(caller, request, |a| a.error.take()).await?;
+        responses.error().map_or(Ok(()), Err)
     }
 
     /// Assigns a setting change the version under which all groups apply it. Other changes pass
@@ -63,26 +64,28 @@ impl Fanout {
         match &mut change {
             Change::SwitchGroup(switch) => {
                 let known = self.known_group(caller, &switch.group).await?.switch_version;
-                switch.version = above(known);
+                switch.version = next_version(known);
             }
             Change::PutQuota(quota) => {
                 let same = |known: &Quota| known.kind == quota.kind && known.name == quota.name;
-                let answers = self
-                    .ask_all::<calls::ListQuotas>(caller, ListQuotasRequest {}, |a| a.error.take())
+                let responses = self
+                    .call_all::<calls::ListQuotas>(caller, ListQuotasRequest {}, |a| a.error.take())
                     .await?;
-                let known = answers.good.iter().flat_map(|list| &list.quotas).filter(|q| same(q));
-                quota.version = above(known.map(|quota| quota.version).max().unwrap_or(0));
+                let known =
+                    responses.succeeded.iter().flat_map(|list| &list.quotas).filter(|q| same(q));
+                quota.version = next_version(known.map(|quota| quota.version).max().unwrap_or(0));
             }
             Change::PutRetention(retention) => {
                 let request = DescribeTopicRequest { topic: retention.topic.clone() };
-                let answers = self
-                    .ask_all::<calls::DescribeTopic>(caller, request, |a| a.error.take())
+                let responses = self
+                    .call_all::<calls::DescribeTopic>(caller, request, |a| a.error.take())
                     .await?;
-                let known = answers.good.iter().filter_map(|answer| answer.topic.as_ref());
+                let known =
+                    responses.succeeded.iter().filter_map(|response| response.topic.as_ref());
                 let known = known.map(|info| info.retention_version).max().unwrap_or(0);
-                retention.version = above(known);
+                retention.version = next_version(known);
             }
-            Change::PutLiveSetting(setting) => setting.version = above(0),
+            Change::PutLiveSetting(setting) => setting.version = next_version(0),
             Change::DeleteTopic(_) | Change::DeleteGroup(_) | Change::RetireTopic(_) => {}
         }
         Ok(change)
@@ -100,13 +103,13 @@ impl Fanout {
         let named = if setting.broker_name.is_empty() { &[][..] } else { &named[..] };
         let groups = chosen(&groups, named)?;
         let request = ChangeRequest { change: Some(Change::PutLiveSetting(setting)) };
-        let answers = self.ask::<calls::Change>(caller, groups, request).await;
-        Answers::of(answers, |answer| answer.error.take()).error().map_or(Ok(()), Err)
+        let responses = self.call_each::<calls::Change>(caller, groups, request).await;
+        Responses::of(responses, |response| response.error.take()).error().map_or(Ok(()), Err)
     }
 
     /// Copies consumer group settings and quotas to the broker groups `to`. They are about to host
     /// a topic, and its consumers must find the same settings there as in the other groups.
-    pub(super) async fn share_settings(
+    pub(super) async fn copy_settings(
         &self,
         caller: &Caller,
         groups: &[BrokerName],
@@ -116,7 +119,7 @@ impl Fanout {
             return Ok(());
         }
         let lists = groups.iter().map(|group| async move {
-            let safe = Repeat::Safe;
+            let safe = Retry::Idempotent;
             let list = ListGroupsRequest {};
             let consumers = self.call::<calls::ListGroups>(caller, group, safe, list).await;
             let list = ListQuotasRequest {};
@@ -133,13 +136,13 @@ impl Fanout {
         for group in to {
             let mut changes = missing_groups(&all_consumers, &consumers[group]);
             changes.extend(missing_quotas(&all_quotas, &quotas[group]));
-            let calls = changes.into_iter().map(|step| self.take_step(caller, group, step));
-            stream::iter(calls).buffer_unordered(SHARED_AT_ONCE).try_collect::<()>().await?;
+            let calls = changes.into_iter().map(|step| self.apply_step(caller, group, step));
+            stream::iter(calls).buffer_unordered(COPY_CONCURRENCY).try_collect::<()>().await?;
         }
         Ok(())
     }
 
-    async fn take_step(
+    async fn apply_step(
         &self,
         caller: &Caller,
         group: &BrokerName,
@@ -148,10 +151,10 @@ impl Fanout {
         match step {
             Step::Put(config) => {
                 let request = PutGroupRequest { config: Some(config) };
-                let answer =
-                    self.call::<calls::PutGroup>(caller, group, Repeat::Safe, request).await;
-                let answers = Answers::of(vec![(group.clone(), answer)], |a| a.error.take());
-                answers.error().map_or(Ok(()), Err)
+                let response =
+                    self.call::<calls::PutGroup>(caller, group, Retry::Idempotent, request).await;
+                let responses = Responses::of(vec![(group.clone(), response)], |a| a.error.take());
+                responses.error().map_or(Ok(()), Err)
             }
             Step::Change(change) => {
                 self.change_at(caller, group, ChangeRequest { change: Some(change) }).await
@@ -166,9 +169,10 @@ impl Fanout {
         group: &BrokerName,
         request: ChangeRequest,
     ) -> Result<(), Error> {
-        let answer = self.call::<calls::Change>(caller, group, Repeat::Safe, request).await;
-        let answers = Answers::of(vec![(group.clone(), answer)], |answer| answer.error.take());
-        answers.error().map_or(Ok(()), Err)
+        let response = self.call::<calls::Change>(caller, group, Retry::Idempotent, request).await;
+        let responses =
+            Responses::of(vec![(group.clone(), response)], |response| response.error.take());
+        responses.error().map_or(Ok(()), Err)
     }
 }
 

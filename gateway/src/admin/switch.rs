@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// RPCs that always apply to the node that receives them.
-const OF_THIS_NODE: [&str; 5] = ["Drain", "BrokerStats", "GetConfig", "MakeSnapshot", "Digest"];
+const NODE_LOCAL_RPCS: [&str; 5] = ["Drain", "BrokerStats", "GetConfig", "MakeSnapshot", "Digest"];
 
 /// Routes forwarded calls to `local`, and other calls to the leaders.
 #[derive(Debug)]
@@ -56,9 +56,9 @@ impl Switch<'_> {
         request: Request<ClusterStatusRequest>,
     ) -> Result<Response<ClusterStatusResponse>, Status> {
         // Keep the connection info: it decides which addresses are reported.
-        let (metadata, extensions, asked) = request.into_parts();
-        let own = Request::from_parts(metadata.clone(), extensions.clone(), asked);
-        let request = Request::from_parts(metadata, extensions, asked);
+        let (metadata, extensions, message) = request.into_parts();
+        let own = Request::from_parts(metadata.clone(), extensions.clone(), message);
+        let request = Request::from_parts(metadata, extensions, message);
         let own = self.local.cluster_status(own).await?.into_inner();
         if own.error.is_some() {
             return Ok(Response::new(own));
@@ -76,12 +76,12 @@ impl Switch<'_> {
         self,
         request: Request<QueryMessagesRequest>,
     ) -> Result<Response<QueryMessagesResponse>, Status> {
-        let own = self.own_answer(request.get_ref()).await?;
-        Ok(Response::new(self.fanout.query_beside(request, own).await))
+        let own = self.query_local(request.get_ref()).await?;
+        Ok(Response::new(self.fanout.query_with_local(request, own).await))
     }
 
     /// This node's broker group and its local query result. `None` if the leader must be queried.
-    async fn own_answer(
+    async fn query_local(
         self,
         request: &QueryMessagesRequest,
     ) -> Result<Option<(BrokerName, QueryMessagesResponse)>, Status> {
@@ -91,9 +91,10 @@ impl Switch<'_> {
         if !request.broker_name.is_empty() && request.broker_name != own.as_str() {
             return Ok(None);
         }
-        let answer = self.local.query_messages(Request::new(request.clone())).await;
-        let answer = answer.ok().map(Response::into_inner).filter(|answer| answer.error.is_none());
-        Ok(answer.map(|answer| (own, answer)))
+        let response = self.local.query_messages(Request::new(request.clone())).await;
+        let response =
+            response.ok().map(Response::into_inner).filter(|response| response.error.is_none());
+        Ok(response.map(|response| (own, response)))
     }
 }
 
@@ -105,7 +106,7 @@ macro_rules! switch {
         impl<'a> Switch<'a> {
             $(fn $rpc(self, request: Request<admin::$request>) -> RpcFuture<'a, admin::$response> {
                 let is_forwarded = request.metadata().contains_key(hop::HOP);
-                if is_forwarded || OF_THIS_NODE.contains(&stringify!($name)) {
+                if is_forwarded || NODE_LOCAL_RPCS.contains(&stringify!($name)) {
                     self.local.$rpc(request)
                 } else {
                     switch!(@route self.$rpc(request))

@@ -20,14 +20,14 @@ use super::{
     Fanout, calls,
     fanout::{chosen, rejected},
     merge,
-    merge::Answers,
+    merge::Responses,
     queue_counts::{Counts, Edit, Hosts},
 };
 use crate::{
     Caller, TopicRoute,
     forward::{
-        operation::{DescribeTopic, TopicQuestion, queues::QueueConfigs},
-        retry::Repeat,
+        operation::{DescribeTopic, TopicQuery, queues::QueueConfigs},
+        retry::Retry,
     },
     status::Refusal,
 };
@@ -52,20 +52,20 @@ struct Layout {
     accepts: Vec<i32>,
     hosts: Hosts,
     /// The hosts below [`queues::LEVEL`], which store only the route.
-    earlier: Vec<BrokerName>,
+    below_level: Vec<BrokerName>,
 }
 
 /// Each broker group's description of a topic.
-struct Seen(Vec<(BrokerName, Result<Option<TopicRoute>, Error>)>);
+struct TopicVersions(Vec<(BrokerName, Result<Option<TopicRoute>, Error>)>);
 
-impl Seen {
+impl TopicVersions {
     /// The newest route. An unreachable group may host the topic too, so its error is returned
     /// unless another group has the topic.
     fn newest(&self) -> Result<Option<&TopicRoute>, Error> {
-        let routes = self.0.iter().filter_map(|(_, answer)| answer.as_ref().ok()?.as_ref());
+        let routes = self.0.iter().filter_map(|(_, response)| response.as_ref().ok()?.as_ref());
         match routes.max_by_key(|route| route.version) {
             Some(route) => Ok(Some(route)),
-            None => match self.0.iter().find_map(|(_, answer)| answer.as_ref().err()) {
+            None => match self.0.iter().find_map(|(_, response)| response.as_ref().err()) {
                 Some(error) => Err(error.clone()),
                 None => Ok(None),
             },
@@ -74,13 +74,13 @@ impl Seen {
 
     /// Fails if one of `hosts` did not respond, so that a change is refused before any group
     /// applies it.
-    fn all_answer(&self, hosts: &[BrokerName]) -> Result<(), Error> {
-        let silent = self
+    fn require_reachable(&self, hosts: &[BrokerName]) -> Result<(), Error> {
+        let unreachable = self
             .0
             .iter()
             .filter(|(name, _)| hosts.contains(name))
-            .find_map(|(name, answer)| answer.as_ref().err().map(|error| (name, error)));
-        match silent {
+            .find_map(|(name, response)| response.as_ref().err().map(|error| (name, error)));
+        match unreachable {
             None => Ok(()),
             Some((name, error)) => {
                 let message = format!("nothing was changed anywhere: {name}: {}", error.message);
@@ -92,7 +92,7 @@ impl Seen {
     /// The hosts that did not have the topic.
     fn new_among(&self, hosts: &[BrokerName]) -> Vec<BrokerName> {
         let new =
-            self.0.iter().filter(|(name, answer)| hosts.contains(name) && *answer == Ok(None));
+            self.0.iter().filter(|(name, response)| hosts.contains(name) && *response == Ok(None));
         new.map(|(name, _)| name.clone()).collect()
     }
 }
@@ -112,7 +112,7 @@ impl Layout {
                 *counts != Counts::plain(counts.write, permission) || counts.read < had
             })
         };
-        self.earlier.iter().find(lacks)
+        self.below_level.iter().find(lacks)
     }
 }
 
@@ -126,37 +126,46 @@ fn permission(value: i32) -> Result<Permission, Error> {
 }
 
 impl Fanout {
-    async fn seen(&self, caller: &Caller, groups: &[BrokerName], topic: &Topic) -> Seen {
+    async fn versions(
+        &self,
+        caller: &Caller,
+        groups: &[BrokerName],
+        topic: &Topic,
+    ) -> TopicVersions {
         let calls = groups.iter().map(|group| async move {
-            let question = TopicQuestion { topic: topic.clone(), create: false };
-            let answer = self.call::<DescribeTopic>(caller, group, Repeat::Safe, question).await;
-            (group.clone(), answer)
+            let query = TopicQuery { topic: topic.clone(), create: false };
+            let response =
+                self.call::<DescribeTopic>(caller, group, Retry::Idempotent, query).await;
+            (group.clone(), response)
         });
-        let mut seen = Seen(join_all(calls).await);
-        let placement = self.placement(&seen);
-        for route in seen.0.iter_mut().filter_map(|(_, answer)| answer.as_mut().ok()?.as_mut()) {
+        let mut versions = TopicVersions(join_all(calls).await);
+        let placement = self.placement(&versions);
+        for route in
+            versions.0.iter_mut().filter_map(|(_, response)| response.as_mut().ok()?.as_mut())
+        {
             route.placement.clone_from(&placement);
         }
-        seen
+        versions
     }
 
-    /// The topic's hosts. In each cluster, the newest version says which of its groups they are.
-    fn placement(&self, seen: &Seen) -> Vec<(BrokerName, u32)> {
-        let routes = seen.0.iter().filter_map(|(name, answer)| {
-            Some((self.cluster_of(name), answer.as_ref().ok()?.as_ref()?))
+    /// The topic's hosts. In each cluster, the newest version determines them.
+    fn placement(&self, versions: &TopicVersions) -> Vec<(BrokerName, u32)> {
+        let routes = versions.0.iter().filter_map(|(name, response)| {
+            Some((self.cluster_of(name), response.as_ref().ok()?.as_ref()?))
         });
         let mut routes: Vec<_> = routes.collect();
         routes.sort_by_key(|(_, route)| route.version);
-        let is_silent =
-            |host: &BrokerName| seen.0.iter().any(|(name, answer)| name == host && answer.is_err());
-        // Dead letters are wherever any version says, as in routes.
+        let is_unreachable = |host: &BrokerName| {
+            versions.0.iter().any(|(name, response)| name == host && response.is_err())
+        };
+        // As in routes, a dead-letter topic's placement is the union of all versions.
         if !routes.iter().any(|(_, route)| route.topic.is_dead_letters()) {
             routes = BTreeMap::from_iter(routes).into_iter().collect();
         }
         let mut placement = BTreeMap::new();
         for (cluster, route) in routes {
             let hosts = route.placement.iter().filter(|(host, _)| {
-                is_silent(host) || self.cluster_of(host).is_none_or(|own| Some(own) == cluster)
+                is_unreachable(host) || self.cluster_of(host).is_none_or(|own| Some(own) == cluster)
             });
             placement.extend(hosts.cloned());
         }
@@ -170,7 +179,7 @@ impl Fanout {
         groups: &[BrokerName],
         topic: &Topic,
     ) -> Result<Option<TopicRoute>, Error> {
-        Ok(self.seen(caller, groups, topic).await.newest()?.cloned())
+        Ok(self.versions(caller, groups, topic).await.newest()?.cloned())
     }
 
     pub(super) async fn put(
@@ -225,8 +234,8 @@ impl Fanout {
         let Update { topic, broker_names, edit, accepts, create_only } = update;
         let groups = self.groups(caller).await?;
         let mut chosen = chosen(&groups, broker_names.as_deref().unwrap_or_default())?;
-        let seen = self.seen(caller, &groups, &topic).await;
-        let before = seen.newest()?;
+        let versions = self.versions(caller, &groups, &topic).await;
+        let before = versions.newest()?;
         if create_only && before.is_some() {
             return Err(rejected(format!("topic {topic} exists")));
         }
@@ -241,7 +250,7 @@ impl Fanout {
         names.extend(
             chosen.iter().filter(|name| !names.contains(name)).cloned().collect::<Vec<_>>(),
         );
-        seen.all_answer(&names)?;
+        versions.require_reachable(&names)?;
 
         let mut layout = self.layout(caller, topic.clone(), before, &names).await?;
         let mut edited = layout.hosts.clone();
@@ -251,7 +260,8 @@ impl Fanout {
         }
         if layout.lacks_level_for(&edited).is_some() {
             tokio::time::sleep(LEVEL_TIMEOUT).await;
-            layout.earlier = self.layout(caller, topic.clone(), before, &names).await?.earlier;
+            layout.below_level =
+                self.layout(caller, topic.clone(), before, &names).await?.below_level;
         }
         if let Some(name) = layout.lacks_level_for(&edited) {
             let message = format!(
@@ -264,16 +274,16 @@ impl Fanout {
         layout.hosts = edited;
         layout.accepts = accepts.unwrap_or(layout.accepts);
 
-        let new = seen.new_among(&names);
+        let new = versions.new_among(&names);
         if groups.len() > 1 {
-            self.share_settings(caller, &groups, &new).await?;
+            self.copy_settings(caller, &groups, &new).await?;
         }
         let version = self.write(caller, before, &layout, &new, create_only).await?;
         if before.is_some() && !new.is_empty() {
-            self.share_retention(caller, &topic, &new).await?;
+            self.copy_retention(caller, &topic, &new).await?;
         }
         if groups.len() > 1 && !new.is_empty() {
-            self.share_attributes(caller, &topic, &new).await?;
+            self.copy_attributes(caller, &topic, &new).await?;
         }
         Ok((version, layout))
     }
@@ -290,12 +300,15 @@ impl Fanout {
         request.topic = topic.to_string();
         let accepts = route.map_or(&[MessageType::Normal][..], |route| &route.accepts);
         let accepts = accepts.iter().map(|kind| i32::from(*kind)).collect();
-        let mut layout = Layout { topic, accepts, hosts: Hosts::default(), earlier: Vec::new() };
-        for (name, response) in self.ask::<QueueConfigs>(caller, names.to_vec(), request).await {
+        let mut layout =
+            Layout { topic, accepts, hosts: Hosts::default(), below_level: Vec::new() };
+        for (name, response) in
+            self.call_each::<QueueConfigs>(caller, names.to_vec(), request).await
+        {
             let response = response?;
             response.error.map_or(Ok(()), Err)?;
             if response.feature_level < queues::LEVEL {
-                layout.earlier.push(name.clone());
+                layout.below_level.push(name.clone());
             }
             let placed = route.and_then(|route| {
                 let (_, write) = route.placement.iter().find(|(host, _)| *host == name)?;
@@ -319,7 +332,7 @@ impl Fanout {
         create_only: bool,
     ) -> Result<u64, Error> {
         let version = clock::wall_now().0.max(before.map_or(0, |before| before.version) + 1);
-        let repeat = if create_only { Repeat::NotDoneOnly } else { Repeat::Safe };
+        let retry = if create_only { Retry::IfNotApplied } else { Retry::Idempotent };
         let placement = layout.hosts.placement();
         let hosts = layout.hosts.0.iter().zip(&placement);
         let (first, then): (Vec<_>, Vec<_>) = hosts.partition(|((name, _), _)| new.contains(name));
@@ -333,8 +346,8 @@ impl Fanout {
                     placement: placement.clone(),
                 };
                 async move {
-                    let error = if layout.earlier.contains(group) {
-                        let put = self.call::<calls::PutTopic>(caller, group, repeat, route);
+                    let error = if layout.below_level.contains(group) {
+                        let put = self.call::<calls::PutTopic>(caller, group, retry, route);
                         put.await.map(|response| response.error)
                     } else {
                         let mut request = UpdateTopicRequest::default();
@@ -342,29 +355,28 @@ impl Fanout {
                         (request.read_queues, request.write_queues) =
                             (Some(counts.read), Some(counts.write));
                         request.permission = Some(counts.permission.into());
-                        let update =
-                            self.call::<calls::UpdateTopic>(caller, group, repeat, request);
+                        let update = self.call::<calls::UpdateTopic>(caller, group, retry, request);
                         update.await.map(|response| response.error)
                     };
                     (group.clone(), error)
                 }
             });
-            Answers::of(join_all(calls).await, Option::take).error().map_or(Ok(()), Err)?;
+            Responses::of(join_all(calls).await, Option::take).error().map_or(Ok(()), Err)?;
         }
         Ok(version)
     }
 
     /// A topic has the same retention in every group that hosts it.
-    async fn share_retention(
+    async fn copy_retention(
         &self,
         caller: &Caller,
         topic: &Topic,
         to: &[BrokerName],
     ) -> Result<(), Error> {
         let request = DescribeTopicRequest { topic: topic.to_string() };
-        let answers =
-            self.ask_all::<calls::DescribeTopic>(caller, request, |a| a.error.take()).await?;
-        let infos = answers.good.into_iter().filter_map(|answer| answer.topic);
+        let responses =
+            self.call_all::<calls::DescribeTopic>(caller, request, |a| a.error.take()).await?;
+        let infos = responses.succeeded.into_iter().filter_map(|response| response.topic);
         let Some(info) = merge::topics(infos).into_iter().next() else { return Ok(()) };
         if info.retention_version == 0 {
             return Ok(());
@@ -390,9 +402,9 @@ impl Fanout {
         let topic = parse(&topic)?;
         let groups = self.groups(caller).await?;
         let group = chosen(&groups, &[broker_name])?.remove(0);
-        let seen = self.seen(caller, &groups, &topic).await;
+        let versions = self.versions(caller, &groups, &topic).await;
         let before =
-            seen.newest()?.ok_or_else(|| Refusal::TopicNotFound(topic.clone()).to_admin())?;
+            versions.newest()?.ok_or_else(|| Refusal::TopicNotFound(topic.clone()).to_admin())?;
         // Another broker group's retry topic is independent of this group's.
         let is_separate = retrying_group(&topic).is_some() && before.placement.len() == 1;
         let hosts = if is_separate { &[][..] } else { &before.placement };
@@ -403,15 +415,15 @@ impl Fanout {
             )));
         }
         let others: Vec<_> = others.into_iter().map(|(name, _)| name.clone()).collect();
-        seen.all_answer(&others)?;
-        let here = seen.0.iter().find(|(name, _)| *name == group).map(|(_, answer)| answer);
+        versions.require_reachable(&others)?;
+        let here = versions.0.iter().find(|(name, _)| *name == group).map(|(_, response)| response);
         match here {
             Some(Ok(Some(_))) => {
                 let change = if force {
                     Change::DeleteTopic(topic.to_string())
                 } else {
                     let all = others.iter().chain([&group]).cloned().collect();
-                    self.share_subscriptions(caller, Some(&topic), all, &group).await?;
+                    self.copy_subscriptions(caller, Some(&topic), all, &group).await?;
                     let (topic, broker_name) = (topic.to_string(), group.to_string());
                     Change::RetireTopic(RetireTopic { topic, broker_name, force })
                 };

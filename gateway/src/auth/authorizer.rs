@@ -14,7 +14,7 @@ use crate::audit::Audit;
 
 /// Signatures of unknown users are checked against this key, so that timing does not reveal whether
 /// a user exists.
-static NOBODY: LazyLock<Hmac<Sha1>> =
+static UNKNOWN_USER_KEY: LazyLock<Hmac<Sha1>> =
     LazyLock::new(|| Hmac::new_from_slice(&[]).expect("HMAC takes keys of any length"));
 
 /// RocketMQ's signature, in either protocol: HMAC-SHA1 of `content` under the user's secret key.
@@ -70,7 +70,7 @@ impl Authorizer {
             let user = users
                 .get_key_value(signature.user)
                 .filter(|(_, user)| user.record.account.is_some());
-            let fits = fits(user.map_or(&NOBODY, |(_, user)| &user.key));
+            let fits = fits(user.map_or(&UNKNOWN_USER_KEY, |(_, user)| &user.key));
             user.filter(|_| fits)
         });
         let (name, user) = found.ok_or(Denial::WrongCredentials)?;

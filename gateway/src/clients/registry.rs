@@ -36,8 +36,8 @@ impl Registry {
         self.changes.send_modify(|count| *count += 1);
     }
 
-    pub(crate) fn heard(&self, id: &ClientId) {
-        self.lock().heard(id, Instant::now());
+    pub(crate) fn touch(&self, id: &ClientId) {
+        self.lock().touch(id, Instant::now());
     }
 
     pub(crate) fn register(&self, id: &ClientId, identity: Identity) -> Result<(), Full> {

@@ -29,39 +29,39 @@ use crate::{
     access_point::State,
     clients::{
         settings,
-        table::News,
+        table::Changes,
         telemetry::{consumer_group, language, settings_command},
     },
     forward::{channels::Lane, forwarder::wait},
 };
 
 /// Interval between liveness reports to a leader.
-const ALIVE_EVERY: Duration = Duration::from_secs(5);
+const ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Maximum client ids in one liveness report.
-const ALIVE_IDS: usize = 1000;
+const ALIVE_IDS_MAX: usize = 1000;
 
 /// Timeout for a leader to open the session, or to read a message.
-const LEADER_WAIT: Duration = Duration::from_secs(3);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Delay before the next attempt, unless the directory changes first.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// How long delivery reports are collected, so that many share one message.
-const COLLECT_ANSWERS: Duration = Duration::from_millis(10);
+const REPORT_LINGER: Duration = Duration::from_millis(10);
 
 /// Maximum delivery reports in one message.
-const ANSWERS_AT_ONCE: usize = 2048;
+const REPORT_BATCH_MAX: usize = 2048;
 
 /// Capacity of the queue of messages to the leader.
 const UP_MAX: usize = 64;
 
 /// Interval between scans for timed-out clients.
-const EXPIRE_EVERY: Duration = Duration::from_secs(5);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Expires timed-out clients. Runs until dropped.
 pub(crate) async fn expire(inner: Arc<State>) {
-    let mut ticks = interval(EXPIRE_EVERY);
+    let mut ticks = interval(EXPIRY_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
@@ -70,14 +70,14 @@ pub(crate) async fn expire(inner: Arc<State>) {
 }
 
 /// Maintains one session with each broker group. Runs until dropped.
-pub(crate) async fn keep_all(inner: Arc<State>) {
+pub(crate) async fn run_all(inner: Arc<State>) {
     let mut changed = inner.forwarder.directory.changed();
     let mut links = JoinSet::new();
-    let mut kept: HashMap<BrokerName, AbortHandle> = HashMap::new();
+    let mut running: HashMap<BrokerName, AbortHandle> = HashMap::new();
     loop {
         changed.mark_unchanged();
         let groups = inner.forwarder.directory.groups();
-        kept.retain(|name, link| {
+        running.retain(|name, link| {
             let stays = groups.contains(name);
             if !stays {
                 link.abort();
@@ -85,7 +85,9 @@ pub(crate) async fn keep_all(inner: Arc<State>) {
             stays
         });
         for name in groups {
-            kept.entry(name.clone()).or_insert_with(|| links.spawn(keep(Arc::clone(&inner), name)));
+            running
+                .entry(name.clone())
+                .or_insert_with(|| links.spawn(run_group(Arc::clone(&inner), name)));
         }
         while links.try_join_next().is_some() {}
         if changed.changed().await.is_err() {
@@ -95,30 +97,30 @@ pub(crate) async fn keep_all(inner: Arc<State>) {
 }
 
 /// Maintains a session with one group's leader and syncs its users. Runs until dropped.
-async fn keep(inner: Arc<State>, group: BrokerName) {
+async fn run_group(inner: Arc<State>, group: BrokerName) {
     let users = async {
         if let Some(authorizer) = &inner.authorizer {
             inner.forwarder.sync_users(&group, authorizer.users()).await;
         }
     };
-    tokio::join!(keep_session(&inner, &group), users);
+    tokio::join!(run_sessions(&inner, &group), users);
 }
 
-async fn keep_session(inner: &State, group: &BrokerName) {
+async fn run_sessions(inner: &State, group: &BrokerName) {
     let mut changed = inner.forwarder.directory.changed();
     loop {
         changed.mark_unchanged();
         let view = inner.forwarder.directory.group(group);
         if let Some(leader) = view.and_then(|view| view.leader.clone()) {
-            let end = Link { inner, group, leader: &leader }.run().await;
+            let end = Session { inner, group, leader: &leader }.run().await;
             debug!(%group, %leader, %end, "session ended");
         }
-        wait(&mut changed, RETRY_PAUSE).await;
+        wait(&mut changed, RETRY_DELAY).await;
     }
 }
 
 /// One session.
-struct Link<'a> {
+struct Session<'a> {
     inner: &'a State,
     group: &'a BrokerName,
     leader: &'a str,
@@ -126,13 +128,13 @@ struct Link<'a> {
 
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
-enum End {
+enum SessionEnd {
     #[error("leader not reached")]
     NotConnected,
     #[error("leader refused: {0}")]
     Refused(tonic::Status),
     #[error("leader did not answer in time")]
-    Slow,
+    TimedOut,
     #[error("leader closed the session")]
     Closed,
     #[error("session broke: {0}")]
@@ -143,15 +145,15 @@ enum End {
     Behind,
 }
 
-impl Link<'_> {
-    async fn run(&self) -> End {
-        match self.converse().await {
+impl Session<'_> {
+    async fn run(&self) -> SessionEnd {
+        match self.exchange().await {
             Ok(never) => match never {},
             Err(end) => end,
         }
     }
 
-    async fn converse(&self) -> Result<std::convert::Infallible, End> {
+    async fn exchange(&self) -> Result<std::convert::Infallible, SessionEnd> {
         let inner = self.inner;
         let (up, outgoing) = mpsc::channel(UP_MAX);
         let mut clients_changed = inner.registry.changed();
@@ -159,47 +161,47 @@ impl Link<'_> {
         let mut incoming = self.open(&up, outgoing).await?;
         info!(group = %self.group, leader = %self.leader, "session opened");
         clients_changed.mark_unchanged();
-        let everything = inner.registry.lock().everything(Instant::now().into_std());
-        let mut told = tell(&up, self.authorized(everything)).await?;
-        let mut answers_changed = inner.answers.changed();
-        let mut answers_told = self.tell_answers(&up, 0).await?;
-        let mut alive_ticks = interval(ALIVE_EVERY);
+        let snapshot = inner.registry.lock().snapshot(Instant::now().into_std());
+        let mut cursor = send_changes(&up, self.authorized(snapshot)).await?;
+        let mut reports_changed = inner.reports.changed();
+        let mut report_cursor = self.send_reports(&up, 0).await?;
+        let mut alive_ticks = interval(ALIVE_INTERVAL);
         alive_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut alive_since = Instant::now() - ALIVE_EVERY;
+        let mut alive_since = Instant::now() - ALIVE_INTERVAL;
         loop {
             tokio::select! {
-                said = incoming.message() => match said {
+                received = incoming.message() => match received {
                     Ok(Some(down)) => {
-                        if let Some(receipt) = self.hear(down) {
-                            say(&up, up::Event::Receipt(receipt)).await?;
+                        if let Some(receipt) = self.handle_event(down) {
+                            send_event(&up, up::Event::Receipt(receipt)).await?;
                         }
                     }
-                    Ok(None) => return Err(End::Closed),
-                    Err(status) => return Err(End::Broken(status)),
+                    Ok(None) => return Err(SessionEnd::Closed),
+                    Err(status) => return Err(SessionEnd::Broken(status)),
                 },
                 Ok(()) = clients_changed.changed() => {
-                    let news = inner.registry.lock().since(told, Instant::now().into_std());
-                    let news = news.map_err(|_| End::Behind)?;
-                    told = tell(&up, self.authorized(news)).await?;
+                    let changes = inner.registry.lock().since(cursor, Instant::now().into_std());
+                    let changes = changes.map_err(|_| SessionEnd::Behind)?;
+                    cursor = send_changes(&up, self.authorized(changes)).await?;
                 }
-                Ok(()) = answers_changed.changed() => {
-                    tokio::time::sleep(COLLECT_ANSWERS).await;
-                    answers_changed.mark_unchanged();
-                    answers_told = self.tell_answers(&up, answers_told).await?;
+                Ok(()) = reports_changed.changed() => {
+                    tokio::time::sleep(REPORT_LINGER).await;
+                    reports_changed.mark_unchanged();
+                    report_cursor = self.send_reports(&up, report_cursor).await?;
                 }
                 now = alive_ticks.tick() => {
-                    let ids = inner.registry.lock().heard_since(alive_since.into_std());
+                    let ids = inner.registry.lock().seen_since(alive_since.into_std());
                     alive_since = now;
-                    for ids in ids.chunks(ALIVE_IDS) {
+                    for ids in ids.chunks(ALIVE_IDS_MAX) {
                         let alive = Alive { client_ids: ids.to_vec() };
-                        say(&up, up::Event::Alive(alive)).await?;
+                        send_event(&up, up::Event::Alive(alive)).await?;
                     }
                 }
                 Ok(()) = directory_changed.changed() => {
                     let view = inner.forwarder.directory.group(self.group);
                     let leader = view.and_then(|view| view.leader.clone());
                     if leader.is_some_and(|leader| leader != self.leader) {
-                        return Err(End::Superseded);
+                        return Err(SessionEnd::Superseded);
                     }
                 }
             }
@@ -207,23 +209,27 @@ impl Link<'_> {
     }
 
     /// Leaves out clients that are authorized only in other clusters of a shared NameServer.
-    fn authorized(&self, mut news: News) -> News {
+    fn authorized(&self, mut changes: Changes) -> Changes {
         let view = self.inner.forwarder.directory.group(self.group);
         let cluster = view.as_ref().map_or("", |view| &view.cluster);
         let clients = self.inner.registry.lock();
-        news.clients.retain(|client| clients.is_authorized_in(&client.client_id, cluster));
-        news
+        changes.clients.retain(|client| clients.is_authorized_in(&client.client_id, cluster));
+        changes
     }
 
     /// Sends the delivery reports from position `cursor` on, and returns the next position.
-    async fn tell_answers(&self, up: &mpsc::Sender<Up>, mut told: u64) -> Result<u64, End> {
+    async fn send_reports(
+        &self,
+        up: &mpsc::Sender<Up>,
+        mut cursor: u64,
+    ) -> Result<u64, SessionEnd> {
         loop {
-            let (answers, now) = self.inner.answers.since(self.group, told, ANSWERS_AT_ONCE);
-            told = now;
-            if answers.is_empty() {
-                return Ok(told);
+            let (reports, now) = self.inner.reports.since(self.group, cursor, REPORT_BATCH_MAX);
+            cursor = now;
+            if reports.is_empty() {
+                return Ok(cursor);
             }
-            say(up, up::Event::Answered(Answered { answers })).await?;
+            send_event(up, up::Event::Answered(Answered { answers: reports })).await?;
         }
     }
 
@@ -231,7 +237,7 @@ impl Link<'_> {
         &self,
         up: &mpsc::Sender<Up>,
         outgoing: mpsc::Receiver<Up>,
-    ) -> Result<Streaming<Down>, End> {
+    ) -> Result<Streaming<Down>, SessionEnd> {
         let config = &self.inner.config;
         let hello = Hello {
             access_point: config.access_point.clone(),
@@ -239,12 +245,12 @@ impl Link<'_> {
             wire_oldest: wire::supported().oldest(),
             wire_newest: wire::supported().newest(),
         };
-        say(up, up::Event::Hello(hello)).await?;
+        send_event(up, up::Event::Hello(hello)).await?;
         let channels = &self.inner.forwarder.channels;
         let channel = channels
             .get(self.leader, Lane::Streams)
             .await
-            .map_err(|_not_connected| End::NotConnected)?;
+            .map_err(|_not_connected| SessionEnd::NotConnected)?;
         let mut metadata = MetadataMap::new();
         hop::mark(&mut metadata, self.group);
         let request = Request::from_parts(
@@ -254,7 +260,7 @@ impl Link<'_> {
         );
         // A transaction check carries the message.
         let mut sessions = SessionsClient::new(channel).max_decoding_message_size(GRPC_BYTES);
-        let opened = timeout(LEADER_WAIT, sessions.open(request)).await;
+        let opened = timeout(LEADER_TIMEOUT, sessions.open(request)).await;
         match opened {
             Ok(Ok(incoming)) => Ok(incoming.into_inner()),
             Ok(Err(status)) => {
@@ -268,17 +274,17 @@ impl Link<'_> {
                     }
                     None => {}
                 }
-                Err(End::Refused(status))
+                Err(SessionEnd::Refused(status))
             }
             Err(_) => {
                 channels.drop_connection(self.leader, Lane::Streams);
-                Err(End::Slow)
+                Err(SessionEnd::TimedOut)
             }
         }
     }
 
     /// Handles a message from the leader. Returns a receipt if the leader requested one.
-    fn hear(&self, down: Down) -> Option<Receipt> {
+    fn handle_event(&self, down: Down) -> Option<Receipt> {
         match down.event {
             Some(down::Event::Command(to)) => {
                 let handed = self.inner.registry.command(&to.client_id, to.command?);
@@ -287,14 +293,14 @@ impl Link<'_> {
                 }
                 return (to.nonce > 0).then_some(Receipt { nonce: to.nonce, handed });
             }
-            Some(down::Event::Settings(settings)) => self.pass_on(&settings),
+            Some(down::Event::Settings(settings)) => self.push_settings(&settings),
             None => debug!(group = %self.group, "empty message from the leader"),
         }
         None
     }
 
     /// Pushes a consumer group's changed settings to its members.
-    fn pass_on(&self, changed: &GroupSettings) {
+    fn push_settings(&self, changed: &GroupSettings) {
         let Ok(group) = changed.group.parse::<ConsumerGroup>() else {
             debug!(group = %changed.group, "settings of a group with an invalid name");
             return;
@@ -304,9 +310,9 @@ impl Link<'_> {
             |settings: &Settings| consumer_group(settings).ok().flatten().as_ref() == Some(&group);
         let members = self.inner.registry.lock().matching(is_member);
         for (identity, outbound) in members {
-            let said = &identity.settings;
-            let spoken = language(said, proto::v2::Language::Unspecified);
-            let merged = settings::merge(said, Some(changed), spoken);
+            let received = &identity.settings;
+            let client_language = language(received, proto::v2::Language::Unspecified);
+            let merged = settings::merge(received, Some(changed), client_language);
             if outbound.try_send(Ok(settings_command(merged))).is_err() {
                 debug!(%group, "settings for a member that does not listen");
             }
@@ -315,23 +321,23 @@ impl Link<'_> {
 }
 
 /// Sends changes, departures first, since a client may have come back.
-async fn tell(up: &mpsc::Sender<Up>, news: News) -> Result<u64, End> {
-    for gone in news.gone {
-        say(up, up::Event::Gone(gone)).await?;
+async fn send_changes(up: &mpsc::Sender<Up>, changes: Changes) -> Result<u64, SessionEnd> {
+    for gone in changes.gone {
+        send_event(up, up::Event::Gone(gone)).await?;
     }
-    for lost in news.lost {
-        say(up, up::Event::Lost(lost)).await?;
+    for lost in changes.lost {
+        send_event(up, up::Event::Lost(lost)).await?;
     }
-    for client in news.clients {
-        say(up, up::Event::Client(client)).await?;
+    for client in changes.clients {
+        send_event(up, up::Event::Client(client)).await?;
     }
-    Ok(news.upto)
+    Ok(changes.sequence)
 }
 
-async fn say(up: &mpsc::Sender<Up>, event: up::Event) -> Result<(), End> {
-    match timeout(LEADER_WAIT, up.send(Up { event: Some(event) })).await {
+async fn send_event(up: &mpsc::Sender<Up>, event: up::Event) -> Result<(), SessionEnd> {
+    match timeout(LEADER_TIMEOUT, up.send(Up { event: Some(event) })).await {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(_closed)) => Err(End::Closed),
-        Err(_) => Err(End::Slow),
+        Ok(Err(_closed)) => Err(SessionEnd::Closed),
+        Err(_) => Err(SessionEnd::TimedOut),
     }
 }

@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 /// A client not seen for this long has timed out. Clients send a request every 10 to 30 s.
-pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(90);
+pub(crate) const CLIENT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Maximum departures and losses kept for sessions that have not reported them yet. A session that
 /// lags further restarts, which has the same effect.
@@ -46,23 +46,23 @@ pub(crate) struct Identity {
 
 #[derive(Debug)]
 struct Entry {
-    heard: Instant,
+    last_seen: Instant,
     /// `None` for a client that was seen but has not sent its settings here.
     identity: Option<Identity>,
     /// Sequence number of the change that registered the identity; 0 while it is not registered
     /// with leaders.
-    told: u64,
+    registered_at: u64,
     streams: Vec<(StreamId, Outbound)>,
 }
 
 /// The changes that a session has to report.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct News {
+pub(crate) struct Changes {
     pub(crate) clients: Vec<session::Client>,
     pub(crate) gone: Vec<Gone>,
     pub(crate) lost: Vec<Lost>,
     /// The sequence number to pass to the next [`Clients::since`].
-    pub(crate) upto: u64,
+    pub(crate) sequence: u64,
 }
 
 /// The session is too far behind and must restart.
@@ -93,7 +93,7 @@ pub(crate) struct Clients {
     /// Sequence number of the last change.
     last: u64,
     /// Sequence number of the last departure that was evicted.
-    forgotten: u64,
+    last_evicted: u64,
     streams: u64,
 }
 
@@ -105,21 +105,22 @@ impl Clients {
             changes: BTreeMap::new(),
             departures: 0,
             last: 0,
-            forgotten: 0,
+            last_evicted: 0,
             streams: 0,
         }
     }
 
     /// Records that the client is alive, and registers a timed-out client again. At the client
     /// limit a new client is not recorded, but its requests are still served.
-    pub(crate) fn heard(&mut self, id: &ClientId, now: Instant) {
+    pub(crate) fn touch(&mut self, id: &ClientId, now: Instant) {
         if let Some(entry) = self.entries.get_mut(id) {
-            entry.heard = now;
-            if entry.told == 0 && entry.identity.is_some() {
-                self.tell_registered(id);
+            entry.last_seen = now;
+            if entry.registered_at == 0 && entry.identity.is_some() {
+                self.record_registration(id);
             }
         } else if self.entries.len() < self.max {
-            let entry = Entry { heard: now, identity: None, told: 0, streams: Vec::new() };
+            let entry =
+                Entry { last_seen: now, identity: None, registered_at: 0, streams: Vec::new() };
             self.entries.insert(id.clone(), entry);
         }
     }
@@ -131,16 +132,16 @@ impl Clients {
         identity: Identity,
         now: Instant,
     ) -> Result<bool, Full> {
-        self.heard(id, now);
+        self.touch(id, now);
         let Some(entry) = self.entries.get_mut(id) else {
             return Err(Full { max: self.max });
         };
-        let news = entry.told == 0 || entry.identity.as_ref() != Some(&identity);
+        let changes = entry.registered_at == 0 || entry.identity.as_ref() != Some(&identity);
         entry.identity = Some(identity);
-        if news {
-            self.tell_registered(id);
+        if changes {
+            self.record_registration(id);
         }
-        Ok(news)
+        Ok(changes)
     }
 
     /// The type that a client declared, if it has sent its settings here.
@@ -163,7 +164,7 @@ impl Clients {
         outbound: Outbound,
         now: Instant,
     ) -> Result<StreamId, Full> {
-        self.heard(id, now);
+        self.touch(id, now);
         let Some(entry) = self.entries.get_mut(id) else {
             return Err(Full { max: self.max });
         };
@@ -185,12 +186,12 @@ impl Clients {
     pub(crate) fn terminate(&mut self, id: &ClientId, group: &str) {
         self.drop_entry(id);
         let gone = Gone { client_id: id.to_string(), group: group.to_owned(), terminated: true };
-        self.tell_departure(Change::Gone(gone));
+        self.record_departure(Change::Gone(gone));
     }
 
     /// The client lost its permissions: leaders forget it until it sends its settings again.
     pub(crate) fn revoke(&mut self, id: &ClientId) {
-        self.give_up(id);
+        self.mark_gone(id);
         if let Some(entry) = self.entries.get_mut(id) {
             entry.identity = None;
         }
@@ -198,63 +199,63 @@ impl Clients {
 
     /// Records that a receive response may not have reached the client.
     pub(crate) fn lost(&mut self, id: &ClientId) {
-        self.tell_departure(Change::Lost(Lost { client_id: id.to_string() }));
+        self.record_departure(Change::Lost(Lost { client_id: id.to_string() }));
     }
 
     /// Expires the clients that have timed out, and returns their number.
     pub(crate) fn expire(&mut self, now: Instant) -> usize {
-        let silent: Vec<ClientId> = self
+        let timed_out: Vec<ClientId> = self
             .entries
             .iter()
-            .filter(|(_, entry)| now.saturating_duration_since(entry.heard) >= SILENCE_MAX)
+            .filter(|(_, entry)| now.saturating_duration_since(entry.last_seen) >= CLIENT_TIMEOUT)
             .map(|(id, _)| id.clone())
             .collect();
-        for id in &silent {
-            self.give_up(id);
+        for id in &timed_out {
+            self.mark_gone(id);
         }
-        silent.len()
+        timed_out.len()
     }
 
     /// Reports the client as gone. One with an open stream keeps its entry, so that its next
     /// message registers it again.
-    fn give_up(&mut self, id: &ClientId) {
+    fn mark_gone(&mut self, id: &ClientId) {
         let Some(entry) = self.entries.get_mut(id) else { return };
-        let told = std::mem::take(&mut entry.told);
+        let registered_at = std::mem::take(&mut entry.registered_at);
         entry.streams.retain(|(_, outbound)| !outbound.is_closed());
         if entry.streams.is_empty() {
             self.entries.remove(id);
         }
-        if told != 0 {
-            self.changes.remove(&told);
+        if registered_at != 0 {
+            self.changes.remove(&registered_at);
             let gone = Gone { client_id: id.to_string(), group: String::new(), terminated: false };
-            self.tell_departure(Change::Gone(gone));
+            self.record_departure(Change::Gone(gone));
         }
     }
 
     fn drop_entry(&mut self, id: &ClientId) {
         if let Some(entry) = self.entries.remove(id) {
-            self.changes.remove(&entry.told);
+            self.changes.remove(&entry.registered_at);
         }
     }
 
-    fn tell_registered(&mut self, id: &ClientId) {
+    fn record_registration(&mut self, id: &ClientId) {
         self.last += 1;
         let entry = self.entries.get_mut(id).expect("the caller looked it up");
-        let before = std::mem::replace(&mut entry.told, self.last);
+        let before = std::mem::replace(&mut entry.registered_at, self.last);
         self.changes.remove(&before);
         self.changes.insert(self.last, Change::Registered(id.clone()));
     }
 
-    fn tell_departure(&mut self, change: Change) {
+    fn record_departure(&mut self, change: Change) {
         self.last += 1;
         self.changes.insert(self.last, change);
         self.departures += 1;
         if self.departures > DEPARTURES_MAX {
-            self.forget_oldest_departure();
+            self.evict_oldest_departure();
         }
     }
 
-    fn forget_oldest_departure(&mut self) {
+    fn evict_oldest_departure(&mut self) {
         let oldest = self
             .changes
             .iter()
@@ -263,37 +264,37 @@ impl Clients {
         if let Some(number) = oldest {
             self.changes.remove(&number);
             self.departures -= 1;
-            self.forgotten = number;
+            self.last_evicted = number;
         }
     }
 
     /// The snapshot for a new session: every registered client, and the losses still on record,
     /// which may have happened while there was no session.
-    pub(crate) fn everything(&self, now: Instant) -> News {
-        let mut news = self.after(0, now);
-        news.gone.clear();
-        news
+    pub(crate) fn snapshot(&self, now: Instant) -> Changes {
+        let mut changes = self.after(0, now);
+        changes.gone.clear();
+        changes
     }
 
     /// The changes after sequence number `number`, in order within each kind. A client that left
     /// and came back is reported as gone first.
-    pub(crate) fn since(&self, number: u64, now: Instant) -> Result<News, Behind> {
-        if number < self.forgotten {
+    pub(crate) fn since(&self, number: u64, now: Instant) -> Result<Changes, Behind> {
+        if number < self.last_evicted {
             return Err(Behind);
         }
         Ok(self.after(number, now))
     }
 
-    fn after(&self, number: u64, now: Instant) -> News {
-        let mut news = News { upto: self.last, ..News::default() };
+    fn after(&self, number: u64, now: Instant) -> Changes {
+        let mut changes = Changes { sequence: self.last, ..Changes::default() };
         for change in self.changes.range(number + 1..).map(|(_, change)| change) {
             match change {
-                Change::Registered(id) => news.clients.extend(self.describe(id, now)),
-                Change::Gone(gone) => news.gone.push(gone.clone()),
-                Change::Lost(lost) => news.lost.push(lost.clone()),
+                Change::Registered(id) => changes.clients.extend(self.describe(id, now)),
+                Change::Gone(gone) => changes.gone.push(gone.clone()),
+                Change::Lost(lost) => changes.lost.push(lost.clone()),
             }
         }
-        news
+        changes
     }
 
     fn describe(&self, id: &ClientId, now: Instant) -> Option<session::Client> {
@@ -305,13 +306,13 @@ impl Clients {
             language: identity.language,
             version: identity.version,
             address: identity.address,
-            silent_ms: millis(now.saturating_duration_since(entry.heard)),
+            silent_ms: millis(now.saturating_duration_since(entry.last_seen)),
         })
     }
 
     /// The ids of the clients seen at or after `since`.
-    pub(crate) fn heard_since(&self, since: Instant) -> Vec<String> {
-        let alive = self.entries.iter().filter(|(_, entry)| entry.heard >= since);
+    pub(crate) fn seen_since(&self, since: Instant) -> Vec<String> {
+        let alive = self.entries.iter().filter(|(_, entry)| entry.last_seen >= since);
         alive.map(|(id, _)| id.to_string()).collect()
     }
 
@@ -357,10 +358,10 @@ mod tests {
         Identity { version: version.into(), ..Identity::default() }
     }
 
-    fn names(news: &News) -> (Vec<&str>, Vec<&str>) {
+    fn names(changes: &Changes) -> (Vec<&str>, Vec<&str>) {
         (
-            news.clients.iter().map(|client| client.client_id.as_str()).collect(),
-            news.gone.iter().map(|gone| gone.client_id.as_str()).collect(),
+            changes.clients.iter().map(|client| client.client_id.as_str()).collect(),
+            changes.gone.iter().map(|gone| gone.client_id.as_str()).collect(),
         )
     }
 
@@ -369,14 +370,17 @@ mod tests {
         let now = Instant::now();
         let mut clients = Clients::new(10);
         assert_eq!(clients.register(&id("a"), identity("1"), now), Ok(true));
-        let upto = clients.everything(now).upto;
+        let sequence = clients.snapshot(now).sequence;
         assert_eq!(clients.register(&id("b"), identity("1"), now), Ok(true));
         clients.terminate(&id("a"), "g");
-        let news = clients.since(upto, now).expect("not behind");
-        assert_eq!(names(&news), (vec!["b"], vec!["a"]));
-        assert!(news.gone[0].terminated);
-        assert_eq!(names(&clients.since(news.upto, now).expect("not behind")), (vec![], vec![]));
-        assert_eq!(names(&clients.everything(now)), (vec!["b"], vec![]));
+        let changes = clients.since(sequence, now).expect("not behind");
+        assert_eq!(names(&changes), (vec!["b"], vec!["a"]));
+        assert!(changes.gone[0].terminated);
+        assert_eq!(
+            names(&clients.since(changes.sequence, now).expect("not behind")),
+            (vec![], vec![])
+        );
+        assert_eq!(names(&clients.snapshot(now)), (vec!["b"], vec![]));
     }
 
     #[test]
@@ -385,9 +389,9 @@ mod tests {
         let mut clients = Clients::new(10);
         clients.register(&id("a"), identity("1"), now).expect("room");
         clients.register(&id("b"), identity("1"), now + Duration::from_secs(7)).expect("room");
-        let news = clients.everything(now + Duration::from_secs(40));
-        let silent: Vec<u64> = news.clients.iter().map(|client| client.silent_ms).collect();
-        assert_eq!(silent, [40_000, 33_000]);
+        let changes = clients.snapshot(now + Duration::from_secs(40));
+        let timed_out: Vec<u64> = changes.clients.iter().map(|client| client.silent_ms).collect();
+        assert_eq!(timed_out, [40_000, 33_000]);
     }
 
     #[test]
@@ -407,14 +411,14 @@ mod tests {
         let (outbound, _inbound) = mpsc::channel(1);
         clients.register(&id("a"), identity("1"), start).expect("room");
         clients.attach(&id("a"), outbound, start).expect("room");
-        assert_eq!(clients.expire(start + SILENCE_MAX - Duration::from_millis(1)), 0);
-        assert_eq!(clients.expire(start + SILENCE_MAX), 1);
-        let news = clients.since(1, start).expect("not behind");
-        assert_eq!(names(&news), (vec![], vec!["a"]));
-        assert!(!news.gone[0].terminated);
-        clients.heard(&id("a"), start + SILENCE_MAX);
+        assert_eq!(clients.expire(start + CLIENT_TIMEOUT - Duration::from_millis(1)), 0);
+        assert_eq!(clients.expire(start + CLIENT_TIMEOUT), 1);
+        let changes = clients.since(1, start).expect("not behind");
+        assert_eq!(names(&changes), (vec![], vec!["a"]));
+        assert!(!changes.gone[0].terminated);
+        clients.touch(&id("a"), start + CLIENT_TIMEOUT);
         assert_eq!(
-            names(&clients.since(news.upto, start).expect("not behind")),
+            names(&clients.since(changes.sequence, start).expect("not behind")),
             (vec!["a"], vec![])
         );
     }
@@ -423,11 +427,11 @@ mod tests {
     fn a_silent_client_without_a_stream_is_forgotten() {
         let start = Instant::now();
         let mut clients = Clients::new(10);
-        clients.heard(&id("a"), start);
-        assert_eq!(clients.expire(start + SILENCE_MAX), 1);
+        clients.touch(&id("a"), start);
+        assert_eq!(clients.expire(start + CLIENT_TIMEOUT), 1);
         assert_eq!(clients.len(), 0);
-        let news = clients.since(0, start).expect("not behind");
-        assert_eq!(names(&news), (vec![], vec![]), "leaders never knew it");
+        let changes = clients.since(0, start).expect("not behind");
+        assert_eq!(names(&changes), (vec![], vec![]), "leaders never knew it");
     }
 
     #[test]
@@ -436,7 +440,7 @@ mod tests {
         let mut clients = Clients::new(1);
         clients.register(&id("a"), identity("1"), now).expect("room");
         assert_eq!(clients.register(&id("b"), identity("1"), now), Err(Full { max: 1 }));
-        clients.heard(&id("b"), now);
+        clients.touch(&id("b"), now);
         assert_eq!(clients.len(), 1);
         assert_eq!(clients.register(&id("a"), identity("2"), now), Ok(true));
     }
@@ -470,8 +474,8 @@ mod tests {
     fn those_heard_of_lately_are_alive() {
         let start = Instant::now();
         let mut clients = Clients::new(10);
-        clients.heard(&id("a"), start);
-        clients.heard(&id("b"), start + Duration::from_secs(5));
-        assert_eq!(clients.heard_since(start + Duration::from_secs(1)), ["b"]);
+        clients.touch(&id("a"), start);
+        clients.touch(&id("b"), start + Duration::from_secs(5));
+        assert_eq!(clients.seen_since(start + Duration::from_secs(1)), ["b"]);
     }
 }

@@ -42,7 +42,7 @@ const OUTBOUND_MAX: usize = 64;
 
 /// How long a settings response waits for a leader. The first response decides whether a consumer
 /// is FIFO, and clients time out after 3 s.
-const GROUP_WAIT: Duration = Duration::from_millis(1500);
+const GROUP_SETTINGS_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Opens the stream. Returns at once, because clients wait for the headers before they send.
 pub(crate) fn open(
@@ -61,7 +61,7 @@ pub(crate) fn open(
         .map_err(|full| Status::resource_exhausted(too_many(full.max).to_string()))?;
     let inner = Arc::clone(inner);
     tokio::spawn(async move {
-        converse(&inner, &mut caller, &id, inbound, &outbound).await;
+        exchange(&inner, &mut caller, &id, inbound, &outbound).await;
         inner.registry.detach(&id, stream);
         // When one stream breaks, a response on another may have been lost with it.
         inner.registry.lost(&id);
@@ -73,7 +73,7 @@ fn too_many(max: usize) -> Refusal {
     Refusal::TooManyClients { max }
 }
 
-async fn converse(
+async fn exchange(
     inner: &State,
     caller: &mut Caller,
     id: &ClientId,
@@ -82,8 +82,8 @@ async fn converse(
 ) {
     let mut closing = inner.closing();
     loop {
-        let said = tokio::select! {
-            said = inbound.message() => said,
+        let received = tokio::select! {
+            received = inbound.message() => received,
             () = outbound.closed() => return,
             denial = caller.revoked() => {
                 inner.registry.lock().revoke(id);
@@ -93,7 +93,7 @@ async fn converse(
             }
             _ = closing.wait_for(|closing| *closing) => return,
         };
-        let command = match said {
+        let command = match received {
             Ok(Some(command)) => command,
             Ok(None) => return,
             Err(error) => {
@@ -101,12 +101,12 @@ async fn converse(
                 return;
             }
         };
-        inner.registry.heard(id);
+        inner.registry.touch(id);
         match command.command {
             Some(Command::Settings(settings)) => {
-                let answer = answer(inner, caller, id, settings).await;
-                let refused = answer.is_err();
-                if outbound.send(answer).await.is_err() || refused {
+                let response = handle_settings(inner, caller, id, settings).await;
+                let refused = response.is_err();
+                if outbound.send(response).await.is_err() || refused {
                     return;
                 }
             }
@@ -117,7 +117,7 @@ async fn converse(
 }
 
 /// Registers the client and builds the response to its settings.
-async fn answer(
+async fn handle_settings(
     inner: &State,
     caller: &mut Caller,
     id: &ClientId,
@@ -129,7 +129,10 @@ async fn answer(
     let group = consumer_group(&received).map_err(|refusal| refusal.to_stream_error())?;
     let group = match &group {
         Some(group) => {
-            inner.forwarder.group_settings(&inner.consumer_groups, group, GROUP_WAIT).await
+            inner
+                .forwarder
+                .group_settings(&inner.consumer_groups, group, GROUP_SETTINGS_TIMEOUT)
+                .await
         }
         None => None,
     };
@@ -184,11 +187,13 @@ async fn check_lite_topics(inner: &State, settings: &Settings) -> Result<(), Ref
     else {
         return Ok(());
     };
-    let caller = Caller::this_node(Instant::now() + GROUP_WAIT);
+    let caller = Caller::this_node(Instant::now() + GROUP_SETTINGS_TIMEOUT);
     for entry in &subscription.subscriptions {
         let topic = Topic::from_resource(entry.topic.as_ref())?;
-        let found =
-            inner.forwarder.find_topic(&inner.topics, &caller, &topic, false, GROUP_WAIT).await;
+        let found = inner
+            .forwarder
+            .find_topic(&inner.topics, &caller, &topic, false, GROUP_SETTINGS_TIMEOUT)
+            .await;
         if found.ok().flatten().is_some_and(|route| !route.accepts.contains(&MessageType::Lite)) {
             return Err(Refusal::NotLite(topic));
         }

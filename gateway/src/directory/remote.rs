@@ -21,13 +21,13 @@ use crate::transport::Transport;
 const OWN: &str = "own";
 
 /// Timeout for connecting to a NameServer.
-const CONNECT_WAIT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reconnect after this long without a message. A NameServer sends one at least every 5 s.
-const SILENCE_MAX: Duration = Duration::from_secs(12);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Delay before reconnecting. Short, so that a restarted NameServer learns of the brokers at once.
-const RETRY_PAUSE: Duration = Duration::from_millis(300);
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 /// The NameServers and cluster to watch.
 #[derive(Debug, Clone, Default)]
@@ -71,7 +71,7 @@ impl RemoteDirectory {
         });
         let mut watchers = JoinSet::new();
         for address in config.name_servers {
-            watchers.spawn(follow(Arc::clone(&inner), address, config.cluster.clone()));
+            watchers.spawn(watch_name_server(Arc::clone(&inner), address, config.cluster.clone()));
         }
         Self { inner, _watchers: watchers }
     }
@@ -98,12 +98,12 @@ impl Inner {
     fn update(&self, change: impl FnOnce(&mut Table)) -> Option<Instant> {
         let mut table = self.table.lock().expect("no holder panics");
         change(&mut table);
-        let (view, again) = table.view(Instant::now());
+        let (view, refresh_at) = table.view(Instant::now());
         self.shared.publish(view);
-        again
+        refresh_at
     }
 
-    fn take(&self, source: &str, snapshot: &SnapshotResponse) -> Option<Instant> {
+    fn apply_snapshot(&self, source: &str, snapshot: &SnapshotResponse) -> Option<Instant> {
         let groups = snapshot.groups.iter().filter_map(|wire| {
             GroupView::from_wire(wire)
                 .inspect_err(|error| warn!(%source, %error, "broker group ignored"))
@@ -119,7 +119,7 @@ impl Inner {
         };
         let groups = groups.collect();
         let topics = (!snapshot.topics_same).then(topics);
-        let again = self
+        let refresh_at = self
             .update(|table| table.put(source, snapshot.boot_id, groups, topics, Instant::now()));
         for group in &snapshot.groups {
             // A NameServer knows the address only once the leader has registered with it.
@@ -127,27 +127,27 @@ impl Inner {
                 self.shared.set_remoting_address(&group.broker_name, &group.remoting_address);
             }
         }
-        again
+        refresh_at
     }
 }
 
 /// Watches one NameServer until dropped.
-async fn follow(inner: Arc<Inner>, address: String, cluster: String) {
-    let mut told = false;
+async fn watch_name_server(inner: Arc<Inner>, address: String, cluster: String) {
+    let mut logged = false;
     loop {
         match watch_once(&inner, &address, &cluster).await {
             Ok(()) => {
                 debug!(name_server = %address, "watch ended");
-                told = false;
+                logged = false;
             }
             // Logged once per outage: the other NameServers make up for a dead one.
-            Err(reason) if !told => {
+            Err(reason) if !logged => {
                 info!(name_server = %address, %reason, "failed to reach a NameServer");
-                told = true;
+                logged = true;
             }
             Err(reason) => debug!(name_server = %address, %reason, "failed to reach a NameServer"),
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
@@ -155,14 +155,14 @@ async fn follow(inner: Arc<Inner>, address: String, cluster: String) {
 async fn watch_once(inner: &Inner, address: &str, cluster: &str) -> Result<(), String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| error.to_string())?
-        .connect_timeout(CONNECT_WAIT);
-    let channel = timeout(CONNECT_WAIT, inner.transport.connect(&endpoint))
+        .connect_timeout(CONNECT_TIMEOUT);
+    let channel = timeout(CONNECT_TIMEOUT, inner.transport.connect(&endpoint))
         .await
         .map_err(|_| "connect timed out".to_owned())?
         .map_err(|error| Status::from_error(error.into()).message().to_owned())?;
     let mut client = RegistryClient::new(channel).max_decoding_message_size(GRPC_BYTES);
     let request = SnapshotRequest { cluster: cluster.to_owned() };
-    let mut stream = timeout(CONNECT_WAIT, client.watch(request))
+    let mut stream = timeout(CONNECT_TIMEOUT, client.watch(request))
         .await
         .map_err(|_| "watch timed out".to_owned())?
         .map_err(|status| status.to_string())?
@@ -172,15 +172,15 @@ async fn watch_once(inner: &Inner, address: &str, cluster: &str) -> Result<(), S
     let mut last_version = None;
     let mut refresh: Option<Instant> = None;
     loop {
-        let wake = refresh.map_or(SILENCE_MAX, |at| {
-            at.saturating_duration_since(Instant::now()).min(SILENCE_MAX)
+        let wake = refresh.map_or(IDLE_TIMEOUT, |at| {
+            at.saturating_duration_since(Instant::now()).min(IDLE_TIMEOUT)
         });
         match timeout(wake, stream.message()).await {
             Ok(Ok(Some(snapshot))) => {
                 // A repeated version is only a keep-alive.
                 if last_version != Some(snapshot.version) {
                     last_version = Some(snapshot.version);
-                    refresh = inner.take(address, &snapshot);
+                    refresh = inner.apply_snapshot(address, &snapshot);
                 }
             }
             Ok(Ok(None) | Err(_)) => return Ok(()),

@@ -43,7 +43,7 @@ impl SharedDirectory {
             if **current == view {
                 return;
             }
-            self.drop_answered_hints(&view);
+            self.drop_resolved_hints(&view);
             let mut addresses = self.remoting_addresses.write().expect("no holder panics");
             addresses.retain(|name, _| view.groups.contains_key(name));
             if !Arc::ptr_eq(&current.topics, &view.topics) {
@@ -73,7 +73,7 @@ impl SharedDirectory {
         Arc::clone(&self.view.read().expect("no holder panics"))
     }
 
-    fn drop_answered_hints(&self, view: &View) {
+    fn drop_resolved_hints(&self, view: &View) {
         let mut hints = self.hints.lock().expect("no holder panics");
         hints.retain(|name, _| view.groups.get(name).is_some_and(|group| group.leader.is_none()));
     }
@@ -104,8 +104,8 @@ impl Directory for SharedDirectory {
         let view = self.view();
         let mut names: Vec<_> = view.groups.keys().cloned().collect();
         let hosts = Arc::clone(&self.hosts.read().expect("no holder panics"));
-        let unheard = hosts.iter().filter(|name| !view.groups.contains_key(*name));
-        names.extend(unheard.cloned());
+        let unknown = hosts.iter().filter(|name| !view.groups.contains_key(*name));
+        names.extend(unknown.cloned());
         names.sort();
         names
     }

@@ -48,13 +48,13 @@ pub struct View {
 #[derive(Debug, Default)]
 struct Source {
     boot_id: u64,
-    said: Word,
+    current: Snapshot,
     /// Its last snapshot before it restarted, with the time at which that expires.
-    before: Option<(Instant, Word)>,
+    before: Option<(Instant, Snapshot)>,
 }
 
 #[derive(Debug, Default)]
-struct Word {
+struct Snapshot {
     groups: Vec<Arc<GroupView>>,
     topics: Vec<Arc<TopicRoute>>,
 }
@@ -79,51 +79,51 @@ impl Table {
     ) {
         let entry = self.sources.entry(source.to_owned()).or_default();
         if entry.boot_id != 0 && entry.boot_id != boot_id {
-            entry.before = Some((now + WARM_UP, std::mem::take(&mut entry.said)));
+            entry.before = Some((now + WARM_UP, std::mem::take(&mut entry.current)));
         }
         entry.boot_id = boot_id;
-        entry.said.groups = groups.into_iter().map(Arc::new).collect();
+        entry.current.groups = groups.into_iter().map(Arc::new).collect();
         if let Some(topics) = topics {
-            entry.said.topics = topics.into_iter().map(Arc::new).collect();
+            entry.current.topics = topics.into_iter().map(Arc::new).collect();
             self.topics = None;
         }
     }
 
     pub(super) fn put_groups(&mut self, source: &str, groups: Vec<GroupView>) {
         let entry = self.sources.entry(source.to_owned()).or_default();
-        entry.said.groups = groups.into_iter().map(Arc::new).collect();
+        entry.current.groups = groups.into_iter().map(Arc::new).collect();
     }
 
     pub(super) fn put_topics(&mut self, source: &str, topics: Vec<TopicRoute>) {
         let entry = self.sources.entry(source.to_owned()).or_default();
-        entry.said.topics = topics.into_iter().map(Arc::new).collect();
+        entry.current.topics = topics.into_iter().map(Arc::new).collect();
         self.topics = None;
     }
 
     /// The merged view, and when to recompute it even if no source changes.
     pub(super) fn view(&mut self, now: Instant) -> (View, Option<Instant>) {
         let mut groups = BTreeMap::new();
-        let mut again: Option<Instant> = None;
+        let mut refresh_at: Option<Instant> = None;
         for source in self.sources.values_mut() {
             if source.before.as_ref().is_some_and(|(until, _)| *until <= now) {
                 source.before = None;
                 self.topics = None;
             }
-            if let Some((until, word)) = &source.before {
-                again = Some(again.map_or(*until, |at| at.min(*until)));
-                merge_groups(&mut groups, &word.groups);
+            if let Some((until, snapshot)) = &source.before {
+                refresh_at = Some(refresh_at.map_or(*until, |at| at.min(*until)));
+                merge_groups(&mut groups, &snapshot.groups);
             }
-            merge_groups(&mut groups, &source.said.groups);
+            merge_groups(&mut groups, &source.current.groups);
         }
-        (View { groups, topics: self.topics() }, again)
+        (View { groups, topics: self.topics() }, refresh_at)
     }
 
     fn topics(&mut self) -> Arc<HashMap<Topic, Arc<TopicRoute>>> {
         let merged = self.topics.get_or_insert_with(|| {
             let before = self.sources.values().filter_map(|source| source.before.as_ref());
-            let before = before.flat_map(|(_, word)| &word.topics);
-            let said = self.sources.values().flat_map(|source| &source.said.topics);
-            Arc::new(merge_topics(before.chain(said)))
+            let before = before.flat_map(|(_, snapshot)| &snapshot.topics);
+            let current = self.sources.values().flat_map(|source| &source.current.topics);
+            Arc::new(merge_topics(before.chain(current)))
         });
         Arc::clone(merged)
     }
@@ -143,7 +143,7 @@ pub fn merge_topics<'a>(
         let (newer, older) =
             if known.version <= route.version { (route, &*known) } else { (&*known, route) };
         *known = match route.topic.is_dead_letters() {
-            true => together(newer, older),
+            true => merge_placements(newer, older),
             false => Arc::clone(newer),
         };
     }
@@ -151,7 +151,7 @@ pub fn merge_topics<'a>(
 }
 
 /// The newer route, extended by the broker groups that only the older one names.
-fn together(newer: &Arc<TopicRoute>, older: &TopicRoute) -> Arc<TopicRoute> {
+fn merge_placements(newer: &Arc<TopicRoute>, older: &TopicRoute) -> Arc<TopicRoute> {
     let names = |name: &BrokerName| newer.placement.iter().any(|(known, _)| known == name);
     let more: Vec<_> = older.placement.iter().filter(|(name, _)| !names(name)).cloned().collect();
     if more.is_empty() {
@@ -163,8 +163,8 @@ fn together(newer: &Arc<TopicRoute>, older: &TopicRoute) -> Arc<TopicRoute> {
     Arc::new(route)
 }
 
-fn merge_groups(merged: &mut BTreeMap<BrokerName, Arc<GroupView>>, said: &[Arc<GroupView>]) {
-    for group in said {
+fn merge_groups(merged: &mut BTreeMap<BrokerName, Arc<GroupView>>, current: &[Arc<GroupView>]) {
+    for group in current {
         match merged.get_mut(&group.broker_name) {
             None => {
                 merged.insert(group.broker_name.clone(), Arc::clone(group));
@@ -279,11 +279,11 @@ mod tests {
         let mut table = Table::default();
         table.put("n1", 1, vec![group(5, Some(2))], Some(vec![topic(1, 8)]), now);
         table.put("n1", 2, vec![], Some(vec![]), now);
-        let (view, again) = table.view(now);
+        let (view, refresh_at) = table.view(now);
         assert_eq!((view.groups.len(), view.topics.len()), (1, 1));
-        assert_eq!(again, Some(now + WARM_UP));
-        let (view, again) = table.view(now + WARM_UP);
-        assert_eq!((view.groups.len(), view.topics.len(), again), (0, 0, None));
+        assert_eq!(refresh_at, Some(now + WARM_UP));
+        let (view, refresh_at) = table.view(now + WARM_UP);
+        assert_eq!((view.groups.len(), view.topics.len(), refresh_at), (0, 0, None));
     }
 
     #[test]

@@ -209,8 +209,8 @@ mod tests {
         };
         let outside = group.to_wire(1);
         assert_eq!(outside.members[1].client_address, "outside2");
-        for told in [group.to_wire(0), outside, group.to_wire(7)] {
-            assert_eq!(GroupView::from_wire(&told), Ok(group.clone()));
+        for encoded in [group.to_wire(0), outside, group.to_wire(7)] {
+            assert_eq!(GroupView::from_wire(&encoded), Ok(group.clone()));
         }
     }
 }

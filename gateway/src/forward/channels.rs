@@ -24,15 +24,15 @@ pub(crate) enum Lane {
 }
 
 /// A node that does not accept within this time is treated as down for now.
-const CONNECT_WAIT: Duration = Duration::from_millis(1000);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1000);
 
 /// After a failed connect, callers fail fast for this long. During an election hundreds of requests
 /// look for the leader at once.
-const REFUSED_FOR: Duration = Duration::from_millis(40);
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(40);
 
 /// Connections that stop responding to pings are dropped: a vanished host sends no reset.
-const PING_EVERY: Duration = Duration::from_secs(2);
-const PING_WAIT: Duration = Duration::from_secs(2);
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// HTTP/2 receive windows in bytes: per stream, and per connection.
 const STREAM_WINDOW: u32 = 8 * 1024 * 1024;
@@ -123,7 +123,7 @@ impl Slot {
             return Err(NotConnected);
         }
         let connected = match endpoint(address) {
-            Ok(endpoint) => match timeout(CONNECT_WAIT, transport.connect(&endpoint)).await {
+            Ok(endpoint) => match timeout(CONNECT_TIMEOUT, transport.connect(&endpoint)).await {
                 Ok(connected) => connected,
                 Err(_) => {
                     debug!(%address, "connect timed out");
@@ -148,17 +148,17 @@ impl Slot {
 
     fn is_refused(&self, now: Instant) -> bool {
         let refused_at = *self.refused_at.lock().expect("no holder panics");
-        refused_at.is_some_and(|at| now < at + REFUSED_FOR)
+        refused_at.is_some_and(|at| now < at + RECONNECT_BACKOFF)
     }
 }
 
 fn endpoint(address: &str) -> Result<Endpoint, tonic::transport::Error> {
     Ok(Endpoint::from_shared(format!("http://{address}"))?
-        .connect_timeout(CONNECT_WAIT)
+        .connect_timeout(CONNECT_TIMEOUT)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_frame_size(FRAME_BYTES)
-        .http2_keep_alive_interval(PING_EVERY)
-        .keep_alive_timeout(PING_WAIT)
+        .http2_keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true))
 }

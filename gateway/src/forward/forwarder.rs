@@ -17,26 +17,26 @@ use crate::{
     forward::{
         channels::Channels,
         operation::{Operation, classify},
-        retry::{Attempts, Failure, Next, Repeat, Target},
+        retry::{Attempts, Failure, Next, Retry, Target},
     },
     status::Refusal,
 };
 
 /// Timeout per group when any of several can serve a request. A dead group stays in the directory
 /// for a while.
-const ANY_WAIT: Duration = Duration::from_millis(400);
+const ANY_GROUP_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The caller, destination and retry policy of a forwarded request.
-pub(crate) struct Passage<'a> {
+pub(crate) struct ForwardContext<'a> {
     pub(crate) caller: &'a Caller,
     /// The client's metadata, which is forwarded with the request.
     pub(crate) metadata: &'a MetadataMap,
     pub(crate) group: &'a BrokerName,
-    pub(crate) repeat: Repeat,
+    pub(crate) retry: Retry,
     /// How long to wait for a leader.
     pub(crate) hold: Duration,
     /// Another group can take the request, so fail fast as long as it was certainly not applied.
-    pub(crate) elsewhere: bool,
+    pub(crate) can_reroute: bool,
 }
 
 /// Calls leaders: this node directly, others over the network.
@@ -51,35 +51,35 @@ impl Forwarder {
     /// Runs the operation on the group's leader. Returns by the caller's deadline.
     pub(crate) async fn call<O: Operation>(
         &self,
-        passage: &Passage<'_>,
+        context: &ForwardContext<'_>,
         request: O::Request,
     ) -> Result<O::Response, Refusal> {
-        self.call_by_ref::<O>(passage, &request).await
+        self.call_by_ref::<O>(context, &request).await
     }
 
     /// Like [`Self::call`], but borrows the request.
     pub(crate) async fn call_by_ref<O: Operation>(
         &self,
-        passage: &Passage<'_>,
+        context: &ForwardContext<'_>,
         request: &O::Request,
     ) -> Result<O::Response, Refusal> {
-        let left = || passage.caller.remaining(Instant::now());
-        let whole = left();
-        let outcome = self.reach::<O>(passage, request).await;
-        outcome.map_err(|refusal| O::given_up(refusal, left(), whole))
+        let remaining = || context.caller.remaining(Instant::now());
+        let total = remaining();
+        let outcome = self.call_with_retries::<O>(context, request).await;
+        outcome.map_err(|refusal| O::final_error(refusal, remaining(), total))
     }
 
-    async fn reach<O: Operation>(
+    async fn call_with_retries<O: Operation>(
         &self,
-        passage: &Passage<'_>,
+        context: &ForwardContext<'_>,
         request: &O::Request,
     ) -> Result<O::Response, Refusal> {
-        let own = self.local.broker_name() == Some(passage.group);
-        let Passage { group, repeat, hold, elsewhere, caller, .. } = *passage;
+        let own = self.local.broker_name() == Some(context.group);
+        let ForwardContext { group, retry, hold, can_reroute, caller, .. } = *context;
         let now = Instant::now();
         let mut attempts =
-            Attempts::new(group.clone(), repeat, hold, now, caller.deadline, O::MARGIN)
-                .unless_tainted_go_elsewhere(elsewhere);
+            Attempts::new(group.clone(), retry, hold, now, caller.deadline, O::MARGIN)
+                .with_reroute(can_reroute);
         let mut changed = self.directory.changed();
         loop {
             // Marked before the attempt, so that a change during it is not missed.
@@ -95,24 +95,26 @@ impl Forwarder {
             };
             let mut request = request.clone();
             if attempts.has_failed() {
-                O::hurry(&mut request, caller.remaining(Instant::now()));
+                O::adapt_for_retry(&mut request, caller.remaining(Instant::now()));
             }
             let failure = match &target {
                 Target::Local => {
-                    in_time(attempts.until, O::local(&*self.local, caller, request)).await
+                    with_deadline(attempts.until, O::local(&*self.local, caller, request)).await
                 }
                 Target::Remote(address) => {
                     // Boxed, so that the future of a local request stays small.
-                    Box::pin(self.remote::<O>(passage, &attempts, address, request)).await
+                    Box::pin(self.remote::<O>(context, &attempts, address, request)).await
                 }
             };
             let failure = match failure {
                 // Keep retrying: either the leader later returns the request's result, or the
                 // outcome is unknown.
-                Ok(response) if attempts.is_tainted() && O::is_busy(&response) => {
+                Ok(response) if attempts.is_maybe_applied() && O::is_busy(&response) => {
                     Failure::NotDone { leader: None }
                 }
-                Ok(response) if attempts.is_tainted() => return Ok(O::doubted(response)),
+                Ok(response) if attempts.is_maybe_applied() => {
+                    return Ok(O::mark_unconfirmed(response));
+                }
                 Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
@@ -128,7 +130,7 @@ impl Forwarder {
 
     /// Sends a request that any group can serve. Tries the groups that have a leader in the given
     /// order until one responds; if none has a leader, waits for the first group.
-    pub(crate) async fn ask_any<O: Operation>(
+    pub(crate) async fn call_any<O: Operation>(
         &self,
         caller: &Caller,
         groups: &[BrokerName],
@@ -140,57 +142,59 @@ impl Forwarder {
             |name: &&BrokerName| self.directory.group(name).is_some_and(|v| v.leader.is_some());
         let mut led = groups.iter().filter(is_led).peekable();
         while let Some(group) = led.next() {
-            let elsewhere = led.peek().is_some();
-            let passage = Passage {
+            let can_reroute = led.peek().is_some();
+            let context = ForwardContext {
                 caller,
                 metadata: &metadata,
                 group,
-                repeat: Repeat::Safe,
+                retry: Retry::Idempotent,
                 hold,
-                elsewhere,
+                can_reroute,
             };
-            let wait = if elsewhere { ANY_WAIT } else { hold };
-            let answer =
-                tokio::time::timeout(wait, self.call::<O>(&passage, request.clone())).await;
-            match answer {
-                Ok(Err(Refusal::NoLeader { .. } | Refusal::Lost { .. })) | Err(_) if elsewhere => {}
-                Ok(answer) => return answer,
+            let wait = if can_reroute { ANY_GROUP_TIMEOUT } else { hold };
+            let response =
+                tokio::time::timeout(wait, self.call::<O>(&context, request.clone())).await;
+            match response {
+                Ok(Err(Refusal::NoLeader { .. } | Refusal::Lost { .. })) | Err(_)
+                    if can_reroute => {}
+                Ok(response) => return response,
                 Err(_) => return Err(Refusal::NoLeader { group: group.clone(), waited: hold }),
             }
         }
         let Some(group) = groups.first() else { return Err(Refusal::NoGroup { waited: hold }) };
-        let (repeat, elsewhere) = (Repeat::Safe, false);
-        let passage = Passage { caller, metadata: &metadata, group, repeat, hold, elsewhere };
-        self.call::<O>(&passage, request).await
+        let (retry, can_reroute) = (Retry::Idempotent, false);
+        let context =
+            ForwardContext { caller, metadata: &metadata, group, retry, hold, can_reroute };
+        self.call::<O>(&context, request).await
     }
 
-    /// One attempt on another node. A repeatable request is abandoned as soon as another leader is
+    /// One attempt on another node. An idempotent request is abandoned as soon as another leader is
     /// elected, because a partitioned leader never responds.
     async fn remote<O: Operation>(
         &self,
-        passage: &Passage<'_>,
+        context: &ForwardContext<'_>,
         attempts: &Attempts,
         address: &str,
         request: O::Request,
     ) -> Result<O::Response, Failure> {
-        let term = self.directory.group(passage.group).map_or(0, |view| view.term);
+        let term = self.directory.group(context.group).map_or(0, |view| view.term);
         let attempt = async {
             let connection = self
                 .channels
                 .connection(address, O::LANE)
                 .await
                 .map_err(|_not_connected| Failure::NotSent)?;
-            self.hops.another();
-            let streamed = match attempts.repeat() {
-                Repeat::Safe => {
-                    O::streamed(&connection, (passage.caller, passage.group), &request).await
+            self.hops.increment();
+            let streamed = match attempts.retry() {
+                Retry::Idempotent => {
+                    O::streamed(&connection, (context.caller, context.group), &request).await
                 }
-                Repeat::NotDoneOnly => None,
+                Retry::IfNotApplied => None,
             };
             let result = match streamed {
                 Some(result) => result,
                 None => {
-                    let request = with_metadata(passage, request);
+                    let request = with_metadata(context, request);
                     Box::pin(O::remote(connection.channel.clone(), request)).await
                 }
             };
@@ -203,12 +207,12 @@ impl Forwarder {
                 failure
             })
         };
-        let attempt = in_time(attempts.until, attempt);
-        match attempts.repeat() {
-            Repeat::NotDoneOnly => attempt.await,
-            Repeat::Safe => tokio::select! {
+        let attempt = with_deadline(attempts.until, attempt);
+        match attempts.retry() {
+            Retry::IfNotApplied => attempt.await,
+            Retry::Idempotent => tokio::select! {
                 result = attempt => result,
-                () = self.superseded(passage.group, address, term) => {
+                () = self.superseded(context.group, address, term) => {
                     self.channels.drop_connection(address, O::LANE);
                     Err(Failure::Broken)
                 }
@@ -244,34 +248,34 @@ pub(crate) async fn wait(changed: &mut watch::Receiver<u64>, pause: Duration) {
     }
 }
 
-async fn in_time<T>(
+async fn with_deadline<T>(
     until: Instant,
     attempt: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    timeout_at(until.into(), attempt).await.unwrap_or(Err(Failure::Late))
+    timeout_at(until.into(), attempt).await.unwrap_or(Err(Failure::TimedOut))
 }
 
 /// Builds the forwarded request: the client's metadata, the hop header and the remaining timeout.
-fn with_metadata<T>(passage: &Passage<'_>, message: T) -> Request<T> {
-    let mut metadata = passage.metadata.clone();
+fn with_metadata<T>(context: &ForwardContext<'_>, message: T) -> Request<T> {
+    let mut metadata = context.metadata.clone();
     for key in CONNECTION_ONLY {
         metadata.remove(key);
     }
-    if let Some(proof) = &passage.caller.operator {
-        metadata.insert(operator::TOKEN_HEADER, proof.clone());
+    if let Some(token) = &context.caller.operator {
+        metadata.insert(operator::TOKEN_HEADER, token.clone());
     }
-    if let Some(grant) = passage.caller.access.as_ref().and_then(Access::grant) {
+    if let Some(grant) = context.caller.access.as_ref().and_then(Access::grant) {
         hop::put_grant(&mut metadata, &grant);
         metadata.remove(header::AUTHORIZATION);
         // The user-qualified client id.
-        match passage.caller.client_id.as_ref().and_then(|id| id.as_str().parse().ok()) {
+        match context.caller.client_id.as_ref().and_then(|id| id.as_str().parse().ok()) {
             Some(id) => metadata.insert(header::CLIENT_ID, id),
             None => metadata.remove(header::CLIENT_ID),
         };
     }
-    hop::mark(&mut metadata, passage.group);
+    hop::mark(&mut metadata, context.group);
     let mut request = Request::from_parts(metadata, tonic::Extensions::default(), message);
-    request.set_timeout(passage.caller.remaining(Instant::now()));
+    request.set_timeout(context.caller.remaining(Instant::now()));
     request
 }
 

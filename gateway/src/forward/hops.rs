@@ -15,7 +15,7 @@ impl Hops {
         self.0.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn another(&self) {
+    pub(crate) fn increment(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 }

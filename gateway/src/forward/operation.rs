@@ -20,9 +20,9 @@ use tonic::{Code, ConnectError, Request, Status, transport::Channel};
 use crate::{
     Caller, LeaderError, Local, ReceiveStream, TopicRoute,
     forward::{
-        answer::{Answer, Call},
-        answers::Answers,
         channels::{Connection, Lane},
+        delivery_reports::DeliveryReports,
+        receive_stream::{ReceiveCall, TrackedStream},
         retry::Failure,
     },
     status::Refusal,
@@ -38,10 +38,10 @@ pub(crate) trait Operation: Send + Sync + 'static {
     const MARGIN: Duration = Duration::from_millis(150);
 
     /// Adapts the request for a retry, which has less time left than the first attempt.
-    fn hurry(_request: &mut Self::Request, _left: Duration) {}
+    fn adapt_for_retry(_request: &mut Self::Request, _left: Duration) {}
 
     /// Maps the error when no leader was reached, given the remaining and the total time.
-    fn given_up(refusal: Refusal, _left: Duration, _whole: Duration) -> Refusal {
+    fn final_error(refusal: Refusal, _left: Duration, _whole: Duration) -> Refusal {
         refusal
     }
 
@@ -52,8 +52,8 @@ pub(crate) trait Operation: Send + Sync + 'static {
 
     /// Adjusts the response to a retry when an earlier attempt may have been applied, and may be
     /// the cause of a rejection.
-    fn doubted(answer: Self::Response) -> Self::Response {
-        answer
+    fn mark_unconfirmed(response: Self::Response) -> Self::Response {
+        response
     }
 
     /// Runs the operation on this node.
@@ -64,7 +64,7 @@ pub(crate) trait Operation: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Self::Response, Failure>> + Send;
 
     /// Runs the operation over a dedicated stream of the connection; `None` if it needs its own
-    /// call. Only used for repeatable requests.
+    /// call. Only used for idempotent requests.
     fn streamed(
         _connection: &Connection,
         _caller_and_group: (&Caller, &BrokerName),
@@ -89,8 +89,8 @@ fn sessions(channel: Channel) -> SessionsClient<Channel> {
 }
 
 impl From<LeaderError> for Failure {
-    fn from(miss: LeaderError) -> Self {
-        match miss {
+    fn from(error: LeaderError) -> Self {
+        match error {
             LeaderError::NotLeader { leader } => Self::NotDone { leader },
             LeaderError::NotDone => Self::NotDone { leader: None },
             LeaderError::Unknown => Self::Unknown,
@@ -117,7 +117,7 @@ pub(crate) fn classify(status: &Status) -> Failure {
         }
         _ if transport => Failure::Broken,
         Code::Unauthenticated => Failure::Unauthenticated { message: status.message().to_owned() },
-        _ => Failure::Answered { message: format!("{:?}: {}", status.code(), status.message()) },
+        _ => Failure::Fatal { message: format!("{:?}: {}", status.code(), status.message()) },
     }
 }
 
@@ -145,8 +145,8 @@ macro_rules! unary {
 
             $($more)?
 
-            fn is_busy(answer: &Self::Response) -> bool {
-                crate::status::is_busy(answer.status.as_ref())
+            fn is_busy(response: &Self::Response) -> bool {
+                crate::status::is_busy(response.status.as_ref())
             }
 
             async fn local(
@@ -213,7 +213,7 @@ pub(crate) struct ReceiveMessage;
 pub(crate) struct ReceiveRequest {
     pub(crate) message: v2::ReceiveMessageRequest,
     pub(crate) group: BrokerName,
-    pub(crate) answers: Arc<Answers>,
+    pub(crate) reports: Arc<DeliveryReports>,
 }
 
 impl Operation for ReceiveMessage {
@@ -223,20 +223,20 @@ impl Operation for ReceiveMessage {
     /// Leaders end an empty poll 100 ms before the deadline; that response must get through.
     const MARGIN: Duration = Duration::from_millis(30);
 
-    fn hurry(request: &mut Self::Request, left: Duration) {
+    fn adapt_for_retry(request: &mut Self::Request, remaining: Duration) {
         // The leader would reject a long poll with so little time as the client's error. A poll
         // without waiting still delivers the messages that are ready.
-        if is_short(left) {
+        if is_short(remaining) {
             request.message.long_polling_timeout = Some(prost_types::Duration::default());
         }
     }
 
-    fn given_up(refusal: Refusal, left: Duration, whole: Duration) -> Refusal {
+    fn final_error(refusal: Refusal, remaining: Duration, total: Duration) -> Refusal {
         // A long-polling client polls again after an empty response. A client that does not wait
         // would conclude that no messages are left.
         match refusal {
             Refusal::NoLeader { .. } | Refusal::Lost { .. }
-                if is_short(left) && !is_short(whole) =>
+                if is_short(remaining) && !is_short(total) =>
             {
                 Refusal::PollEnded
             }
@@ -249,13 +249,13 @@ impl Operation for ReceiveMessage {
         caller: &Caller,
         request: Self::Request,
     ) -> Result<Self::Response, Failure> {
-        let call = Call::begin(&request.answers, &request.group);
+        let call = ReceiveCall::begin(&request.reports, &request.group);
         let caller = Caller { call: Some(call.id), ..caller.clone() };
         let stream = match local.receive_message(&caller, request.message).await {
-            Ok(stream) => begun(stream).await.map_err(|status| classify(&status)),
-            Err(miss) => Err(miss.into()),
+            Ok(stream) => await_first(stream).await.map_err(|status| classify(&status)),
+            Err(error) => Err(error.into()),
         };
-        answered(call, stream, |failure| matches!(failure, Failure::NotDone { .. }))
+        track(call, stream, |failure| matches!(failure, Failure::NotDone { .. }))
     }
 
     async fn remote(
@@ -263,14 +263,14 @@ impl Operation for ReceiveMessage {
         request: Request<Self::Request>,
     ) -> Result<Self::Response, Status> {
         let (mut metadata, extensions, request) = request.into_parts();
-        let call = Call::begin(&request.answers, &request.group);
+        let call = ReceiveCall::begin(&request.reports, &request.group);
         hop::put_call_id(&mut metadata, call.id);
         let request = Request::from_parts(metadata, extensions, request.message);
         let stream = match messaging(channel).receive_message(request).await {
-            Ok(answer) => begun(Box::pin(answer.into_inner())).await,
+            Ok(response) => await_first(Box::pin(response.into_inner())).await,
             Err(status) => Err(status),
         };
-        answered(call, stream, |status| {
+        track(call, stream, |status| {
             matches!(classify(status), Failure::NotDone { .. } | Failure::NotSent)
         })
     }
@@ -282,16 +282,16 @@ fn is_short(time: Duration) -> bool {
 }
 
 /// Attaches `call` to the response stream. On an error, reports the call unless it was not applied.
-fn answered<E>(
-    call: Call,
+fn track<E>(
+    call: ReceiveCall,
     stream: Result<ReceiveStream, E>,
-    is_nothing: impl FnOnce(&E) -> bool,
+    is_not_applied: impl FnOnce(&E) -> bool,
 ) -> Result<ReceiveStream, E> {
     match stream {
-        Ok(stream) => Ok(Box::pin(Answer::new(call, stream))),
+        Ok(stream) => Ok(Box::pin(TrackedStream::new(call, stream))),
         Err(error) => {
-            if is_nothing(&error) {
-                call.came_to_nothing();
+            if is_not_applied(&error) {
+                call.skip_report();
             }
             Err(error)
         }
@@ -299,7 +299,7 @@ fn answered<E>(
 }
 
 /// Waits for the first part and puts it back in front. An empty stream is an error.
-async fn begun<T: Send + 'static>(
+async fn await_first<T: Send + 'static>(
     mut stream: Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>,
 ) -> Result<Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>, Status> {
     match stream.next().await {
@@ -314,13 +314,13 @@ async fn begun<T: Send + 'static>(
 pub(crate) struct DescribeTopic;
 
 #[derive(Debug, Clone)]
-pub(crate) struct TopicQuestion {
+pub(crate) struct TopicQuery {
     pub(crate) topic: Topic,
     pub(crate) create: bool,
 }
 
 impl Operation for DescribeTopic {
-    type Request = TopicQuestion;
+    type Request = TopicQuery;
     type Response = Option<TopicRoute>;
     const LANE: Lane = Lane::Unary;
 
@@ -336,16 +336,16 @@ impl Operation for DescribeTopic {
         channel: Channel,
         request: Request<Self::Request>,
     ) -> Result<Self::Response, Status> {
-        let (metadata, extensions, TopicQuestion { topic, create }) = request.into_parts();
+        let (metadata, extensions, TopicQuery { topic, create }) = request.into_parts();
         let message = DescribeTopicRequest { topic: topic.to_string(), create };
         let request = Request::from_parts(metadata, extensions, message);
-        let answer = sessions(channel).describe_topic(request).await?.into_inner();
-        if !answer.exists {
+        let response = sessions(channel).describe_topic(request).await?.into_inner();
+        if !response.exists {
             return Ok(None);
         }
-        let placement = answer.placement.iter().map(|p| (p.broker_name.as_str(), p.queues));
-        let (permission, version) = (answer.permission, answer.version);
-        TopicRoute::checked(topic, permission, &answer.accepts, placement, version)
+        let placement = response.placement.iter().map(|p| (p.broker_name.as_str(), p.queues));
+        let (permission, version) = (response.permission, response.version);
+        TopicRoute::checked(topic, permission, &response.accepts, placement, version)
             .map(Some)
             .map_err(|error| Status::data_loss(error.to_string()))
     }
@@ -398,7 +398,7 @@ mod tests {
     #[test]
     fn an_error_of_the_request_itself_is_an_answer() {
         let failure = classify(&Status::invalid_argument("what"));
-        assert!(matches!(failure, Failure::Answered { .. }));
+        assert!(matches!(failure, Failure::Fatal { .. }));
     }
 
     #[test]
@@ -407,11 +407,11 @@ mod tests {
         let (little, enough) = (Duration::from_secs(1), LONG_POLL_MIN - LONG_POLL_SLACK);
         let (short, long) = (Duration::from_secs(3), 2 * LONG_POLL_MIN);
         let is_empty = |refusal| refusal == Refusal::PollEnded;
-        assert!(is_empty(ReceiveMessage::given_up(lost(), little, long)));
-        assert!(!is_empty(ReceiveMessage::given_up(lost(), enough, long)));
-        assert!(!is_empty(ReceiveMessage::given_up(lost(), little, short)), "nobody has looked");
-        assert!(!is_empty(SendMessage::given_up(lost(), little, long)));
-        let refused = ReceiveMessage::given_up(Refusal::NoSuchQueue, little, long);
+        assert!(is_empty(ReceiveMessage::final_error(lost(), little, long)));
+        assert!(!is_empty(ReceiveMessage::final_error(lost(), enough, long)));
+        assert!(!is_empty(ReceiveMessage::final_error(lost(), little, short)), "nobody has looked");
+        assert!(!is_empty(SendMessage::final_error(lost(), little, long)));
+        let refused = ReceiveMessage::final_error(Refusal::NoSuchQueue, little, long);
         assert_eq!(refused, Refusal::NoSuchQueue);
     }
 
@@ -426,9 +426,9 @@ mod tests {
             })
         };
         let parts = futures::stream::iter([part(1), part(2)]);
-        let stream = begun(Box::pin(parts)).await.expect("has parts");
+        let stream = await_first(Box::pin(parts)).await.expect("has parts");
         assert_eq!(stream.count().await, 2);
         let nothing: ReceiveStream = Box::pin(futures::stream::empty());
-        assert!(begun(nothing).await.is_err());
+        assert!(await_first(nothing).await.is_err());
     }
 }

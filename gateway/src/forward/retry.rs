@@ -24,20 +24,20 @@ pub(crate) enum Failure {
     /// The node reported an unknown outcome.
     Unknown,
     /// No response before the deadline.
-    Late,
+    TimedOut,
     /// The node did not authenticate the caller, and applied nothing.
     Unauthenticated { message: String },
     /// The node returned an error that is not retryable.
-    Answered { message: String },
+    Fatal { message: String },
 }
 
 /// Whether a request may be retried after it may have been executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Repeat {
+pub(crate) enum Retry {
     /// Reads, idempotent requests, and sends that the leader deduplicates.
-    Safe,
+    Idempotent,
     /// Retried only if it was certainly not applied.
-    NotDoneOnly,
+    IfNotApplied,
 }
 
 /// Where to send a request next.
@@ -47,18 +47,18 @@ pub(crate) enum Target {
     Remote(String),
 }
 
-/// What to do after a failure.
+/// The next step after a failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Next {
     /// Try the next target.
-    Again,
+    Continue,
     /// Fail with this error.
     GiveUp(Refusal),
 }
 
 /// Delays between rounds while the directory is unchanged; the last one repeats. A new leader is
 /// announced, so these only cover lost announcements.
-const TICKS: [Duration; 3] =
+const BACKOFF: [Duration; 3] =
     [Duration::from_millis(50), Duration::from_millis(120), Duration::from_millis(250)];
 
 /// At most one part in this many of the remaining time is reserved for the response.
@@ -68,16 +68,16 @@ const MARGIN_SHARE: u32 = 10;
 #[derive(Debug)]
 pub(crate) struct Attempts {
     group: BrokerName,
-    repeat: Repeat,
+    retry: Retry,
     hold: Duration,
     /// Another group can take the request as long as this one has certainly not applied it.
-    elsewhere: bool,
+    can_reroute: bool,
     /// The last moment at which a response is useful.
     pub(crate) until: Instant,
     /// The time of the first failure.
     failing_since: Option<Instant>,
     /// An attempt may have been executed.
-    tainted: bool,
+    maybe_applied: bool,
     tried: Vec<Target>,
     hint: Option<String>,
     round: usize,
@@ -87,22 +87,22 @@ pub(crate) struct Attempts {
 impl Attempts {
     pub(crate) fn new(
         group: BrokerName,
-        repeat: Repeat,
+        retry: Retry,
         hold: Duration,
         now: Instant,
         deadline: Instant,
         margin: Duration,
     ) -> Self {
-        let left = deadline.saturating_duration_since(now);
-        let margin = (left / MARGIN_SHARE).min(margin);
+        let remaining = deadline.saturating_duration_since(now);
+        let margin = (remaining / MARGIN_SHARE).min(margin);
         Self {
             group,
-            repeat,
+            retry,
             hold,
-            elsewhere: false,
-            until: now + (left - margin),
+            can_reroute: false,
+            until: now + (remaining - margin),
             failing_since: None,
-            tainted: false,
+            maybe_applied: false,
             tried: Vec::new(),
             hint: None,
             round: 0,
@@ -113,13 +113,13 @@ impl Attempts {
     /// If `can_reroute`, fails fast while nothing was applied, so that another group can take the
     /// request. Once it may have been executed, only this group knows the outcome, and the request
     /// is held as usual.
-    pub(crate) fn unless_tainted_go_elsewhere(mut self, elsewhere: bool) -> Self {
-        self.elsewhere = elsewhere;
+    pub(crate) fn with_reroute(mut self, can_reroute: bool) -> Self {
+        self.can_reroute = can_reroute;
         self
     }
 
     fn hold(&self) -> Duration {
-        if self.elsewhere && !self.tainted { Duration::ZERO } else { self.hold }
+        if self.can_reroute && !self.maybe_applied { Duration::ZERO } else { self.hold }
     }
 
     /// Whether this is not the first attempt.
@@ -128,12 +128,12 @@ impl Attempts {
     }
 
     /// Whether an attempt may have been executed.
-    pub(crate) fn is_tainted(&self) -> bool {
-        self.tainted
+    pub(crate) fn is_maybe_applied(&self) -> bool {
+        self.maybe_applied
     }
 
-    pub(crate) fn repeat(&self) -> Repeat {
-        self.repeat
+    pub(crate) fn retry(&self) -> Retry {
+        self.retry
     }
 
     /// The next target of this round; `None` when all were tried.
@@ -172,54 +172,54 @@ impl Attempts {
             Failure::NotDone { leader } => self.hint = leader.or(self.hint.take()),
             Failure::NotSent => {}
             Failure::Broken | Failure::Unknown => {
-                self.tainted = true;
-                if self.repeat == Repeat::NotDoneOnly {
+                self.maybe_applied = true;
+                if self.retry == Retry::IfNotApplied {
                     return Next::GiveUp(Refusal::Lost { group: self.group.clone() });
                 }
             }
-            Failure::Late => {
+            Failure::TimedOut => {
                 return Next::GiveUp(Refusal::Timeout { group: self.group.clone() });
             }
             Failure::Unauthenticated { message } => {
                 let group = self.group.clone();
                 return Next::GiveUp(self.rejected(Refusal::Unauthenticated { group, message }));
             }
-            Failure::Answered { message } => {
+            Failure::Fatal { message } => {
                 return Next::GiveUp(Refusal::Upstream { group: self.group.clone(), message });
             }
         }
-        if self.may_go_on(since, now) { Next::Again } else { self.give_up(now) }
+        if self.may_retry(since, now) { Next::Continue } else { self.give_up(now) }
     }
 
     /// A rejection implies that nothing was applied, so it becomes an unknown outcome if an earlier
     /// attempt may have been.
     pub(crate) fn rejected(&self, refusal: Refusal) -> Refusal {
-        if self.tainted { Refusal::Lost { group: self.group.clone() } } else { refusal }
+        if self.maybe_applied { Refusal::Lost { group: self.group.clone() } } else { refusal }
     }
 
     /// How long to wait for a change before the next round, or the final error.
     pub(crate) fn pause(&mut self, now: Instant) -> Result<Duration, Refusal> {
         let since = *self.failing_since.get_or_insert(now);
-        if !self.may_go_on(since, now) {
+        if !self.may_retry(since, now) {
             return match self.give_up(now) {
                 Next::GiveUp(refusal) => Err(refusal),
-                Next::Again => unreachable!("giving up is final"),
+                Next::Continue => unreachable!("giving up is final"),
             };
         }
-        let tick = TICKS[self.round.min(TICKS.len() - 1)];
+        let delay = BACKOFF[self.round.min(BACKOFF.len() - 1)];
         self.round += 1;
         self.tried.clear();
-        let left = self.until.min(since + self.hold()).saturating_duration_since(now);
-        Ok(tick.min(left))
+        let remaining = self.until.min(since + self.hold()).saturating_duration_since(now);
+        Ok(delay.min(remaining))
     }
 
-    fn may_go_on(&self, since: Instant, now: Instant) -> bool {
+    fn may_retry(&self, since: Instant, now: Instant) -> bool {
         now < self.until && now < since + self.hold()
     }
 
     fn give_up(&self, now: Instant) -> Next {
         let group = self.group.clone();
-        if self.tainted {
+        if self.maybe_applied {
             return Next::GiveUp(Refusal::Lost { group });
         }
         let waited = self.failing_since.map_or(Duration::ZERO, |since| now - since);
@@ -235,9 +235,9 @@ mod tests {
     const HOLD: Duration = Duration::from_millis(2500);
     const MARGIN: Duration = Duration::from_millis(150);
 
-    fn attempts(repeat: Repeat, now: Instant) -> Attempts {
+    fn attempts(retry: Retry, now: Instant) -> Attempts {
         let group = "broker-a".parse().expect("valid");
-        Attempts::new(group, repeat, HOLD, now, now + Duration::from_secs(10), MARGIN)
+        Attempts::new(group, retry, HOLD, now, now + Duration::from_secs(10), MARGIN)
     }
 
     fn view(leader: Option<&str>) -> GroupView {
@@ -268,14 +268,14 @@ mod tests {
     fn the_node_at_hand_is_asked_first_then_the_hint_then_the_leader() {
         let now = Instant::now();
         let view = view(Some("c1"));
-        let mut attempts = attempts(Repeat::Safe, now);
+        let mut attempts = attempts(Retry::Idempotent, now);
         assert_eq!(attempts.target(true, Some(&view)), Some(Target::Local));
         let refused = Failure::NotDone { leader: Some("c2".into()) };
-        assert_eq!(attempts.failed(refused, now), Next::Again);
+        assert_eq!(attempts.failed(refused, now), Next::Continue);
         assert_eq!(attempts.target(true, Some(&view)), remote("c2"));
-        assert_eq!(attempts.failed(Failure::NotSent, now), Next::Again);
+        assert_eq!(attempts.failed(Failure::NotSent, now), Next::Continue);
         assert_eq!(attempts.target(true, Some(&view)), remote("c1"));
-        assert_eq!(attempts.failed(Failure::NotSent, now), Next::Again);
+        assert_eq!(attempts.failed(Failure::NotSent, now), Next::Continue);
         assert_eq!(attempts.target(true, Some(&view)), None);
     }
 
@@ -283,7 +283,7 @@ mod tests {
     fn later_rounds_ask_one_living_member_each() {
         let now = Instant::now();
         let view = view(None);
-        let mut attempts = attempts(Repeat::Safe, now);
+        let mut attempts = attempts(Retry::Idempotent, now);
         assert_eq!(attempts.target(false, Some(&view)), None, "nobody known to ask");
         attempts.pause(now).expect("held");
         assert_eq!(attempts.target(false, Some(&view)), remote("c2"));
@@ -295,8 +295,8 @@ mod tests {
     #[test]
     fn without_a_leader_a_request_ends_as_not_done_after_the_hold() {
         let now = Instant::now();
-        let mut attempts = attempts(Repeat::Safe, now);
-        assert_eq!(attempts.failed(Failure::NotSent, now), Next::Again);
+        let mut attempts = attempts(Retry::Idempotent, now);
+        assert_eq!(attempts.failed(Failure::NotSent, now), Next::Continue);
         let late = now + HOLD;
         let end = attempts.failed(Failure::NotDone { leader: None }, late);
         assert!(matches!(end, Next::GiveUp(Refusal::NoLeader { waited, .. }) if waited == HOLD));
@@ -305,9 +305,9 @@ mod tests {
     #[test]
     fn the_hold_counts_from_the_first_failure() {
         let now = Instant::now();
-        let mut attempts = attempts(Repeat::Safe, now);
+        let mut attempts = attempts(Retry::Idempotent, now);
         let failed = now + Duration::from_secs(8);
-        assert_eq!(attempts.failed(Failure::Broken, failed), Next::Again);
+        assert_eq!(attempts.failed(Failure::Broken, failed), Next::Continue);
         assert!(attempts.pause(failed).is_ok());
         assert!(attempts.pause(now + Duration::from_secs(10)).is_err(), "past the deadline");
     }
@@ -315,8 +315,8 @@ mod tests {
     #[test]
     fn what_may_have_been_executed_never_ends_as_not_done() {
         let now = Instant::now();
-        let mut attempts = attempts(Repeat::Safe, now);
-        assert_eq!(attempts.failed(Failure::Broken, now), Next::Again);
+        let mut attempts = attempts(Retry::Idempotent, now);
+        assert_eq!(attempts.failed(Failure::Broken, now), Next::Continue);
         let end = attempts.failed(Failure::NotDone { leader: None }, now + HOLD);
         assert!(matches!(end, Next::GiveUp(Refusal::Lost { .. })));
     }
@@ -324,21 +324,21 @@ mod tests {
     #[test]
     fn a_request_goes_elsewhere_only_while_it_was_certainly_not_done() {
         let now = Instant::now();
-        let mut fresh = attempts(Repeat::Safe, now).unless_tainted_go_elsewhere(true);
+        let mut fresh = attempts(Retry::Idempotent, now).with_reroute(true);
         let end = fresh.failed(Failure::NotSent, now);
         assert!(matches!(end, Next::GiveUp(Refusal::NoLeader { .. })));
-        let mut tainted = attempts(Repeat::Safe, now).unless_tainted_go_elsewhere(true);
-        assert_eq!(tainted.failed(Failure::Broken, now), Next::Again);
-        assert_eq!(tainted.failed(Failure::NotSent, now), Next::Again);
-        assert!(tainted.pause(now).is_ok());
+        let mut maybe_applied = attempts(Retry::Idempotent, now).with_reroute(true);
+        assert_eq!(maybe_applied.failed(Failure::Broken, now), Next::Continue);
+        assert_eq!(maybe_applied.failed(Failure::NotSent, now), Next::Continue);
+        assert!(maybe_applied.pause(now).is_ok());
     }
 
     #[test]
     fn a_request_that_cannot_be_repeated_ends_as_unknown_at_once() {
         let now = Instant::now();
         for failure in [Failure::Broken, Failure::Unknown] {
-            let mut attempts = attempts(Repeat::NotDoneOnly, now);
-            assert_eq!(attempts.failed(Failure::NotSent, now), Next::Again);
+            let mut attempts = attempts(Retry::IfNotApplied, now);
+            assert_eq!(attempts.failed(Failure::NotSent, now), Next::Continue);
             let end = attempts.failed(failure, now);
             assert!(matches!(end, Next::GiveUp(Refusal::Lost { .. })));
         }
@@ -347,17 +347,17 @@ mod tests {
     #[test]
     fn a_missed_deadline_is_unknown() {
         let now = Instant::now();
-        let end = attempts(Repeat::Safe, now).failed(Failure::Late, now);
+        let end = attempts(Retry::Idempotent, now).failed(Failure::TimedOut, now);
         assert!(matches!(end, Next::GiveUp(Refusal::Timeout { .. })));
     }
 
     #[test]
     fn pauses_end_with_the_hold() {
         let now = Instant::now();
-        let mut attempts = attempts(Repeat::Safe, now);
-        assert_eq!(attempts.pause(now), Ok(TICKS[0]));
-        assert_eq!(attempts.pause(now), Ok(TICKS[1]));
-        assert_eq!(attempts.pause(now), Ok(TICKS[2]));
+        let mut attempts = attempts(Retry::Idempotent, now);
+        assert_eq!(attempts.pause(now), Ok(BACKOFF[0]));
+        assert_eq!(attempts.pause(now), Ok(BACKOFF[1]));
+        assert_eq!(attempts.pause(now), Ok(BACKOFF[2]));
         let nearly = now + HOLD - Duration::from_millis(7);
         assert_eq!(attempts.pause(nearly), Ok(Duration::from_millis(7)));
     }

@@ -113,10 +113,10 @@ async fn run(channel: Channel, state: Weak<Mutex<State>>) {
         Err(status) => Err(status),
     };
     set(State::Ended(Instant::now()));
-    let unanswered = lock(&written).take().unwrap_or_default();
+    let pending = lock(&written).take().unwrap_or_default();
     if let Err(status) = ended {
         debug!(%status, "the stream of forwarded sends failed");
-        for reply in unanswered.into_values() {
+        for reply in pending.into_values() {
             let _ = reply.send(Err(Status::unavailable("the stream of forwarded sends broke")));
         }
     }

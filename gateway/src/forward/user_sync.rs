@@ -17,7 +17,7 @@ use super::{
 use crate::{GroupView, auth::UserStore};
 
 /// Delay before the next attempt, unless the directory changes first.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 impl Forwarder {
     /// Runs until dropped. While the group has no leader, its last records stay in use.
@@ -35,7 +35,7 @@ impl Forwarder {
                     () = self.superseded(group, leader, view.term) => continue,
                 }
             }
-            wait(&mut changed, RETRY_PAUSE).await;
+            wait(&mut changed, RETRY_DELAY).await;
         }
     }
 

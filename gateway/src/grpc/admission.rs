@@ -94,7 +94,7 @@ where
 }
 
 fn is_node(request: &Request<Body>) -> bool {
-    request.extensions().get::<ConnectionInfo>().is_some_and(|arrival| arrival.node)
+    request.extensions().get::<ConnectionInfo>().is_some_and(|info| info.node)
 }
 
 /// Adds the [`Access`] to the request, and returns it if it was authorized here.
@@ -102,7 +102,7 @@ fn admit(
     authorizer: &Arc<Authorizer>,
     request: &mut Request<Body>,
 ) -> Result<Option<Access>, Denial> {
-    let peer = request.extensions().get::<ConnectionInfo>().and_then(|arrival| arrival.peer);
+    let peer = request.extensions().get::<ConnectionInfo>().and_then(|info| info.peer);
     let source = peer.map_or(Ipv4Addr::UNSPECIFIED.into(), |peer| peer.ip());
     let (headers, path) = (request.headers(), request.uri().path());
     if is_node(request) {

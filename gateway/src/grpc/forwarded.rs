@@ -37,8 +37,7 @@ impl Forward for AccessPoint {
     ) -> Result<Response<Self::OpenStream>, Status> {
         // Audit mode admits a node without the cluster secret. It has to forward each send as a
         // call, which carries the client's signature.
-        let is_node =
-            request.extensions().get::<ConnectionInfo>().is_some_and(|arrival| arrival.node);
+        let is_node = request.extensions().get::<ConnectionInfo>().is_some_and(|info| info.node);
         if self.inner.authorizer.is_some() && !is_node {
             return Err(status::denied(&Denial::NotANode));
         }
@@ -87,7 +86,7 @@ async fn serve(
     }
     let request = SendMessageRequest { messages: send.messages };
     caller.authorize(&request).map_err(|denial| status::denied(&denial))?;
-    gateway.local().send_message(&caller, request).await.map_err(|miss| status::refusal(&miss))
+    gateway.local().send_message(&caller, request).await.map_err(|error| status::refusal(&error))
 }
 
 fn error(status: &Status) -> forward::Error {

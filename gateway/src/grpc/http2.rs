@@ -18,8 +18,8 @@ const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
 const FRAME: u32 = 64 * 1024;
 
 /// A connection whose peer has vanished is closed after the ping interval plus its timeout.
-const PING_EVERY: Duration = Duration::from_secs(30);
-const PING_WAIT: Duration = Duration::from_secs(20);
+const PING_INTERVAL: Duration = Duration::from_secs(30);
+const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Maximum reset streams pending acceptance. One client library cancels and repeats all its polls
 /// every five seconds.
@@ -31,7 +31,9 @@ pub type AuthorityLayer = tower::util::MapRequestLayer<AuthorityFn>;
 /// The function of [`AuthorityLayer`].
 pub type AuthorityFn = fn(http::Request<tonic::body::Body>) -> http::Request<tonic::body::Body>;
 
-fn note_dialled(mut request: http::Request<tonic::body::Body>) -> http::Request<tonic::body::Body> {
+fn record_authority(
+    mut request: http::Request<tonic::body::Body>,
+) -> http::Request<tonic::body::Body> {
     let authority = request.uri().authority().map(|authority| authority.as_str().to_owned());
     if let Some(authority) = authority {
         request.extensions_mut().insert(DialledAuthority(authority));
@@ -47,8 +49,8 @@ pub fn builder() -> Server<Stack<AuthorityLayer, Identity>> {
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_frame_size(FRAME)
         .max_concurrent_streams(CALLS_PER_CONNECTION)
-        .http2_keepalive_interval(Some(PING_EVERY))
-        .http2_keepalive_timeout(Some(PING_WAIT))
+        .http2_keepalive_interval(Some(PING_INTERVAL))
+        .http2_keepalive_timeout(Some(PING_TIMEOUT))
         .http2_max_pending_accept_reset_streams(Some(CANCELLED_CALLS))
-        .layer(AuthorityLayer::new(note_dialled as AuthorityFn))
+        .layer(AuthorityLayer::new(record_authority as AuthorityFn))
 }

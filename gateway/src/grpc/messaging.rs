@@ -34,17 +34,17 @@ use crate::{
     status::{self, Refusal},
 };
 
-/// A request taken apart.
-struct Asked<T> {
+/// The parts of a request that was authorized.
+struct Authorized<T> {
     caller: Caller,
     metadata: MetadataMap,
     dialled: Option<crate::DialledAuthority>,
     message: T,
 }
 
-impl<T: Declared> Asked<T> {
+impl<T: Declared> Authorized<T> {
     /// The only constructor, so that no RPC skips authorization.
-    fn authorized(request: Request<T>) -> Result<Self, Refusal> {
+    fn new(request: Request<T>) -> Result<Self, Refusal> {
         let mut caller = Caller::of(&request);
         let (metadata, extensions, message) = request.into_parts();
         caller.authorize(&message)?;
@@ -54,8 +54,8 @@ impl<T: Declared> Asked<T> {
 
 /// Puts a refusal into the payload of a response.
 macro_rules! payload {
-    ($response:ident { $($field:ident),* }, $answer:expr) => {
-        Ok(Response::new($answer.unwrap_or_else(|refusal: Refusal| $response {
+    ($response:ident { $($field:ident),* }, $result:expr) => {
+        Ok(Response::new($result.unwrap_or_else(|refusal: Refusal| $response {
             status: Some(refusal.to_payload()),
             $($field: Default::default(),)*
         })))
@@ -65,16 +65,16 @@ macro_rules! payload {
 /// Serves a unary leader RPC: by `$local` if it was forwarded here, else routed by `$route`.
 macro_rules! unary {
     ($gateway:ident, $request:ident, $local:ident, $route:ident) => {
-        match Asked::authorized($request) {
-            Ok(Asked { caller, metadata, message, .. }) if caller.hop => {
+        match Authorized::new($request) {
+            Ok(Authorized { caller, metadata, message, .. }) if caller.hop => {
                 $gateway.check_hop(&metadata)?;
                 Ok($gateway
                     .local()
                     .$local(&caller, message)
                     .await
-                    .map_err(|miss| refused(&miss))?)
+                    .map_err(|error| refused(&error))?)
             }
-            Ok(Asked { caller, metadata, message, .. }) => {
+            Ok(Authorized { caller, metadata, message, .. }) => {
                 $gateway.$route(&caller, &metadata, message).await
             }
             Err(refusal) => Err(refusal),
@@ -85,12 +85,12 @@ macro_rules! unary {
 impl AccessPoint {
     /// Checks that a forwarded request is for this node's broker group.
     fn check_hop(&self, metadata: &MetadataMap) -> Result<(), Status> {
-        let asked: Option<BrokerName> =
+        let target: Option<BrokerName> =
             hop::target(metadata).map_err(|error| hop::not_applied(&error.to_string(), None))?;
-        match (asked, self.local().broker_name()) {
-            (Some(asked), Some(own)) if asked == *own => Ok(()),
-            (Some(asked), _) => Err(hop::not_applied(
-                &format!("broker group {asked} is not hosted on this node"),
+        match (target, self.local().broker_name()) {
+            (Some(target), Some(own)) if target == *own => Ok(()),
+            (Some(target), _) => Err(hop::not_applied(
+                &format!("broker group {target} is not hosted on this node"),
                 None,
             )),
             (None, _) => Ok(()),
@@ -108,15 +108,15 @@ impl AccessPoint {
         self.send(caller, metadata, wanted.unwrap_or_default(), request).await
     }
 
-    fn heard(&self, caller: &Caller) {
+    fn touch(&self, caller: &Caller) {
         if let Some(id) = caller.client_id.as_ref().filter(|_| !caller.hop) {
-            self.inner.registry.heard(id);
+            self.inner.registry.touch(id);
         }
     }
 }
 
-fn refused(miss: &LeaderError) -> Status {
-    status::refusal(miss)
+fn refused(error: &LeaderError) -> Status {
+    status::refusal(error)
 }
 
 #[tonic::async_trait]
@@ -125,22 +125,22 @@ impl MessagingService for AccessPoint {
         &self,
         request: Request<QueryRouteRequest>,
     ) -> Result<Response<QueryRouteResponse>, Status> {
-        let answer = async {
-            let asked = Asked::authorized(request)?;
-            self.route(&asked.caller, asked.dialled.as_ref(), asked.message).await
+        let response = async {
+            let request = Authorized::new(request)?;
+            self.route(&request.caller, request.dialled.as_ref(), request.message).await
         };
-        payload!(QueryRouteResponse { message_queues }, answer.await)
+        payload!(QueryRouteResponse { message_queues }, response.await)
     }
 
     async fn query_assignment(
         &self,
         request: Request<QueryAssignmentRequest>,
     ) -> Result<Response<QueryAssignmentResponse>, Status> {
-        let answer = async {
-            let asked = Asked::authorized(request)?;
-            self.assignments(&asked.caller, asked.dialled.as_ref(), asked.message).await
+        let response = async {
+            let request = Authorized::new(request)?;
+            self.assignments(&request.caller, request.dialled.as_ref(), request.message).await
         };
-        payload!(QueryAssignmentResponse { assignments }, answer.await)
+        payload!(QueryAssignmentResponse { assignments }, response.await)
     }
 
     async fn heartbeat(
@@ -149,9 +149,9 @@ impl MessagingService for AccessPoint {
     ) -> Result<Response<HeartbeatResponse>, Status> {
         // One client's recovery sends a heartbeat without any metadata and waits for an OK.
         let status = if request.metadata().contains_key(header::CLIENT_ID) {
-            Asked::authorized(request).map(|asked| {
-                self.heard(&asked.caller);
-                self.heartbeat_status(&asked.message)
+            Authorized::new(request).map(|request| {
+                self.touch(&request.caller);
+                self.heartbeat_status(&request.message)
             })
         } else {
             Ok(self.heartbeat_status(request.get_ref()))
@@ -163,7 +163,7 @@ impl MessagingService for AccessPoint {
         &self,
         request: Request<NotifyClientTerminationRequest>,
     ) -> Result<Response<NotifyClientTerminationResponse>, Status> {
-        let answer = Asked::authorized(request).map(|Asked { caller, message, .. }| {
+        let response = Authorized::new(request).map(|Authorized { caller, message, .. }| {
             if let Some(id) = &caller.client_id {
                 let group = proto::ConsumerGroup::from_resource(message.group.as_ref()).ok();
                 self.inner
@@ -172,7 +172,7 @@ impl MessagingService for AccessPoint {
             }
             NotifyClientTerminationResponse { status: Some(status::ok()) }
         });
-        payload!(NotifyClientTerminationResponse {}, answer)
+        payload!(NotifyClientTerminationResponse {}, response)
     }
 
     type TelemetryStream = telemetry::Commands;
@@ -190,8 +190,8 @@ impl MessagingService for AccessPoint {
         &self,
         request: Request<SendMessageRequest>,
     ) -> Result<Response<SendMessageResponse>, Status> {
-        let answer = unary!(self, request, send_message, send_as_named);
-        payload!(SendMessageResponse { entries }, answer)
+        let response = unary!(self, request, send_message, send_as_named);
+        payload!(SendMessageResponse { entries }, response)
     }
 
     type ReceiveMessageStream = ReceiveStream;
@@ -200,36 +200,42 @@ impl MessagingService for AccessPoint {
         &self,
         request: Request<ReceiveMessageRequest>,
     ) -> Result<Response<Self::ReceiveMessageStream>, Status> {
-        let Asked { caller, metadata, message, .. } = match Asked::authorized(request) {
-            Ok(asked) => asked,
-            Err(refusal) => return Ok(Response::new(only(&refusal))),
+        let Authorized { caller, metadata, message, .. } = match Authorized::new(request) {
+            Ok(request) => request,
+            Err(refusal) => return Ok(Response::new(status_only(&refusal))),
         };
         let access = caller.access.clone();
         if caller.hop {
             self.check_hop(&metadata)?;
-            let answer = self.local().receive_message(&caller, message).await;
-            return Ok(until_revoked(access, answer.map_err(|miss| refused(&miss))?, failing));
+            let response = self.local().receive_message(&caller, message).await;
+            return Ok(until_revoked(
+                access,
+                response.map_err(|error| refused(&error))?,
+                denied_stream,
+            ));
         }
-        self.heard(&caller);
+        self.touch(&caller);
         if caller.client_id.is_none() {
-            return Ok(Response::new(only(&Refusal::ClientIdRequired)));
+            return Ok(Response::new(status_only(&Refusal::ClientIdRequired)));
         }
         // Send the headers at once; some clients wait for them. Dropping the stream cancels the
         // request, also on the leader.
         let gateway = self.clone();
-        let answer = stream::once(async move {
-            let answer = gateway.receive(&caller, &metadata, message).await;
-            answer.unwrap_or_else(|refusal| only(&refusal))
+        let response = stream::once(async move {
+            let response = gateway.receive(&caller, &metadata, message).await;
+            response.unwrap_or_else(|refusal| status_only(&refusal))
         });
-        Ok(until_revoked(access, Box::pin(answer.flatten()), |denial| only(&denial.into())))
+        Ok(until_revoked(access, Box::pin(response.flatten()), |denial| {
+            status_only(&denial.into())
+        }))
     }
 
     async fn ack_message(
         &self,
         request: Request<AckMessageRequest>,
     ) -> Result<Response<AckMessageResponse>, Status> {
-        let answer = unary!(self, request, ack_message, ack);
-        payload!(AckMessageResponse { entries }, answer)
+        let response = unary!(self, request, ack_message, ack);
+        payload!(AckMessageResponse { entries }, response)
     }
 
     async fn change_invisible_duration(
@@ -237,10 +243,10 @@ impl MessagingService for AccessPoint {
         request: Request<ChangeInvisibleDurationRequest>,
     ) -> Result<Response<ChangeInvisibleDurationResponse>, Status> {
         let handle = request.get_ref().receipt_handle.clone();
-        let answer = unary!(self, request, change_invisible_duration, change_invisible);
+        let response = unary!(self, request, change_invisible_duration, change_invisible);
         // Echo the handle: a client that replaces its own with the one in the response must not
         // lose it.
-        Ok(Response::new(answer.unwrap_or_else(|refusal| ChangeInvisibleDurationResponse {
+        Ok(Response::new(response.unwrap_or_else(|refusal| ChangeInvisibleDurationResponse {
             status: Some(refusal.to_payload()),
             receipt_handle: handle,
         })))
@@ -250,56 +256,56 @@ impl MessagingService for AccessPoint {
         &self,
         request: Request<EndTransactionRequest>,
     ) -> Result<Response<EndTransactionResponse>, Status> {
-        let answer = unary!(self, request, end_transaction, end);
-        payload!(EndTransactionResponse {}, answer)
+        let response = unary!(self, request, end_transaction, end);
+        payload!(EndTransactionResponse {}, response)
     }
 
     async fn forward_message_to_dead_letter_queue(
         &self,
         request: Request<ForwardMessageToDeadLetterQueueRequest>,
     ) -> Result<Response<ForwardMessageToDeadLetterQueueResponse>, Status> {
-        let answer = unary!(self, request, forward_message_to_dead_letter_queue, give_up);
-        payload!(ForwardMessageToDeadLetterQueueResponse {}, answer)
+        let response = unary!(self, request, forward_message_to_dead_letter_queue, dead_letter);
+        payload!(ForwardMessageToDeadLetterQueueResponse {}, response)
     }
 
     async fn recall_message(
         &self,
         request: Request<RecallMessageRequest>,
     ) -> Result<Response<RecallMessageResponse>, Status> {
-        let answer = unary!(self, request, recall_message, recall);
-        payload!(RecallMessageResponse { message_id }, answer)
+        let response = unary!(self, request, recall_message, recall);
+        payload!(RecallMessageResponse { message_id }, response)
     }
 
     async fn sync_lite_subscription(
         &self,
         request: Request<SyncLiteSubscriptionRequest>,
     ) -> Result<Response<SyncLiteSubscriptionResponse>, Status> {
-        let answer = unary!(self, request, sync_lite_subscription, sync_lite);
-        payload!(SyncLiteSubscriptionResponse {}, answer)
+        let response = unary!(self, request, sync_lite_subscription, sync_lite);
+        payload!(SyncLiteSubscriptionResponse {}, response)
     }
 
     async fn update_offset(
         &self,
         request: Request<UpdateOffsetRequest>,
     ) -> Result<Response<UpdateOffsetResponse>, Status> {
-        let answer = unary!(self, request, update_offset, update_offset);
-        payload!(UpdateOffsetResponse {}, answer)
+        let response = unary!(self, request, update_offset, update_offset);
+        payload!(UpdateOffsetResponse {}, response)
     }
 
     async fn get_offset(
         &self,
         request: Request<GetOffsetRequest>,
     ) -> Result<Response<GetOffsetResponse>, Status> {
-        let answer = unary!(self, request, get_offset, get_offset);
-        payload!(GetOffsetResponse { offset }, answer)
+        let response = unary!(self, request, get_offset, get_offset);
+        payload!(GetOffsetResponse { offset }, response)
     }
 
     async fn query_offset(
         &self,
         request: Request<QueryOffsetRequest>,
     ) -> Result<Response<QueryOffsetResponse>, Status> {
-        let answer = unary!(self, request, query_offset, query_offset);
-        payload!(QueryOffsetResponse { offset }, answer)
+        let response = unary!(self, request, query_offset, query_offset);
+        payload!(QueryOffsetResponse { offset }, response)
     }
 
     type PullMessageStream = PullStream;
@@ -308,26 +314,30 @@ impl MessagingService for AccessPoint {
         &self,
         request: Request<PullMessageRequest>,
     ) -> Result<Response<Self::PullMessageStream>, Status> {
-        let asked = request.get_ref().offset;
-        let Asked { caller, metadata, message, .. } = match Asked::authorized(request) {
-            Ok(asked) => asked,
-            Err(refusal) => return Ok(Response::new(pulled_nothing(&refusal, asked))),
+        let offset = request.get_ref().offset;
+        let Authorized { caller, metadata, message, .. } = match Authorized::new(request) {
+            Ok(request) => request,
+            Err(refusal) => return Ok(Response::new(empty_pull(&refusal, offset))),
         };
         let access = caller.access.clone();
         if caller.hop {
             self.check_hop(&metadata)?;
-            let answer = self.local().pull_message(&caller, message).await;
-            return Ok(until_revoked(access, answer.map_err(|miss| refused(&miss))?, failing));
+            let response = self.local().pull_message(&caller, message).await;
+            return Ok(until_revoked(
+                access,
+                response.map_err(|error| refused(&error))?,
+                denied_stream,
+            ));
         }
-        self.heard(&caller);
+        self.touch(&caller);
         // Send the headers at once. Dropping the stream cancels the request, also on the leader.
         let gateway = self.clone();
-        let answer = stream::once(async move {
-            let answer = gateway.pull(&caller, &metadata, message).await;
-            answer.unwrap_or_else(|refusal| pulled_nothing(&refusal, asked))
+        let response = stream::once(async move {
+            let response = gateway.pull(&caller, &metadata, message).await;
+            response.unwrap_or_else(|refusal| empty_pull(&refusal, offset))
         });
-        let refusal = move |denial: Denial| pulled_nothing(&denial.into(), asked);
-        Ok(until_revoked(access, Box::pin(answer.flatten()), refusal))
+        let refusal = move |denial: Denial| empty_pull(&denial.into(), offset);
+        Ok(until_revoked(access, Box::pin(response.flatten()), refusal))
     }
 }
 
@@ -346,20 +356,20 @@ fn until_revoked<T: Send + 'static>(
 }
 
 /// A denial as a gRPC error, for the node that forwarded a poll.
-fn failing<T: Send + 'static>(denial: Denial) -> Parts<T> {
+fn denied_stream<T: Send + 'static>(denial: Denial) -> Parts<T> {
     Box::pin(stream::once(async move { Err(status::denied(&denial)) }))
 }
 
 /// A PullMessage response without messages, which leaves the client at its offset.
-fn pulled_nothing(refusal: &Refusal, asked: i64) -> PullStream {
+fn empty_pull(refusal: &Refusal, offset: i64) -> PullStream {
     use pull_message_response::Content;
-    let parts = [Content::Status(refusal.to_payload()), Content::NextOffset(asked)];
+    let parts = [Content::Status(refusal.to_payload()), Content::NextOffset(offset)];
     let parts = parts.map(|content| Ok(PullMessageResponse { content: Some(content) }));
     Box::pin(stream::iter(parts))
 }
 
 /// A ReceiveMessage response with only a status, and the timestamp that some clients require.
-fn only(refusal: &Refusal) -> ReceiveStream {
+fn status_only(refusal: &Refusal) -> ReceiveStream {
     use receive_message_response::Content;
     let now = proto::clock::wall_now();
     let parts = [Content::Status(refusal.to_payload()), Content::DeliveryTimestamp(now.into())];

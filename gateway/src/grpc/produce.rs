@@ -18,17 +18,17 @@ use crate::{
 };
 
 /// Maximum sends in flight per stream. At the limit no more are read.
-const UNDER_WAY: usize = 4096;
+const IN_FLIGHT: usize = 4096;
 /// Maximum results in one gRPC message.
-const RESULTS_TOGETHER: usize = 256;
+const FRAME_RESULTS: usize = 256;
 /// The default and maximum timeout of a send.
-const WAIT: Duration = Duration::from_secs(10);
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
-type Answers = Pin<Box<dyn Stream<Item = Result<Results, Status>> + Send + 'static>>;
+type ResultStream = Pin<Box<dyn Stream<Item = Result<Results, Status>> + Send + 'static>>;
 
 #[tonic::async_trait]
 impl produce_server::Produce for AccessPoint {
-    type OpenStream = Answers;
+    type OpenStream = ResultStream;
 
     async fn open(
         &self,
@@ -49,8 +49,8 @@ impl produce_server::Produce for AccessPoint {
             .flat_map(|sends| stream::iter(sends.unwrap_or_default().sends))
             .take_until(self.inner.closed())
             .map(move |one| send(gateway.clone(), caller.clone(), Arc::clone(&metadata), one))
-            .buffer_unordered(UNDER_WAY)
-            .ready_chunks(RESULTS_TOGETHER)
+            .buffer_unordered(IN_FLIGHT)
+            .ready_chunks(FRAME_RESULTS)
             .map(|results| Ok(Results { results }));
         Ok(Response::new(Box::pin(results)))
     }
@@ -62,16 +62,16 @@ async fn send(
     metadata: Arc<MetadataMap>,
     one: SendOne,
 ) -> SendResult {
-    let asked = Duration::from_millis(one.timeout_ms.into());
-    let wait = if asked.is_zero() { WAIT } else { asked.min(WAIT) };
-    caller.deadline = std::time::Instant::now() + wait;
+    let requested = Duration::from_millis(one.timeout_ms.into());
+    let timeout = if requested.is_zero() { SEND_TIMEOUT } else { requested.min(SEND_TIMEOUT) };
+    caller.deadline = std::time::Instant::now() + timeout;
     let request = SendMessageRequest { messages: one.messages };
-    let answer = async {
+    let response = async {
         caller.authorize(&request)?;
         gateway.send(&caller, &metadata, &one.broker_name, request).await
     };
-    let answer = answer.await;
-    let response = answer.unwrap_or_else(|refusal| SendMessageResponse {
+    let response = response.await;
+    let response = response.unwrap_or_else(|refusal| SendMessageResponse {
         status: Some(refusal.to_payload()),
         entries: Vec::new(),
     });

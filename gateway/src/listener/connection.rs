@@ -36,7 +36,7 @@ pub struct Io {
     stream: Stream,
     /// Bytes that were read to recognize the protocol, and are read again.
     unread: Vec<u8>,
-    arrival: ConnectionInfo,
+    info: ConnectionInfo,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -44,10 +44,10 @@ impl Io {
     pub(super) fn new(
         stream: Stream,
         unread: Vec<u8>,
-        arrival: ConnectionInfo,
+        info: ConnectionInfo,
         slot: OwnedSemaphorePermit,
     ) -> Self {
-        Self { stream, unread, arrival, _slot: slot }
+        Self { stream, unread, info, _slot: slot }
     }
 
     /// Whether the connection starts like a remoting frame: with a length below 16 MiB.
@@ -69,7 +69,7 @@ impl Io {
 
     /// The client's address.
     pub fn peer(&self) -> Option<SocketAddr> {
-        self.arrival.peer
+        self.info.peer
     }
 }
 
@@ -77,7 +77,7 @@ impl Connected for Io {
     type ConnectInfo = ConnectionInfo;
 
     fn connect_info(&self) -> ConnectionInfo {
-        self.arrival
+        self.info
     }
 }
 

@@ -4,8 +4,8 @@
 
 mod connection;
 mod descriptors;
-mod greeting;
 mod proxy_protocol;
+mod setup;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -26,16 +26,16 @@ pub use self::{
 };
 pub(crate) use self::{
     descriptors::{connection_limit, peer_connection_limit},
-    greeting::Greeter,
+    setup::ConnectionSetup,
 };
 use crate::transport::Transport;
 pub use crate::transport::{TlsConfig, TlsError};
 
 /// A connection that has not completed its setup by then is closed.
-const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum connections in setup at once; more wait in the kernel's backlog.
-const UNDECIDED_MAX: usize = 1024;
+const SETUPS_MAX: usize = 1024;
 
 /// The default limit of concurrent connections.
 pub const CONNECTIONS_MAX: usize = 10_000;
@@ -44,7 +44,7 @@ pub const CONNECTIONS_MAX: usize = 10_000;
 const READY_MAX: usize = 64;
 
 /// Pause after the process ran out of file descriptors, so as not to spin.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Accepts connections on all listeners and yields those that are ready for HTTP/2. The stream
 /// never ends and never fails; an error on one connection closes only that connection. Dropping the
@@ -62,81 +62,84 @@ pub fn incoming_with_limit(
     tls: TlsConfig,
     connections: usize,
 ) -> impl Stream<Item = io::Result<Io>> + Send + 'static {
-    let greeter = Greeter { transport: Transport::with_certificate(tls), ..Greeter::default() };
-    accept(listeners, greeter, connection_limit(connections))
+    let setup = ConnectionSetup {
+        transport: Transport::with_certificate(tls),
+        ..ConnectionSetup::default()
+    };
+    accept(listeners, setup, connection_limit(connections))
 }
 
-/// Like [`incoming`], with the rules of `greeter` and at most `connections` at a time.
+/// Like [`incoming`], with the rules of `setup` and at most `connections` at a time.
 pub(crate) fn accept(
     listeners: Vec<TcpListener>,
-    greeter: Greeter,
+    setup: ConnectionSetup,
     connections: usize,
 ) -> ReceiverStream<io::Result<Io>> {
     let (ready, stream) = mpsc::channel(READY_MAX);
     let slots = Arc::new(Semaphore::new(connections));
-    let undecided = Arc::new(Semaphore::new(UNDECIDED_MAX));
-    let greeter = Arc::new(greeter);
+    let setups = Arc::new(Semaphore::new(SETUPS_MAX));
+    let setup = Arc::new(setup);
     for (number, listener) in listeners.into_iter().enumerate() {
-        let accepting = Accepting {
+        let acceptor = Acceptor {
             listener,
             number,
-            greeter: Arc::clone(&greeter),
+            setup: Arc::clone(&setup),
             ready: ready.clone(),
             slots: Arc::clone(&slots),
-            undecided: Arc::clone(&undecided),
+            setups: Arc::clone(&setups),
         };
-        tokio::spawn(accepting.run());
+        tokio::spawn(acceptor.run());
     }
     ReceiverStream::new(stream)
 }
 
 /// The accept loop of one port. All ports share the limits.
-struct Accepting {
+struct Acceptor {
     listener: TcpListener,
     /// The index of the listener.
     number: usize,
-    greeter: Arc<Greeter>,
+    setup: Arc<ConnectionSetup>,
     ready: mpsc::Sender<io::Result<Io>>,
     slots: Arc<Semaphore>,
-    undecided: Arc<Semaphore>,
+    setups: Arc<Semaphore>,
 }
 
-impl Accepting {
+impl Acceptor {
     async fn run(self) {
         loop {
-            let permit = Arc::clone(&self.undecided).acquire_owned().await.expect("never closed");
+            let permit = Arc::clone(&self.setups).acquire_owned().await.expect("never closed");
             let accepted = tokio::select! {
                 accepted = self.listener.accept() => accepted,
                 () = self.ready.closed() => return,
             };
             match accepted {
-                Ok((socket, peer)) => self.welcome(socket, peer, permit),
+                Ok((socket, peer)) => self.spawn_setup(socket, peer, permit),
                 Err(error) => {
                     if is_exhausted(&error) {
                         warn!(%error, "failed to accept a connection");
                     }
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
     }
 
-    fn welcome(&self, socket: TcpStream, peer: SocketAddr, undecided: OwnedSemaphorePermit) {
+    fn spawn_setup(&self, socket: TcpStream, peer: SocketAddr, setups: OwnedSemaphorePermit) {
         let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() else {
             debug!(%peer, "connection closed: there are too many");
             return;
         };
-        let (greeter, ready, number) = (Arc::clone(&self.greeter), self.ready.clone(), self.number);
+        let (setup, ready, number) = (Arc::clone(&self.setup), self.ready.clone(), self.number);
         tokio::spawn(async move {
-            let greeted = timeout(GREETING_TIMEOUT, Box::pin(greeter.greet(socket, number, slot)));
-            match greeted.await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            let established = timeout(SETUP_TIMEOUT, Box::pin(setup.run(socket, number, slot)));
+            match established.await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 // Fails only if the server has stopped.
                 Ok(io) => drop(ready.send(Ok(io)).await),
                 Err(error) => {
                     debug!(%peer, %error, "connection closed before its first request");
                 }
             }
-            drop(undecided);
+            drop(setups);
         });
     }
 }

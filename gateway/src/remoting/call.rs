@@ -110,7 +110,7 @@ impl Call {
     }
 
     /// Sets a longer timeout, for requests that clients wait longer for.
-    pub(super) fn allow(&mut self, time: Duration) {
+    pub(super) fn set_timeout(&mut self, time: Duration) {
         self.caller.deadline = Instant::now() + time;
     }
 

@@ -56,7 +56,7 @@ struct Entry {
     connection: Arc<Connection>,
     /// The caller of the last request that changed or confirmed the entry.
     caller: Caller,
-    heard: Instant,
+    last_seen: Instant,
 }
 
 impl Clients {
@@ -99,13 +99,14 @@ impl Clients {
                 "too many clients at this access point: limits.clients reached",
             ));
         }
-        let is_news = before.is_none_or(|entry| entry.client != client);
-        let heard = before.filter(|_| !is_heartbeat).map_or_else(Instant::now, |entry| entry.heard);
+        let is_changed = before.is_none_or(|entry| entry.client != client);
+        let last_seen =
+            before.filter(|_| !is_heartbeat).map_or_else(Instant::now, |entry| entry.last_seen);
         let entry =
-            Entry { client, connection: Arc::clone(connection), caller: caller.clone(), heard };
+            Entry { client, connection: Arc::clone(connection), caller: caller.clone(), last_seen };
         table.entries.insert(connection.id, entry);
         table.bytes = bytes;
-        if is_news {
+        if is_changed {
             self.note_change(&mut table, connection.id);
         }
         Ok(())
@@ -122,7 +123,7 @@ impl Clients {
     /// Removes the clients whose heartbeats have stopped.
     pub(super) fn expire(&self) {
         let is_late = |(id, entry): (&u64, &Entry)| {
-            (entry.heard.elapsed() >= HEARTBEAT_TIMEOUT).then_some(*id)
+            (entry.last_seen.elapsed() >= HEARTBEAT_TIMEOUT).then_some(*id)
         };
         let late: Vec<u64> = self.lock().entries.iter().filter_map(is_late).collect();
         late.into_iter().for_each(|connection| self.remove(connection));
@@ -192,9 +193,9 @@ impl Clients {
     /// Waits until all changes so far are announced to these groups' leaders, or until a timeout.
     pub(super) async fn await_announced(&self, groups: &[BrokerName]) {
         let (version, mut announced) = (*self.version.borrow(), self.announced.subscribe());
-        let have_it = |told: &HashMap<BrokerName, u64>| {
-            groups.iter().all(|group| told.get(group).copied().unwrap_or(0) >= version)
+        let is_announced = |versions: &HashMap<BrokerName, u64>| {
+            groups.iter().all(|group| versions.get(group).copied().unwrap_or(0) >= version)
         };
-        drop(timeout(ANNOUNCE_TIMEOUT, announced.wait_for(have_it)).await);
+        drop(timeout(ANNOUNCE_TIMEOUT, announced.wait_for(is_announced)).await);
     }
 }

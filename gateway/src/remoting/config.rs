@@ -27,14 +27,14 @@ pub const VIP_KEY: Key = key(
 /// RocketMQ's VIP channel is this far below the port in the route.
 const VIP_PORT_DISTANCE: u16 = 2;
 
-/// What broker id 0 names in the routes of classic clients.
+/// The address of broker id 0 in the routes of classic clients.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RemotingRoute {
     /// The group's advertised address, else its leader.
     #[default]
     Broker,
-    /// The node that answers the route request.
+    /// The node that serves the route request.
     AccessPoint,
 }
 
@@ -56,14 +56,14 @@ impl RemotingConfig {
     /// The advertised address is not `host:port`.
     pub fn validate(&self) -> Result<(), InvalidSetting> {
         if self.advertise.is_empty()
-            || crate::routing::endpoints::of_text(&self.advertise).is_some()
+            || crate::routing::endpoints::parse_address(&self.advertise).is_some()
         {
             return Ok(());
         }
         Err(InvalidSetting::new(ADVERTISE_KEY.name, &self.advertise, "expected HOST:PORT"))
     }
 
-    /// On a broker: the address that stands for its whole group, if there is one.
+    /// On a broker: the address advertised for its broker group, if there is one.
     pub fn group_address(&self) -> Option<&str> {
         (self.route == RemotingRoute::Broker && !self.advertise.is_empty())
             .then_some(&self.advertise)

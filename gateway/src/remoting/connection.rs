@@ -28,9 +28,9 @@ const CURSORS: usize = 16_384;
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
 /// A queue of a broker group, as read by one consumer group.
-pub(super) type Place = (ConsumerGroup, BrokerName, Queue);
+pub(super) type CursorKey = (ConsumerGroup, BrokerName, Queue);
 
-/// A connection's pull and commit history for one [`Place`].
+/// A connection's pull and commit history for one [`CursorKey`].
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
     pub(super) last_pull: Option<u64>,
@@ -53,7 +53,7 @@ pub(super) struct Connection {
     awaited: Mutex<HashMap<i32, oneshot::Sender<Frame>>>,
     /// The sequence numbers of the commits and unlocks in progress.
     changes: watch::Sender<BTreeSet<u64>>,
-    cursors: Mutex<HashMap<Place, Cursor>>,
+    cursors: Mutex<HashMap<CursorKey, Cursor>>,
 }
 
 /// A commit or unlock in progress.
@@ -152,11 +152,11 @@ impl Connection {
         let _ = self.changes.subscribe().wait_for(done).await;
     }
 
-    pub(super) fn cursor<T>(&self, place: &Place, change: impl FnOnce(&mut Cursor) -> T) -> T {
+    pub(super) fn cursor<T>(&self, key: &CursorKey, change: impl FnOnce(&mut Cursor) -> T) -> T {
         let mut cursors = self.cursors.lock().expect("no holder panics");
-        if cursors.len() >= CURSORS && !cursors.contains_key(place) {
+        if cursors.len() >= CURSORS && !cursors.contains_key(key) {
             cursors.clear();
         }
-        change(cursors.entry(place.clone()).or_default())
+        change(cursors.entry(key.clone()).or_default())
     }
 }

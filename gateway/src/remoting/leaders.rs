@@ -16,7 +16,7 @@ use tonic::metadata::MetadataMap;
 use crate::{
     Caller, Directory, TopicRoute,
     access_point::AccessPoint,
-    forward::{forwarder::Passage, operation::classic::Classic, retry::Repeat},
+    forward::{forwarder::ForwardContext, operation::classic::Classic, retry::Retry},
     status::{Refusal, remoting::Rejection},
 };
 
@@ -41,7 +41,7 @@ impl Leaders {
 
     /// The broker groups, waiting until one is known; never empty.
     pub(super) async fn groups(&self, caller: &Caller) -> Result<Vec<BrokerName>, Refusal> {
-        self.0.inner.forwarder.some_groups(caller, self.0.inner.config.hold).await
+        self.0.inner.forwarder.await_groups(caller, self.0.inner.config.hold).await
     }
 
     /// Looks up a topic. Never creates it.
@@ -82,13 +82,19 @@ impl Leaders {
         let hold = caller.remaining(Instant::now()).saturating_sub(RESPONSE_RESERVE);
         let hold = hold.max(RESPONSE_RESERVE);
         let metadata = &MetadataMap::new();
-        let passage =
-            Passage { caller, metadata, group, repeat: Repeat::Safe, hold, elsewhere: false };
+        let context = ForwardContext {
+            caller,
+            metadata,
+            group,
+            retry: Retry::Idempotent,
+            hold,
+            can_reroute: false,
+        };
         let (forwarder, request) =
             (&self.0.inner.forwarder, Request { operation: Some(operation) });
         let mut response = match bulk {
-            true => forwarder.call::<Classic<true>>(&passage, request).await?,
-            false => forwarder.call::<Classic<false>>(&passage, request).await?,
+            true => forwarder.call::<Classic<true>>(&context, request).await?,
+            false => forwarder.call::<Classic<false>>(&context, request).await?,
         };
         Rejection::check(response.status.take())?;
         Ok(response)

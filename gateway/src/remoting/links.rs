@@ -30,11 +30,11 @@ use crate::{Caller, forward::forwarder::wait, status::remoting::Rejection};
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a client's response.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
-const EXPIRE_EVERY: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Keeps one link to each broker group, until dropped.
-pub(super) async fn keep_all(server: Arc<Server>) {
+pub(super) async fn run_all(server: Arc<Server>) {
     // Cannot fail: the server holds the sender.
     let _ = server.clients.version().wait_for(|version| *version > 0).await;
     let mut changed = server.leaders.view().changed();
@@ -49,11 +49,11 @@ pub(super) async fn keep_all(server: Arc<Server>) {
         }
         for group in groups {
             let link = Link { server: Arc::clone(&server), group: group.clone() };
-            links.entry(group).or_insert_with(|| tasks.spawn(link.keep()));
+            links.entry(group).or_insert_with(|| tasks.spawn(link.run_forever()));
         }
         while tasks.try_join_next().is_some() {}
         server.clients.expire();
-        wait(&mut changed, EXPIRE_EVERY).await;
+        wait(&mut changed, EXPIRY_INTERVAL).await;
     }
 }
 
@@ -64,11 +64,11 @@ struct Link {
 }
 
 impl Link {
-    async fn keep(self) {
+    async fn run_forever(self) {
         loop {
             if let Err(rejection) = self.run().await {
                 debug!(group = %self.group, ?rejection, "failed to announce classic clients; retrying");
-                tokio::time::sleep(RETRY_PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -106,7 +106,7 @@ impl Link {
                 return Ok(());
             }
             for push in response.pushes {
-                tokio::spawn(self.clone().pass_on(push));
+                tokio::spawn(self.clone().relay_push(push));
             }
         }
     }
@@ -116,7 +116,7 @@ impl Link {
         self.server.leaders.call(&caller, &self.group, operation).await
     }
 
-    async fn pass_on(self, Push { connection, id, content }: Push) {
+    async fn relay_push(self, Push { connection, id, content }: Push) {
         let relay = async {
             let response = match self.server.clients.connection(connection).zip(content) {
                 Some(((connection, caller), content)) => {

@@ -94,7 +94,7 @@ impl Remoting {
     // These two are not generic, so that the tasks are compiled in this crate.
     fn spawn_links(&self) -> JoinSet<()> {
         let mut links = JoinSet::new();
-        links.spawn(links::keep_all(Arc::clone(&self.server)));
+        links.spawn(links::run_all(Arc::clone(&self.server)));
         links
     }
 

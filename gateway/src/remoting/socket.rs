@@ -36,11 +36,11 @@ const _: () = assert!(FRAME_BYTES + REQUEST_OVERHEAD < IN_FLIGHT_BYTES as usize)
 
 /// Serves a connection until it breaks, sends an invalid frame, or the node stops.
 pub(super) async fn serve(server: Arc<Server>, mut io: Io) {
-    let arrival = io.connect_info();
+    let info = io.connect_info();
     let known = |address: Option<SocketAddr>| address.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
     let (outgoing, frames) = mpsc::unbounded_channel();
-    let addresses = (known(arrival.peer), known(arrival.local));
-    let connection = Connection::new(addresses, arrival.listener, outgoing);
+    let addresses = (known(info.peer), known(info.local));
+    let connection = Connection::new(addresses, info.listener, outgoing);
     // If this process is killed, Java 4.9 notices a reset at once, but often misses a close.
     io.reset_on_close(true);
 

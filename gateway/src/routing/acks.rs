@@ -18,10 +18,10 @@ use crate::status::Refusal;
 pub(crate) struct Part {
     pub(crate) request: AckMessageRequest,
     /// The indices of the entries in the client's request.
-    places: Vec<usize>,
+    indices: Vec<usize>,
 }
 
-/// A request taken apart.
+/// A request split by broker group.
 pub(crate) struct Split {
     entries: Vec<AckMessageEntry>,
     pub(crate) parts: BTreeMap<BrokerName, Part>,
@@ -39,13 +39,13 @@ pub(crate) fn only_group(request: &AckMessageRequest) -> Option<BrokerName> {
 pub(crate) fn split(mut request: AckMessageRequest) -> Split {
     let entries = std::mem::take(&mut request.entries);
     let mut parts: BTreeMap<BrokerName, Part> = BTreeMap::new();
-    for (place, entry) in entries.iter().enumerate() {
+    for (index, entry) in entries.iter().enumerate() {
         let Ok(handle) = entry.receipt_handle.parse::<ReceiptHandle>() else { continue };
         let part = parts
             .entry(handle.broker)
-            .or_insert_with(|| Part { request: request.clone(), places: Vec::new() });
+            .or_insert_with(|| Part { request: request.clone(), indices: Vec::new() });
         part.request.entries.push(entry.clone());
-        part.places.push(place);
+        part.indices.push(index);
     }
     Split { entries, parts }
 }
@@ -55,16 +55,16 @@ impl Split {
     /// a failed part gets that part's error; a handle that cannot be parsed is invalid.
     pub(crate) fn join(
         self,
-        answers: Vec<Result<AckMessageResponse, Refusal>>,
+        responses: Vec<Result<AckMessageResponse, Refusal>>,
     ) -> Result<AckMessageResponse, Refusal> {
         if self.entries.is_empty() {
             return Err(Refusal::NoReceiptHandle);
         }
         let mut statuses = vec![Refusal::ReceiptHandle.to_payload(); self.entries.len()];
-        for (part, answer) in self.parts.into_values().zip(answers) {
-            let part_statuses = part_statuses(&part, answer);
-            for (place, status) in part.places.into_iter().zip(part_statuses) {
-                statuses[place] = status;
+        for (part, response) in self.parts.into_values().zip(responses) {
+            let part_statuses = part_statuses(&part, response);
+            for (index, status) in part.indices.into_iter().zip(part_statuses) {
+                statuses[index] = status;
             }
         }
         let top = common(&statuses);
@@ -79,17 +79,17 @@ impl Split {
 }
 
 /// One status for each entry of the part.
-fn part_statuses(part: &Part, answer: Result<AckMessageResponse, Refusal>) -> Vec<v2::Status> {
-    let answer = match answer {
-        Ok(answer) => answer,
-        Err(refusal) => return vec![refusal.to_payload(); part.places.len()],
+fn part_statuses(part: &Part, response: Result<AckMessageResponse, Refusal>) -> Vec<v2::Status> {
+    let response = match response {
+        Ok(response) => response,
+        Err(refusal) => return vec![refusal.to_payload(); part.indices.len()],
     };
-    let top = answer.status.unwrap_or_default();
-    if answer.entries.len() != part.places.len() {
+    let top = response.status.unwrap_or_default();
+    if response.entries.len() != part.indices.len() {
         // The entire part was rejected.
-        return vec![top; part.places.len()];
+        return vec![top; part.indices.len()];
     }
-    let entries = answer.entries.into_iter();
+    let entries = response.entries.into_iter();
     entries.map(|entry| entry.status.unwrap_or_else(|| top.clone())).collect()
 }
 
@@ -157,7 +157,7 @@ mod tests {
         let split = split(request(&handles));
         assert!(only_group(&request(&handles)).is_none());
         let lost = Refusal::Lost { group: "broker-b".parse().expect("valid") };
-        let answers = split
+        let responses = split
             .parts
             .iter()
             .map(|(name, part)| match name.as_str() {
@@ -165,7 +165,7 @@ mod tests {
                 _ => Err(lost.clone()),
             })
             .collect();
-        let response = split.join(answers).expect("has entries");
+        let response = split.join(responses).expect("has entries");
         assert_eq!(codes(&response), [50001, 40013, 20000]);
         assert_eq!(response.status.as_ref().expect("set").code, 30000);
         let back: Vec<_> = response.entries.iter().map(|e| e.receipt_handle.clone()).collect();

@@ -16,16 +16,16 @@ use crate::{
 };
 
 /// Lifetime of an entry. Changes are also announced, so this only covers lost announcements.
-const FRESH_FOR: Duration = Duration::from_secs(20);
+const CACHE_TTL: Duration = Duration::from_secs(20);
 
 /// Maximum entries; at the limit the cache is cleared.
 const GROUPS_MAX: usize = 16_384;
 
 /// The last known settings of each consumer group.
 #[derive(Debug, Default)]
-pub(crate) struct ConsumerGroups(Mutex<HashMap<ConsumerGroup, (Instant, GroupSettings)>>);
+pub(crate) struct GroupSettingsCache(Mutex<HashMap<ConsumerGroup, (Instant, GroupSettings)>>);
 
-impl ConsumerGroups {
+impl GroupSettingsCache {
     /// The cached settings, and whether they are still fresh.
     fn get(&self, group: &ConsumerGroup, now: Instant) -> Option<(GroupSettings, bool)> {
         let groups = self.0.lock().expect("no holder panics");
@@ -39,7 +39,7 @@ impl ConsumerGroups {
         if groups.len() >= GROUPS_MAX {
             groups.clear();
         }
-        groups.insert(group, (Instant::now() + FRESH_FOR, settings));
+        groups.insert(group, (Instant::now() + CACHE_TTL, settings));
     }
 }
 
@@ -48,7 +48,7 @@ impl Forwarder {
     /// cached settings, or `None` if there are none.
     pub(crate) async fn group_settings(
         &self,
-        known: &ConsumerGroups,
+        known: &GroupSettingsCache,
         group: &ConsumerGroup,
         within: Duration,
     ) -> Option<GroupSettings> {
@@ -57,7 +57,7 @@ impl Forwarder {
             Some((settings, false)) => Some(settings),
             None => None,
         };
-        match self.ask_group_settings(group, within).await {
+        match self.fetch_group_settings(group, within).await {
             Ok(settings) => {
                 known.put(group.clone(), settings.clone());
                 Some(settings)
@@ -69,16 +69,16 @@ impl Forwarder {
         }
     }
 
-    async fn ask_group_settings(
+    async fn fetch_group_settings(
         &self,
         group: &ConsumerGroup,
         within: Duration,
     ) -> Result<GroupSettings, Refusal> {
         let caller = Caller::this_node(Instant::now() + within);
-        let mut names = self.some_groups(&caller, within).await?;
+        let mut names = self.await_groups(&caller, within).await?;
         // Every broker group has the same settings; this node's own is the nearest.
         names.sort_by_key(|name| self.local.broker_name() != Some(name));
-        self.ask_any::<DescribeGroup>(&caller, &names, group.clone(), within).await
+        self.call_any::<DescribeGroup>(&caller, &names, group.clone(), within).await
     }
 }
 
@@ -88,13 +88,13 @@ mod tests {
 
     #[test]
     fn an_answer_grows_stale_but_is_kept() {
-        let groups = ConsumerGroups::default();
+        let groups = GroupSettingsCache::default();
         let group: ConsumerGroup = "billing".parse().expect("valid");
         assert!(groups.get(&group, Instant::now()).is_none());
         groups.put(group.clone(), GroupSettings { fifo: true, ..GroupSettings::default() });
         let (settings, fresh) = groups.get(&group, Instant::now()).expect("kept");
         assert!(settings.fifo && fresh);
-        let (_, fresh) = groups.get(&group, Instant::now() + FRESH_FOR).expect("kept");
+        let (_, fresh) = groups.get(&group, Instant::now() + CACHE_TTL).expect("kept");
         assert!(!fresh);
     }
 }

@@ -13,7 +13,7 @@ use proto::{
 pub struct DialledAuthority(pub String);
 
 /// One address as `Endpoints`; `None` when it is not `host:port`.
-pub(crate) fn of_text(address: &str) -> Option<Endpoints> {
+pub(crate) fn parse_address(address: &str) -> Option<Endpoints> {
     let (host, port) = split_address(address).filter(|(_, port)| *port != 0)?;
     let host = strip_brackets(host);
     if host.is_empty() {
@@ -34,11 +34,11 @@ fn one(host: &str, port: i32) -> Endpoints {
 /// The address at which the client reached this node: from its request, else its `:authority`, else
 /// the socket. If the request names several, prefers the one that it is connected to.
 pub(crate) fn dialled(
-    said: Option<&Endpoints>,
+    claimed: Option<&Endpoints>,
     authority: Option<&DialledAuthority>,
     local: SocketAddr,
 ) -> Endpoints {
-    let said = said.and_then(|endpoints| {
+    let claimed = claimed.and_then(|endpoints| {
         let addresses = &endpoints.addresses;
         let usable = |a: &&Address| !a.host.is_empty() && (1..=65535).contains(&a.port);
         let here = |a: &&Address| {
@@ -47,12 +47,13 @@ pub(crate) fn dialled(
         let connected = addresses.iter().filter(usable).find(here);
         connected.or_else(|| addresses.iter().find(usable)).map(|a| one(&a.host, a.port))
     });
-    said.or_else(|| authority.and_then(|authority| of_text(&authority.0)))
+    claimed
+        .or_else(|| authority.and_then(|authority| parse_address(&authority.0)))
         .unwrap_or_else(|| one(&local.ip().to_canonical().to_string(), i32::from(local.port())))
 }
 
 /// `host:port` of the only address.
-pub(crate) fn to_text(endpoints: &Endpoints) -> String {
+pub(crate) fn format_address(endpoints: &Endpoints) -> String {
     endpoints.addresses.first().map_or_else(String::new, |a| join_address(&a.host, a.port))
 }
 
@@ -76,40 +77,46 @@ mod tests {
 
     #[test]
     fn the_scheme_follows_the_host() {
-        let scheme = |text: &str| of_text(text).map(|endpoints| endpoints.scheme());
+        let scheme = |text: &str| parse_address(text).map(|endpoints| endpoints.scheme());
         assert_eq!(scheme("10.0.0.1:80"), Some(AddressScheme::IPv4));
         assert_eq!(scheme("[::1]:80"), Some(AddressScheme::IPv6));
         assert_eq!(scheme("mq.example:80"), Some(AddressScheme::DomainName));
         for text in ["", "host", "host:", ":80", "host:0", "host:99999"] {
             assert_eq!(scheme(text), None, "{text}");
         }
-        assert_eq!(to_text(&of_text("[::1]:80").expect("valid")), "[::1]:80");
+        assert_eq!(format_address(&parse_address("[::1]:80").expect("valid")), "[::1]:80");
     }
 
     #[test]
     fn the_clients_word_counts_first() {
-        let said = many(&[("mq.example", 9876)]);
+        let claimed = many(&[("mq.example", 9876)]);
         let authority = DialledAuthority("other.example:1".into());
-        let answer = dialled(Some(&said), Some(&authority), local());
-        assert_eq!(to_text(&answer), "mq.example:9876");
-        assert_eq!(answer.scheme(), AddressScheme::DomainName);
+        let response = dialled(Some(&claimed), Some(&authority), local());
+        assert_eq!(format_address(&response), "mq.example:9876");
+        assert_eq!(response.scheme(), AddressScheme::DomainName);
     }
 
     #[test]
     fn of_several_addresses_the_connected_one_is_given() {
-        let said = many(&[("127.0.0.2", 8081), ("127.0.0.1", 8081)]);
-        let answer = dialled(Some(&said), None, local());
-        assert_eq!((answer.addresses.len(), to_text(&answer).as_str()), (1, "127.0.0.1:8081"));
+        let claimed = many(&[("127.0.0.2", 8081), ("127.0.0.1", 8081)]);
+        let response = dialled(Some(&claimed), None, local());
+        assert_eq!(
+            (response.addresses.len(), format_address(&response).as_str()),
+            (1, "127.0.0.1:8081")
+        );
         let elsewhere = many(&[("10.0.0.7", 1), ("10.0.0.8", 1)]);
-        assert_eq!(to_text(&dialled(Some(&elsewhere), None, local())), "10.0.0.7:1");
+        assert_eq!(format_address(&dialled(Some(&elsewhere), None, local())), "10.0.0.7:1");
     }
 
     #[test]
     fn without_a_word_the_authority_counts_and_then_the_socket() {
         let empty = many(&[]);
         let authority = DialledAuthority("mq.example:9876".into());
-        assert_eq!(to_text(&dialled(Some(&empty), Some(&authority), local())), "mq.example:9876");
+        assert_eq!(
+            format_address(&dialled(Some(&empty), Some(&authority), local())),
+            "mq.example:9876"
+        );
         let literal = DialledAuthority("IPAuthority".into());
-        assert_eq!(to_text(&dialled(None, Some(&literal), local())), "127.0.0.1:8081");
+        assert_eq!(format_address(&dialled(None, Some(&literal), local())), "127.0.0.1:8081");
     }
 }

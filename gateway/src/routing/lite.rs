@@ -39,7 +39,9 @@ impl AccessPoint {
             let mut part = request.clone();
             part.lite_topic_set.retain(|name| !partial || fifo_queue(&route, name).0 == group);
             let needed = !partial || !part.lite_topic_set.is_empty();
-            needed.then(|| self.repeatable::<SyncLiteSubscription>(caller, metadata, group, part))
+            needed.then(|| {
+                self.forward_idempotent::<SyncLiteSubscription>(caller, metadata, group, part)
+            })
         });
         let ok = status::ok();
         for response in join_all(calls).await {

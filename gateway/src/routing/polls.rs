@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use crate::{
     access_point::AccessPoint,
-    forward::{forwarder::Passage, operation::Operation},
+    forward::{forwarder::ForwardContext, operation::Operation},
     status::Refusal,
 };
 
 /// How long the final attempt of a poll waits for a leader when this node stops.
-const LAST_LOOK: Duration = Duration::from_millis(500);
+const FINAL_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl AccessPoint {
     /// Waits for messages until this node stops, since its server does not wait for every poll to
@@ -17,7 +17,7 @@ impl AccessPoint {
     /// `at_once` modifies not to wait.
     pub(crate) async fn poll<O: Operation>(
         &self,
-        passage: &Passage<'_>,
+        context: &ForwardContext<'_>,
         mut request: O::Request,
         at_once: fn(&mut O::Request),
     ) -> Result<O::Response, Refusal> {
@@ -26,12 +26,12 @@ impl AccessPoint {
         let is_closing = *closing.borrow();
         if !is_closing {
             tokio::select! {
-                answer = forwarder.call_by_ref::<O>(passage, &request) => return answer,
+                response = forwarder.call_by_ref::<O>(context, &request) => return response,
                 _ = closing.wait_for(|closing| *closing) => {}
             }
         }
         at_once(&mut request);
-        let passage = Passage { hold: LAST_LOOK.min(passage.hold), ..*passage };
-        forwarder.call::<O>(&passage, request).await
+        let context = ForwardContext { hold: FINAL_ATTEMPT_TIMEOUT.min(context.hold), ..*context };
+        forwarder.call::<O>(&context, request).await
     }
 }

@@ -13,9 +13,9 @@ use crate::{
     Caller, PullStream, TopicRoute,
     access_point::AccessPoint,
     forward::{
-        forwarder::Passage,
+        forwarder::ForwardContext,
         operation::offsets::{GetOffset, ListMembers, PullMessage, QueryOffset, UpdateOffset},
-        retry::Repeat,
+        retry::Retry,
     },
     routing::route::group_of,
     status::Refusal,
@@ -33,9 +33,9 @@ impl AccessPoint {
         let wait = request.long_polling_timeout.as_ref().and_then(clock::duration);
         let wait = wait.unwrap_or(limits::LONG_POLL_MAX).min(limits::LONG_POLL_MAX);
         let hold = wait.max(self.inner.config.hold);
-        let (repeat, elsewhere) = (Repeat::Safe, false);
-        let passage = Passage { caller, metadata, group: &group, repeat, hold, elsewhere };
-        self.poll::<PullMessage>(&passage, request, |request| {
+        let (retry, can_reroute) = (Retry::Idempotent, false);
+        let context = ForwardContext { caller, metadata, group: &group, retry, hold, can_reroute };
+        self.poll::<PullMessage>(&context, request, |request| {
             request.long_polling_timeout = Some(prost_types::Duration::default());
         })
         .await
@@ -49,7 +49,7 @@ impl AccessPoint {
         request: UpdateOffsetRequest,
     ) -> Result<UpdateOffsetResponse, Refusal> {
         let group = self.queue_owner(caller, request.message_queue.as_ref()).await?;
-        self.repeatable::<UpdateOffset>(caller, metadata, &group, request).await
+        self.forward_idempotent::<UpdateOffset>(caller, metadata, &group, request).await
     }
 
     pub(crate) async fn get_offset(
@@ -59,7 +59,7 @@ impl AccessPoint {
         request: GetOffsetRequest,
     ) -> Result<GetOffsetResponse, Refusal> {
         let group = self.queue_owner(caller, request.message_queue.as_ref()).await?;
-        self.repeatable::<GetOffset>(caller, metadata, &group, request).await
+        self.forward_idempotent::<GetOffset>(caller, metadata, &group, request).await
     }
 
     pub(crate) async fn query_offset(
@@ -69,7 +69,7 @@ impl AccessPoint {
         request: QueryOffsetRequest,
     ) -> Result<QueryOffsetResponse, Refusal> {
         let group = self.queue_owner(caller, request.message_queue.as_ref()).await?;
-        self.repeatable::<QueryOffset>(caller, metadata, &group, request).await
+        self.forward_idempotent::<QueryOffset>(caller, metadata, &group, request).await
     }
 
     /// The broker group that holds a queue. An offset is meaningless in another group, so the
@@ -111,8 +111,8 @@ impl AccessPoint {
         // if it fails.
         let hosts: Vec<_> = route.placement.iter().map(|(name, _)| name.clone()).collect();
         let (hold, forwarder) = (self.inner.config.hold, &self.inner.forwarder);
-        let question = (group.clone(), route.topic.clone());
-        let members = forwarder.ask_any::<ListMembers>(caller, &hosts, question, hold).await?;
+        let query = (group.clone(), route.topic.clone());
+        let members = forwarder.call_any::<ListMembers>(caller, &hosts, query, hold).await?;
         let read_counts = self.inner.queue_configs.read_counts(forwarder, route).await;
         Ok(Some(share(&read_counts, members, own)))
     }

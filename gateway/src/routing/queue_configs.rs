@@ -17,16 +17,16 @@ use tonic::metadata::MetadataMap;
 use crate::{
     Caller, TopicRoute,
     forward::{
-        forwarder::{Forwarder, Passage},
+        forwarder::{ForwardContext, Forwarder},
         operation::queues::QueueConfigs,
-        retry::Repeat,
+        retry::Retry,
     },
 };
 
 /// How long a route waits for a leader. Without a response, the cached entry is used.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Entries expire, because a topic that is deleted and created on use has the same version again.
-const FRESH_FOR: Duration = Duration::from_secs(30);
+const CACHE_TTL: Duration = Duration::from_secs(30);
 /// Maximum entries; at the limit the cache is cleared.
 const ENTRIES: usize = 65_536;
 
@@ -68,7 +68,7 @@ impl QueueConfigCache {
         let key = (route.topic.clone(), group.clone());
         let known = cache().get(&key).cloned();
         let is_fresh = known.as_ref().is_some_and(|(at, config)| {
-            config.version == route.version && at.elapsed() < FRESH_FOR
+            config.version == route.version && at.elapsed() < CACHE_TTL
         });
         let has_leader = forwarder.directory.group(group).is_some_and(|view| view.leader.is_some());
         if !is_fresh
@@ -89,10 +89,10 @@ impl QueueConfigCache {
 async fn fetch(forwarder: &Forwarder, topic: &Topic, group: &BrokerName) -> Option<QueueConfig> {
     let (caller, metadata) =
         (&Caller::this_node(Instant::now() + LEADER_TIMEOUT), &MetadataMap::new());
-    let (repeat, hold) = (Repeat::Safe, LEADER_TIMEOUT);
-    let passage = Passage { caller, metadata, group, repeat, hold, elsewhere: true };
+    let (retry, hold) = (Retry::Idempotent, LEADER_TIMEOUT);
+    let context = ForwardContext { caller, metadata, group, retry, hold, can_reroute: true };
     let mut request = ListQueueConfigsRequest::default();
     request.topic = topic.to_string();
-    let call = Box::pin(forwarder.call::<QueueConfigs>(&passage, request));
+    let call = Box::pin(forwarder.call::<QueueConfigs>(&context, request));
     tokio::time::timeout(LEADER_TIMEOUT, call).await.ok()?.ok()?.queues.pop()
 }

@@ -19,9 +19,9 @@ use crate::{
     Caller, ReceiveStream,
     access_point::AccessPoint,
     forward::{
-        forwarder::Passage,
+        forwarder::ForwardContext,
         operation::{ReceiveMessage, ReceiveRequest},
-        retry::Repeat,
+        retry::Retry,
     },
     routing::route::group_of,
     status::{self, Refusal},
@@ -94,14 +94,20 @@ impl AccessPoint {
         let poll = request.long_polling_timeout.as_ref().and_then(clock::duration);
         let poll = poll.unwrap_or(limits::LONG_POLL_MAX).min(limits::LONG_POLL_MAX);
         let hold = poll.max(self.inner.config.hold);
-        let passage =
-            Passage { caller, metadata, group, repeat: Repeat::Safe, hold, elsewhere: false };
+        let context = ForwardContext {
+            caller,
+            metadata,
+            group,
+            retry: Retry::Idempotent,
+            hold,
+            can_reroute: false,
+        };
         let request = ReceiveRequest {
             message: request,
             group: group.clone(),
-            answers: Arc::clone(&self.inner.answers),
+            reports: Arc::clone(&self.inner.reports),
         };
-        self.poll::<ReceiveMessage>(&passage, request, |request| {
+        self.poll::<ReceiveMessage>(&context, request, |request| {
             request.message.long_polling_timeout = Some(prost_types::Duration::default());
         })
         .await

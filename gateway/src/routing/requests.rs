@@ -25,24 +25,24 @@ use crate::{
     Caller, DialledAuthority, RouteMode, TopicRoute,
     access_point::AccessPoint,
     forward::{
-        forwarder::Passage,
+        forwarder::ForwardContext,
         operation::{
             AckMessage, ChangeInvisibleDuration, EndTransaction, ForwardToDeadLetterQueue,
             Operation, RecallMessage, SendMessage,
         },
-        retry::Repeat,
+        retry::Retry,
     },
     routing::{
         acks, endpoints,
-        peek::peek,
         placement::{fifo_queue, rotation, turn_of},
-        route::Asker,
+        route::RouteContext,
+        send_head::peek,
     },
     status::{self, Refusal},
 };
 
 /// How long QueryAssignment waits to learn whether a consumer group is FIFO.
-const GROUP_WAIT: Duration = Duration::from_millis(1500);
+const GROUP_SETTINGS_TIMEOUT: Duration = Duration::from_millis(1500);
 
 impl AccessPoint {
     pub(crate) async fn route(
@@ -58,9 +58,9 @@ impl AccessPoint {
         let dialled = endpoints::dialled(request.endpoints.as_ref(), authority, caller.local);
         let read_counts = self.inner.queue_configs.read_counts(&self.inner.forwarder, &route).await;
         let group = |name: &BrokerName| self.directory().group(name);
-        let asker = self.asker(caller, dialled, request.topic, &group);
-        let mut message_queues = asker.queues(&route);
-        message_queues.extend(asker.surplus_queues(&route, &read_counts));
+        let route_context = self.route_context(caller, dialled, request.topic, &group);
+        let mut message_queues = route_context.queues(&route);
+        message_queues.extend(route_context.surplus_queues(&route, &read_counts));
         Ok(QueryRouteResponse { status: Some(status::ok()), message_queues })
     }
 
@@ -75,30 +75,32 @@ impl AccessPoint {
         let route = self.topic(caller, &topic, false).await?;
         let inner = &self.inner;
         let share = self.share(caller, &consumers, &route).await?;
-        let settings =
-            inner.forwarder.group_settings(&inner.consumer_groups, &consumers, GROUP_WAIT).await;
+        let settings = inner
+            .forwarder
+            .group_settings(&inner.consumer_groups, &consumers, GROUP_SETTINGS_TIMEOUT)
+            .await;
         // One poll at each broker group covers all lite topics.
         let lite = route.accepts.contains(&proto::v2::MessageType::Lite);
         let fifo = !lite && settings.is_some_and(|settings| settings.fifo);
         let dialled = endpoints::dialled(request.endpoints.as_ref(), authority, caller.local);
         let group = |name: &BrokerName| self.directory().group(name);
-        let asker = self.asker(caller, dialled, request.topic, &group);
+        let route_context = self.route_context(caller, dialled, request.topic, &group);
         let assignments = match share {
-            Some(share) => asker.shared(&route, &share),
-            None => asker.assignments(&route, fifo),
+            Some(share) => route_context.shared(&route, &share),
+            None => route_context.assignments(&route, fifo),
         };
         let assignments = assignments.ok_or(Refusal::NoReadableQueue)?;
         Ok(QueryAssignmentResponse { status: Some(status::ok()), assignments })
     }
 
-    fn asker<'a>(
+    fn route_context<'a>(
         &self,
         caller: &Caller,
         dialled: proto::v2::Endpoints,
         topic: Option<Resource>,
         group: &'a dyn Fn(&BrokerName) -> Option<Arc<crate::GroupView>>,
-    ) -> Asker<'a> {
-        Asker {
+    ) -> RouteContext<'a> {
+        RouteContext {
             mode: self.inner.config.route_mode,
             language: caller.language,
             dialled,
@@ -122,11 +124,11 @@ impl AccessPoint {
     }
 
     /// Whether the group has a leader and is not suspected of being down.
-    fn is_reachable(&self, name: &BrokerName, its_turn: bool) -> bool {
+    fn is_reachable(&self, name: &BrokerName, is_home: bool) -> bool {
         let suspects = &self.inner.suspects;
         self.directory().group(name).is_some_and(|view| {
             let led = view.leader.is_some();
-            led && !suspects.pass_over(name, view.term, its_turn, Instant::now())
+            led && !suspects.should_skip(name, view.term, is_home, Instant::now())
         })
     }
 
@@ -154,9 +156,15 @@ impl AccessPoint {
         let hold = self.inner.config.hold;
         if let Some(message_group) = &head.message_group {
             let (group, _queue) = fifo_queue(&route, message_group);
-            let passage =
-                Passage { caller, metadata, group, repeat: head.repeat, hold, elsewhere: false };
-            return self.inner.forwarder.call_by_ref::<SendMessage>(&passage, &request).await;
+            let context = ForwardContext {
+                caller,
+                metadata,
+                group,
+                retry: head.retry,
+                hold,
+                can_reroute: false,
+            };
+            return self.inner.forwarder.call_by_ref::<SendMessage>(&context, &request).await;
         }
         let open = route.placement.iter().filter(|(_, queues)| *queues > 0);
         let open: Vec<_> = open.map(|(name, _)| name).collect();
@@ -165,19 +173,21 @@ impl AccessPoint {
         let mut end = Refusal::TopicNotFound(head.topic.clone());
         for (group, _) in &groups {
             // While another group can take the message, there is no point in waiting for this one.
-            let elsewhere = reachable_after.next() == Some(true);
-            let passage = Passage { caller, metadata, group, repeat: head.repeat, hold, elsewhere };
-            let answer = self.inner.forwarder.call_by_ref::<SendMessage>(&passage, &request).await;
-            match &answer {
+            let can_reroute = reachable_after.next() == Some(true);
+            let context =
+                ForwardContext { caller, metadata, group, retry: head.retry, hold, can_reroute };
+            let response =
+                self.inner.forwarder.call_by_ref::<SendMessage>(&context, &request).await;
+            match &response {
                 Ok(_) => self.inner.suspects.clear(group),
                 Err(Refusal::NoLeader { .. } | Refusal::Lost { .. } | Refusal::Timeout { .. }) => {
                     self.suspect(group);
                 }
                 Err(_) => {}
             }
-            match answer {
-                Err(refusal @ Refusal::NoLeader { .. }) if elsewhere => end = refusal,
-                answer => return answer,
+            match response {
+                Err(refusal @ Refusal::NoLeader { .. }) if can_reroute => end = refusal,
+                response => return response,
             }
         }
         Err(end)
@@ -201,7 +211,7 @@ impl AccessPoint {
             "" => self.inner.turn.fetch_add(1, Ordering::Relaxed),
             id => turn_of(id),
         };
-        rotation(names, turn, preferred, |name, its_turn| self.is_reachable(name, its_turn))
+        rotation(names, turn, preferred, |name, is_home| self.is_reachable(name, is_home))
     }
 
     pub(crate) async fn ack(
@@ -214,14 +224,14 @@ impl AccessPoint {
             return Err(Refusal::ClientIdRequired);
         }
         if let Some(group) = acks::only_group(&request) {
-            return self.repeatable::<AckMessage>(caller, metadata, &group, request).await;
+            return self.forward_idempotent::<AckMessage>(caller, metadata, &group, request).await;
         }
         let split = acks::split(request);
         let parts = split.parts.iter().map(|(group, part)| {
-            self.repeatable::<AckMessage>(caller, metadata, group, part.request.clone())
+            self.forward_idempotent::<AckMessage>(caller, metadata, group, part.request.clone())
         });
-        let answers = join_all(parts).await;
-        split.join(answers)
+        let responses = join_all(parts).await;
+        split.join(responses)
     }
 
     pub(crate) async fn change_invisible(
@@ -235,7 +245,13 @@ impl AccessPoint {
         }
         let handle: ReceiptHandle =
             request.receipt_handle.parse().map_err(|_invalid| Refusal::ReceiptHandle)?;
-        self.repeatable::<ChangeInvisibleDuration>(caller, metadata, &handle.broker, request).await
+        self.forward_idempotent::<ChangeInvisibleDuration>(
+            caller,
+            metadata,
+            &handle.broker,
+            request,
+        )
+        .await
     }
 
     /// Recalling a message is idempotent.
@@ -247,7 +263,7 @@ impl AccessPoint {
     ) -> Result<RecallMessageResponse, Refusal> {
         Topic::from_resource(request.topic.as_ref())?;
         let handle: RecallHandle = request.recall_handle.parse()?;
-        self.repeatable::<RecallMessage>(caller, metadata, &handle.broker, request).await
+        self.forward_idempotent::<RecallMessage>(caller, metadata, &handle.broker, request).await
     }
 
     /// Resolving a transaction is idempotent.
@@ -259,10 +275,10 @@ impl AccessPoint {
     ) -> Result<EndTransactionResponse, Refusal> {
         Topic::from_resource(request.topic.as_ref())?;
         let id: TransactionId = request.transaction_id.parse()?;
-        self.repeatable::<EndTransaction>(caller, metadata, &id.broker, request).await
+        self.forward_idempotent::<EndTransaction>(caller, metadata, &id.broker, request).await
     }
 
-    pub(crate) async fn give_up(
+    pub(crate) async fn dead_letter(
         &self,
         caller: &Caller,
         metadata: &MetadataMap,
@@ -273,11 +289,17 @@ impl AccessPoint {
         }
         let handle: ReceiptHandle =
             request.receipt_handle.parse().map_err(|_invalid| Refusal::ReceiptHandle)?;
-        self.repeatable::<ForwardToDeadLetterQueue>(caller, metadata, &handle.broker, request).await
+        self.forward_idempotent::<ForwardToDeadLetterQueue>(
+            caller,
+            metadata,
+            &handle.broker,
+            request,
+        )
+        .await
     }
 
     /// Forwards a request that is safe to retry.
-    pub(crate) async fn repeatable<O: Operation>(
+    pub(crate) async fn forward_idempotent<O: Operation>(
         &self,
         caller: &Caller,
         metadata: &MetadataMap,
@@ -285,8 +307,14 @@ impl AccessPoint {
         request: O::Request,
     ) -> Result<O::Response, Refusal> {
         let hold = self.inner.config.hold;
-        let passage =
-            Passage { caller, metadata, group, repeat: Repeat::Safe, hold, elsewhere: false };
-        self.inner.forwarder.call::<O>(&passage, request).await
+        let context = ForwardContext {
+            caller,
+            metadata,
+            group,
+            retry: Retry::Idempotent,
+            hold,
+            can_reroute: false,
+        };
+        self.inner.forwarder.call::<O>(&context, request).await
     }
 }

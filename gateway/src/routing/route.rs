@@ -14,7 +14,7 @@ use proto::{
 
 use crate::{
     GroupView, RouteMode, TopicRoute,
-    routing::endpoints::{of_text, to_text},
+    routing::endpoints::{format_address, parse_address},
 };
 
 /// Separates the broker group from the node id in the names that split routes give to replicas. No
@@ -22,7 +22,7 @@ use crate::{
 const REPLICA_MARK: char = '~';
 
 /// The properties of a client that its route depends on.
-pub(crate) struct Asker<'a> {
+pub(crate) struct RouteContext<'a> {
     pub(crate) mode: RouteMode,
     pub(crate) language: Language,
     /// The address that the client dialled.
@@ -36,7 +36,7 @@ pub(crate) struct Asker<'a> {
     pub(crate) group: &'a dyn Fn(&BrokerName) -> Option<Arc<GroupView>>,
 }
 
-impl Asker<'_> {
+impl RouteContext<'_> {
     /// The queues of a QueryRoute response; never empty.
     pub(crate) fn queues(&self, route: &TopicRoute) -> Vec<MessageQueue> {
         match self.mode {
@@ -128,14 +128,14 @@ impl Asker<'_> {
     /// The leader's address; while there is none, this node's, which waits and forwards.
     fn leader(&self, name: &BrokerName) -> Endpoints {
         (self.group)(name)
-            .and_then(|group| group.leader_at(self.listener).and_then(of_text))
+            .and_then(|group| group.leader_at(self.listener).and_then(parse_address))
             .unwrap_or_else(|| self.dialled.clone())
     }
 
     /// Whether this client can handle several names for one broker group: it must switch to another
     /// when an address dies, and FIFO order must not depend on its choice.
     fn splits(&self, route: &TopicRoute) -> bool {
-        let copes = match self.language {
+        let is_supported = match self.language {
             Language::Java | Language::DotNet | Language::Python | Language::NodeJs => true,
             Language::Rust
             | Language::Golang
@@ -147,7 +147,7 @@ impl Asker<'_> {
             | Language::Dart
             | Language::Kotlin => false,
         };
-        copes && !route.accepts.contains(&MessageType::Fifo)
+        is_supported && !route.accepts.contains(&MessageType::Fifo)
     }
 
     /// Consumers stay at the address that they dialled; producers may also use each live replica,
@@ -164,7 +164,7 @@ impl Asker<'_> {
         if !matches!(route.permission, Permission::Write | Permission::ReadWrite) {
             return all;
         }
-        let dialled = to_text(&self.dialled);
+        let dialled = format_address(&self.dialled);
         let replicas: Vec<Vec<(String, Endpoints)>> = route
             .placement
             .iter()
@@ -172,8 +172,8 @@ impl Asker<'_> {
             .map(|(name, _)| self.replicas(name, (self.group)(name).as_deref(), &dialled))
             .collect();
         // Interleave the groups, so that a client that tries the next entry tries another group.
-        let most = replicas.iter().map(Vec::len).max().unwrap_or(0);
-        for nth in 0..most {
+        let largest = replicas.iter().map(Vec::len).max().unwrap_or(0);
+        for nth in 0..largest {
             for (name, endpoints) in replicas.iter().filter_map(|group| group.get(nth)) {
                 all.push(self.queue(route, 0, Permission::Write, name, endpoints.clone()));
             }
@@ -192,7 +192,7 @@ impl Asker<'_> {
             .iter()
             .filter(|member| member.alive && member.address_at(self.listener) != dialled)
             .filter_map(|member| {
-                let endpoints = of_text(member.address_at(self.listener))?;
+                let endpoints = parse_address(member.address_at(self.listener))?;
                 Some((format!("{name}{REPLICA_MARK}{}", member.node_id), endpoints))
             })
             .collect()
@@ -278,11 +278,11 @@ mod tests {
         }))
     }
 
-    fn asker(mode: RouteMode, language: Language) -> Asker<'static> {
-        Asker {
+    fn context(mode: RouteMode, language: Language) -> RouteContext<'static> {
+        RouteContext {
             mode,
             language,
-            dialled: of_text("mq.example:9876").expect("valid"),
+            dialled: parse_address("mq.example:9876").expect("valid"),
             listener: 0,
             topic: Resource { resource_namespace: "ns".into(), name: "orders".into() },
             group: &group,
@@ -299,7 +299,7 @@ mod tests {
                 let endpoints = broker.endpoints.as_ref().expect("set");
                 assert_eq!(endpoints.addresses.len(), 1);
                 let permission = queue.permission().as_str_name();
-                format!("{}/{} {permission}@{}", broker.name, queue.id, to_text(endpoints))
+                format!("{}/{} {permission}@{}", broker.name, queue.id, format_address(endpoints))
             })
             .collect()
     }
@@ -308,7 +308,7 @@ mod tests {
     fn the_access_point_is_the_address_of_everything() {
         for language in [Language::Java, Language::Rust] {
             let queues =
-                asker(RouteMode::AccessPoint, language).queues(&route(MessageType::Normal));
+                context(RouteMode::AccessPoint, language).queues(&route(MessageType::Normal));
             let expected = [
                 "broker-a/0 READ_WRITE@mq.example:9876",
                 "broker-a/1 READ_WRITE@mq.example:9876",
@@ -324,7 +324,7 @@ mod tests {
     fn where_a_topic_is_closed_it_is_only_read() {
         let mut route = route(MessageType::Normal);
         route.placement[1].1 = 0;
-        let all = |mode| text(&asker(mode, Language::Python).queues(&route));
+        let all = |mode| text(&context(mode, Language::Python).queues(&route));
         let expected = [
             "broker-a/0 READ_WRITE@mq.example:9876",
             "broker-a/1 READ_WRITE@mq.example:9876",
@@ -334,9 +334,9 @@ mod tests {
         let split = all(RouteMode::Split);
         assert!(split.contains(&expected[2].to_owned()), "{split:?}");
         assert!(split.iter().all(|queue| !queue.starts_with("broker-b~")), "{split:?}");
-        let asker = asker(RouteMode::AccessPoint, Language::Java);
+        let context = context(RouteMode::AccessPoint, Language::Java);
         for fifo in [false, true] {
-            let assignments = asker.assignments(&route, fifo).expect("readable");
+            let assignments = context.assignments(&route, fifo).expect("readable");
             let of_b = assignments.iter().filter_map(|a| a.message_queue.as_ref()?.broker.as_ref());
             assert_eq!(of_b.filter(|broker| broker.name == "broker-b").count(), 1);
         }
@@ -344,7 +344,7 @@ mod tests {
 
     #[test]
     fn direct_routes_name_the_leader_and_keep_a_leaderless_group() {
-        let queues = asker(RouteMode::Direct, Language::Java).queues(&route(MessageType::Normal));
+        let queues = context(RouteMode::Direct, Language::Java).queues(&route(MessageType::Normal));
         let expected = [
             "broker-a/0 READ_WRITE@10.0.0.1:8081",
             "broker-a/1 READ_WRITE@10.0.0.1:8081",
@@ -355,7 +355,8 @@ mod tests {
 
     #[test]
     fn split_routes_give_producers_the_living_replicas_in_turn() {
-        let queues = asker(RouteMode::Split, Language::Python).queues(&route(MessageType::Normal));
+        let queues =
+            context(RouteMode::Split, Language::Python).queues(&route(MessageType::Normal));
         let expected = [
             "broker-a/0 READ_WRITE@mq.example:9876",
             "broker-b/0 READ_WRITE@mq.example:9876",
@@ -370,8 +371,8 @@ mod tests {
     #[test]
     fn nodes_are_named_by_the_address_of_the_listener_that_the_client_came_in_on() {
         let all = |mode| {
-            let asker = Asker { listener: 1, ..asker(mode, Language::Python) };
-            text(&asker.queues(&route(MessageType::Normal)))
+            let context = RouteContext { listener: 1, ..context(mode, Language::Python) };
+            text(&context.queues(&route(MessageType::Normal)))
         };
         assert_eq!(all(RouteMode::Direct)[0], "broker-a/0 READ_WRITE@mq.example:8081");
         let replicas = [
@@ -386,7 +387,7 @@ mod tests {
 
     #[test]
     fn clients_that_hold_on_to_an_address_and_ordered_topics_are_not_split() {
-        let whole = |language, kind| asker(RouteMode::Split, language).queues(&route(kind)).len();
+        let whole = |language, kind| context(RouteMode::Split, language).queues(&route(kind)).len();
         for language in [Language::Rust, Language::Golang, Language::Cpp, Language::Unspecified] {
             assert_eq!(whole(language, MessageType::Normal), 3);
         }
@@ -404,9 +405,9 @@ mod tests {
 
     #[test]
     fn one_assignment_stands_for_a_group_and_ordered_consumers_get_every_queue() {
-        let asker = asker(RouteMode::AccessPoint, Language::Java);
+        let context = context(RouteMode::AccessPoint, Language::Java);
         let ids = |fifo| -> Vec<(String, i32)> {
-            asker
+            context
                 .assignments(&route(MessageType::Normal), fifo)
                 .expect("readable")
                 .into_iter()
@@ -423,6 +424,8 @@ mod tests {
     fn a_topic_that_cannot_be_read_has_no_assignments() {
         let mut route = route(MessageType::Normal);
         route.permission = Permission::Write;
-        assert!(asker(RouteMode::AccessPoint, Language::Java).assignments(&route, false).is_none());
+        assert!(
+            context(RouteMode::AccessPoint, Language::Java).assignments(&route, false).is_none()
+        );
     }
 }

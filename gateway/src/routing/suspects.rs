@@ -15,7 +15,7 @@ use std::{
 use proto::BrokerName;
 
 /// How long a group is skipped before one request probes it again.
-const PASSED_OVER: Duration = Duration::from_secs(3);
+const SKIP_DURATION: Duration = Duration::from_secs(3);
 
 /// The suspected groups; at most one entry per broker group.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ struct Suspicion {
 impl Suspects {
     /// Records that the group's leader of this term did not respond.
     pub(crate) fn add(&self, group: &BrokerName, term: u64, now: Instant) {
-        let suspicion = Suspicion { until: now + PASSED_OVER, term };
+        let suspicion = Suspicion { until: now + SKIP_DURATION, term };
         self.groups.lock().expect("no holder panics").insert(group.clone(), suspicion);
         self.any.store(true, Ordering::Release);
     }
@@ -51,11 +51,11 @@ impl Suspects {
 
     /// Whether a request should skip the group, given its current term. Once it has been skipped
     /// long enough, one request that has it as its home group may probe it.
-    pub(crate) fn pass_over(
+    pub(crate) fn should_skip(
         &self,
         group: &BrokerName,
         term: u64,
-        its_turn: bool,
+        is_home: bool,
         now: Instant,
     ) -> bool {
         if !self.any.load(Ordering::Acquire) {
@@ -66,9 +66,9 @@ impl Suspects {
         else {
             return false;
         };
-        let tries = its_turn && now >= suspicion.until;
+        let tries = is_home && now >= suspicion.until;
         if tries {
-            suspicion.until = now + PASSED_OVER;
+            suspicion.until = now + SKIP_DURATION;
         }
         !tries
     }
@@ -83,15 +83,15 @@ mod tests {
         let (suspects, now) = (Suspects::default(), Instant::now());
         let names = ["broker-a", "broker-b"].map(|name| name.parse().expect("valid"));
         let [a, b]: &[BrokerName; 2] = &names;
-        assert!(!suspects.pass_over(a, 7, true, now));
+        assert!(!suspects.should_skip(a, 7, true, now));
         suspects.add(a, 7, now);
-        assert!(suspects.pass_over(a, 7, true, now) && !suspects.pass_over(b, 7, true, now));
-        let later = now + PASSED_OVER;
-        assert!(suspects.pass_over(a, 7, false, later), "it is not its turn");
-        assert!(!suspects.pass_over(a, 7, true, later), "this one tries it");
-        assert!(suspects.pass_over(a, 7, true, later), "and nobody else meanwhile");
+        assert!(suspects.should_skip(a, 7, true, now) && !suspects.should_skip(b, 7, true, now));
+        let later = now + SKIP_DURATION;
+        assert!(suspects.should_skip(a, 7, false, later), "it is not its turn");
+        assert!(!suspects.should_skip(a, 7, true, later), "this one tries it");
+        assert!(suspects.should_skip(a, 7, true, later), "and nobody else meanwhile");
         suspects.clear(a);
-        assert!(!suspects.pass_over(a, 7, true, later));
+        assert!(!suspects.should_skip(a, 7, true, later));
     }
 
     #[test]
@@ -99,6 +99,6 @@ mod tests {
         let (suspects, now) = (Suspects::default(), Instant::now());
         let a: BrokerName = "broker-a".parse().expect("valid");
         suspects.add(&a, 7, now);
-        assert!(!suspects.pass_over(&a, 8, true, now));
+        assert!(!suspects.should_skip(&a, 8, true, now));
     }
 }

@@ -13,39 +13,39 @@ use tonic::metadata::MetadataMap;
 use crate::{
     Caller, TopicRoute,
     forward::{
-        forwarder::{Forwarder, Passage, wait},
-        operation::{DescribeTopic, TopicQuestion},
-        retry::Repeat,
+        forwarder::{ForwardContext, Forwarder, wait},
+        operation::{DescribeTopic, TopicQuery},
+        retry::Retry,
     },
     status::Refusal,
 };
 
 /// Lifetime of a route learned from a leader. A new topic reaches the directory long before.
-const LEARNED_FOR: Duration = Duration::from_secs(15);
+const CACHE_TTL: Duration = Duration::from_secs(15);
 
 /// Maximum entries; at the limit the cache is cleared.
-const LEARNED_MAX: usize = 4096;
+const TOPICS_MAX: usize = 4096;
 
 /// Delay between checks while no broker group is known.
-const NO_GROUP_PAUSE: Duration = Duration::from_millis(100);
+const NO_GROUP_DELAY: Duration = Duration::from_millis(100);
 
 /// Routes learned from leaders, for topics that the directory does not have.
 #[derive(Debug, Default)]
-pub(crate) struct Learned(Mutex<HashMap<Topic, (Instant, Arc<TopicRoute>)>>);
+pub(crate) struct TopicCache(Mutex<HashMap<Topic, (Instant, Arc<TopicRoute>)>>);
 
-impl Learned {
+impl TopicCache {
     fn get(&self, topic: &Topic, now: Instant) -> Option<Arc<TopicRoute>> {
-        let learned = self.0.lock().expect("no holder panics");
-        let (until, route) = learned.get(topic)?;
+        let cache = self.0.lock().expect("no holder panics");
+        let (until, route) = cache.get(topic)?;
         (now < *until).then(|| Arc::clone(route))
     }
 
     fn put(&self, route: &Arc<TopicRoute>, now: Instant) {
-        let mut learned = self.0.lock().expect("no holder panics");
-        if learned.len() >= LEARNED_MAX {
-            learned.clear();
+        let mut cache = self.0.lock().expect("no holder panics");
+        if cache.len() >= TOPICS_MAX {
+            cache.clear();
         }
-        learned.insert(route.topic.clone(), (now + LEARNED_FOR, Arc::clone(route)));
+        cache.insert(route.topic.clone(), (now + CACHE_TTL, Arc::clone(route)));
     }
 }
 
@@ -54,34 +54,34 @@ impl Forwarder {
     /// topics on use may create it.
     pub(crate) async fn find_topic(
         &self,
-        learned: &Learned,
+        cache: &TopicCache,
         caller: &Caller,
         topic: &Topic,
         create: bool,
         hold: Duration,
     ) -> Result<Option<Arc<TopicRoute>>, Refusal> {
-        let known = self.directory.topic(topic).or_else(|| learned.get(topic, Instant::now()));
+        let known = self.directory.topic(topic).or_else(|| cache.get(topic, Instant::now()));
         if known.is_some() {
             return Ok(known);
         }
         // Boxed, so that the future of every request stays small.
         let found = Box::pin(async {
-            match &self.some_groups(caller, hold).await?[..] {
-                [only] => self.ask(caller, only, topic, create, hold).await,
-                groups => self.ask_all(caller, groups, topic, create, hold).await,
+            match &self.await_groups(caller, hold).await?[..] {
+                [only] => self.describe_topic(caller, only, topic, create, hold).await,
+                groups => self.describe_topic_everywhere(caller, groups, topic, create, hold).await,
             }
         });
         let found = found.await?;
         Ok(found.map(|route| {
             let route = Arc::new(route);
-            learned.put(&route, Instant::now());
+            cache.put(&route, Instant::now());
             route
         }))
     }
 
     /// The broker groups, waiting until one is known: a NameServer that has just started knows
     /// none.
-    pub(crate) async fn some_groups(
+    pub(crate) async fn await_groups(
         &self,
         caller: &Caller,
         hold: Duration,
@@ -104,12 +104,12 @@ impl Forwarder {
             if now >= until {
                 return Err(Refusal::NoGroup { waited: now - started });
             }
-            wait(&mut changed, NO_GROUP_PAUSE.min(until - now)).await;
+            wait(&mut changed, NO_GROUP_DELAY.min(until - now)).await;
         }
     }
 
     /// Queries all groups, since any may have the topic. It is created only if none has it.
-    async fn ask_all(
+    async fn describe_topic_everywhere(
         &self,
         caller: &Caller,
         groups: &[BrokerName],
@@ -117,11 +117,12 @@ impl Forwarder {
         create: bool,
         hold: Duration,
     ) -> Result<Option<TopicRoute>, Refusal> {
-        let questions = groups.iter().map(|group| self.ask(caller, group, topic, false, hold));
+        let queries =
+            groups.iter().map(|group| self.describe_topic(caller, group, topic, false, hold));
         let mut best: Option<TopicRoute> = None;
         let mut refusal = None;
-        for answer in join_all(questions).await {
-            match answer {
+        for response in join_all(queries).await {
+            match response {
                 Ok(Some(route)) if best.as_ref().is_none_or(|b| b.version < route.version) => {
                     best = Some(route);
                 }
@@ -133,12 +134,14 @@ impl Forwarder {
             (Some(route), _) => Ok(Some(route)),
             (None, Some(refusal)) => Err(refusal),
             // Concurrent callers all pick the same group, so that the topic is created once.
-            (None, None) if create => self.ask(caller, &groups[0], topic, true, hold).await,
+            (None, None) if create => {
+                self.describe_topic(caller, &groups[0], topic, true, hold).await
+            }
             (None, None) => Ok(None),
         }
     }
 
-    async fn ask(
+    async fn describe_topic(
         &self,
         caller: &Caller,
         group: &BrokerName,
@@ -147,16 +150,16 @@ impl Forwarder {
         hold: Duration,
     ) -> Result<Option<TopicRoute>, Refusal> {
         let metadata = MetadataMap::new();
-        let passage = Passage {
+        let context = ForwardContext {
             caller,
             metadata: &metadata,
             group,
-            repeat: Repeat::Safe,
+            retry: Retry::Idempotent,
             hold,
-            elsewhere: false,
+            can_reroute: false,
         };
-        let question = TopicQuestion { topic: topic.clone(), create };
-        self.call::<DescribeTopic>(&passage, question).await
+        let query = TopicQuery { topic: topic.clone(), create };
+        self.call::<DescribeTopic>(&context, query).await
     }
 }
 
@@ -168,7 +171,7 @@ mod tests {
 
     #[test]
     fn what_was_learned_counts_for_a_while() {
-        let learned = Learned::default();
+        let cache = TopicCache::default();
         let now = Instant::now();
         let route = Arc::new(TopicRoute {
             topic: "orders".parse().expect("valid"),
@@ -177,8 +180,8 @@ mod tests {
             placement: vec![("broker-a".parse().expect("valid"), 1)],
             version: 1,
         });
-        learned.put(&route, now);
-        assert!(learned.get(&route.topic, now).is_some());
-        assert!(learned.get(&route.topic, now + LEARNED_FOR).is_none());
+        cache.put(&route, now);
+        assert!(cache.get(&route.topic, now).is_some());
+        assert!(cache.get(&route.topic, now + CACHE_TTL).is_none());
     }
 }

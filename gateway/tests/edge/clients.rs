@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::cast::{
-    Node, ScriptedBroker, access_point, client, code, consumer_settings, eventually, from_client,
-    group, publish, resource, settings_command,
+use crate::mocks::{
+    LoopbackServer, ScriptedBroker, access_point, client, code, consumer_settings, eventually,
+    from_client, group, publish, resource, settings_command, start_broker,
 };
 use futures::StreamExt;
 use gateway::SharedDirectory;
@@ -20,50 +20,50 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
 /// The clients' timeout for the response to their settings.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
-struct Conversation {
-    say: mpsc::Sender<TelemetryCommand>,
-    hear: Streaming<TelemetryCommand>,
+struct TelemetryClient {
+    outbound: mpsc::Sender<TelemetryCommand>,
+    inbound: Streaming<TelemetryCommand>,
 }
 
-impl Conversation {
+impl TelemetryClient {
     /// Opens the stream without sending anything.
     async fn open(address: &str) -> Self {
-        let (say, said) = mpsc::channel(8);
+        let (outbound, said) = mpsc::channel(8);
         let mut request = from_client(ReceiverStream::new(said));
         request.metadata_mut().insert("grpc-timeout", "31536000M".parse().expect("ascii"));
         let mut client = client(address).await;
-        let hear = timeout(PATIENCE, client.telemetry(request)).await;
-        let hear = hear.expect("the headers come at once").expect("an answer").into_inner();
-        Self { say, hear }
+        let inbound = timeout(TIMEOUT, client.telemetry(request)).await;
+        let inbound = inbound.expect("the headers come at once").expect("a response").into_inner();
+        Self { outbound, inbound }
     }
 
     async fn next(&mut self) -> TelemetryCommand {
-        let said = timeout(PATIENCE, self.hear.next()).await.expect("in time");
+        let said = timeout(TIMEOUT, self.inbound.next()).await.expect("in time");
         said.expect("the stream stays open").expect("no error")
     }
 
-    async fn introduce(&mut self, settings: Settings) -> Settings {
-        self.say.send(settings_command(settings)).await.expect("open");
-        let answer = self.next().await;
-        assert_eq!(code(answer.status.as_ref()), 20000);
-        match answer.command {
+    async fn send_settings(&mut self, settings: Settings) -> Settings {
+        self.outbound.send(settings_command(settings)).await.expect("open");
+        let response = self.next().await;
+        assert_eq!(code(response.status.as_ref()), 20000);
+        match response.command {
             Some(Command::Settings(settings)) => settings,
             other => panic!("settings are answered with settings, not {other:?}"),
         }
     }
 }
 
-fn lead(directory: &SharedDirectory, term: u64, node: &Node) {
+fn lead(directory: &SharedDirectory, term: u64, node: &LoopbackServer) {
     let address = node.address.as_str();
     publish(directory, vec![group("broker-a", term, Some(address), &[address])], vec![]);
 }
 
 /// Ids of the clients that a session reported.
-fn introduced(broker: &ScriptedBroker, session: usize) -> Option<Vec<String>> {
-    let scene = broker.scene();
-    let events = scene.sessions.get(session)?;
+fn reported_clients(broker: &ScriptedBroker, session: usize) -> Option<Vec<String>> {
+    let state = broker.state();
+    let events = state.sessions.get(session)?;
     let clients = events.iter().filter_map(|event| match event {
         up::Event::Client(client) => Some(client.client_id.clone()),
         _ => None,
@@ -75,34 +75,34 @@ fn introduced(broker: &ScriptedBroker, session: usize) -> Option<Vec<String>> {
 #[tokio::test]
 async fn each_settings_message_gets_one_answer() {
     let broker = ScriptedBroker::leading("broker-a");
-    broker.scene().fifo_groups.push("in-order".into());
-    let node = Node::broker(&broker).await;
-    let (access, directory) = access_point().await;
+    broker.state().fifo_groups.push("in-order".into());
+    let node = start_broker(&broker);
+    let (access, directory) = access_point();
     lead(&directory, 1, &node);
-    let mut conversation = Conversation::open(&access.address).await;
+    let mut telemetry = TelemetryClient::open(&access.address).await;
     for (group, fifo) in [("in-order", true), ("any-order", false)] {
-        let answer = conversation.introduce(consumer_settings(group)).await;
-        let Some(PubSub::Subscription(subscription)) = answer.pub_sub else {
+        let response = telemetry.send_settings(consumer_settings(group)).await;
+        let Some(PubSub::Subscription(subscription)) = response.pub_sub else {
             panic!("the answer is of the client's kind");
         };
         assert_eq!(subscription.fifo, Some(fifo));
         assert_eq!(subscription.group, Some(resource(group)));
-        assert!(answer.backoff_policy.expect("set").strategy.is_some());
+        assert!(response.backoff_policy.expect("set").strategy.is_some());
     }
 }
 
 #[tokio::test]
 async fn settings_are_answered_while_nobody_leads() {
-    let (access, directory) = access_point().await;
+    let (access, directory) = access_point();
     publish(&directory, vec![group("broker-a", 1, None, &[])], vec![]);
-    let mut conversation = Conversation::open(&access.address).await;
-    let answer = conversation.introduce(consumer_settings("billing")).await;
-    assert_eq!(answer.backoff_policy.expect("set").max_attempts, 17);
+    let mut telemetry = TelemetryClient::open(&access.address).await;
+    let response = telemetry.send_settings(consumer_settings("billing")).await;
+    assert_eq!(response.backoff_policy.expect("set").max_attempts, 17);
 }
 
 #[tokio::test]
 async fn a_client_without_an_id_is_refused_as_its_own_fault() {
-    let (access, _directory) = access_point().await;
+    let (access, _directory) = access_point();
     let mut client = client(&access.address).await;
     let refused = client.telemetry(futures::stream::pending()).await.expect_err("no id");
     assert_eq!(refused.code(), Code::InvalidArgument);
@@ -110,43 +110,43 @@ async fn a_client_without_an_id_is_refused_as_its_own_fault() {
 
 #[tokio::test]
 async fn heartbeats_and_good_byes_are_fine_from_anybody() {
-    let (access, _directory) = access_point().await;
+    let (access, _directory) = access_point();
     let mut client = client(&access.address).await;
-    let beat = client.heartbeat(HeartbeatRequest::default()).await.expect("an answer");
+    let beat = client.heartbeat(HeartbeatRequest::default()).await.expect("a response");
     assert_eq!(code(beat.get_ref().status.as_ref()), 20000, "without any metadata");
     let beat = client.heartbeat(from_client(HeartbeatRequest::default())).await;
-    assert_eq!(code(beat.expect("an answer").get_ref().status.as_ref()), 20000);
+    assert_eq!(code(beat.expect("a response").get_ref().status.as_ref()), 20000);
     let goodbye = NotifyClientTerminationRequest { group: Some(resource("")) };
     let goodbye = client.notify_client_termination(from_client(goodbye)).await;
-    assert_eq!(code(goodbye.expect("an answer").get_ref().status.as_ref()), 20000);
+    assert_eq!(code(goodbye.expect("a response").get_ref().status.as_ref()), 20000);
 }
 
 #[tokio::test]
 async fn a_new_leader_is_told_of_every_client_again() {
     let (old, new) = (ScriptedBroker::leading("broker-a"), ScriptedBroker::leading("broker-a"));
-    let (mut old_node, new_node) = (Node::broker(&old).await, Node::broker(&new).await);
-    let (access, directory) = access_point().await;
+    let (mut old_node, new_node) = (start_broker(&old), start_broker(&new));
+    let (access, directory) = access_point();
     lead(&directory, 1, &old_node);
-    let mut conversation = Conversation::open(&access.address).await;
-    conversation.introduce(consumer_settings("billing")).await;
-    let ids = eventually("the leader knows the client", || introduced(&old, 0)).await;
+    let mut telemetry = TelemetryClient::open(&access.address).await;
+    telemetry.send_settings(consumer_settings("billing")).await;
+    let ids = eventually("the leader knows the client", || reported_clients(&old, 0)).await;
     assert_eq!(ids, ["client@1"]);
     {
-        let scene = old.scene();
-        assert!(matches!(&scene.sessions[0][0], up::Event::Hello(hello) if hello.boot_id == 7));
+        let state = old.state();
+        assert!(matches!(&state.sessions[0][0], up::Event::Hello(hello) if hello.boot_id == 7));
     }
 
     old_node.kill();
     lead(&directory, 2, &new_node);
-    let ids = eventually("the new leader knows the client", || introduced(&new, 0)).await;
+    let ids = eventually("the new leader knows the client", || reported_clients(&new, 0)).await;
     assert_eq!(ids, ["client@1"]);
 
     let goodbye = NotifyClientTerminationRequest { group: Some(resource("billing")) };
     let mut client = client(&access.address).await;
-    client.notify_client_termination(from_client(goodbye)).await.expect("an answer");
+    client.notify_client_termination(from_client(goodbye)).await.expect("a response");
     eventually("the new leader knows that it left", || {
-        let scene = new.scene();
-        scene.sessions[0].iter().find_map(|event| match event {
+        let state = new.state();
+        state.sessions[0].iter().find_map(|event| match event {
             up::Event::Gone(gone) => {
                 Some((gone.client_id.clone(), gone.group.clone(), gone.terminated))
             }
@@ -159,27 +159,27 @@ async fn a_new_leader_is_told_of_every_client_again() {
 #[tokio::test]
 async fn a_session_that_broke_is_opened_again_with_everything() {
     let broker = ScriptedBroker::leading("broker-a");
-    let node = Node::broker(&broker).await;
-    let (access, directory) = access_point().await;
+    let node = start_broker(&broker);
+    let (access, directory) = access_point();
     lead(&directory, 1, &node);
-    let mut conversation = Conversation::open(&access.address).await;
-    conversation.introduce(consumer_settings("billing")).await;
-    eventually("the leader knows the client", || introduced(&broker, 0)).await;
-    broker.scene().down = None;
-    let ids = eventually("it is told again", || introduced(&broker, 1)).await;
+    let mut telemetry = TelemetryClient::open(&access.address).await;
+    telemetry.send_settings(consumer_settings("billing")).await;
+    eventually("the leader knows the client", || reported_clients(&broker, 0)).await;
+    broker.state().down = None;
+    let ids = eventually("it is told again", || reported_clients(&broker, 1)).await;
     assert_eq!(ids, ["client@1"]);
 }
 
 #[tokio::test]
 async fn commands_and_new_settings_of_the_leader_reach_the_client() {
     let broker = ScriptedBroker::leading("broker-a");
-    let node = Node::broker(&broker).await;
-    let (access, directory) = access_point().await;
+    let node = start_broker(&broker);
+    let (access, directory) = access_point();
     lead(&directory, 1, &node);
-    let mut conversation = Conversation::open(&access.address).await;
-    conversation.introduce(consumer_settings("billing")).await;
-    eventually("the leader knows the client", || introduced(&broker, 0)).await;
-    let down = broker.scene().down.clone().expect("a session is open");
+    let mut telemetry = TelemetryClient::open(&access.address).await;
+    telemetry.send_settings(consumer_settings("billing")).await;
+    eventually("the leader knows the client", || reported_clients(&broker, 0)).await;
+    let down = broker.state().down.clone().expect("a session is open");
 
     let command = PrintThreadStackTraceCommand { nonce: "n".into() };
     let command = Command::PrintThreadStackTraceCommand(command);
@@ -193,10 +193,10 @@ async fn commands_and_new_settings_of_the_leader_reach_the_client() {
     for to in [to, unanswered, to_nobody] {
         down.send(Ok(Down { event: Some(down::Event::Command(to)) })).await.expect("open");
     }
-    assert_eq!(conversation.next().await.command, Some(command));
+    assert_eq!(telemetry.next().await.command, Some(command));
     let receipts = || {
-        let scene = broker.scene();
-        let said = scene.sessions[0].iter().filter_map(|event| match event {
+        let state = broker.state();
+        let said = state.sessions[0].iter().filter_map(|event| match event {
             up::Event::Receipt(receipt) => Some((receipt.nonce, receipt.handed)),
             _ => None,
         });
@@ -209,7 +209,7 @@ async fn commands_and_new_settings_of_the_leader_reach_the_client() {
     let changed =
         GroupSettings { group: "billing".into(), fifo: true, backoff: None, exists: true };
     down.send(Ok(Down { event: Some(down::Event::Settings(changed)) })).await.expect("open");
-    let told = conversation.next().await;
+    let told = telemetry.next().await;
     let Some(Command::Settings(Settings { pub_sub: Some(PubSub::Subscription(told)), .. })) =
         told.command
     else {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::cast::{access_point, client, code, config, from_client};
+use crate::mocks::{access_point, client, code, config, from_client};
 use gateway::{Gateway, NoLocal, SharedDirectory, TlsConfig, listener};
 use hyper_util::rt::TokioIo;
 use proto::v2::{HeartbeatRequest, messaging_service_client::MessagingServiceClient};
@@ -39,14 +39,14 @@ async fn over_tls(
 
 #[tokio::test]
 async fn plaintext_and_tls_share_the_port() {
-    let (access, _directory) = access_point().await;
+    let (access, _directory) = access_point();
     let mut plain = client(&access.address).await;
     // Without verification, as four of the official clients do.
     let mut encrypted =
         over_tls(&access.address, connector(&Tls::Unverified)).await.expect("the handshake");
     for client in [&mut plain, &mut encrypted] {
         let beat = client.heartbeat(from_client(HeartbeatRequest::default())).await;
-        assert_eq!(code(beat.expect("an answer").get_ref().status.as_ref()), 20000);
+        assert_eq!(code(beat.expect("a response").get_ref().status.as_ref()), 20000);
     }
 }
 
@@ -72,7 +72,7 @@ async fn a_certificate_from_files_is_shown_to_clients_that_verify() {
     let trusting = Tls::Roots { pem: made.cert.pem().into() };
     let mut trusting = over_tls(&address, connector(&trusting)).await.expect("it is verified");
     let beat = trusting.heartbeat(from_client(HeartbeatRequest::default())).await;
-    assert_eq!(code(beat.expect("an answer").get_ref().status.as_ref()), 20000);
+    assert_eq!(code(beat.expect("a response").get_ref().status.as_ref()), 20000);
     let other = rcgen::generate_simple_self_signed(vec!["localhost".into()]).expect("another");
     let other = Tls::Roots { pem: other.cert.pem().into() };
     assert!(over_tls(&address, connector(&other)).await.is_err(), "others are not fooled");
@@ -80,7 +80,7 @@ async fn a_certificate_from_files_is_shown_to_clients_that_verify() {
 
 #[tokio::test]
 async fn garbage_ends_its_connection_and_no_other() {
-    let (access, _directory) = access_point().await;
+    let (access, _directory) = access_point();
     for garbage in [&b"\x16\x03garbage that is no handshake"[..], b"GET / HTTP/1.1\r\n\r\n"] {
         let mut socket = TcpStream::connect(&access.address).await.expect("it listens");
         socket.write_all(garbage).await.expect("open");

@@ -3,10 +3,10 @@
 #![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
 
 mod administration;
-mod cast;
 mod clients;
 mod forwarding;
 mod listener;
+mod mocks;
 mod routes;
 mod services;
 mod several_groups;

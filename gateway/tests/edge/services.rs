@@ -11,7 +11,7 @@ use tokio::{net::TcpListener, sync::oneshot, time::timeout};
 use tonic::{Code, Status, body::Body};
 use tower::{layer::layer_fn, service_fn};
 
-use crate::cast::{access_point, client, config};
+use crate::mocks::{access_point, client, config};
 
 #[tokio::test]
 async fn the_last_layer_sees_calls_first_and_shutdown_ends_the_server() {
@@ -45,7 +45,7 @@ async fn the_last_layer_sees_calls_first_and_shutdown_ends_the_server() {
 
 #[tokio::test]
 async fn a_node_without_a_broker_does_not_serve_forwarded_sends() {
-    let (access, _directory) = access_point().await;
+    let (access, _directory) = access_point();
     let mut peer = ForwardClient::connect(format!("http://{}", access.address)).await.unwrap();
     let status = peer.open(futures::stream::empty()).await.unwrap_err();
     assert_eq!(status.code(), Code::Unimplemented);

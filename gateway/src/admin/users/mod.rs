@@ -27,7 +27,7 @@ use super::{
 use crate::{
     Caller,
     auth::{Access, Declared},
-    forward::retry::Repeat,
+    forward::retry::Retry,
     status,
 };
 
@@ -35,7 +35,7 @@ use crate::{
 const ATTEMPTS: usize = 16;
 
 /// The user records read from the broker groups of one cluster.
-struct Found {
+struct ClusterUsers {
     cluster: String,
     /// The newest record of each user.
     records: BTreeMap<String, Record>,
@@ -45,7 +45,7 @@ struct Found {
 }
 
 impl Fanout {
-    async fn read_users(&self, caller: &Caller, name: &str) -> Result<Found, Error> {
+    async fn read_users(&self, caller: &Caller, name: &str) -> Result<ClusterUsers, Error> {
         let groups = self.groups(caller).await?;
         let clusters: BTreeSet<String> =
             groups.iter().filter_map(|group| self.cluster_of(group)).collect();
@@ -55,11 +55,15 @@ impl Fanout {
             )));
         }
         let cluster = clusters.into_iter().next().unwrap_or_default();
-        let mut found =
-            Found { cluster, records: BTreeMap::new(), reached: Vec::new(), failures: Vec::new() };
+        let mut found = ClusterUsers {
+            cluster,
+            records: BTreeMap::new(),
+            reached: Vec::new(),
+            failures: Vec::new(),
+        };
         let mut last_error = None;
         let request = ReadRequest { name: name.to_owned() };
-        for (group, response) in self.ask::<calls::ReadUsers>(caller, groups, request).await {
+        for (group, response) in self.call_each::<calls::ReadUsers>(caller, groups, request).await {
             match response {
                 Ok(response) => {
                     response.records.into_iter().for_each(|record| found.add(record));
@@ -111,7 +115,7 @@ impl Fanout {
             let request = WriteRequest { record: Some(record), base_version };
             for (written, group) in found.reached.iter().enumerate() {
                 let response = self
-                    .call::<calls::WriteUser>(&node, group, Repeat::Safe, request.clone())
+                    .call::<calls::WriteUser>(&node, group, Retry::Idempotent, request.clone())
                     .await;
                 match response
                     .and_then(|response| response.error.map_or(Ok(response.conflict), Err))
@@ -129,7 +133,7 @@ impl Fanout {
     }
 }
 
-impl Found {
+impl ClusterUsers {
     fn add(&mut self, record: Record) {
         if self.records.get(&record.name).is_none_or(|known| known.version < record.version) {
             self.records.insert(record.name.clone(), record);

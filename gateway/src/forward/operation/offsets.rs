@@ -12,7 +12,7 @@ use proto::{
 };
 use tonic::{Request, Status, transport::Channel};
 
-use super::{Operation, begun, classify, messaging, sessions, unary};
+use super::{Operation, await_first, classify, messaging, sessions, unary};
 use crate::{
     Caller, Local, PullStream,
     forward::{channels::Lane, retry::Failure},
@@ -36,7 +36,7 @@ impl Operation for PullMessage {
         request: Self::Request,
     ) -> Result<Self::Response, Failure> {
         let stream = local.pull_message(caller, request).await?;
-        begun(stream).await.map_err(|status| classify(&status))
+        await_first(stream).await.map_err(|status| classify(&status))
     }
 
     async fn remote(
@@ -44,7 +44,7 @@ impl Operation for PullMessage {
         request: Request<Self::Request>,
     ) -> Result<Self::Response, Status> {
         let stream = messaging(channel).pull_message(request).await?.into_inner();
-        begun(Box::pin(stream)).await
+        await_first(Box::pin(stream)).await
     }
 }
 
@@ -76,8 +76,8 @@ impl Operation for ListMembers {
         let (metadata, extensions, (group, topic)) = request.into_parts();
         let message = ListMembersRequest { group: group.to_string(), topic: topic.to_string() };
         let request = Request::from_parts(metadata, extensions, message);
-        let answer = sessions(channel).list_members(request).await?.into_inner();
-        let members = answer.client_ids.iter().map(|id| id.parse::<ClientId>());
+        let response = sessions(channel).list_members(request).await?.into_inner();
+        let members = response.client_ids.iter().map(|id| id.parse::<ClientId>());
         members.collect::<Result<_, _>>().map_err(|error| Status::data_loss(error.to_string()))
     }
 }

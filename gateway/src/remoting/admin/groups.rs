@@ -125,7 +125,7 @@ pub(in crate::remoting) async fn progress(call: &mut Call) -> Outcome {
 pub(in crate::remoting) async fn all_progress(call: &mut Call) -> Outcome {
     let (mut groups, mut lag) = (Vec::new(), 0);
     let listed = list(call).await?;
-    call.allow(ALL_PROGRESS_TIMEOUT);
+    call.set_timeout(ALL_PROGRESS_TIMEOUT);
     for GroupConfig { group, .. } in listed {
         if Instant::now() >= call.caller.deadline {
             return Err(Rejection::failed("too many consumer groups; use consumerProgress -g"));
@@ -259,17 +259,17 @@ pub(in crate::remoting) async fn running_info(call: &mut Call) -> Outcome {
     let (group, client_id): (ConsumerGroup, String) =
         (call.required("consumerGroup")?, call.required("clientId")?);
     call.authorize("GetConsumerRunningInfo", [Permission::group(group.as_str(), Actions::GET)])?;
-    call.allow(RUNNING_INFO_TIMEOUT);
+    call.set_timeout(RUNNING_INFO_TIMEOUT);
     let names = ["consumerGroup", "clientId", "jstackEnable"].into_iter();
     let fields = names
         .filter_map(|name| Some((name.to_owned(), call.frame.field(name)?.to_owned())))
         .collect();
     let request = classic::Frame { code: call.frame.code, fields, ..Default::default() };
-    ask_member(call, &group, client_id, request).await
+    relay_to_member(call, &group, client_id, request).await
 }
 
 /// Relays a request to a member of a consumer group, and returns its response.
-pub(super) async fn ask_member(
+pub(super) async fn relay_to_member(
     call: &Call,
     group: &ConsumerGroup,
     client_id: String,

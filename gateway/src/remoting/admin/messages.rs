@@ -10,7 +10,7 @@ use proto::{
     users::Permission,
 };
 
-use super::groups::ask_member;
+use super::groups::relay_to_member;
 use crate::{
     remoting::{
         call::{Call, Outcome, on_topic, success, wire},
@@ -64,7 +64,7 @@ pub(in crate::remoting) async fn consume_directly(call: &mut Call) -> Outcome {
         (call.required("consumerGroup")?, call.required("clientId")?);
     let member = Permission::group(group.as_str(), Actions::SUB);
     call.authorize("ConsumeMessageDirectly", [member.clone()])?;
-    call.allow(CONSUME_TIMEOUT);
+    call.set_timeout(CONSUME_TIMEOUT);
     let ticket = Ticket::bits_in(call.text("msgId"))
         .ok_or_else(|| Rejection::invalid("msgId is not an offset message id"))?;
     let body = by_ticket(call, ticket, "ConsumeMessageDirectly", Some(member)).await?.into();
@@ -78,7 +78,7 @@ pub(in crate::remoting) async fn consume_directly(call: &mut Call) -> Outcome {
         fields: fields.into(),
         body,
     };
-    ask_member(call, &group, client_id, request).await
+    relay_to_member(call, &group, client_id, request).await
 }
 
 /// The record of the message. The caller needs `Get` on its topic, or as a `member` `Sub`.

@@ -53,12 +53,12 @@ impl Lanes {
             Entry::Occupied(busy) => busy.into_mut().push_back(waiting),
             Entry::Vacant(idle) => {
                 idle.insert([waiting].into());
-                tokio::spawn(self.clone().work_off(lane));
+                tokio::spawn(self.clone().drain(lane));
             }
         }
     }
 
-    async fn work_off(self, lane: Lane) {
+    async fn drain(self, lane: Lane) {
         while let Some(batch) = self.take(&lane) {
             let now = Instant::now();
             let (late, batch): (Vec<_>, Vec<_>) =

@@ -43,8 +43,8 @@ pub(in crate::remoting) async fn update(call: &mut Call) -> Outcome {
         return Ok(success());
     };
     let is_member = call.server.clients.is_member(call.connection.id, group.as_str());
-    let place = (group, call.broker_group().await?, queue);
-    let rewind = call.connection.cursor(&place, |cursor| {
+    let key = (group, call.broker_group().await?, queue);
+    let rewind = call.connection.cursor(&key, |cursor| {
         match cursor.rewound_from.take_if(|committed| offset != *committed) {
             Some(committed) if offset < committed => Rewind::Always,
             _ if is_member || cursor.last_pull.is_some() => Rewind::Never,
@@ -54,9 +54,9 @@ pub(in crate::remoting) async fn update(call: &mut Call) -> Outcome {
     if rewind == Rewind::Always {
         call.earlier_changes().await;
     }
-    let (group, queue) = (place.0.to_string(), wire(&place.2));
+    let (group, queue) = (key.0.to_string(), wire(&key.2));
     let commit = classic::Commit { group, queue, offset, rewind: rewind.into() };
-    call.at(&place.1, Operation::Commit(commit)).await?;
+    call.at(&key.1, Operation::Commit(commit)).await?;
     Ok(success())
 }
 

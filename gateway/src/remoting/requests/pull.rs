@@ -20,7 +20,7 @@ use crate::{
     Caller,
     remoting::{
         call::{Call, Outcome, on_topic, wire},
-        connection::{Change, Place},
+        connection::{Change, CursorKey},
         records,
     },
     status::remoting::{
@@ -37,22 +37,22 @@ const HAS_SUBSCRIPTION: i32 = 4;
 /// offset every 5 s, and when they release the queue.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
 /// Delay before a client that reads too slowly is asked to pull again.
-const CONGESTION_PAUSE: Duration = Duration::from_millis(100);
+const CONGESTION_DELAY: Duration = Duration::from_millis(100);
 /// Clients before version 5 name no byte limit, and rely on RocketMQ's default for a response.
 const DEFAULT_MAX_MESSAGES: u32 = 32;
 /// A pull that fails with less time left has been held as long as possible.
-const NEARLY_OVER: Duration = Duration::from_secs(1);
+const DEADLINE_MARGIN: Duration = Duration::from_secs(1);
 
 pub(in crate::remoting) async fn pull(call: &mut Call, change: Option<Change>) -> Outcome {
     let (group, queue): (ConsumerGroup, _) = (call.required("consumerGroup")?, call.queue()?);
     let permissions =
         [Permission::group(group.as_str(), Actions::SUB), on_topic(&queue.topic, Actions::SUB)];
     call.authorize("PullMessage", permissions)?;
-    let place = (group, call.broker_group().await?, queue);
+    let key = (group, call.broker_group().await?, queue);
     let flags: i32 = call.required("sysFlag")?;
     let offset = u64::try_from(call.required::<i64>("queueOffset")?).unwrap_or_default();
     let commit = call.optional::<i64>("commitOffset")?.filter(|_| flags & HAS_COMMIT != 0);
-    commit_aside(call, &place, commit.and_then(|offset| offset.try_into().ok()), change);
+    spawn_commit(call, &key, commit.and_then(|offset| offset.try_into().ok()), change);
 
     let suspend = call.optional("suspendTimeoutMillis")?.filter(|_| flags & MAY_SUSPEND != 0);
     let wait = Duration::from_millis(suspend.unwrap_or(0)).min(limits::LONG_POLL_MAX);
@@ -61,8 +61,8 @@ pub(in crate::remoting) async fn pull(call: &mut Call, change: Option<Change>) -
     let max_messages = if max_bytes.is_some() { u32::MAX } else { DEFAULT_MAX_MESSAGES };
     let inline = flags & HAS_SUBSCRIPTION != 0;
     let request = classic::Pull {
-        group: place.0.to_string(),
-        queue: wire(&place.2),
+        group: key.0.to_string(),
+        queue: wire(&key.2),
         offset,
         max_messages: max_messages.min(call.required("maxMsgNums")?),
         wait_ms: millis(wait),
@@ -74,7 +74,7 @@ pub(in crate::remoting) async fn pull(call: &mut Call, change: Option<Change>) -
     };
     let nothing = |code| header(code, &Response::default(), offset);
     let pulled = tokio::select! {
-        pulled = call.at(&place.1, Operation::Pull(request)) => pulled,
+        pulled = call.at(&key.1, Operation::Pull(request)) => pulled,
         () = call.connection.closed() => return Ok(nothing(PULL_NOT_FOUND)),
     };
     let mut pulled = match pulled {
@@ -89,13 +89,13 @@ pub(in crate::remoting) async fn pull(call: &mut Call, change: Option<Change>) -
             if !wait.is_zero()
                 && rejection.is_transient()
                 && !rejection.is_busy()
-                && is_over(&call.caller) =>
+                && is_near_deadline(&call.caller) =>
         {
             return Ok(nothing(PULL_NOT_FOUND));
         }
         pulled => pulled?,
     };
-    call.connection.cursor(&place, |cursor| {
+    call.connection.cursor(&key, |cursor| {
         let went_back = cursor.last_pull.replace(offset).map_or(inline, |last| offset < last);
         if went_back && offset < pulled.committed && !pulled.moved {
             cursor.rewound_from = Some(pulled.committed);
@@ -112,16 +112,16 @@ pub(in crate::remoting) async fn pull(call: &mut Call, change: Option<Change>) -
     }
     if call.connection.is_congested() {
         drop(pulled);
-        tokio::time::sleep(CONGESTION_PAUSE).await;
+        tokio::time::sleep(CONGESTION_DELAY).await;
         return Ok(nothing(PULL_RETRY_IMMEDIATELY));
     }
-    let (host, cluster) = (call.store_host(&place.1), call.server.cluster_of(&place.1));
+    let (host, cluster) = (call.store_host(&key.1), call.server.cluster_of(&key.1));
     let (body, cut) = records::write(std::mem::take(&mut pulled.messages), host, &cluster)?;
     Ok(header(SUCCESS, &pulled, cut.map_or(next, i64::cast_unsigned)).with_body(body))
 }
 
-fn is_over(caller: &Caller) -> bool {
-    caller.remaining(Instant::now()) < NEARLY_OVER
+fn is_near_deadline(caller: &Caller) -> bool {
+    caller.remaining(Instant::now()) < DEADLINE_MARGIN
 }
 
 fn header(code: i32, pulled: &Response, next: u64) -> Frame {
@@ -133,9 +133,9 @@ fn header(code: i32, pulled: &Response, next: u64) -> Frame {
 }
 
 /// Commits in the background; the pull neither waits for the commit nor fails with it.
-fn commit_aside(call: &Call, place: &Place, offset: Option<u64>, change: Option<Change>) {
+fn spawn_commit(call: &Call, key: &CursorKey, offset: Option<u64>, change: Option<Change>) {
     let Some(offset) = offset else { return };
-    let is_due = call.connection.cursor(place, |cursor| {
+    let is_due = call.connection.cursor(key, |cursor| {
         let is_due = cursor
             .last_commit
             .is_none_or(|(last, at)| last != offset && at.elapsed() >= COMMIT_INTERVAL);
@@ -147,9 +147,9 @@ fn commit_aside(call: &Call, place: &Place, offset: Option<u64>, change: Option<
     if !is_due {
         return;
     }
-    let (group, queue, rewind) = (place.0.to_string(), wire(&place.2), Rewind::Never.into());
+    let (group, queue, rewind) = (key.0.to_string(), wire(&key.2), Rewind::Never.into());
     let commit = Operation::Commit(classic::Commit { group, queue, offset, rewind });
-    let (server, caller, broker) = (Arc::clone(&call.server), call.caller.clone(), place.1.clone());
+    let (server, caller, broker) = (Arc::clone(&call.server), call.caller.clone(), key.1.clone());
     tokio::spawn(async move {
         if let Err(rejection) = server.leaders.call(&caller, &broker, commit).await {
             tracing::debug!(?rejection, "failed to commit the offset of a pull");

@@ -74,7 +74,7 @@ pub(in crate::remoting) async fn prepare(call: &mut Call) -> Result<Prepared, Re
             )?],
         };
     let transaction_id = match &mut messages[..] {
-        [only] => enrol(call, only)?,
+        [only] => register_producer(call, only)?,
         _ => None,
     };
     let from_template = call.text(name("defaultTopic", "c")) == TEMPLATE_TOPIC;
@@ -95,7 +95,10 @@ pub(in crate::remoting) async fn prepare(call: &mut Call) -> Result<Prepared, Re
 
 /// A transaction check or a reply may come before the producer's first heartbeat, so the message
 /// registers its connection. Returns the id of a half message.
-fn enrol(call: &Call, message: &mut classic::Message) -> Result<Option<String>, Rejection> {
+fn register_producer(
+    call: &Call,
+    message: &mut classic::Message,
+) -> Result<Option<String>, Rejection> {
     let (Some(system), Some(classic)) = (&message.system_properties, &mut message.classic) else {
         return Ok(None);
     };

@@ -21,11 +21,11 @@ const TRANSACTION_ROLLBACK_TYPE: i32 = 12;
 
 pub(in crate::remoting) async fn end(call: &mut Call) -> Outcome {
     call.authorize("EndTransaction", [])?;
-    let verdict: i32 = call.required("commitOrRollback")?;
-    if verdict != TRANSACTION_COMMIT_TYPE && verdict != TRANSACTION_ROLLBACK_TYPE {
+    let resolution: i32 = call.required("commitOrRollback")?;
+    if resolution != TRANSACTION_COMMIT_TYPE && resolution != TRANSACTION_ROLLBACK_TYPE {
         return Ok(success());
     }
-    call.allow(END_TIMEOUT);
+    call.set_timeout(END_TIMEOUT);
     let (broker, ticket) = (call.broker_group().await?, call.required("commitLogOffset")?);
     let wanted = Locate { ticket, topic: String::new(), message_id: call.required("msgId")? };
     let found = locate(call, &broker, wanted).await?;
@@ -36,7 +36,7 @@ pub(in crate::remoting) async fn end(call: &mut Call) -> Outcome {
     let end = EndTransaction {
         topic: queue.topic.to_string(),
         number,
-        commit: verdict == TRANSACTION_COMMIT_TYPE,
+        commit: resolution == TRANSACTION_COMMIT_TYPE,
     };
     call.at(&broker, Operation::EndTransaction(end)).await?;
     Ok(success())

@@ -14,7 +14,7 @@ use crate::{
 
 /// The connection setup rules of one port.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Greeter {
+pub(crate) struct ConnectionSetup {
     pub(crate) transport: Transport,
     pub(crate) audit: Arc<Audit>,
     /// The addresses from which a PROXY protocol header is trusted.
@@ -25,8 +25,8 @@ pub(crate) struct Greeter {
     pub(crate) http1: bool,
 }
 
-impl Greeter {
-    pub(super) async fn greet(
+impl ConnectionSetup {
+    pub(super) async fn run(
         &self,
         mut socket: TcpStream,
         listener: usize,
@@ -76,8 +76,8 @@ impl Greeter {
             }
             self.audit.refused(connecting(peer), Reason::Node, &error, false);
         }
-        let arrival = ConnectionInfo { listener, peer: Some(peer), local: Some(local), node };
-        Ok(Io::new(stream, unread, arrival, slot))
+        let info = ConnectionInfo { listener, peer: Some(peer), local: Some(local), node };
+        Ok(Io::new(stream, unread, info, slot))
     }
 
     /// Audits a rejected connection, unless the peer closed it.

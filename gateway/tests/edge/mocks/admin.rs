@@ -8,41 +8,39 @@ use gateway::{
 };
 use proto::{
     admin::{
-        BrokerStatsRequest, BrokerStatsResponse, ChangeMembershipRequest, ChangeMembershipResponse,
         ChangeRequest, ChangeResponse, ClusterStatusRequest, ClusterStatusResponse,
-        DescribeTopicRequest, DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest,
-        DrainResponse, Error, GetConfigRequest, GetConfigResponse, GroupConfig,
-        GroupProgressRequest, GroupProgressResponse, GroupStatus, InFlight, ListConnectionsRequest,
+        DescribeTopicRequest, DescribeTopicResponse, Error, GroupConfig, GroupProgressRequest,
+        GroupProgressResponse, GroupStatus, InFlight, ListConnectionsRequest,
         ListConnectionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
         ListInFlightResponse, ListQuotasRequest, ListQuotasResponse, ListTimersRequest,
         ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
-        ListTransactionsResponse, MakeSnapshotRequest, MakeSnapshotResponse, PutGroupRequest,
-        PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
-        QueryMessagesResponse, QueueInfo, Quota, RaftStatusRequest, RaftStatusResponse,
+        ListTransactionsResponse, PutGroupRequest, PutGroupResponse, PutTopicRequest,
+        PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, QueueInfo, Quota,
         RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResetOffsetsRequest,
         ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse, TimerStretch,
-        TrackMessageRequest, TrackMessageResponse, Transaction, TransferLeaderRequest,
-        TransferLeaderResponse, admin_server::Admin, change_request::Change, error::Fate,
+        TrackMessageRequest, TrackMessageResponse, Transaction, admin_server::Admin,
+        change_request::Change, error::Fate,
     },
+    mock::RpcResult,
     session::sessions_server::SessionsServer,
 };
 use tokio::net::TcpListener;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
 use super::{ScriptedBroker, group, publish};
 
 /// A broker's local admin service, which records its requests.
 #[derive(Debug, Clone)]
-pub struct Noted {
+pub(crate) struct FakeAdmin {
     pub name: &'static str,
     /// Provides the group's topics.
     pub scripted: ScriptedBroker,
-    pub notes: Arc<Mutex<Notes>>,
+    pub recorded: Arc<Mutex<Recorded>>,
 }
 
 /// The recorded requests, and the consumer groups to list.
 #[derive(Debug, Default)]
-pub struct Notes {
+pub(crate) struct Recorded {
     pub puts: Vec<PutTopicRequest>,
     pub group_puts: Vec<GroupConfig>,
     pub changes: Vec<Change>,
@@ -50,31 +48,29 @@ pub struct Notes {
     pub groups: Vec<GroupConfig>,
 }
 
-impl Noted {
-    pub fn notes(&self) -> std::sync::MutexGuard<'_, Notes> {
-        self.notes.lock().expect("no holder panics")
+impl FakeAdmin {
+    pub(crate) fn recorded(&self) -> std::sync::MutexGuard<'_, Recorded> {
+        self.recorded.lock().expect("no holder panics")
     }
 }
 
-type Answer<T> = Result<Response<T>, Status>;
-
 #[tonic::async_trait]
-impl Admin for Noted {
-    async fn put_topic(&self, request: Request<PutTopicRequest>) -> Answer<PutTopicResponse> {
+impl Admin for FakeAdmin {
+    async fn put_topic(&self, request: Request<PutTopicRequest>) -> RpcResult<PutTopicResponse> {
         let request = request.into_inner();
-        self.notes().puts.push(request.clone());
+        self.recorded().puts.push(request.clone());
         let PutTopicRequest { version, placement, .. } = request;
         Ok(Response::new(PutTopicResponse { error: None, version, placement }))
     }
 
-    async fn list_topics(&self, _: Request<ListTopicsRequest>) -> Answer<ListTopicsResponse> {
+    async fn list_topics(&self, _: Request<ListTopicsRequest>) -> RpcResult<ListTopicsResponse> {
         Ok(Response::new(Default::default()))
     }
 
     async fn describe_topic(
         &self,
         request: Request<DescribeTopicRequest>,
-    ) -> Answer<DescribeTopicResponse> {
+    ) -> RpcResult<DescribeTopicResponse> {
         // Only broker-b holds it.
         if self.name == "broker-a" {
             let error = Error { fate: Fate::Rejected.into(), message: "unknown topic".into() };
@@ -90,40 +86,46 @@ impl Admin for Noted {
     async fn redrive_dead_letters(
         &self,
         _: Request<RedriveDeadLettersRequest>,
-    ) -> Answer<RedriveDeadLettersResponse> {
+    ) -> RpcResult<RedriveDeadLettersResponse> {
         Ok(Response::new(Default::default()))
     }
 
-    async fn reset_offsets(&self, _: Request<ResetOffsetsRequest>) -> Answer<ResetOffsetsResponse> {
+    async fn reset_offsets(
+        &self,
+        _: Request<ResetOffsetsRequest>,
+    ) -> RpcResult<ResetOffsetsResponse> {
         Ok(Response::new(Default::default()))
     }
 
     async fn query_messages(
         &self,
         _: Request<QueryMessagesRequest>,
-    ) -> Answer<QueryMessagesResponse> {
+    ) -> RpcResult<QueryMessagesResponse> {
         Ok(Response::new(Default::default()))
     }
 
-    async fn track_message(&self, _: Request<TrackMessageRequest>) -> Answer<TrackMessageResponse> {
+    async fn track_message(
+        &self,
+        _: Request<TrackMessageRequest>,
+    ) -> RpcResult<TrackMessageResponse> {
         Ok(Response::new(Default::default()))
     }
 
-    async fn put_group(&self, request: Request<PutGroupRequest>) -> Answer<PutGroupResponse> {
-        self.notes().group_puts.extend(request.into_inner().config);
+    async fn put_group(&self, request: Request<PutGroupRequest>) -> RpcResult<PutGroupResponse> {
+        self.recorded().group_puts.extend(request.into_inner().config);
         Ok(Response::new(Default::default()))
     }
 
     /// Only broker-b knows the topic and the consumer group, and only broker-a can set a quota.
-    async fn change(&self, request: Request<ChangeRequest>) -> Answer<ChangeResponse> {
+    async fn change(&self, request: Request<ChangeRequest>) -> RpcResult<ChangeResponse> {
         let change = request.into_inner().change.expect("it is checked before");
         let quota = matches!(change, Change::PutQuota(_));
         // A repeated deletion finds the topic gone in one group and still present in the other.
         let again = matches!(&change, Change::DeleteTopic(name) if name == "again");
         let gone = matches!(&change, Change::DeleteTopic(name) if name == "gone");
         let unsure = matches!(&change, Change::DeleteTopic(name) if name == "unsure");
-        let first = !self.notes().changes.contains(&change);
-        self.notes().changes.push(change);
+        let first = !self.recorded().changes.contains(&change);
+        self.recorded().changes.push(change);
         if unsure && first {
             return Err(proto::hop::unknown("it may be in the log"));
         }
@@ -136,37 +138,37 @@ impl Admin for Noted {
         Ok(Response::new(ChangeResponse { error, absent: false }))
     }
 
-    async fn list_quotas(&self, _: Request<ListQuotasRequest>) -> Answer<ListQuotasResponse> {
+    async fn list_quotas(&self, _: Request<ListQuotasRequest>) -> RpcResult<ListQuotasResponse> {
         let shared = Quota { name: "orders".into(), ..Default::default() };
         Ok(Response::new(ListQuotasResponse { error: None, quotas: vec![shared] }))
     }
 
-    async fn list_groups(&self, _: Request<ListGroupsRequest>) -> Answer<ListGroupsResponse> {
+    async fn list_groups(&self, _: Request<ListGroupsRequest>) -> RpcResult<ListGroupsResponse> {
         let shared = GroupConfig { group: "billing".into(), ..Default::default() };
         let own = GroupConfig { group: format!("of-{}", self.name), ..Default::default() };
         let mut groups = vec![shared, own];
-        groups.extend(self.notes().groups.clone());
+        groups.extend(self.recorded().groups.clone());
         Ok(Response::new(ListGroupsResponse { error: None, groups }))
     }
 
     async fn group_progress(
         &self,
         _: Request<GroupProgressRequest>,
-    ) -> Answer<GroupProgressResponse> {
+    ) -> RpcResult<GroupProgressResponse> {
         Ok(Response::new(Default::default()))
     }
 
     async fn list_connections(
         &self,
         _: Request<ListConnectionsRequest>,
-    ) -> Answer<ListConnectionsResponse> {
+    ) -> RpcResult<ListConnectionsResponse> {
         Ok(Response::new(Default::default()))
     }
 
     async fn cluster_status(
         &self,
         _: Request<ClusterStatusRequest>,
-    ) -> Answer<ClusterStatusResponse> {
+    ) -> RpcResult<ClusterStatusResponse> {
         let own = GroupStatus {
             broker_name: self.name.into(),
             flush: "sync".into(),
@@ -175,20 +177,16 @@ impl Admin for Noted {
         Ok(Response::new(ClusterStatusResponse { error: None, groups: vec![own] }))
     }
 
-    async fn digest(&self, _: Request<DigestRequest>) -> Answer<DigestResponse> {
-        Ok(Response::new(Default::default()))
-    }
-
     async fn list_transactions(
         &self,
         _: Request<ListTransactionsRequest>,
-    ) -> Answer<ListTransactionsResponse> {
+    ) -> RpcResult<ListTransactionsResponse> {
         let transaction = Transaction { message_id: self.name.into(), ..Default::default() };
         let transactions = vec![transaction];
         Ok(Response::new(ListTransactionsResponse { error: None, transactions }))
     }
 
-    async fn list_timers(&self, _: Request<ListTimersRequest>) -> Answer<ListTimersResponse> {
+    async fn list_timers(&self, _: Request<ListTimersRequest>) -> RpcResult<ListTimersResponse> {
         let stretch = TimerStretch { broker_name: self.name.into(), ..Default::default() };
         Ok(Response::new(ListTimersResponse { error: None, stretches: vec![stretch] }))
     }
@@ -196,84 +194,50 @@ impl Admin for Noted {
     async fn resolve_transaction(
         &self,
         _: Request<ResolveTransactionRequest>,
-    ) -> Answer<ResolveTransactionResponse> {
+    ) -> RpcResult<ResolveTransactionResponse> {
         let message = format!("asked {}", self.name);
         let error = Some(Error { fate: Fate::Rejected.into(), message });
         Ok(Response::new(ResolveTransactionResponse { error }))
     }
 
-    async fn change_membership(
-        &self,
-        _: Request<ChangeMembershipRequest>,
-    ) -> Answer<ChangeMembershipResponse> {
-        Ok(Response::new(ChangeMembershipResponse {
-            survives: "much".into(),
-            ..Default::default()
-        }))
-    }
-
-    async fn raft_status(&self, _: Request<RaftStatusRequest>) -> Answer<RaftStatusResponse> {
-        Ok(Response::new(RaftStatusResponse { leader_id: 2, ..Default::default() }))
-    }
-
-    async fn broker_stats(&self, _: Request<BrokerStatsRequest>) -> Answer<BrokerStatsResponse> {
-        Ok(Response::new(Default::default()))
-    }
-
-    async fn get_config(&self, _: Request<GetConfigRequest>) -> Answer<GetConfigResponse> {
-        Ok(Response::new(Default::default()))
-    }
-
-    async fn make_snapshot(&self, _: Request<MakeSnapshotRequest>) -> Answer<MakeSnapshotResponse> {
-        Ok(Response::new(Default::default()))
-    }
-
     async fn list_in_flight(
         &self,
         _: Request<ListInFlightRequest>,
-    ) -> Answer<ListInFlightResponse> {
+    ) -> RpcResult<ListInFlightResponse> {
         let (broker_name, topic) = (self.name.to_owned(), "orders".to_owned());
         let messages = vec![InFlight { broker_name, topic, ..Default::default() }];
         Ok(Response::new(ListInFlightResponse { messages, ..Default::default() }))
-    }
-
-    async fn drain(&self, _: Request<DrainRequest>) -> Answer<DrainResponse> {
-        Ok(Response::new(DrainResponse { error: None }))
-    }
-
-    async fn transfer_leader(
-        &self,
-        _: Request<TransferLeaderRequest>,
-    ) -> Answer<TransferLeaderResponse> {
-        Ok(Response::new(TransferLeaderResponse { error: None, leader_id: 2 }))
     }
 }
 
 /// Starts a broker with an admin service on the shared directory. Returns its address and that
 /// service.
-pub async fn broker(name: &'static str, directory: &Arc<SharedDirectory>) -> (String, Noted) {
+pub(crate) async fn broker(
+    name: &'static str,
+    directory: &Arc<SharedDirectory>,
+) -> (String, FakeAdmin) {
     let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = port.local_addr().expect("bound").to_string();
     let scripted = ScriptedBroker::leading(name);
-    let noted = Noted { name, scripted: scripted.clone(), notes: Arc::default() };
+    let fake = FakeAdmin { name, scripted: scripted.clone(), recorded: Arc::default() };
     let tls = TlsConfig::self_signed(&["localhost".into()]).expect("a certificate");
     let config = gateway::Config::new(name, 1);
     let gateway = Gateway::start(config, scripted.clone(), Arc::clone(directory));
-    let admin = AdminSwitch::new(noted.clone(), Arc::clone(directory));
+    let admin = AdminSwitch::new(fake.clone(), Arc::clone(directory));
     let users = AdminFanout::new(Arc::clone(directory));
     tokio::spawn(
         Services::new(&gateway, Arc::new(Protected(admin)), &users, LogLevel::default())
             .add_service(SessionsServer::new(scripted))
             .serve(listener::incoming(vec![port], tls), std::future::pending()),
     );
-    (address, noted)
+    (address, fake)
 }
 
-pub async fn two_groups() -> (Arc<SharedDirectory>, Noted, Noted) {
+pub(crate) async fn two_groups() -> (Arc<SharedDirectory>, FakeAdmin, FakeAdmin) {
     let directory = Arc::new(SharedDirectory::default());
-    let (a, noted_a) = broker("broker-a", &directory).await;
-    let (b, noted_b) = broker("broker-b", &directory).await;
+    let (a, admin_a) = broker("broker-a", &directory).await;
+    let (b, admin_b) = broker("broker-b", &directory).await;
     let groups = vec![group("broker-a", 1, Some(&a), &[&a]), group("broker-b", 1, Some(&b), &[&b])];
     publish(&directory, groups, vec![]);
-    (directory, noted_a, noted_b)
+    (directory, admin_a, admin_b)
 }

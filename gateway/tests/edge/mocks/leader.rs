@@ -23,7 +23,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// The broker's reaction to the next request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Script {
+pub(crate) enum Script {
     /// Never responds.
     Hang,
     LeaderError(LeaderError),
@@ -31,7 +31,7 @@ pub enum Script {
 
 /// The broker's reaction to polls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Poll {
+pub(crate) enum Poll {
     #[default]
     Answer,
     /// Holds them, and counts those that were dropped.
@@ -42,7 +42,7 @@ pub enum Poll {
 
 /// The broker's script, and the requests that it has recorded.
 #[derive(Debug, Default)]
-pub struct Scene {
+pub(crate) struct BrokerState {
     pub leads: bool,
     /// The leader hint in not-leader responses.
     pub leader: Option<String>,
@@ -53,7 +53,7 @@ pub struct Scene {
     pub polls_held: usize,
     pub polls_dropped: usize,
     /// Whether the last poll had a zero timeout.
-    pub told_not_to_wait: bool,
+    pub zero_poll_timeout: bool,
     /// The call ids of the polls received.
     pub calls: Vec<Option<CallId>>,
     pub sends: Vec<SendMessageRequest>,
@@ -72,39 +72,39 @@ pub struct Scene {
 
 /// A scripted broker; clones share its state.
 #[derive(Debug, Clone)]
-pub struct ScriptedBroker {
+pub(crate) struct ScriptedBroker {
     name: BrokerName,
-    scene: Arc<Mutex<Scene>>,
+    state: Arc<Mutex<BrokerState>>,
 }
 
 impl ScriptedBroker {
-    pub fn leading(name: &str) -> Self {
-        let scene = Scene { leads: true, ..Scene::default() };
-        Self { name: super::name(name), scene: Arc::new(Mutex::new(scene)) }
+    pub(crate) fn leading(name: &str) -> Self {
+        let state = BrokerState { leads: true, ..BrokerState::default() };
+        Self { name: super::name(name), state: Arc::new(Mutex::new(state)) }
     }
 
-    pub fn following(name: &str, leader: Option<&str>) -> Self {
+    pub(crate) fn following(name: &str, leader: Option<&str>) -> Self {
         let broker = Self::leading(name);
-        broker.scene().leads = false;
-        broker.scene().leader = leader.map(str::to_owned);
+        broker.state().leads = false;
+        broker.state().leader = leader.map(str::to_owned);
         broker
     }
 
-    pub fn scene(&self) -> MutexGuard<'_, Scene> {
-        self.scene.lock().expect("no holder panics")
+    pub(crate) fn state(&self) -> MutexGuard<'_, BrokerState> {
+        self.state.lock().expect("no holder panics")
     }
 
     async fn gate(&self) -> Result<(), LeaderError> {
         let script = {
-            let mut scene = self.scene();
-            if !scene.leads {
-                return Err(LeaderError::NotLeader { leader: scene.leader.clone() });
+            let mut state = self.state();
+            if !state.leads {
+                return Err(LeaderError::NotLeader { leader: state.leader.clone() });
             }
-            scene.script.pop_front()
+            state.script.pop_front()
         };
         match script {
             Some(Script::Hang) => std::future::pending().await,
-            Some(Script::LeaderError(miss)) => Err(miss),
+            Some(Script::LeaderError(error)) => Err(error),
             None => Ok(()),
         }
     }
@@ -125,15 +125,15 @@ impl Local for ScriptedBroker {
         caller: &Caller,
         request: SendMessageRequest,
     ) -> Result<v2::SendMessageResponse, LeaderError> {
-        if self.scene().leads {
-            let mut scene = self.scene();
-            scene.sends.push(request.clone());
-            scene.callers.push(caller.clone());
+        if self.state().leads {
+            let mut state = self.state();
+            state.sends.push(request.clone());
+            state.callers.push(caller.clone());
         }
         self.gate().await?;
-        let left = self.scene().busy.checked_sub(1);
+        let left = self.state().busy.checked_sub(1);
         if let Some(left) = left {
-            self.scene().busy = left;
+            self.state().busy = left;
             let status = v2::Status { code: Code::TooManyRequests.into(), ..Default::default() };
             return Ok(v2::SendMessageResponse { status: Some(status), entries: Vec::new() });
         }
@@ -147,19 +147,19 @@ impl Local for ScriptedBroker {
         caller: &Caller,
         request: v2::ReceiveMessageRequest,
     ) -> Result<ReceiveStream, LeaderError> {
-        if self.scene().leads {
-            self.scene().calls.push(caller.call);
+        if self.state().leads {
+            self.state().calls.push(caller.call);
         }
-        self.scene().told_not_to_wait = request.long_polling_timeout == Some(Default::default());
+        self.state().zero_poll_timeout = request.long_polling_timeout == Some(Default::default());
         self.gate().await?;
-        if self.scene().polls == Poll::Hold {
-            self.scene().polls_held += 1;
-            return Ok(Box::pin(Held { broker: self.clone() }));
+        if self.state().polls == Poll::Hold {
+            self.state().polls_held += 1;
+            return Ok(Box::pin(HeldPoll { broker: self.clone() }));
         }
         use v2::receive_message_response::Content;
         let part = |content| Ok(v2::ReceiveMessageResponse { content: Some(content) });
         let mut parts = vec![part(Content::Status(ok()))];
-        if self.scene().polls == Poll::Break {
+        if self.state().polls == Poll::Break {
             parts.push(part(Content::Message(Bytes::new())));
             parts.push(Err(Status::unavailable("the leader dies")));
         }
@@ -208,7 +208,7 @@ impl Local for ScriptedBroker {
         request: v2::UpdateOffsetRequest,
     ) -> Result<v2::UpdateOffsetResponse, LeaderError> {
         self.gate().await?;
-        self.scene().committed = request.offset;
+        self.state().committed = request.offset;
         Ok(v2::UpdateOffsetResponse { status: Some(ok()) })
     }
 
@@ -218,7 +218,7 @@ impl Local for ScriptedBroker {
         _: v2::GetOffsetRequest,
     ) -> Result<v2::GetOffsetResponse, LeaderError> {
         self.gate().await?;
-        let offset = self.scene().committed;
+        let offset = self.state().committed;
         Ok(v2::GetOffsetResponse { status: Some(ok()), offset })
     }
 
@@ -237,7 +237,7 @@ impl Local for ScriptedBroker {
         _: &Topic,
     ) -> Result<Vec<ClientId>, LeaderError> {
         self.gate().await?;
-        let members = self.scene().members.clone();
+        let members = self.state().members.clone();
         Ok(members.iter().map(|id| id.parse().expect("a client id")).collect())
     }
 
@@ -255,8 +255,8 @@ impl Local for ScriptedBroker {
         _: &Caller,
         request: v2::EndTransactionRequest,
     ) -> Result<v2::EndTransactionResponse, LeaderError> {
-        if self.scene().leads {
-            self.scene().ends.push(request);
+        if self.state().leads {
+            self.state().ends.push(request);
         }
         self.gate().await?;
         Ok(v2::EndTransactionResponse { status: Some(ok()) })
@@ -277,31 +277,31 @@ impl Local for ScriptedBroker {
         create: bool,
     ) -> Result<Option<TopicRoute>, LeaderError> {
         self.gate().await?;
-        let mut scene = self.scene();
-        if let Some(known) = scene.topics.iter().find(|route| route.topic == *topic) {
+        let mut state = self.state();
+        if let Some(known) = state.topics.iter().find(|route| route.topic == *topic) {
             return Ok(Some(known.clone()));
         }
-        if !create || !scene.creates_topics {
+        if !create || !state.creates_topics {
             return Ok(None);
         }
         let created = super::topic(topic.as_str(), &[self.name.as_str()]);
-        scene.topics.push(created.clone());
+        state.topics.push(created.clone());
         Ok(Some(created))
     }
 
     async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, LeaderError> {
         self.gate().await?;
-        let fifo = self.scene().fifo_groups.iter().any(|name| name == group.as_str());
+        let fifo = self.state().fifo_groups.iter().any(|name| name == group.as_str());
         Ok(GroupSettings { group: group.to_string(), fifo, backoff: None, exists: true })
     }
 }
 
 /// A poll that never ends by itself.
-struct Held {
+struct HeldPoll {
     broker: ScriptedBroker,
 }
 
-impl futures::Stream for Held {
+impl futures::Stream for HeldPoll {
     type Item = Result<v2::ReceiveMessageResponse, Status>;
 
     fn poll_next(
@@ -312,11 +312,11 @@ impl futures::Stream for Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for HeldPoll {
     fn drop(&mut self) {
-        let mut scene = self.broker.scene();
-        scene.polls_held -= 1;
-        scene.polls_dropped += 1;
+        let mut state = self.broker.state();
+        state.polls_held -= 1;
+        state.polls_dropped += 1;
     }
 }
 
@@ -331,19 +331,19 @@ impl Sessions for ScriptedBroker {
         let mut up = request.into_inner();
         let (down, stream) = mpsc::channel(16);
         let nth = {
-            let mut scene = self.scene();
-            if !scene.leads {
-                let miss = LeaderError::NotLeader { leader: scene.leader.clone() };
-                return Err(gateway::status::refusal(&miss));
+            let mut state = self.state();
+            if !state.leads {
+                let error = LeaderError::NotLeader { leader: state.leader.clone() };
+                return Err(gateway::status::refusal(&error));
             }
-            scene.down = Some(down);
-            scene.sessions.push(Vec::new());
-            scene.sessions.len() - 1
+            state.down = Some(down);
+            state.sessions.push(Vec::new());
+            state.sessions.len() - 1
         };
         let broker = self.clone();
         tokio::spawn(async move {
             while let Some(Ok(Up { event: Some(event) })) = up.next().await {
-                broker.scene().sessions[nth].push(event);
+                broker.state().sessions[nth].push(event);
             }
         });
         Ok(Response::new(ReceiverStream::new(stream)))
@@ -355,7 +355,7 @@ impl Sessions for ScriptedBroker {
     ) -> Result<Response<GroupSettings>, Status> {
         let group = request.into_inner().group.parse().expect("gateways ask for valid names");
         let settings = self.group_settings(&group).await;
-        settings.map(Response::new).map_err(|miss| gateway::status::refusal(&miss))
+        settings.map(Response::new).map_err(|error| gateway::status::refusal(&error))
     }
 
     async fn list_members(
@@ -366,7 +366,7 @@ impl Sessions for ScriptedBroker {
         let group = group.parse().expect("gateways ask for valid names");
         let topic = topic.parse().expect("gateways ask for valid names");
         let members = self.group_members(&group, &topic).await;
-        let members = members.map_err(|miss| gateway::status::refusal(&miss))?;
+        let members = members.map_err(|error| gateway::status::refusal(&error))?;
         let client_ids = members.iter().map(ToString::to_string).collect();
         Ok(Response::new(ListMembersResponse { client_ids }))
     }
@@ -378,7 +378,7 @@ impl Sessions for ScriptedBroker {
         let request = request.into_inner();
         let topic: Topic = request.topic.parse().expect("gateways ask for valid names");
         let route = Local::describe_topic(self, &topic, request.create).await;
-        let route = route.map_err(|miss| gateway::status::refusal(&miss))?;
+        let route = route.map_err(|error| gateway::status::refusal(&error))?;
         let response = route.map_or_else(DescribeTopicResponse::default, |route| {
             let placement = route
                 .placement

@@ -1,14 +1,10 @@
 //! Test nodes: real gateways on real ports, with a scripted broker inside.
-#![allow(
-    dead_code,
-    unreachable_pub,
-    unused_imports,
-    reason = "each test file is a crate and uses a part of the cast"
-)]
 
+mod admin;
 mod leader;
+#[path = "../../../../client/tests/scripted/mocks/loopback.rs"]
+mod loopback;
 mod node;
-mod noted;
 
 use std::{
     sync::Arc,
@@ -26,14 +22,15 @@ use proto::{
 };
 use tonic::{Request, transport::Channel};
 
-pub use self::{
+pub(crate) use self::{
+    admin::{FakeAdmin, two_groups},
     leader::{Poll, Script, ScriptedBroker},
-    node::Node,
-    noted::{Noted, two_groups},
+    loopback::LoopbackServer,
+    node::{start_broker, start_node},
 };
 
 /// Waits for a condition, ten seconds at most.
-pub async fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub(crate) async fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let end = Instant::now() + Duration::from_secs(10);
     loop {
         if let Some(found) = look() {
@@ -44,16 +41,16 @@ pub async fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T
     }
 }
 
-pub fn name(text: &str) -> BrokerName {
+pub(crate) fn name(text: &str) -> BrokerName {
     text.parse().expect("a broker name")
 }
 
-pub fn resource(text: &str) -> Resource {
+pub(crate) fn resource(text: &str) -> Resource {
     Resource { resource_namespace: String::new(), name: text.into() }
 }
 
 /// A topic with two queues in each of these groups.
-pub fn topic(text: &str, groups: &[&str]) -> TopicRoute {
+pub(crate) fn topic(text: &str, groups: &[&str]) -> TopicRoute {
     TopicRoute {
         topic: text.parse().expect("a topic"),
         permission: Permission::ReadWrite,
@@ -64,7 +61,7 @@ pub fn topic(text: &str, groups: &[&str]) -> TopicRoute {
 }
 
 /// A broker group with these addresses as its members, numbered from 1.
-pub fn group(text: &str, term: u64, leader: Option<&str>, members: &[&str]) -> GroupView {
+pub(crate) fn group(text: &str, term: u64, leader: Option<&str>, members: &[&str]) -> GroupView {
     let members: Vec<_> = (1..)
         .zip(members)
         .map(|(node_id, address)| MemberView {
@@ -88,34 +85,38 @@ pub fn group(text: &str, term: u64, leader: Option<&str>, members: &[&str]) -> G
     }
 }
 
-pub fn publish(directory: &SharedDirectory, groups: Vec<GroupView>, topics: Vec<TopicRoute>) {
+pub(crate) fn publish(
+    directory: &SharedDirectory,
+    groups: Vec<GroupView>,
+    topics: Vec<TopicRoute>,
+) {
     let groups = groups.into_iter().map(|g| (g.broker_name.clone(), Arc::new(g))).collect();
     let topics = topics.into_iter().map(|t| (t.topic.clone(), Arc::new(t))).collect();
     directory.publish(View { groups, topics: Arc::new(topics) });
 }
 
 /// Access point settings with a short wait for a leader.
-pub fn config() -> Config {
+pub(crate) fn config() -> Config {
     let mut config = Config::new("access point", 7);
     config.hold = Duration::from_millis(600);
     config
 }
 
 /// An access point without a broker, and its directory.
-pub async fn access_point() -> (Node, Arc<SharedDirectory>) {
+pub(crate) fn access_point() -> (LoopbackServer, Arc<SharedDirectory>) {
     let directory = Arc::new(SharedDirectory::default());
     let seen = Arc::clone(&directory);
-    let node = Node::start(move || Gateway::start(config(), NoLocal, seen), None).await;
+    let node = start_node(move || Gateway::start(config(), NoLocal, seen), None);
     (node, directory)
 }
 
 /// Connects a gRPC client.
-pub async fn client(address: &str) -> MessagingServiceClient<Channel> {
+pub(crate) async fn client(address: &str) -> MessagingServiceClient<Channel> {
     MessagingServiceClient::connect(format!("http://{address}")).await.expect("the node listens")
 }
 
 /// A request as an official client sends it.
-pub fn from_client<T>(message: T) -> Request<T> {
+pub(crate) fn from_client<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     let metadata = request.metadata_mut();
     metadata.insert("x-mq-client-id", "client@1".parse().expect("ascii"));
@@ -126,7 +127,7 @@ pub fn from_client<T>(message: T) -> Request<T> {
 }
 
 /// A send of one message with this id. Without an id the leader cannot deduplicate it.
-pub fn send(topic: &str, message_id: &str) -> SendMessageRequest {
+pub(crate) fn send(topic: &str, message_id: &str) -> SendMessageRequest {
     SendMessageRequest::of(&[v2::Message {
         topic: Some(resource(topic)),
         system_properties: Some(Box::new(v2::SystemProperties {
@@ -139,7 +140,7 @@ pub fn send(topic: &str, message_id: &str) -> SendMessageRequest {
 }
 
 /// Settings of a consumer of this group.
-pub fn consumer_settings(group: &str) -> v2::Settings {
+pub(crate) fn consumer_settings(group: &str) -> v2::Settings {
     v2::Settings {
         client_type: Some(v2::ClientType::PushConsumer.into()),
         pub_sub: Some(v2::settings::PubSub::Subscription(v2::Subscription {
@@ -150,12 +151,12 @@ pub fn consumer_settings(group: &str) -> v2::Settings {
     }
 }
 
-pub fn settings_command(settings: v2::Settings) -> v2::TelemetryCommand {
+pub(crate) fn settings_command(settings: v2::Settings) -> v2::TelemetryCommand {
     let command = Some(v2::telemetry_command::Command::Settings(settings));
     v2::TelemetryCommand { status: None, command }
 }
 
-pub fn poll(topic: &str, broker: &str) -> v2::ReceiveMessageRequest {
+pub(crate) fn poll(topic: &str, broker: &str) -> v2::ReceiveMessageRequest {
     v2::ReceiveMessageRequest {
         group: Some(resource("billing")),
         message_queue: Some(v2::MessageQueue {
@@ -168,6 +169,6 @@ pub fn poll(topic: &str, broker: &str) -> v2::ReceiveMessageRequest {
     }
 }
 
-pub fn code(status: Option<&v2::Status>) -> i32 {
+pub(crate) fn code(status: Option<&v2::Status>) -> i32 {
     status.expect("every answer has a status").code
 }

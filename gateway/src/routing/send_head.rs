@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 use proto::{SendMessageRequest, Topic, v2};
 
-use crate::{forward::retry::Repeat, status::Refusal};
+use crate::{forward::retry::Retry, status::Refusal};
 
 /// `v2.Message` with most fields left out; the decoder skips those.
 #[derive(Clone, PartialEq, Message)]
@@ -47,7 +47,7 @@ pub(crate) struct SendHead {
     /// The message group, or the lite topic, which is placed in the same way. Not validated here;
     /// the leader does that.
     pub(crate) message_group: Option<String>,
-    pub(crate) repeat: Repeat,
+    pub(crate) retry: Retry,
 }
 
 /// Extracts the routing fields of a send. Rejects only a send that cannot be routed; the leader
@@ -64,7 +64,7 @@ pub(crate) fn peek(request: &SendMessageRequest) -> Result<SendHead, Refusal> {
         topic: Topic::from_resource(first.topic.as_ref())?,
         message_group: system.message_group.or(system.lite_topic.filter(|name| !name.is_empty())),
         // The leader deduplicates by client id and message id.
-        repeat: if identified { Repeat::Safe } else { Repeat::NotDoneOnly },
+        retry: if identified { Retry::Idempotent } else { Retry::IfNotApplied },
         message_id: system.message_id,
     })
 }
@@ -96,13 +96,13 @@ mod tests {
         let head = peek(&SendMessageRequest::of(&[message("1"), message("2")])).expect("valid");
         assert_eq!(head.topic.as_str(), "ns%orders");
         assert_eq!(head.message_group.as_deref(), Some("g"));
-        assert_eq!(head.repeat, Repeat::Safe);
+        assert_eq!(head.retry, Retry::Idempotent);
     }
 
     #[test]
     fn one_message_without_an_id_makes_the_send_unrepeatable() {
         let head = peek(&SendMessageRequest::of(&[message("1"), message("")])).expect("valid");
-        assert_eq!(head.repeat, Repeat::NotDoneOnly);
+        assert_eq!(head.retry, Retry::IfNotApplied);
     }
 
     #[test]
