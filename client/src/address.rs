@@ -2,7 +2,10 @@
 
 use std::{fmt, net::IpAddr, str::FromStr, sync::Arc};
 
-use proto::v2;
+use proto::{
+    address::{join_address, split_address, strip_brackets},
+    v2,
+};
 
 use crate::ConfigError;
 
@@ -17,24 +20,19 @@ impl Address {
 
     /// The host, without IPv6 brackets.
     pub(crate) fn host(&self) -> &str {
-        let host = self.0.rsplit_once(':').map_or(&*self.0, |(host, _)| host);
-        host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
+        strip_brackets(split_address(&self.0).map_or(&*self.0, |(host, _)| host))
     }
 
     fn port(&self) -> i32 {
-        self.0.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or_default()
+        split_address(&self.0).map_or(0, |(_, port)| port.into())
     }
 
     /// The first valid address of `endpoints`.
     pub(crate) fn from_wire(endpoints: Option<&v2::Endpoints>) -> Option<Self> {
-        endpoints?.addresses.iter().find_map(|address| {
-            let host = &address.host;
-            let text = match host.contains(':') {
-                true => format!("[{host}]:{}", address.port),
-                false => format!("{host}:{}", address.port),
-            };
-            text.parse().ok()
-        })
+        endpoints?
+            .addresses
+            .iter()
+            .find_map(|address| join_address(&address.host, address.port).parse().ok())
     }
 
     pub(crate) fn to_wire(&self) -> v2::Endpoints {
@@ -55,14 +53,12 @@ impl FromStr for Address {
         let invalid = || ConfigError::Address { text: text.to_owned() };
         let text = text.trim();
         let text = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
-        let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
-        let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-        let port = port.parse::<u16>().map_err(|_| invalid())?;
+        let (host, port) = split_address(text).ok_or_else(invalid)?;
         let is_illegal =
             |c: char| c.is_whitespace() || matches!(c, '/' | '@' | ';' | ',' | '?' | '#');
-        let host_is_invalid = match bare {
-            Some(bare) => bare.parse::<IpAddr>().is_err(),
-            None => host.is_empty() || host.contains(':') || host.contains(is_illegal),
+        let host_is_invalid = match strip_brackets(host) {
+            ip if ip != host => ip.parse::<IpAddr>().is_err(),
+            _ => host.contains(':') || host.contains(is_illegal),
         };
         if host_is_invalid || port == 0 { Err(invalid()) } else { Ok(Self(text.into())) }
     }

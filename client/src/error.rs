@@ -267,9 +267,9 @@ fn outcome_of_code(code: Code) -> Outcome {
 /// The outcome that a gRPC error implies. Unless the server reports one, the call is certainly not
 /// applied only if the connection was never established.
 fn outcome_of_status(status: &tonic::Status) -> Outcome {
-    match hop::fate(status) {
-        Some(hop::Fate::NotDone) => return Outcome::NotDone,
-        Some(hop::Fate::Unknown) => return Outcome::Unknown,
+    match hop::outcome(status) {
+        Some(hop::Outcome::NotDone) => return Outcome::NotDone,
+        Some(hop::Outcome::Unknown) => return Outcome::Unknown,
         None => {}
     }
     if never_connected(status) {
@@ -322,7 +322,7 @@ mod tests {
     fn a_connection_that_broke_leaves_the_outcome_open() {
         let broken = Error::transport("a:1", tonic::Status::unavailable("reset"));
         assert_eq!(broken.outcome(), Outcome::Unknown);
-        let told = Error::transport("a:1", hop::not_done("not the leader", None));
+        let told = Error::transport("a:1", hop::not_applied("not the leader", None));
         assert_eq!(told.outcome(), Outcome::NotDone);
     }
 

@@ -45,7 +45,7 @@ pub(crate) fn message_id() -> String {
     let prefix = PREFIX.get_or_init(|| {
         let machine: [u8; 6] = rand::random();
         let process = process::id() & 0xFFFF;
-        let machine: String = machine.iter().map(|byte| format!("{byte:02X}")).collect();
+        let machine = hex::encode_upper(machine);
         format!("01{machine}{process:04X}")
     });
     let start = START.get_or_init(|| seconds(clock::wall_now()));

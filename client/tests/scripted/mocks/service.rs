@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt, stream};
 use prost::Message as _;
 use proto::{
-    SendMessageRequest, clock,
+    SendMessageRequest,
+    address::split_address,
+    clock,
     mock::{MessagingMock, ResponseStream, RpcResult},
     v2::{self, telemetry_command::Command},
 };
@@ -50,8 +52,8 @@ fn name(resource: Option<&v2::Resource>) -> String {
 fn queues(name: &str, topic: &Topic) -> Vec<v2::MessageQueue> {
     let mut all = Vec::new();
     for (broker, address, count) in &topic.brokers {
-        let (host, port) = address.rsplit_once(':').expect("an address");
-        let address = v2::Address { host: host.to_owned(), port: port.parse().expect("a port") };
+        let (host, port) = split_address(address).expect("an address");
+        let address = v2::Address { host: host.to_owned(), port: port.into() };
         let endpoints =
             v2::Endpoints { scheme: v2::AddressScheme::IPv4.into(), addresses: vec![address] };
         for id in 0..*count {
