@@ -65,19 +65,19 @@ mod send_message;
 mod send_time;
 mod snapshot;
 mod stats;
+mod time;
 mod timers;
 mod topic;
 mod transaction;
 mod users;
-mod when;
 mod write_permission;
 
 pub use command::Command;
 pub use invocation::Invocation;
 
-/// No command waits longer for its answer.
+/// Timeout of an ordinary call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// For what a node does for as long as its disk takes.
+/// Timeout of a call whose duration depends on the node's disk.
 const LONG_CALL_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The largest response: one page of messages from each of many brokers.
@@ -108,7 +108,7 @@ pub struct Args {
     pub command: Command,
 }
 
-/// Carries out one command, unsigned and in plaintext. [`Invocation`] adds credentials and TLS.
+/// Runs one command, unsigned and in plaintext. [`Invocation`] adds credentials and TLS.
 pub async fn run(args: Args) -> Result<Report> {
     run_in(args, None, None).await
 }
@@ -131,7 +131,7 @@ async fn run_in(
     args.command.run(&session, &args.namesrv, args.json).await
 }
 
-/// One connection to an access point.
+/// A connection to an access point.
 #[derive(Clone)]
 struct Session {
     scope: Scope,
@@ -159,7 +159,7 @@ impl Session {
         Ok(Self::new(channel, address, operator))
     }
 
-    /// A session whose calls concern only this cluster, which must exist.
+    /// A session limited to this cluster, which must exist.
     async fn within(&self, cluster: Option<&str>) -> Result<Self> {
         let mut session = self.clone();
         if let Some(cluster) = cluster
@@ -171,7 +171,7 @@ impl Session {
         Ok(session)
     }
 
-    /// Makes one call with a deadline.
+    /// Makes a call with the ordinary timeout.
     async fn call<Q, A, F>(
         &self,
         request: Q,
@@ -180,11 +180,11 @@ impl Session {
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        self.call_within(CALL_TIMEOUT, request, rpc).await
+        self.call_with_timeout(CALL_TIMEOUT, request, rpc).await
     }
 
-    /// Makes one call that may take long.
-    async fn call_patiently<Q, A, F>(
+    /// Makes a call with the long timeout.
+    async fn call_long<Q, A, F>(
         &self,
         request: Q,
         rpc: impl FnOnce(AdminClient<Channel>, Request<Q>) -> F,
@@ -192,10 +192,10 @@ impl Session {
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        self.call_within(LONG_CALL_TIMEOUT, request, rpc).await
+        self.call_with_timeout(LONG_CALL_TIMEOUT, request, rpc).await
     }
 
-    async fn call_within<Q, A, F>(
+    async fn call_with_timeout<Q, A, F>(
         &self,
         timeout: Duration,
         request: Q,
@@ -204,7 +204,7 @@ impl Session {
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let mut request = self.operator.lasting_request(request);
+        let mut request = self.operator.request_without_timeout(request);
         request.set_timeout(timeout);
         self.scope.write(request.metadata_mut());
         match rpc(self.client.clone(), request).await {
@@ -214,13 +214,13 @@ impl Session {
     }
 
     async fn broker_groups(&self) -> Result<Vec<GroupStatus>, Failure> {
-        let answer = self
+        let response = self
             .call(ClusterStatusRequest {}, |mut c, r| async move { c.cluster_status(r).await })
             .await?;
-        Failure::of(answer.error)?;
+        Failure::of(response.error)?;
         let wanted = |group: &GroupStatus| {
             self.scope.cluster.as_ref().is_none_or(|name| group.cluster == *name)
         };
-        Ok(answer.groups.into_iter().filter(wanted).collect())
+        Ok(response.groups.into_iter().filter(wanted).collect())
     }
 }

@@ -1,7 +1,7 @@
-//! `mqbench`: load over the official protocol, and what came of it.
+//! `mqbench`: generates load over the official protocol, and measures the results.
 //!
-//! Every figure says under which conditions it was taken: replicas, flush mode, requests in flight,
-//! messages per request and message size.
+//! Every measurement states its conditions: replicas, flush mode, requests in flight, messages per
+//! request and message size.
 
 use std::net::SocketAddr;
 
@@ -10,25 +10,25 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::{connect::Connector, output::Report, security::SecurityArgs};
 
+mod bit_set;
 mod ceiling;
+mod cluster;
 mod connection;
 mod consume;
 mod disk;
 mod echo;
-mod facts;
-mod figure;
 mod hop;
 mod load;
-mod marks;
+mod measurement;
 mod pacing;
 mod produce;
+mod produce_stream;
 mod progress;
 mod recorder;
 mod round_trip;
 mod scenario;
-mod streamed;
 mod template;
-pub(crate) mod units;
+mod units;
 
 pub use load::LoadArgs;
 
@@ -96,7 +96,7 @@ pub enum Command {
     },
 }
 
-/// Carries out one command, unsigned and in plaintext. [`Invocation`] adds credentials and TLS.
+/// Runs one command, unsigned and in plaintext. [`Invocation`] adds credentials and TLS.
 pub async fn run(args: Args) -> Result<Report> {
     run_with(args, &Connector::default()).await
 }
@@ -109,9 +109,9 @@ pub struct Invocation {
 }
 
 impl Invocation {
-    /// This process's. Ends the process, with a text, when it cannot be parsed.
+    /// Parses this process's arguments. Prints an error and exits if they are invalid.
     pub fn of_process() -> Self {
-        let matches = SecurityArgs::added_to(Args::command()).get_matches();
+        let matches = SecurityArgs::add_to(Args::command()).get_matches();
         let args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         let security =
             SecurityArgs::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -123,7 +123,7 @@ impl Invocation {
         self.args.json
     }
 
-    /// Carries the command out.
+    /// Runs the command.
     pub async fn run(self) -> Result<Report> {
         run_with(self.args, &self.security.connector()?).await
     }

@@ -9,19 +9,19 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-/// How long one address may take to accept a connection.
+/// Connect timeout for each address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Between pings during a call, which end it if the connection has gone silent.
+/// Interval of keep-alive pings, which end a call if its connection is dead.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
-/// Enough that a batch of large messages is not held up by flow control.
+/// Large enough that flow control does not stall a batch of large messages.
 const WINDOW_BYTES: u32 = 8 << 20;
 
-/// The addresses in a list such as `a:9876;b:9876`; RocketMQ's tools use `;`, ours `,` as well.
+/// Splits a list such as `a:9876;b:9876` at `;`, as RocketMQ's tools do, and at `,`.
 pub fn addresses(list: &str) -> Vec<&str> {
     list.split([';', ',']).map(str::trim).filter(|address| !address.is_empty()).collect()
 }
 
-/// Connects in plaintext to the first address of the list that accepts, and says which it was.
+/// Connects in plaintext to the first reachable address of the list, and returns it too.
 pub async fn dial(list: &str) -> Result<(Channel, String)> {
     Connector::default().dial(list).await
 }
@@ -75,7 +75,7 @@ impl Connector {
         request
     }
 
-    /// The same credentials and TLS set-up for the SDK.
+    /// An SDK configuration with the same credentials and TLS settings.
     pub(crate) fn client_config(&self, list: &str) -> Result<ClientConfig> {
         let mut config = ClientConfig::new(list)?;
         if let Some(credentials) = self.credentials.as_deref() {
@@ -90,7 +90,7 @@ impl Connector {
         Ok(config)
     }
 
-    /// Connects to the first address of the list that accepts, and says which it was.
+    /// Connects to the first reachable address of the list, and returns it too.
     pub(crate) async fn dial(&self, list: &str) -> Result<(Channel, String)> {
         let mut refusals = Vec::new();
         for address in addresses(list) {

@@ -1,4 +1,4 @@
-//! How a command ends when it does not end well, and the exit code that says so.
+//! Command failures and their exit codes.
 
 use std::process::ExitCode;
 
@@ -6,16 +6,15 @@ use proto::{admin, hop};
 use thiserror::Error;
 use tonic::{Code, Status};
 
-/// A request that the cluster did not carry out as asked.
+/// A request that failed at the cluster.
 ///
-/// The texts say what the user can do next, because a script sees the exit code and a person the
-/// text.
+/// Each message tells the user what to do next; scripts use the exit code instead.
 #[derive(Debug, Error)]
 pub enum Failure {
-    /// It cannot succeed as it is. Nothing was changed.
+    /// Not applied, and not retryable.
     #[error("refused: {0}")]
     Rejected(String),
-    /// Nothing was changed this time.
+    /// Not applied; retryable.
     #[error("not done: {0}; nothing was changed, try again")]
     NotDone(String),
     #[error("outcome unknown: {0}; it may or may not have happened, check before trying again")]
@@ -23,26 +22,26 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// From an answer that may carry an error.
+    /// Converts the optional error of a response.
     pub fn of(error: Option<admin::Error>) -> Result<(), Self> {
         let Some(error) = error else { return Ok(()) };
         Err(match error.fate() {
             admin::error::Fate::Rejected => Self::Rejected(error.message),
             admin::error::Fate::NotDone => Self::NotDone(error.message),
-            // A server that does not say must be taken for the worst.
+            // If the server reports no outcome, assume that it is unknown.
             admin::error::Fate::Unknown | admin::error::Fate::Unspecified => {
                 Self::Unknown(error.message)
             }
         })
     }
 
-    /// From a call that got no answer of the service's own. `address` is who was asked.
+    /// Converts a gRPC error from the server at `address`.
     pub fn of_status(status: &Status, address: &str) -> Self {
         let text = if status.message().is_empty() { "no text" } else { status.message() };
         let text = format!("{address}: {text}");
-        match (status.code(), hop::fate(status)) {
-            (_, Some(hop::Fate::NotDone)) => Self::NotDone(text),
-            (_, Some(hop::Fate::Unknown)) => Self::Unknown(text),
+        match (status.code(), hop::outcome(status)) {
+            (_, Some(hop::Outcome::NotDone)) => Self::NotDone(text),
+            (_, Some(hop::Outcome::Unknown)) => Self::Unknown(text),
             (Code::Unimplemented, None) => Self::Rejected(format!(
                 "{address} does not serve this; name a NameServer or a broker's client port"
             )),
@@ -54,14 +53,14 @@ impl Failure {
                 | Code::Unauthenticated,
                 None,
             ) => Self::Rejected(text),
-            _ => Self::Unknown(format!("{text} ({:?}){}", status.code(), broken_by(status))),
+            _ => Self::Unknown(format!("{text} ({:?}){}", status.code(), connection_error(status))),
         }
     }
 }
 
 /// The cause of a broken connection. A server that requires TLS, or a client certificate, shows it
 /// only by closing the connection.
-fn broken_by(status: &Status) -> String {
+fn connection_error(status: &Status) -> String {
     let causes = std::iter::successors(std::error::Error::source(status), |cause| cause.source());
     match causes.last() {
         Some(cause) if !cause.is::<tonic::TimeoutExpired>() => {
@@ -71,7 +70,7 @@ fn broken_by(status: &Status) -> String {
     }
 }
 
-/// 1: refused, or a mistake on this side. 3: not done. 4: unknown. (2 is for bad usage.)
+/// 1: rejected, or a local error. 3: not applied. 4: unknown outcome. (2 is for usage errors.)
 pub fn exit_code(error: &anyhow::Error) -> ExitCode {
     ExitCode::from(match error.downcast_ref::<Failure>() {
         None | Some(Failure::Rejected(_)) => 1,
@@ -100,7 +99,7 @@ mod tests {
         assert!(matches!(Failure::of(error(Fate::NotDone)), Err(Failure::NotDone(_))));
         assert!(matches!(Failure::of(error(Fate::Unknown)), Err(Failure::Unknown(_))));
         assert!(matches!(Failure::of(error(Fate::Unspecified)), Err(Failure::Unknown(_))));
-        let refused = hop::not_done("not the leader", None);
+        let refused = hop::not_applied("not the leader", None);
         assert!(matches!(Failure::of_status(&refused, "a:1"), Failure::NotDone(_)));
         let broken = Status::unavailable("connection reset");
         assert!(matches!(Failure::of_status(&broken, "a:1"), Failure::Unknown(_)));

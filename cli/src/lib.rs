@@ -1,6 +1,6 @@
-//! The two tools: `mqadmin` administers a cluster, `mqbench` loads and measures one.
+//! The command-line tools: `mqadmin` administers a cluster, and `mqbench` benchmarks one.
 //!
-//! Both are libraries with a thin `main`, so that tests can drive them.
+//! All their code is in this library, so that tests can call it and it is compiled only once.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
 pub mod admin;

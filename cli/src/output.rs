@@ -1,4 +1,4 @@
-//! What a command has to say: for people as text and tables, for programs as JSON.
+//! Command output, as text and tables or as JSON.
 
 use std::io::{self, Write};
 
@@ -11,9 +11,9 @@ use serde_json::Value;
 pub struct Report {
     parts: Vec<Part>,
     json: Value,
-    /// Why the command fails although it has something to show.
+    /// Set if the command fails after printing the report.
     failed: Option<String>,
-    /// The failure is one that a retry may get past.
+    /// Whether that failure is retryable.
     pub(crate) retryable: bool,
 }
 
@@ -35,7 +35,7 @@ impl Rows {
         Self { header: header.to_vec(), rows: Vec::new() }
     }
 
-    /// Adds a row of as many cells as the header has.
+    /// Adds a row, which must have one cell per column.
     pub fn push<const N: usize>(&mut self, cells: [String; N]) {
         assert_eq!(N, self.header.len(), "a row has a cell for each column");
         self.rows.push(cells.map(|cell| escaped(&cell)).into());
@@ -43,7 +43,7 @@ impl Rows {
 }
 
 impl Report {
-    /// A report that programs see as this.
+    /// Creates a report with this JSON form.
     pub fn new(json: Value) -> Self {
         Self { parts: Vec::new(), json, failed: None, retryable: false }
     }
@@ -54,7 +54,7 @@ impl Report {
         self
     }
 
-    /// Adds the program's own text of several lines.
+    /// Adds multi-line text that this tool generated.
     #[must_use]
     pub(crate) fn document(mut self, text: &str) -> Self {
         self.parts.push(Part::Line(escaped_lines(text)));
@@ -67,20 +67,20 @@ impl Report {
         self
     }
 
-    /// The command ends with an error for this reason once the report is written.
+    /// Makes the command fail with this error after the report is written.
     #[must_use]
     pub fn failing(mut self, why: impl Into<String>) -> Self {
         self.failed = Some(why.into());
         self
     }
 
-    /// Like [`Self::failing`], with the exit code of a command that was not done.
+    /// Like [`Self::failing`], with the exit code of a retryable failure.
     #[must_use]
     pub(crate) fn not_done(self, why: String) -> Self {
         Self { retryable: true, ..self.failing(why) }
     }
 
-    /// What programs see.
+    /// The JSON form.
     pub fn json(&self) -> &Value {
         &self.json
     }
@@ -96,7 +96,7 @@ impl Report {
         writeln!(out, "{}", self.text())
     }
 
-    /// What people see.
+    /// The text form.
     pub fn text(&self) -> String {
         let show = |part: &Part| match part {
             Part::Line(text) => text.clone(),
@@ -112,7 +112,7 @@ pub(crate) fn escaped_lines(text: &str) -> String {
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// One line under the header, so that a screen holds as many rows as it can.
+/// Only a line under the header, so that many rows fit on a screen.
 const STYLE: TableStyle =
     TableStyle::new().header_separator(LineStyle::none().fill('─').junction('─'));
 

@@ -43,8 +43,9 @@ pub(crate) struct SecurityArgs {
 }
 
 impl SecurityArgs {
-    /// Adds the flags to a program. They are no fields of its `Args`, which callers construct.
-    pub(crate) fn added_to(command: Command) -> Command {
+    /// Adds the flags to a command. They cannot be fields of the public `Args`, which callers
+    /// construct.
+    pub(crate) fn add_to(command: Command) -> Command {
         Self::augment_args(command)
     }
 
@@ -84,7 +85,7 @@ impl SecurityArgs {
         let home = env::var_os("ROCKETMQ_HOME").filter(|home| !home.is_empty());
         let default = home.map(|home| Path::new(&home).join("conf/tools.yml"));
         Ok(of_variables.or_else(|| {
-            // Nobody asked for this file, so it must not stop a command.
+            // The user did not name this file, so an error in it must not fail the command.
             read_credentials(&default.filter(|path| path.exists())?)
                 .inspect_err(|error| terminal::warn(&format!("{error:#}; requests are unsigned")))
                 .ok()?

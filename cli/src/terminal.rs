@@ -1,4 +1,4 @@
-//! The end of a command: its report on standard output, or its error on standard error.
+//! Prints a command's report on standard output, or its error on standard error.
 
 use std::{
     io::{self, IsTerminal, Write},
@@ -11,22 +11,22 @@ use crate::{
     output::{Report, escaped_lines},
 };
 
-/// Moves the cursor home and clears what is below.
+/// Moves the cursor home and clears the screen.
 const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
 
-/// Looks again and again and prints each result: on a cleared terminal, for a program one after the
-/// other. Ends with the first look that fails, or when nobody reads any more.
+/// Runs `query` repeatedly and prints each report. A terminal is cleared in between, unless the
+/// output is JSON. Stops at the first failure, or when standard output is closed.
 pub async fn watch<F>(
     program: &str,
-    pause: Duration,
+    interval: Duration,
     as_json: bool,
-    look: impl Fn() -> F,
+    query: impl Fn() -> F,
 ) -> ExitCode
 where
     F: Future<Output = anyhow::Result<Report>>,
 {
     loop {
-        let report = match look().await {
+        let report = match query().await {
             Ok(report) if report.failure().is_none() => report,
             ended => return finish(program, ended, as_json),
         };
@@ -40,7 +40,7 @@ where
         if shown.is_err() {
             return ExitCode::SUCCESS;
         }
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(interval).await;
     }
 }
 
@@ -64,7 +64,7 @@ pub fn finish(program: &str, result: anyhow::Result<Report>, as_json: bool) -> E
                     }
                     Some(why) => anyhow::Error::msg(why.to_owned()),
                 },
-                // Whoever reads has seen enough, as in `mqadmin topicList | head -1`.
+                // The reader closed the pipe, as in `mqadmin topicList | head -1`.
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
                     return ExitCode::SUCCESS;
                 }

@@ -1,4 +1,4 @@
-//! Text files as editors save them.
+//! Reads text files in the encodings that editors use.
 
 use std::{fs, io, path::Path};
 

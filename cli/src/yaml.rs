@@ -160,7 +160,7 @@ impl Node {
         self.get(key)?.map_or(Ok(""), Self::text)
     }
 
-    /// Refuses a mapping with any other key.
+    /// Rejects a mapping that has any other key.
     pub(crate) fn only(&self, keys: &[&str]) -> Result<()> {
         match self.entries()?.iter().find(|(name, ..)| !keys.contains(&name.as_str())) {
             Some((_, line, _)) => bail!("line {line}: unknown key; expected {}", keys.join(", ")),

@@ -67,7 +67,7 @@ impl Put {
         let users = self.target.users(session).await?;
         let changed =
             users.change(&self.subject, Change::PutPolicies(Policies { policies })).await?;
-        // The change is made; a failed listing only costs the warning.
+        // The change is applied; if the listing fails, only the warning is lost.
         if let Ok((_, account)) = users.get(&self.subject).await {
             overridden(&account.policies).for_each(|warning| terminal::warn(&warning));
         }

@@ -24,7 +24,7 @@ pub struct Allocate {
 }
 
 impl Allocate {
-    /// By the rule that pull consumers share queues by: in order, as evenly as it goes.
+    /// Uses the pull consumers' assignment rule: contiguous ranges, as even as possible.
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let queues = queues(session, &self.topic).await?;
         let mut consumers = self.consumers;
@@ -78,9 +78,10 @@ impl Clusters {
 /// All queues of a topic, in order.
 async fn queues(session: &Session, topic: &Topic) -> Result<Vec<QueueInfo>> {
     let request = DescribeTopicRequest { topic: topic.to_string() };
-    let answer = session.call(request, |mut c, r| async move { c.describe_topic(r).await }).await?;
-    Failure::of(answer.error)?;
-    let mut queues = answer.queues;
+    let response =
+        session.call(request, |mut c, r| async move { c.describe_topic(r).await }).await?;
+    Failure::of(response.error)?;
+    let mut queues = response.queues;
     if queues.is_empty() {
         bail!(Failure::NotDone(format!("no queue of topic {topic} is known")));
     }
@@ -88,8 +89,7 @@ async fn queues(session: &Session, topic: &Topic) -> Result<Vec<QueueInfo>> {
     Ok(queues)
 }
 
-/// RocketMQ's AllocateMessageQueueAveragely: the first ones get one more where it does not come out
-/// even.
+/// RocketMQ's AllocateMessageQueueAveragely: the first consumers get the remainder, one queue each.
 fn share(queues: usize, consumers: usize, number: usize) -> std::ops::Range<usize> {
     let (each, more) = (queues / consumers, queues % consumers);
     let from = number * each + number.min(more);

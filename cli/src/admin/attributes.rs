@@ -1,31 +1,31 @@
-//! Topic attributes as RocketMQ writes them: `+key=value` sets one, `-key` takes one away.
+//! Topic attributes in RocketMQ's syntax: `+key=value` sets one, `-key` removes it.
 
 use anyhow::{Result, bail};
 use proto::{lite::TopicAttributes, v2::MessageType};
 
 const MESSAGE_TYPE: &str = "message.type";
-/// Hours.
+/// The retention time in hours.
 const RESERVE_TIME: &str = "reserve.time";
-const AS_THE_BROKER: &str = "-1";
+const BROKER_DEFAULT: &str = "-1";
 const HOUR_MS: u64 = 60 * 60 * 1000;
 
-/// The message types that a mixed topic takes.
+/// The message types that a MIXED topic accepts.
 const MIXED: [MessageType; 4] =
     [MessageType::Normal, MessageType::Fifo, MessageType::Delay, MessageType::Transaction];
 
-/// What the attributes ask for; nothing where they do not say.
+/// The requested changes; `None` for attributes that are not given.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Asked {
+pub(super) struct AttributeChanges {
     pub(super) types: Option<Vec<MessageType>>,
-    /// How long messages are kept; 0 leaves it to the broker.
+    /// The retention time; 0 means the broker's default.
     pub(super) retention_ms: Option<u64>,
     /// Changes of the lite attributes, as written.
     pub(super) lite: Vec<String>,
 }
 
-/// What the attributes ask for.
-pub(super) fn parse(attributes: &str) -> Result<Asked> {
-    let mut asked = Asked::default();
+/// Parses a comma-separated list of attributes.
+pub(super) fn parse(attributes: &str) -> Result<AttributeChanges> {
+    let mut changes = AttributeChanges::default();
     for attribute in attributes.split(',').map(str::trim).filter(|a| !a.is_empty()) {
         let (key, value) = if let Some(set) = attribute.strip_prefix('+') {
             let Some((key, value)) = set.split_once('=') else {
@@ -38,10 +38,14 @@ pub(super) fn parse(attributes: &str) -> Result<Asked> {
             bail!("attribute {attribute:?} must begin with + or -; write +{MESSAGE_TYPE}=FIFO");
         };
         match key {
-            // Without the attribute a topic is an ordinary one.
-            MESSAGE_TYPE => asked.types = Some(types(value.unwrap_or("NORMAL"))?),
-            RESERVE_TIME => asked.retention_ms = Some(reserved(value.unwrap_or(AS_THE_BROKER))?),
-            name if TopicAttributes::NAMES.contains(&name) => asked.lite.push(attribute.to_owned()),
+            // Removing the attribute makes it a NORMAL topic.
+            MESSAGE_TYPE => changes.types = Some(types(value.unwrap_or("NORMAL"))?),
+            RESERVE_TIME => {
+                changes.retention_ms = Some(parse_reserve_time(value.unwrap_or(BROKER_DEFAULT))?)
+            }
+            name if TopicAttributes::NAMES.contains(&name) => {
+                changes.lite.push(attribute.to_owned())
+            }
             other => bail!(
                 "attribute {other:?} is not supported; those that are: {MESSAGE_TYPE}, \
                  {RESERVE_TIME}, {}",
@@ -49,18 +53,18 @@ pub(super) fn parse(attributes: &str) -> Result<Asked> {
             ),
         }
     }
-    Ok(asked)
+    Ok(changes)
 }
 
-/// Milliseconds of so many hours.
-pub(super) fn reserved(hours: &str) -> Result<u64> {
-    if hours == AS_THE_BROKER {
+/// Converts a `reserve.time` value to milliseconds.
+pub(super) fn parse_reserve_time(hours: &str) -> Result<u64> {
+    if hours == BROKER_DEFAULT {
         return Ok(0);
     }
     match hours.parse::<u64>().ok().and_then(|hours| hours.checked_mul(HOUR_MS)) {
         Some(ms) if ms > 0 => Ok(ms),
         Some(_) | None => bail!(
-            "{RESERVE_TIME}={hours} is not a number of hours; {AS_THE_BROKER} uses the broker's \
+            "{RESERVE_TIME}={hours} is not a number of hours; {BROKER_DEFAULT} uses the broker's \
              default"
         ),
     }
@@ -80,7 +84,7 @@ pub(super) fn types(name: &str) -> Result<Vec<MessageType>> {
     }
 }
 
-/// The name of what a topic accepts.
+/// Formats the message types that a topic accepts.
 pub(super) fn describe(accepts: &[i32]) -> String {
     let of = |one: &MessageType| accepts.contains(&(*one as i32));
     if MIXED.iter().all(of) {
@@ -119,7 +123,7 @@ mod tests {
 
     #[test]
     fn the_time_to_keep_is_read_in_hours() {
-        let kept = |text| parse(text).map(|asked| asked.retention_ms).ok();
+        let kept = |text| parse(text).map(|changes| changes.retention_ms).ok();
         assert_eq!(kept("+reserve.time=2"), Some(Some(7_200_000)));
         assert_eq!(kept("+reserve.time=-1"), Some(Some(0)));
         assert_eq!(kept("-reserve.time"), Some(Some(0)));

@@ -4,12 +4,12 @@ use anyhow::{Context, Result, bail};
 use proto::admin::ExponentialBackoff;
 use serde::Deserialize;
 
-/// What a group gets that was never told otherwise: RocketMQ's own steps, in milliseconds.
+/// The default delays, in milliseconds, which are RocketMQ's.
 pub(super) const DEFAULT_MS: [u64; 18] = [
     1_000, 5_000, 10_000, 30_000, 60_000, 120_000, 180_000, 240_000, 300_000, 360_000, 420_000,
     480_000, 540_000, 600_000, 1_200_000, 1_800_000, 3_600_000, 7_200_000,
 ];
-/// Steps that one policy may have.
+/// Maximum number of delays in a policy.
 const MAX_STEPS: usize = 64;
 
 #[derive(Debug, Deserialize)]
@@ -39,10 +39,10 @@ struct Customized {
     next: Vec<u64>,
 }
 
-/// A policy as the brokers take it: steps, or what grows.
+/// A policy in its wire form: a list of delays, or an exponential backoff.
 pub(super) type Backoff = (Vec<u64>, Option<ExponentialBackoff>);
 
-/// Reads RocketMQ's JSON.
+/// Parses RocketMQ's JSON.
 pub(super) fn parse(json: &str) -> Result<Backoff> {
     let policy: Policy = serde_json::from_str(json).with_context(|| {
         format!(

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::Args;
-use proto::admin::{GroupStatus, NodeStatus, TransferLeaderRequest};
+use proto::{
+    address::split_address,
+    admin::{GroupStatus, NodeStatus, TransferLeaderRequest},
+};
 use serde_json::json;
 
 use super::Session;
@@ -23,13 +26,13 @@ pub struct Balance {
     dry_run: bool,
 }
 
-/// Another node is to lead a broker.
+/// A planned leadership transfer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Move {
+struct PlannedTransfer {
     broker: String,
     to: u64,
-    from_place: String,
-    to_place: String,
+    from_host: String,
+    to_host: String,
 }
 
 impl Balance {
@@ -42,7 +45,7 @@ impl Balance {
         for wanted in &moves {
             let result = match self.dry_run {
                 true => "would lead".to_owned(),
-                // One that does not succeed is no reason not to go on.
+                // A failed transfer does not stop the others.
                 false => match transfer(session, wanted).await {
                     Ok(leader) => format!("node {leader} leads"),
                     Err(failure) => failure.to_string(),
@@ -51,8 +54,8 @@ impl Balance {
             json.push(json!({ "broker": wanted.broker, "node_id": wanted.to, "result": result }));
             rows.push([
                 wanted.broker.clone(),
-                wanted.from_place.clone(),
-                wanted.to_place.clone(),
+                wanted.from_host.clone(),
+                wanted.to_host.clone(),
                 wanted.to.to_string(),
                 result,
             ]);
@@ -65,24 +68,24 @@ impl Balance {
     }
 }
 
-async fn transfer(session: &Session, wanted: &Move) -> Result<u64, Failure> {
+async fn transfer(session: &Session, wanted: &PlannedTransfer) -> Result<u64, Failure> {
     let request = TransferLeaderRequest { broker_name: wanted.broker.clone(), node_id: wanted.to };
-    let answer =
+    let response =
         session.call(request, |mut c, r| async move { c.transfer_leader(r).await }).await?;
-    Failure::of(answer.error)?;
-    Ok(answer.leader_id)
+    Failure::of(response.error)?;
+    Ok(response.leader_id)
 }
 
-/// Who should hand over to whom, so that no place leads two groups more than another that could
-/// lead one of them.
-fn plan(groups: &[GroupStatus]) -> Vec<Move> {
+/// Plans transfers until no host leads two groups more than another host that could lead one of
+/// them.
+fn plan(groups: &[GroupStatus]) -> Vec<PlannedTransfer> {
     let by_host = groups.iter().any(|group| {
         let mut hosts = group.members.iter().map(host);
         let first = hosts.next();
         hosts.any(|other| Some(other) != first)
     });
-    // On one machine the nodes of equal number stand for machines.
-    let place = |node: &NodeStatus| match by_host {
+    // If all nodes share one machine, node ids take the place of hosts.
+    let host_of = |node: &NodeStatus| match by_host {
         true => host(node).to_owned(),
         false => format!("node {}", node.node_id),
     };
@@ -90,35 +93,39 @@ fn plan(groups: &[GroupStatus]) -> Vec<Move> {
     let mut leaders: BTreeMap<&str, u64> = BTreeMap::new();
     for group in groups {
         for node in group.members.iter().filter(|node| node.voter) {
-            *leads.entry(place(node)).or_default() += usize::from(node.node_id == group.leader_id);
+            *leads.entry(host_of(node)).or_default() +=
+                usize::from(node.node_id == group.leader_id);
         }
         leaders.insert(&group.broker_name, group.leader_id);
     }
-    let mut moves: BTreeMap<&str, Move> = BTreeMap::new();
+    let mut moves: BTreeMap<&str, PlannedTransfer> = BTreeMap::new();
     let now = |leaders: &BTreeMap<&str, u64>, group: &GroupStatus| {
         let leader = leaders[group.broker_name.as_str()];
-        group.members.iter().find(|node| node.node_id == leader).map(place)
+        group.members.iter().find(|node| node.node_id == leader).map(host_of)
     };
     loop {
         let better = groups.iter().find_map(|group| {
             let from = now(&leaders, group)?;
             let voters = group.members.iter().filter(|node| node.voter);
-            let to = voters.min_by_key(|node| (leads[&place(node)], node.node_id))?;
-            (leads[&place(to)] + 1 < leads[&from]).then_some((group, from, to))
+            let to = voters.min_by_key(|node| (leads[&host_of(node)], node.node_id))?;
+            (leads[&host_of(to)] + 1 < leads[&from]).then_some((group, from, to))
         });
-        let Some((group, from_place, to)) = better else { break };
-        let to_place = place(to);
-        *leads.entry(from_place.clone()).or_default() -= 1;
-        *leads.entry(to_place.clone()).or_default() += 1;
+        let Some((group, from_host, to)) = better else { break };
+        let to_host = host_of(to);
+        *leads.entry(from_host.clone()).or_default() -= 1;
+        *leads.entry(to_host.clone()).or_default() += 1;
         leaders.insert(&group.broker_name, to.node_id);
         let broker = group.broker_name.clone();
-        moves.insert(&group.broker_name, Move { broker, to: to.node_id, from_place, to_place });
+        moves.insert(
+            &group.broker_name,
+            PlannedTransfer { broker, to: to.node_id, from_host, to_host },
+        );
     }
     moves.into_values().collect()
 }
 
 fn host(node: &NodeStatus) -> &str {
-    node.client_address.rsplit_once(':').map_or(&*node.client_address, |(host, _)| host)
+    split_address(&node.client_address).map_or(&*node.client_address, |(host, _)| host)
 }
 
 #[cfg(test)]

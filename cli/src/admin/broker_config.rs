@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{
     Session, change,
-    nodes::{Chosen, Node},
+    nodes::{BrokerSelector, Node},
 };
 use crate::{
     failure::Failure,
@@ -20,7 +20,7 @@ use crate::{
 #[derive(Debug, Args)]
 pub struct Get {
     #[command(flatten)]
-    of: Chosen,
+    of: BrokerSelector,
     /// Only this setting.
     #[arg(short = 'k', long = "key")]
     key: Option<String>,
@@ -31,15 +31,15 @@ pub struct Get {
 
 impl Get {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        let (mut json, mut texts, mut silent) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut json, mut texts, mut errors) = (Vec::new(), Vec::new(), Vec::new());
         let nodes = self.of.nodes(session).await?;
-        let answers = join_all(nodes.iter().map(|node| config(session, node))).await;
-        for (node, answer) in nodes.iter().zip(answers) {
-            // One that is down does not hide what the others have.
-            let answer = match answer {
-                Ok(answer) => answer,
+        let responses = join_all(nodes.iter().map(|node| config(session, node))).await;
+        for (node, response) in nodes.iter().zip(responses) {
+            // Report the other nodes even if one is down.
+            let response = match response {
+                Ok(response) => response,
                 Err(error) => {
-                    silent.push(format!("{}: {error:#}", node.title()));
+                    errors.push(format!("{}: {error:#}", node.title()));
                     continue;
                 }
             };
@@ -47,10 +47,10 @@ impl Get {
                 self.key.as_ref().is_none_or(|key| entry.key == *key)
                     && (!self.changed || entry.origin != "default")
             };
-            let entries: Vec<_> = answer.entries.iter().filter(wanted).collect();
+            let entries: Vec<_> = response.entries.iter().filter(wanted).collect();
             if let Some(key) = &self.key
                 && entries.is_empty()
-                && !answer.entries.iter().any(|entry| entry.key == *key)
+                && !response.entries.iter().any(|entry| entry.key == *key)
             {
                 let why = format!("there is no setting {key}; getBrokerConfig lists all");
                 return Err(Failure::Rejected(why).into());
@@ -86,22 +86,22 @@ impl Get {
         for (title, rows) in texts {
             report = report.line(title).rows(rows);
         }
-        Ok(if silent.is_empty() { report } else { report.failing(silent.join("; ")) })
+        Ok(if errors.is_empty() { report } else { report.failing(errors.join("; ")) })
     }
 }
 
 async fn config(through: &Session, node: &Node) -> Result<GetConfigResponse> {
     let session = node.session(through).await?;
-    let answer =
+    let response =
         session.call(GetConfigRequest {}, |mut c, r| async move { c.get_config(r).await }).await?;
-    Failure::of(answer.error.clone())?;
-    Ok(answer)
+    Failure::of(response.error.clone())?;
+    Ok(response)
 }
 
 #[derive(Debug, Args)]
 pub struct Update {
     #[command(flatten)]
-    of: Chosen,
+    of: BrokerSelector,
     /// A setting that getBrokerConfig shows as live.
     #[arg(short = 'k', long = "key")]
     key: String,
@@ -114,7 +114,7 @@ pub struct Update {
 }
 
 impl Update {
-    /// In force on every replica as soon as it has applied the change, and after restarts.
+    /// The setting takes effect on each replica when it applies the change, and survives restarts.
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let brokers = self.of.brokers(session).await?;
         for broker in &brokers {
@@ -126,13 +126,13 @@ impl Update {
             };
             change::change(session, Change::PutLiveSetting(setting)).await?;
         }
-        let said = match &self.value {
+        let summary = match &self.value {
             Some(value) => format!("{} = {value}", self.key),
             None => format!("{} is reset to each node's startup value", self.key),
         };
         let json = json!({
             "done": "updated", "key": self.key, "value": self.value, "brokers": brokers,
         });
-        Ok(Report::new(json).line(format!("{said}, on {}", brokers.join(", "))))
+        Ok(Report::new(json).line(format!("{summary}, on {}", brokers.join(", "))))
     }
 }

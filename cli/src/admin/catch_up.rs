@@ -1,4 +1,4 @@
-//! Watches a replica catch up, with a bar for people.
+//! Waits for a replica to catch up, with a progress bar.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::{Session, raft_status};
 use crate::failure::Failure;
 
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct CatchUp<'a> {
     session: &'a Session,
@@ -29,12 +29,11 @@ impl<'a> CatchUp<'a> {
         Self { session, broker, node, deadline }
     }
 
-    /// Returns once the replica has caught up. A group that has no leader for a moment is waited
-    /// for.
+    /// Returns once the replica has caught up. Keeps waiting while the group has no leader.
     pub(super) async fn run(self) -> Result<()> {
         let mut bar = None;
         loop {
-            let seen = match raft_status::ask(self.session, self.broker).await {
+            let seen = match raft_status::fetch(self.session, self.broker).await {
                 Ok(status) => {
                     let mut peers = status.members.into_iter();
                     let peer =
@@ -60,12 +59,12 @@ impl<'a> CatchUp<'a> {
                 let text = format!("node {} still lags by {lag} bytes", self.node);
                 bail!(Failure::NotDone(text));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-/// Nothing is drawn where nobody looks.
+/// The bar is drawn only on a terminal.
 fn new_bar(node: u64, peer: &PeerStatus) -> ProgressBar {
     let style = ProgressStyle::with_template("{prefix} [{bar:30}] {bytes}/{total_bytes} {msg}")
         .expect("the template is constant");
@@ -74,7 +73,7 @@ fn new_bar(node: u64, peer: &PeerStatus) -> ProgressBar {
 }
 
 fn show(bar: &ProgressBar, peer: &PeerStatus) {
-    // What the log does not reach back to comes first.
+    // A snapshot transfer precedes log replication.
     if let Some(snapshot) = &peer.snapshot {
         bar.set_length(snapshot.total_bytes);
         bar.set_position(snapshot.sent_bytes);

@@ -9,7 +9,7 @@ use rcgen::{
     KeyUsagePurpose, date_time_ymd,
 };
 
-/// Longer than any certificate that it issues at first.
+/// Longer than the validity of the first certificates that it issues.
 const CA_DAYS: u16 = 7300;
 /// Precedes the PEM text of our own CA's key. The CA's name is derived from the key instead of read
 /// from its certificate, so another CA's key would issue certificates that nobody trusts.
@@ -74,7 +74,7 @@ impl Authority {
     }
 }
 
-/// From yesterday, since clocks differ. Returns the day at whose start it expires.
+/// Validity starts yesterday, to allow for clock skew. Returns the day at whose start it ends.
 fn set_validity(params: &mut CertificateParams, days: u16) -> Result<Date> {
     let now = jiff::Timestamp::from_millisecond(proto::clock::wall_now().0.cast_signed())?;
     let today = TimeZone::UTC.to_datetime(now).date();

@@ -1,4 +1,4 @@
-//! deleteTopic, deleteSubGroup, updateQuota, quotaList.
+//! updateQuota, quotaList.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use proto::{
 };
 use serde_json::json;
 
-use super::{Session, members::Consent};
+use super::{Session, members::Confirmation};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -35,7 +35,7 @@ pub struct DeleteTopic {
     #[arg(short = 'f', long = "force", requires = "broker")]
     force: bool,
     #[command(flatten)]
-    consent: Consent,
+    confirmation: Confirmation,
 }
 
 impl DeleteTopic {
@@ -44,7 +44,7 @@ impl DeleteTopic {
             return self.retire(session, broker).await;
         }
         let session = &session.within(self.cluster.as_deref()).await?;
-        self.consent.get(&format!("delete topic {} with its messages", self.topic))?;
+        self.confirmation.get(&format!("delete topic {} with its messages", self.topic))?;
         let done = delete(session, Change::DeleteTopic(self.topic.to_string())).await?;
         let json = json!({ "done": done.name(), "topic": self.topic.to_string() });
         Ok(Report::new(json).line(format!("topic {} {done}", self.topic)))
@@ -52,7 +52,7 @@ impl DeleteTopic {
 
     async fn retire(&self, session: &Session, broker: &BrokerName) -> Result<Report> {
         let with = if self.force { " with the messages that it has there" } else { "" };
-        self.consent.get(&format!("delete topic {} from {broker}{with}", self.topic))?;
+        self.confirmation.get(&format!("delete topic {} from {broker}{with}", self.topic))?;
         let retire = RetireTopic {
             topic: self.topic.to_string(),
             broker_name: broker.to_string(),
@@ -75,13 +75,14 @@ pub struct DeleteGroup {
     #[arg(short = 'r', long = "removeOffset", action = clap::ArgAction::Set)]
     _remove_offset: Option<bool>,
     #[command(flatten)]
-    consent: Consent,
+    confirmation: Confirmation,
 }
 
 impl DeleteGroup {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let session = &session.within(self.cluster.as_deref()).await?;
-        self.consent.get(&format!("delete consumer group {} with its progress", self.group))?;
+        self.confirmation
+            .get(&format!("delete consumer group {} with its progress", self.group))?;
         let done = delete(session, Change::DeleteGroup(self.group.to_string())).await?;
         let json = json!({ "done": done.name(), "group": self.group.to_string() });
         Ok(Report::new(json).line(format!("consumer group {} {done}", self.group)))
@@ -90,7 +91,7 @@ impl DeleteGroup {
 
 #[derive(Debug, Args)]
 #[group(id = "of", required = true, multiple = false)]
-pub(super) struct Limited {
+pub(super) struct QuotaTarget {
     /// Limits sends to this topic.
     #[arg(short = 't', long = "topic", group = "of")]
     topic: Option<Topic>,
@@ -105,7 +106,7 @@ pub(super) struct Limited {
 #[derive(Debug, Args)]
 pub struct UpdateQuota {
     #[command(flatten)]
-    of: Limited,
+    of: QuotaTarget,
     /// Messages per second on each broker; 0 is unlimited.
     #[arg(long = "messages", default_value_t = 0)]
     messages: u64,
@@ -125,29 +126,29 @@ impl UpdateQuota {
 
     fn quota(&self) -> Result<Quota> {
         let (kind, name) = match &self.of {
-            Limited { topic: Some(topic), .. } => (LimitedKind::Topic, topic.to_string()),
-            Limited { consumers: Some(group), .. } => (LimitedKind::Group, group.to_string()),
-            Limited { client: Some(client), .. } => (LimitedKind::Client, client.to_string()),
-            Limited { .. } => bail!("give one of -t, -g and -i"),
+            QuotaTarget { topic: Some(topic), .. } => (LimitedKind::Topic, topic.to_string()),
+            QuotaTarget { consumers: Some(group), .. } => (LimitedKind::Group, group.to_string()),
+            QuotaTarget { client: Some(client), .. } => (LimitedKind::Client, client.to_string()),
+            QuotaTarget { .. } => bail!("give one of -t, -g and -i"),
         };
         Ok(Quota {
             kind: kind.into(),
             name,
             messages_per_second: self.messages,
             bytes_per_second: self.bytes,
-            // The servers choose it.
+            // The servers assign the version.
             version: 0,
         })
     }
 }
 
 pub(super) async fn list_quotas(session: &Session) -> Result<Report> {
-    let answer = session
+    let response = session
         .call(ListQuotasRequest {}, |mut c, r| async move { c.list_quotas(r).await })
         .await?;
-    Failure::of(answer.error)?;
+    Failure::of(response.error)?;
     let mut rows = Rows::new(["of", "name", "messages/s", "bytes/s"]);
-    for quota in &answer.quotas {
+    for quota in &response.quotas {
         rows.push([
             kind_name(quota).to_owned(),
             quota.name.clone(),
@@ -155,24 +156,24 @@ pub(super) async fn list_quotas(session: &Session) -> Result<Report> {
             quota.bytes_per_second.to_string(),
         ]);
     }
-    let json: Vec<_> = answer.quotas.iter().map(as_json).collect();
+    let json: Vec<_> = response.quotas.iter().map(as_json).collect();
     Ok(Report::new(json!({ "quotas": json })).rows(rows))
 }
 
-/// Makes one change on every broker that knows what it is about.
+/// Applies a change on every broker that it concerns.
 pub(super) async fn change(session: &Session, change: Change) -> Result<(), Failure> {
-    make(session, change).await.map(drop)
+    apply(session, change).await.map(drop)
 }
 
-/// How a deletion ended. That there was nothing to delete is no failure: the answer to an earlier
-/// attempt may have been lost.
+/// The result of a deletion. `Absent` is not a failure, because the response to an earlier attempt
+/// may have been lost.
 enum Deleted {
     Now,
     Absent,
 }
 
 impl Deleted {
-    /// For programs.
+    /// The value in JSON output.
     fn name(&self) -> &'static str {
         match self {
             Self::Now => "deleted",
@@ -191,15 +192,15 @@ impl fmt::Display for Deleted {
 }
 
 async fn delete(session: &Session, change: Change) -> Result<Deleted, Failure> {
-    let answer = make(session, change).await?;
-    Ok(if answer.absent { Deleted::Absent } else { Deleted::Now })
+    let response = apply(session, change).await?;
+    Ok(if response.absent { Deleted::Absent } else { Deleted::Now })
 }
 
-async fn make(session: &Session, change: Change) -> Result<ChangeResponse, Failure> {
+async fn apply(session: &Session, change: Change) -> Result<ChangeResponse, Failure> {
     let request = ChangeRequest { change: Some(change) };
-    let answer = session.call(request, |mut c, r| async move { c.change(r).await }).await?;
-    Failure::of(answer.error.clone())?;
-    Ok(answer)
+    let response = session.call(request, |mut c, r| async move { c.change(r).await }).await?;
+    Failure::of(response.error.clone())?;
+    Ok(response)
 }
 
 fn kind_name(quota: &Quota) -> &'static str {

@@ -8,7 +8,7 @@ use proto::{
 };
 use serde_json::json;
 
-use super::{Session, consumer_group, members::Consent};
+use super::{Session, consumer_group, members::Confirmation};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -28,14 +28,14 @@ pub struct Clone {
     #[arg(short = 'o', long = "offline", num_args = 0..=1, default_missing_value = "true")]
     _offline: Option<bool>,
     #[command(flatten)]
-    consent: Consent,
+    confirmation: Confirmation,
 }
 
 impl Clone {
-    /// Queue by queue: what the first group has not consumed is before the second one then, what it
-    /// holds included.
+    /// Copies each queue's committed offset, so the destination gets every message that the source
+    /// has not finished, including those in flight.
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        let Self { from, to, topic, consent, .. } = self;
+        let Self { from, to, topic, confirmation, .. } = self;
         if from == to {
             bail!(Failure::Rejected(format!("{from} is both source and destination")));
         }
@@ -45,7 +45,7 @@ impl Clone {
                 "consumer group {from} has consumed nothing of {topic}"
             )));
         }
-        consent.get(&format!("copy offsets to consumer group {to} from {from} in {topic}"))?;
+        confirmation.get(&format!("copy offsets to consumer group {to} from {from} in {topic}"))?;
         let mut rows = Rows::new(["broker", "queue", "from", "to"]);
         let mut json = Vec::new();
         for queue in queues {
@@ -56,10 +56,10 @@ impl Clone {
                 queue_id: Some(queue.queue_id),
                 to: Some(To::Offset(queue.committed_offset)),
             };
-            let answer =
+            let response =
                 session.call(request, |mut c, r| async move { c.reset_offsets(r).await }).await?;
-            Failure::of(answer.error)?;
-            for reset in answer.queues {
+            Failure::of(response.error)?;
+            for reset in response.queues {
                 rows.push([
                     reset.broker_name.clone(),
                     reset.queue_id.to_string(),

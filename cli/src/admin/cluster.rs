@@ -186,11 +186,11 @@ impl Transfer {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let request =
             TransferLeaderRequest { broker_name: self.broker.to_string(), node_id: self.node_id };
-        let answer =
+        let response =
             session.call(request, |mut c, r| async move { c.transfer_leader(r).await }).await?;
-        Failure::of(answer.error)?;
-        let json = json!({ "broker": self.broker.as_str(), "leader_id": answer.leader_id });
-        let text = format!("broker {}: node {} leads", self.broker, answer.leader_id);
+        Failure::of(response.error)?;
+        let json = json!({ "broker": self.broker.as_str(), "leader_id": response.leader_id });
+        let text = format!("broker {}: node {} leads", self.broker, response.leader_id);
         Ok(Report::new(json).line(text))
     }
 }

@@ -1,4 +1,4 @@
-//! Every command, and who carries it out.
+//! The released flags and subcommands of `mqadmin`.
 
 use anyhow::Result;
 use clap::Subcommand;

@@ -24,11 +24,11 @@ pub struct Consumers {
 
 impl Consumers {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        let answer = connections(session).await?;
+        let response = connections(session).await?;
         let mine = |c: &Connection| {
             !is_producer(c) && self.group.as_ref().is_none_or(|group| c.group == group.as_str())
         };
-        Ok(report(answer, mine, true))
+        Ok(report(response, mine, true))
     }
 }
 
@@ -41,26 +41,26 @@ pub struct Producers {
 
 impl Producers {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        let answer = connections(session).await?;
+        let response = connections(session).await?;
         let mine = |c: &Connection| {
             let topic = self.topic.as_ref();
             is_producer(c) && topic.is_none_or(|topic| c.topics.contains_key(topic.as_str()))
         };
-        Ok(report(answer, mine, false))
+        Ok(report(response, mine, false))
     }
 }
 
 pub(super) async fn connections(session: &Session) -> Result<ListConnectionsResponse> {
-    let mut answer = session
+    let mut response = session
         .call(ListConnectionsRequest {}, |mut c, r| async move { c.list_connections(r).await })
         .await?;
-    Failure::of(answer.error.take())?;
-    answer.connections.sort_by(|a, b| (&a.group, &a.client_id).cmp(&(&b.group, &b.client_id)));
-    Ok(answer)
+    Failure::of(response.error.take())?;
+    response.connections.sort_by(|a, b| (&a.group, &a.client_id).cmp(&(&b.group, &b.client_id)));
+    Ok(response)
 }
 
 fn report(
-    answer: ListConnectionsResponse,
+    response: ListConnectionsResponse,
     wanted: impl Fn(&Connection) -> bool,
     with_conflicts: bool,
 ) -> Report {
@@ -68,7 +68,7 @@ fn report(
         ["client id", "type", "group", "address", "language", "version", "last seen", "topics"];
     let mut rows = Rows::new(header);
     let mut json = Vec::new();
-    for one in answer.connections.iter().filter(|one| wanted(one)) {
+    for one in response.connections.iter().filter(|one| wanted(one)) {
         rows.push([
             one.client_id.clone(),
             client_type(one),
@@ -81,7 +81,7 @@ fn report(
         ]);
         json.push(as_json(one));
     }
-    let conflicts = if with_conflicts { answer.conflicts } else { Vec::new() };
+    let conflicts = if with_conflicts { response.conflicts } else { Vec::new() };
     let mut report = Report::new(json!({ "connections": json, "conflicts": conflicts })).rows(rows);
     for conflict in conflicts {
         report = report.line(format!("conflict: {conflict}"));

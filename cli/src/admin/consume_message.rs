@@ -9,19 +9,19 @@ use anyhow::{Result, bail};
 use clap::Args;
 use proto::{ConsumerGroup, Topic};
 use raftmq_client::{
-    Begin, ClientConfig, FilterExpression, MessageQueue, MessageView, PullConsumer,
+    ClientConfig, FilterExpression, InitialOffset, MessageQueue, MessageView, PullConsumer,
 };
 use serde_json::{Value, json};
 
-use super::{send_message::failure, when::When};
+use super::{send_message::failure, time::TimeArg};
 use crate::output::{Report, Rows};
 
-/// Asks in vain for so long mean that there is nothing more.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// More would be no test any more.
-const MOST: u32 = 10_000;
-/// Bytes of a body that a table shows.
-const SHOWN: usize = 60;
+/// A poll that is empty after this long means that there are no more messages.
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The command is meant for spot checks.
+const MAX_MESSAGES: u32 = 10_000;
+/// Number of body characters shown in the table.
+const PREVIEW_CHARS: usize = 60;
 
 #[derive(Debug, Args)]
 pub struct Consume {
@@ -42,23 +42,24 @@ pub struct Consume {
     /// Stored at this time or later: now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS
     /// (see --timeZone).
     #[arg(short = 's', long = "beginTimestamp", conflicts_with = "offset")]
-    begin: Option<When>,
+    begin: Option<TimeArg>,
     /// Stored before this time.
     #[arg(short = 'e', long = "endTimestamp")]
-    end: Option<When>,
+    end: Option<TimeArg>,
     /// Tags, as in `a || b`.
     #[arg(long = "subExpression", default_value = "*")]
     expression: String,
     /// Maximum number of messages.
     #[arg(short = 'c', long = "messageNumber", alias = "MessageNumber", default_value_t = 128,
-          value_parser = clap::value_parser!(u32).range(1..=i64::from(MOST)))]
+          value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_MESSAGES)))]
     most: u32,
 }
 
 impl Consume {
-    /// Reads without consuming: nothing is committed or held.
+    /// Reads without consuming: nothing is committed or marked in flight.
     pub(super) async fn run(self, config: ClientConfig) -> Result<Report> {
-        let consumer = PullConsumer::builder(config, self.group.as_str()).begin(Begin::First);
+        let consumer =
+            PullConsumer::builder(config, self.group.as_str()).initial_offset(InitialOffset::First);
         let consumer = consumer.build().await.map_err(|error| failure(&error))?;
         let read = self.read(&consumer).await;
         consumer.close().await;
@@ -103,7 +104,10 @@ impl Consume {
             } else if let Some(begin) = self.begin {
                 seek_to(consumer, queue, begin).await?;
             } else if self.end.is_some() {
-                consumer.seek_to(queue, Begin::First).await.map_err(|error| failure(&error))?;
+                consumer
+                    .seek_to(queue, InitialOffset::First)
+                    .await
+                    .map_err(|error| failure(&error))?;
             }
         }
         let is_wanted = |message: &MessageView| {
@@ -112,14 +116,14 @@ impl Consume {
         let most = self.most as usize;
         let mut messages = Vec::new();
         while messages.len() < most {
-            let more = consumer.poll(PATIENCE).await.map_err(|error| failure(&error))?;
+            let more = consumer.poll(POLL_TIMEOUT).await.map_err(|error| failure(&error))?;
             if more.is_empty() {
                 break;
             }
             for message in more {
                 match is_wanted(&message) {
                     true => messages.push(message),
-                    // What follows in this queue is later still.
+                    // The rest of this queue is past the end time too.
                     false => consumer.pause(message.queue()),
                 }
             }
@@ -130,10 +134,10 @@ impl Consume {
     }
 }
 
-/// Where the queue was at that time.
-async fn seek_to(consumer: &PullConsumer, queue: &MessageQueue, when: When) -> Result<i64> {
-    let time = UNIX_EPOCH + Duration::from_millis(when.timestamp().0);
-    let found = consumer.seek_to(queue, Begin::Time(time)).await;
+/// Seeks to a time, and returns its offset.
+async fn seek_to(consumer: &PullConsumer, queue: &MessageQueue, time: TimeArg) -> Result<i64> {
+    let time = UNIX_EPOCH + Duration::from_millis(time.timestamp().0);
+    let found = consumer.seek_to(queue, InitialOffset::Time(time)).await;
     Ok(found.map_err(|error| failure(&error))?)
 }
 
@@ -142,7 +146,7 @@ fn text(message: &MessageView) -> String {
 }
 
 fn short(text: &str) -> String {
-    let end = text.char_indices().nth(SHOWN).map(|(at, _)| at);
+    let end = text.char_indices().nth(PREVIEW_CHARS).map(|(at, _)| at);
     end.map_or_else(|| text.to_owned(), |end| format!("{}...", &text[..end]))
 }
 
@@ -166,7 +170,7 @@ mod tests {
     #[test]
     fn a_long_body_is_cut_between_characters() {
         assert_eq!(short("short"), "short");
-        let long = "ä".repeat(SHOWN + 1);
-        assert_eq!(short(&long), format!("{}...", "ä".repeat(SHOWN)));
+        let long = "ä".repeat(PREVIEW_CHARS + 1);
+        assert_eq!(short(&long), format!("{}...", "ä".repeat(PREVIEW_CHARS)));
     }
 }

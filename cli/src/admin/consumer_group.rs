@@ -1,4 +1,4 @@
-//! updateSubGroup, getConsumerConfig, consumerProgress.
+//! updateSubGroup, deleteSubGroup, getConsumerConfig, consumerProgress.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,15 +16,16 @@ use proto::{
 use serde_json::{Value, json};
 
 use super::{
-    Session, backoff, change, cluster, lite, topic,
-    when::{heading, show},
+    Session, backoff, change, cluster, lite,
+    time::{format_time, heading},
+    topic,
 };
 use crate::{
     failure::Failure,
     output::{Report, Rows},
 };
 
-/// Retries that a new group gets, as in RocketMQ.
+/// The default number of retries, as in RocketMQ.
 pub(super) const DEFAULT_RETRIES: u32 = 16;
 
 #[derive(Debug, Args)]
@@ -93,8 +94,9 @@ impl Update {
             config.group, config.max_attempts
         );
         let request = PutGroupRequest { config: Some(config) };
-        let answer = session.call(request, |mut c, r| async move { c.put_group(r).await }).await?;
-        Failure::of(answer.error)?;
+        let response =
+            session.call(request, |mut c, r| async move { c.put_group(r).await }).await?;
+        Failure::of(response.error)?;
         lite::put(session, attributes).await?;
         if let Some(enabled) = self.enabled {
             let group = self.group.to_string();
@@ -140,7 +142,7 @@ impl Update {
             backoff_ms,
             exponential_backoff,
             disabled,
-            // The servers choose it.
+            // The servers assign the version.
             ..GroupConfig::default()
         })
     }
@@ -190,7 +192,7 @@ impl Progress {
                 queue.ready.to_string(),
                 queue.lasting.to_string(),
                 lag(queue).to_string(),
-                show(queue.last_consumed_ms),
+                format_time(queue.last_consumed_ms),
             ]);
             json.push(json!({
                 "topic": queue.topic,
@@ -273,7 +275,7 @@ async fn lag_by_priority(
     lags
 }
 
-/// A group's queues, of one topic or of all, in order.
+/// A group's progress in each queue, of one topic or of all, sorted.
 pub(super) async fn queues(
     session: &Session,
     group: &str,
@@ -281,11 +283,12 @@ pub(super) async fn queues(
 ) -> Result<Vec<QueueProgress>> {
     let topic = topic.map(Topic::to_string).unwrap_or_default();
     let request = GroupProgressRequest { group: group.to_owned(), topic };
-    let answer = session.call(request, |mut c, r| async move { c.group_progress(r).await }).await?;
-    Failure::of(answer.error)?;
-    let mut queues = answer.queues;
-    let place = |q: &QueueProgress| (q.topic.clone(), q.broker_name.clone(), q.queue_id);
-    queues.sort_by_key(place);
+    let response =
+        session.call(request, |mut c, r| async move { c.group_progress(r).await }).await?;
+    Failure::of(response.error)?;
+    let mut queues = response.queues;
+    let key = |q: &QueueProgress| (q.topic.clone(), q.broker_name.clone(), q.queue_id);
+    queues.sort_by_key(key);
     Ok(queues)
 }
 
@@ -344,29 +347,30 @@ pub(super) fn lag(queue: &QueueProgress) -> u64 {
     queue.ready + queue.lasting
 }
 
-/// The group, if it exists. A broker that does not answer matters only while no other one has it.
+/// The group, if it exists. An unresponsive broker is an error only if no other broker has the
+/// group.
 pub(super) async fn find(
     session: &Session,
     group: &ConsumerGroup,
 ) -> Result<Option<GroupConfig>, Failure> {
     let mut session = session.clone();
     session.scope.group = Some(group.clone());
-    let answer = session
+    let response = session
         .call(ListGroupsRequest {}, |mut c, r| async move { c.list_groups(r).await })
         .await?;
-    let found = answer.groups.into_iter().find(|known| known.group == group.as_str());
+    let found = response.groups.into_iter().find(|known| known.group == group.as_str());
     if found.is_none() {
-        Failure::of(answer.error)?;
+        Failure::of(response.error)?;
     }
     Ok(found)
 }
 
 pub(super) async fn groups(session: &Session) -> Result<Vec<GroupConfig>, Failure> {
-    let answer = session
+    let response = session
         .call(ListGroupsRequest {}, |mut c, r| async move { c.list_groups(r).await })
         .await?;
-    Failure::of(answer.error)?;
-    Ok(answer.groups)
+    Failure::of(response.error)?;
+    Ok(response.groups)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use proto::{
 };
 use serde_json::json;
 
-use super::{Session, connections, consumer_group, when::show};
+use super::{Session, connections, consumer_group, time::format_time};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -25,33 +25,33 @@ pub struct Status {
     client: Option<ClientId>,
 }
 
-/// What a consumer holds.
+/// A consumer's in-flight messages.
 #[derive(Debug, Default)]
-struct Held {
+struct InFlightStats {
     messages: u64,
     oldest_ms: u64,
-    again: u64,
+    redelivered: u64,
 }
 
 impl Status {
-    /// What each consumer of the group is and holds, as the brokers see it.
+    /// Shows each consumer of the group and its in-flight messages, as the brokers see them.
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let group = self.group.to_string();
-        let answer = connections::connections(session).await?;
-        let mine: Vec<&Connection> = answer
+        let response = connections::connections(session).await?;
+        let mine: Vec<&Connection> = response
             .connections
             .iter()
             .filter(|one| one.group == group)
             .filter(|one| self.client.as_ref().is_none_or(|id| one.client_id == id.as_str()))
             .collect();
         let queues = consumer_group::queues(session, &group, None).await?;
-        let (held, truncated) = held(session, &group).await?;
+        let (in_flight, truncated) = in_flight(session, &group).await?;
         let connected: BTreeSet<&str> = mine.iter().map(|one| one.client_id.as_str()).collect();
         let gone = |id: &&String| {
             !connected.contains(id.as_str())
                 && self.client.as_ref().is_none_or(|wanted| wanted.as_str() == id.as_str())
         };
-        if mine.is_empty() && held.keys().filter(gone).count() == 0 {
+        if mine.is_empty() && in_flight.keys().filter(gone).count() == 0 {
             let why = match &self.client {
                 Some(client) => format!("{client} is not connected and holds nothing of {group}"),
                 None => format!("no consumer of {group} is connected; see consumerProgress"),
@@ -61,9 +61,9 @@ impl Status {
         let header =
             ["client id", "type", "address", "language", "version", "holds", "again", "oldest", ""];
         let (mut rows, mut json) = (Rows::new(header), Vec::new());
-        let none = Held::default();
+        let none = InFlightStats::default();
         let one = |id: &str, connection: Option<&Connection>| {
-            let held = held.get(id).unwrap_or(&none);
+            let in_flight = in_flight.get(id).unwrap_or(&none);
             let of = |field: fn(&Connection) -> String| connection.map(field).unwrap_or_default();
             let row = [
                 id.to_owned(),
@@ -71,9 +71,13 @@ impl Status {
                 of(|c| c.address.clone()),
                 of(|c| c.language.clone()),
                 of(|c| c.version.clone()),
-                held.messages.to_string(),
-                held.again.to_string(),
-                if held.messages == 0 { "-".to_owned() } else { show(held.oldest_ms) },
+                in_flight.messages.to_string(),
+                in_flight.redelivered.to_string(),
+                if in_flight.messages == 0 {
+                    "-".to_owned()
+                } else {
+                    format_time(in_flight.oldest_ms)
+                },
                 if connection.is_some() { String::new() } else { "not connected".to_owned() },
             ];
             let json = json!({
@@ -84,21 +88,21 @@ impl Status {
                 "language": connection.map(|c| &c.language),
                 "version": connection.map(|c| &c.version),
                 "topics": connection.map(|c| &c.topics),
-                "in_flight": held.messages,
-                "redelivered": held.again,
-                "oldest_since_ms": (held.messages > 0).then_some(held.oldest_ms),
+                "in_flight": in_flight.messages,
+                "redelivered": in_flight.redelivered,
+                "oldest_since_ms": (in_flight.messages > 0).then_some(in_flight.oldest_ms),
             });
             (row, json)
         };
         let present = mine.iter().map(|c| one(&c.client_id, Some(c)));
-        let absent = held.keys().filter(gone).map(|id| one(id, None));
+        let absent = in_flight.keys().filter(gone).map(|id| one(id, None));
         for (row, line) in present.chain(absent) {
             rows.push(row);
             json.push(line);
         }
         let lag: u64 = queues.iter().map(consumer_group::lag).sum();
         let ready: u64 = queues.iter().map(|queue| queue.ready).sum();
-        let mut conflicts = answer.conflicts.clone();
+        let mut conflicts = response.conflicts.clone();
         conflicts.retain(|conflict| conflict.starts_with(&group));
         let json = json!({
             "group": group, "lag": lag, "ready": ready, "consumers": json,
@@ -118,20 +122,24 @@ impl Status {
     }
 }
 
-/// By client.
-async fn held(session: &Session, group: &str) -> Result<(BTreeMap<String, Held>, bool)> {
+/// In-flight statistics by client id, and whether the list was truncated.
+async fn in_flight(
+    session: &Session,
+    group: &str,
+) -> Result<(BTreeMap<String, InFlightStats>, bool)> {
     let request = ListInFlightRequest { group: group.to_owned(), ..Default::default() };
-    let answer = session.call(request, |mut c, r| async move { c.list_in_flight(r).await }).await?;
-    let mut all: BTreeMap<String, Held> = BTreeMap::new();
-    // A group that no broker knows yet holds nothing.
-    for one in answer.messages.iter().filter(|one| !one.waits) {
-        let held = all.entry(one.client_id.clone()).or_default();
-        held.oldest_ms = match held.messages {
+    let response =
+        session.call(request, |mut c, r| async move { c.list_in_flight(r).await }).await?;
+    let mut all: BTreeMap<String, InFlightStats> = BTreeMap::new();
+    // A group that no broker knows yet has no messages in flight.
+    for one in response.messages.iter().filter(|one| !one.waits) {
+        let in_flight = all.entry(one.client_id.clone()).or_default();
+        in_flight.oldest_ms = match in_flight.messages {
             0 => one.since_ms,
-            _ => held.oldest_ms.min(one.since_ms),
+            _ => in_flight.oldest_ms.min(one.since_ms),
         };
-        held.messages += 1;
-        held.again += u64::from(one.attempt > 1);
+        in_flight.messages += 1;
+        in_flight.redelivered += u64::from(one.attempt > 1);
     }
-    Ok((all, answer.truncated))
+    Ok((all, response.truncated))
 }

@@ -27,16 +27,16 @@ impl Redrive {
         let mut request = RedriveDeadLettersRequest { max: self.max, ..Default::default() };
         let field = if self.group_only { &mut request.only_group } else { &mut request.group };
         field.clone_from(&group);
-        let answer = session
+        let response = session
             .call(request, |mut c, r| async move { c.redrive_dead_letters(r).await })
             .await?;
-        Failure::of(answer.error)?;
-        let text = format!("{} dead letters of {group} redriven to their queues", answer.count);
-        let mut others = answer.other_groups;
+        Failure::of(response.error)?;
+        let text = format!("{} dead letters of {group} redriven to their queues", response.count);
+        let mut others = response.other_groups;
         others.sort();
         others.dedup();
         let report =
-            Report::new(json!({ "group": group, "count": answer.count, "other_groups": others }))
+            Report::new(json!({ "group": group, "count": response.count, "other_groups": others }))
                 .line(text);
         Ok(match others.join(", ").as_str() {
             "" => report,

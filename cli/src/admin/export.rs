@@ -37,14 +37,14 @@ impl Export {
         let text = format!("{all:#}\n");
         std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;
         let count = |key: &str| all[key].as_array().map_or(0, Vec::len);
-        let said = format!(
+        let summary = format!(
             "{} topics, {} consumer groups and {} quotas written to {}",
             count("topics"),
             count("groups"),
             count("quotas"),
             path.display()
         );
-        Ok(Report::new(all).line(said))
+        Ok(Report::new(all).line(summary))
     }
 }
 

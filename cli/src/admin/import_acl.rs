@@ -40,7 +40,7 @@ impl Import {
         let file = self.read()?;
         let users = self.target.users(session).await?;
         let mut ordered: Vec<_> = file.users.iter().collect();
-        // The caller's own account goes last: replacing it may revoke the right to go on.
+        // The caller's own account goes last: replacing it may revoke the right to continue.
         let is_caller = |name: &str| Some(name) == session.operator.connector.user();
         ordered.sort_by_key(|(name, _)| is_caller(name));
         let (total, mut changed) = (ordered.len(), 0);

@@ -42,7 +42,7 @@ pub struct Import {
 enum Status {
     New,
     Same,
-    /// The cluster's settings stay.
+    /// It exists with other settings, which are kept.
     Differs,
 }
 
@@ -64,7 +64,8 @@ impl Status {
     }
 }
 
-/// One request. Each sets only what nobody has set, so a repeated import completes a broken one.
+/// One request. Each sets only values that are unset, so repeating an interrupted import completes
+/// it.
 enum Step {
     Topic(PutTopicRequest),
     Group(GroupConfig),
@@ -77,7 +78,7 @@ struct Plan {
     /// In the order of the file's topics and groups.
     topics: Vec<Status>,
     groups: Vec<Status>,
-    /// Each with the name that it is for.
+    /// Each step with the name of its topic or group.
     steps: Vec<(String, Step)>,
 }
 
@@ -154,7 +155,7 @@ impl Plan {
         let is_same = old.is_some_and(|old| {
             old.config.as_ref() == Some(config)
                 && old.placement.len() == brokers.len()
-                && old.placement.iter().all(|place| place.queues == config.queues)
+                && old.placement.iter().all(|placement| placement.queues == config.queues)
                 && (sets_retention || old.retention_ms == *retention_ms)
         });
         self.topics.push(Status::of(old.is_none(), is_same));
@@ -162,7 +163,7 @@ impl Plan {
 
     fn group(&mut self, wanted: &GroupConfig, old: Option<&GroupConfig>) {
         let name = format!("consumer group {}", wanted.group);
-        // A group that a consumer has created by using it has no settings yet.
+        // A group that a consumer created implicitly has no settings yet.
         let is_new = old.is_none_or(|old| old.version == 0);
         if is_new {
             self.steps.push((name.clone(), Step::Group(wanted.clone())));

@@ -8,14 +8,14 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::{Session, when::show};
+use super::{Session, time::format_time};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
 };
 
-/// Deliveries of a list when no number is given.
-const LIST: u32 = 64;
+/// Default maximum number of listed messages.
+const DEFAULT_LIMIT: u32 = 64;
 
 #[derive(Debug, Args)]
 pub struct List {
@@ -25,7 +25,7 @@ pub struct List {
     #[arg(short = 't', long = "topic")]
     topic: Option<Topic>,
     /// Maximum number of messages per broker.
-    #[arg(short = 'm', long = "maxNum", default_value_t = LIST)]
+    #[arg(short = 'm', long = "maxNum", default_value_t = DEFAULT_LIMIT)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     max: u32,
 }
@@ -34,56 +34,56 @@ impl List {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let topic = self.topic.map(|topic| topic.to_string()).unwrap_or_default();
         let request = ListInFlightRequest { group: self.group.to_string(), topic, max: self.max };
-        let answer =
+        let response =
             session.call(request, |mut c, r| async move { c.list_in_flight(r).await }).await?;
-        Failure::of(answer.error)?;
+        Failure::of(response.error)?;
         let header =
             ["topic", "broker", "queue", "offset", "held by", "attempt", "since", "due", ""];
         let mut rows = Rows::new(header);
-        for held in &answer.messages {
+        for in_flight in &response.messages {
             rows.push([
-                held.topic.clone(),
-                held.broker_name.clone(),
-                held.queue_id.to_string(),
-                held.offset.to_string(),
-                held.client_id.clone(),
-                held.attempt.to_string(),
-                show(held.since_ms),
-                due(held),
-                state(held).to_owned(),
+                in_flight.topic.clone(),
+                in_flight.broker_name.clone(),
+                in_flight.queue_id.to_string(),
+                in_flight.offset.to_string(),
+                in_flight.client_id.clone(),
+                in_flight.attempt.to_string(),
+                format_time(in_flight.since_ms),
+                due(in_flight),
+                state(in_flight).to_owned(),
             ]);
         }
-        let json: Vec<_> = answer.messages.iter().map(as_json).collect();
-        let (group, truncated) = (self.group.as_str(), answer.truncated);
+        let json: Vec<_> = response.messages.iter().map(as_json).collect();
+        let (group, truncated) = (self.group.as_str(), response.truncated);
         let json = json!({ "group": group, "messages": json, "truncated": truncated });
         let report = Report::new(json).rows(rows);
         Ok(if truncated { report.line("there are more; see -m") } else { report })
     }
 }
 
-fn due(held: &InFlight) -> String {
-    if held.waits { "-".to_owned() } else { show(held.due_ms) }
+fn due(in_flight: &InFlight) -> String {
+    if in_flight.waits { "-".to_owned() } else { format_time(in_flight.due_ms) }
 }
 
-fn state(held: &InFlight) -> &'static str {
-    match (held.waits, held.auto_renew) {
+fn state(in_flight: &InFlight) -> &'static str {
+    match (in_flight.waits, in_flight.auto_renew) {
         (true, _) => "waits for its message group",
         (false, true) => "renewed while the client is connected",
         (false, false) => "",
     }
 }
 
-fn as_json(held: &InFlight) -> Value {
+fn as_json(in_flight: &InFlight) -> Value {
     json!({
-        "topic": held.topic,
-        "broker": held.broker_name,
-        "queue": held.queue_id,
-        "offset": held.offset,
-        "client_id": held.client_id,
-        "attempt": held.attempt,
-        "since_ms": held.since_ms,
-        "due_ms": (!held.waits).then_some(held.due_ms),
-        "auto_renew": held.auto_renew,
-        "waits": held.waits,
+        "topic": in_flight.topic,
+        "broker": in_flight.broker_name,
+        "queue": in_flight.queue_id,
+        "offset": in_flight.offset,
+        "client_id": in_flight.client_id,
+        "attempt": in_flight.attempt,
+        "since_ms": in_flight.since_ms,
+        "due_ms": (!in_flight.waits).then_some(in_flight.due_ms),
+        "auto_renew": in_flight.auto_renew,
+        "waits": in_flight.waits,
     })
 }

@@ -15,7 +15,7 @@ use serde_json::json;
 use super::certificates::{self, Authority, Issued};
 use crate::output::Report;
 
-/// Letters and digits of a generated secret: 256 bits.
+/// Length of a generated alphanumeric secret: 256 bits.
 const SECRET_CHARS: usize = 43;
 const FIRST_USER: &str = "admin";
 
@@ -127,7 +127,7 @@ fn pair(name: &str, issued: Issued) -> [(String, String); 2] {
     [(format!("{name}.pem"), issued.certificate), (format!("{name}.key"), issued.key)]
 }
 
-/// For its owner alone, unless it holds other files already.
+/// Creates a directory with mode 0700. One that already holds files keeps its mode.
 fn create_directory(dir: &Path) -> std::io::Result<()> {
     fs::create_dir_all(dir)?;
     if fs::read_dir(dir)?.next().is_none() {
@@ -136,7 +136,7 @@ fn create_directory(dir: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Writes all files or none, for their owner alone. Returns their paths.
+/// Writes all files or none, with mode 0600. Returns their paths.
 fn write_new(dir: &Path, files: &[(String, String)]) -> Result<Vec<String>> {
     for (name, _) in files {
         let path = dir.join(name);
@@ -155,7 +155,7 @@ fn write_new(dir: &Path, files: &[(String, String)]) -> Result<Vec<String>> {
     });
     if result.is_err() {
         for path in &created {
-            // The error that matters is the first.
+            // The original error is the one to report.
             let _ = fs::remove_file(path);
         }
     }

@@ -1,4 +1,4 @@
-//! The command line with what the manual adds to it, carried out once or again and again.
+//! A parsed `mqadmin` command line, and the entry point that runs it.
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
@@ -13,7 +13,7 @@ use super::{
     Args, Session,
     added::Added,
     manual, rocketmq, run_in,
-    when::{self, When},
+    time::{self, TimeArg},
 };
 use crate::{output::Report, security::SecurityArgs};
 
@@ -23,10 +23,10 @@ const CLUSTER: &str = "clusterName";
 const SCOPED: [&str; 6] =
     ["topicList", "statsAll", "printMsg", "dlqRedrive", "updateQuota", "txList"];
 const WATCH: &str = "watch-every";
-/// Between two looks when `--watch` is given without a number.
+/// The interval of `--watch` without a number.
 const WATCH_SECONDS: &str = "2";
 
-/// A command line that was understood.
+/// A parsed command line.
 #[derive(Debug)]
 pub struct Invocation {
     matches: ArgMatches,
@@ -47,34 +47,35 @@ impl Parsed {
 }
 
 impl Invocation {
-    /// This process's. Ends the process, with a text, when it cannot be understood.
+    /// Parses this process's arguments. Prints an error and exits if they are invalid.
     pub fn of_process() -> Self {
-        let matches = parse(std::env::args_os().collect()).unwrap_or_else(|error| refuse(&error));
+        let matches = parse(std::env::args_os().collect())
+            .unwrap_or_else(|error| exit_with_usage_error(&error));
         if let Err(error) = Parsed::of(&matches) {
             error.exit();
         }
         Self { matches }
     }
 
-    /// Whether the answer is for a program.
+    /// Whether the output is JSON.
     pub fn as_json(&self) -> bool {
         self.matches.get_flag("json")
     }
 
-    /// The pause between two looks, if it is to look again and again.
+    /// The interval of `--watch`, if it is given.
     pub fn watch(&self) -> Option<Duration> {
         let (_, of_command) = self.matches.subcommand()?;
         let seconds = of_command.try_get_one::<u64>(WATCH).ok().flatten()?;
         Some(Duration::from_secs(*seconds))
     }
 
-    /// Carries the command out, once.
+    /// Runs the command once.
     pub async fn run(&self) -> Result<Report> {
         let zone = self.matches.get_one(TIME_ZONE).cloned();
         let run = async {
             if let Some((_, flags)) = self.matches.subcommand() {
                 let times =
-                    flags.ids().filter_map(|id| flags.try_get_one::<When>(id.as_str()).ok()?);
+                    flags.ids().filter_map(|id| flags.try_get_one::<TimeArg>(id.as_str()).ok()?);
                 times.for_each(|time| time.warn_if_ambiguous());
             }
             let security = SecurityArgs::from_arg_matches(&self.matches)?;
@@ -89,7 +90,7 @@ impl Invocation {
                 }
             }
         };
-        when::ZONE.scope(zone, Box::pin(run)).await
+        time::ZONE.scope(zone, Box::pin(run)).await
     }
 
     /// The cluster that the command is limited to.
@@ -127,15 +128,15 @@ fn parse(words: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
     command().try_get_matches_from(words)
 }
 
-/// Ends the process with the code for what was not understood.
-fn refuse(error: &clap::Error) -> ! {
-    match rocketmq::elsewhere(error) {
+/// Exits with a usage error. For a command that only RocketMQ has, it names the alternative.
+fn exit_with_usage_error(error: &clap::Error) -> ! {
+    match rocketmq::alternative(error) {
         Some(text) => Args::command().error(ErrorKind::InvalidSubcommand, text).exit(),
         None => error.exit(),
     }
 }
 
-/// All commands, with examples; those that only look have `--watch`.
+/// All commands, with their examples. Read-only ones have `--watch`.
 pub(super) fn command() -> clap::Command {
     let zone = Arg::new(TIME_ZONE)
         .long(TIME_ZONE)
@@ -143,10 +144,10 @@ pub(super) fn command() -> clap::Command {
         .env("RAFTMQ_TIME_ZONE")
         .value_name("ZONE")
         .allow_hyphen_values(true)
-        .value_parser(when::parse_zone)
+        .value_parser(time::parse_zone)
         .help("Time zone: local, UTC, +08:00 or Asia/Shanghai [default: UTC]");
     let all = Added::augment_subcommands(Args::command().arg(zone));
-    SecurityArgs::added_to(all).mut_subcommands(|command| {
+    SecurityArgs::add_to(all).mut_subcommands(|command| {
         let mut command = rocketmq::with_flags(command);
         if SCOPED.contains(&command.get_name()) {
             let is_free = command.get_arguments().all(|arg| arg.get_short() != Some('c'));
@@ -159,7 +160,7 @@ pub(super) fn command() -> clap::Command {
         }
         let Some(page) = manual::page(command.get_name()) else { return command };
         let command = command.after_help(format!("Example:\n  mqadmin {}", page.example));
-        if !page.looks {
+        if !page.read_only {
             return command;
         }
         let watch = Arg::new(WATCH)
@@ -213,7 +214,7 @@ mod tests {
 
     #[test]
     fn commands_that_only_look_can_be_watched() {
-        let every = |line| invocation(line).unwrap().watch().map(|pause| pause.as_secs());
+        let every = |line| invocation(line).unwrap().watch().map(|interval| interval.as_secs());
         assert_eq!(every("clusterList"), None);
         assert_eq!(every("clusterList --watch"), Some(2));
         assert_eq!(every("clusterList --watch 5"), Some(5));

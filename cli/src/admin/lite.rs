@@ -13,7 +13,7 @@ use proto::{
 };
 use serde_json::json;
 
-use super::{Session, when::show};
+use super::{Session, time::format_time};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -70,7 +70,7 @@ impl List {
                 info.queue_id.to_string(),
                 info.min_offset.to_string(),
                 info.max_offset.to_string(),
-                show(info.last_stored_ms),
+                format_time(info.last_stored_ms),
                 of_group(info.lag).map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
                 info.subscribers.join(", "),
             ]);
@@ -110,7 +110,7 @@ pub(super) async fn attributes(
     Ok(list.attributes.into_iter().next().unwrap_or_default().values)
 }
 
-/// The same for display, sorted. Brokers of an older release have none.
+/// Like [`attributes`], sorted for display. Brokers of an older release have none.
 pub(super) async fn shown(
     session: &Session,
     kind: LimitedKind,
@@ -119,7 +119,7 @@ pub(super) async fn shown(
     attributes(session, kind, name).await.unwrap_or_default().into_iter().collect()
 }
 
-/// The attributes after these changes, checked; `None` without changes.
+/// The validated attributes after these changes; `None` if there are no changes.
 pub(super) async fn edited(
     session: &Session,
     (kind, name): (LimitedKind, &str),

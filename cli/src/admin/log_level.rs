@@ -40,7 +40,7 @@ pub struct Change {
 }
 
 impl Change {
-    /// A level is a node's own, so every node of the list is asked, and none for another.
+    /// The log level is per node, so each listed node is called directly.
     pub(super) async fn run(self, operator: &Operator, nodes: &str) -> Result<Report> {
         let nodes = connect::addresses(nodes);
         if nodes.is_empty() {
@@ -51,9 +51,9 @@ impl Change {
             let channel = operator.connector.dial_one(node).await?;
             let request = ChangeLogLevelRequest { level: self.level.to_wire().into() };
             let request = operator.request(request);
-            let answer = AdminClient::new(channel).change_log_level(request).await;
-            let answer = answer.with_context(|| format!("change the log level of {node}"))?;
-            report = report.line(format!("{node}: {}", answer.into_inner().remark));
+            let response = AdminClient::new(channel).change_log_level(request).await;
+            let response = response.with_context(|| format!("change the log level of {node}"))?;
+            report = report.line(format!("{node}: {}", response.into_inner().remark));
         }
         Ok(report)
     }

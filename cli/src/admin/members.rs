@@ -21,33 +21,33 @@ use tokio::time::{Instant, sleep};
 use super::{Session, catch_up::CatchUp, raft_status};
 use crate::{failure::Failure, output::Report};
 
-/// Before a change that was not done is tried again.
-const RETRY: Duration = Duration::from_millis(500);
+/// Delay before a failed change is retried.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// A broker group.
 #[derive(Debug, Args)]
-pub(super) struct Group {
+pub(super) struct BrokerArg {
     /// The broker's name.
     #[arg(short = 'b', long = "brokerName")]
     pub(super) broker: BrokerName,
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Patience {
+pub(super) struct CatchUpTimeout {
     /// Seconds to wait for a replica to catch up.
     #[arg(long = "timeout", default_value_t = 3600)]
     timeout: u64,
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Consent {
+pub(super) struct Confirmation {
     /// Skips the confirmation.
     #[arg(short = 'y', long = "yes")]
     yes: bool,
 }
 
-impl Consent {
-    /// Asks the person at the terminal; a program has to say it beforehand.
+impl Confirmation {
+    /// Prompts at the terminal. Without a terminal, `--yes` is required.
     pub(super) fn get(&self, question: &str) -> Result<()> {
         if self.yes {
             return Ok(());
@@ -58,9 +58,9 @@ impl Consent {
         let mut out = io::stderr().lock();
         write!(out, "{question}? [y/N] ")?;
         out.flush()?;
-        let mut answer = String::new();
-        io::stdin().lock().read_line(&mut answer)?;
-        if matches!(answer.trim(), "y" | "Y" | "yes") {
+        let mut input = String::new();
+        io::stdin().lock().read_line(&mut input)?;
+        if matches!(input.trim(), "y" | "Y" | "yes") {
             return Ok(());
         }
         bail!("not confirmed; nothing was changed")
@@ -70,7 +70,7 @@ impl Consent {
 #[derive(Debug, Args)]
 pub struct AddLearner {
     #[command(flatten)]
-    group: Group,
+    group: BrokerArg,
     /// The new node, started with --join and waiting to be added.
     #[arg(short = 'i', long = "nodeId")]
     node_id: u64,
@@ -81,7 +81,7 @@ pub struct AddLearner {
     #[arg(short = 'w', long = "watch")]
     watch: bool,
     #[command(flatten)]
-    patience: Patience,
+    catch_up: CatchUpTimeout,
 }
 
 impl AddLearner {
@@ -89,10 +89,10 @@ impl AddLearner {
         let (node_id, raft_address) = (self.node_id, self.raft_address.clone());
         let change = Change::AddLearner(WireAddLearner { node_id, raft_address });
         let broker = &self.group.broker;
-        let changed = make(session, broker, change).await?;
+        let changed = apply(session, broker, change).await?;
         let mut text = format!("broker {broker}: node {node_id} is a learner");
         if self.watch {
-            CatchUp::new(session, broker, node_id, self.patience.deadline()).run().await?;
+            CatchUp::new(session, broker, node_id, self.catch_up.deadline()).run().await?;
             text.push_str(" and has caught up");
         }
         Ok(report(broker, "added", node_id, &changed, text))
@@ -102,7 +102,7 @@ impl AddLearner {
 #[derive(Debug, Args)]
 pub struct Promote {
     #[command(flatten)]
-    group: Group,
+    group: BrokerArg,
     /// A learner.
     #[arg(short = 'i', long = "nodeId")]
     node_id: u64,
@@ -110,7 +110,7 @@ pub struct Promote {
     #[arg(short = 'w', long = "watch")]
     watch: bool,
     #[command(flatten)]
-    patience: Patience,
+    catch_up: CatchUpTimeout,
 }
 
 impl Promote {
@@ -118,78 +118,78 @@ impl Promote {
         let (broker, node) = (&self.group.broker, self.node_id);
         let change = Change::Promote(node);
         let changed = if self.watch {
-            make_when_caught_up(session, broker, node, change, self.patience.deadline()).await?
+            apply_when_caught_up(session, broker, node, change, self.catch_up.deadline()).await?
         } else {
-            make(session, broker, change).await?
+            apply(session, broker, change).await?
         };
         let text = format!("broker {broker}: node {node} votes");
         Ok(report(broker, "promoted", node, &changed, text))
     }
 }
 
-/// A node that something is taken from.
+/// The arguments of demote and removePeer.
 #[derive(Debug, Args)]
-struct Loss {
+struct RemovalArgs {
     #[command(flatten)]
-    group: Group,
+    group: BrokerArg,
     /// A member, dead or alive. If it is the leader, it transfers leadership first.
     #[arg(short = 'i', long = "nodeId")]
     node_id: u64,
     #[command(flatten)]
-    consent: Consent,
+    confirmation: Confirmation,
 }
 
-/// What is taken, in words.
-struct Words {
+/// The texts that distinguish the two commands.
+struct RemovalTexts {
     question: &'static str,
     done: &'static str,
     then: &'static str,
 }
 
-impl Loss {
-    async fn run(self, session: &Session, change: Change, words: Words) -> Result<Report> {
+impl RemovalArgs {
+    async fn run(self, session: &Session, change: Change, texts: RemovalTexts) -> Result<Report> {
         let (broker, node) = (&self.group.broker, self.node_id);
-        self.consent.get(&format!("broker {broker}, node {node}: {}", words.question))?;
-        let changed = make(session, broker, change).await?;
-        let text = format!("broker {broker}: node {node} {}", words.then);
-        Ok(report(broker, words.done, node, &changed, text))
+        self.confirmation.get(&format!("broker {broker}, node {node}: {}", texts.question))?;
+        let changed = apply(session, broker, change).await?;
+        let text = format!("broker {broker}: node {node} {}", texts.then);
+        Ok(report(broker, texts.done, node, &changed, text))
     }
 }
 
 #[derive(Debug, Args)]
 pub struct Demote {
     #[command(flatten)]
-    loss: Loss,
+    args: RemovalArgs,
 }
 
 impl Demote {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let (question, done) = ("demote it to a learner", "demoted");
-        let words = Words { question, done, then: "is a learner now" };
-        let change = Change::Demote(self.loss.node_id);
-        self.loss.run(session, change, words).await
+        let texts = RemovalTexts { question, done, then: "is a learner now" };
+        let change = Change::Demote(self.args.node_id);
+        self.args.run(session, change, texts).await
     }
 }
 
 #[derive(Debug, Args)]
 pub struct Remove {
     #[command(flatten)]
-    loss: Loss,
+    args: RemovalArgs,
 }
 
 impl Remove {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let (question, done) = ("remove it permanently", "removed");
-        let words = Words { question, done, then: "is removed; its id is not used again" };
-        let change = Change::Remove(self.loss.node_id);
-        self.loss.run(session, change, words).await
+        let texts = RemovalTexts { question, done, then: "is removed; its id is not used again" };
+        let change = Change::Remove(self.args.node_id);
+        self.args.run(session, change, texts).await
     }
 }
 
 #[derive(Debug, Args)]
 pub struct Replace {
     #[command(flatten)]
-    group: Group,
+    group: BrokerArg,
     /// The node to remove, usually a dead one.
     #[arg(short = 'i', long = "nodeId")]
     node_id: u64,
@@ -197,29 +197,29 @@ pub struct Replace {
     #[arg(long = "with")]
     with: u64,
     #[command(flatten)]
-    patience: Patience,
+    catch_up: CatchUpTimeout,
     #[command(flatten)]
-    consent: Consent,
+    confirmation: Confirmation,
 }
 
 impl Replace {
-    /// Adds the new node, waits until it has caught up, and gives it the vote of the old one. Made
-    /// again after an interruption it goes on where it was.
+    /// Adds the new node, waits until it has caught up, and makes it a voter in place of the old
+    /// one. Repeating the command resumes an interrupted replacement.
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let (broker, old, with) = (&self.group.broker, self.node_id, self.with);
-        self.consent.get(&format!(
+        self.confirmation.get(&format!(
             "remove node {old} from broker {broker} permanently, once node {with} has caught up"
         ))?;
-        let status = raft_status::ask(session, broker).await?;
+        let status = raft_status::fetch(session, broker).await?;
         let is_with = |peer: &PeerStatus| peer.node.as_ref().is_some_and(|n| n.node_id == with);
         if !status.members.iter().any(is_with) {
             let (node_id, raft_address) = (with, String::new());
             let add = Change::AddLearner(WireAddLearner { node_id, raft_address });
-            make(session, broker, add).await?;
+            apply(session, broker, add).await?;
         }
         let swap = Change::Replace(ReplacePeer { old, with });
-        let deadline = self.patience.deadline();
-        let changed = make_when_caught_up(session, broker, with, swap, deadline).await?;
+        let deadline = self.catch_up.deadline();
+        let changed = apply_when_caught_up(session, broker, with, swap, deadline).await?;
         let text = format!("broker {broker}: node {with} has replaced node {old}");
         Ok(report(broker, "replaced", old, &changed, text))
     }
@@ -228,7 +228,7 @@ impl Replace {
 #[derive(Debug, Args)]
 pub struct Update {
     #[command(flatten)]
-    group: Group,
+    group: BrokerArg,
     /// A member that is already running at its new address, with its data.
     #[arg(short = 'i', long = "nodeId")]
     node_id: u64,
@@ -242,7 +242,7 @@ impl Update {
         let (broker, node_id) = (&self.group.broker, self.node_id);
         let raft_address = self.raft_address.clone();
         let update = Change::Update(UpdatePeer { node_id, raft_address });
-        let changed = make(session, broker, update).await?;
+        let changed = apply(session, broker, update).await?;
         let text = format!("broker {broker}: node {node_id} is at {}", self.raft_address);
         Ok(report(broker, "updated", node_id, &changed, text))
     }
@@ -251,7 +251,7 @@ impl Update {
 #[derive(Debug, Args)]
 pub struct Drain {
     #[command(flatten)]
-    group: Group,
+    group: BrokerArg,
     /// The node to drain. It transfers leadership and does not lead until it restarts.
     #[arg(short = 'i', long = "nodeId")]
     node_id: u64,
@@ -269,41 +269,43 @@ impl Drain {
         let Some(member) = member else {
             bail!(Failure::Rejected(format!("broker {broker} has no node {node_id}")));
         };
-        // The mark is the node's own, so it is asked itself.
+        // The drain flag is local to the node, so call it directly.
         let address = &member.client_address;
         let channel = session.operator.connector.dial_one(address).await?;
         let broker_name = broker.to_string();
         let request = session.operator.request(DrainRequest { broker_name, node_id, on });
-        let answer = AdminClient::new(channel).drain(request).await;
-        let answer = answer.map_err(|status| Failure::of_status(&status, address))?.into_inner();
-        Failure::of(answer.error)?;
+        let response = AdminClient::new(channel).drain(request).await;
+        let response =
+            response.map_err(|status| Failure::of_status(&status, address))?.into_inner();
+        Failure::of(response.error)?;
         let json = json!({ "broker": broker.as_str(), "node_id": node_id, "drained": on });
         let says = if on { "is drained: it does not lead" } else { "may lead again" };
         Ok(Report::new(json).line(format!("broker {broker}: node {node_id} {says}")))
     }
 }
 
-impl Patience {
+impl CatchUpTimeout {
     fn deadline(&self) -> Instant {
         Instant::now() + Duration::from_secs(self.timeout)
     }
 }
 
-async fn make(
+async fn apply(
     session: &Session,
     broker: &BrokerName,
     change: Change,
 ) -> Result<ChangeMembershipResponse, Failure> {
     let broker_name = broker.to_string();
     let request = ChangeMembershipRequest { broker_name, change: Some(change) };
-    let answer =
+    let response =
         session.call(request, |mut c, r| async move { c.change_membership(r).await }).await?;
-    Failure::of(answer.error.clone())?;
-    Ok(answer)
+    Failure::of(response.error.clone())?;
+    Ok(response)
 }
 
-/// Makes a change that waits for `node`, as often as it takes: each begins where the last stopped.
-async fn make_when_caught_up(
+/// Waits for `node` to catch up and applies a change, with retries. Each retry resumes the previous
+/// attempt.
+async fn apply_when_caught_up(
     session: &Session,
     broker: &BrokerName,
     node: u64,
@@ -312,11 +314,11 @@ async fn make_when_caught_up(
 ) -> Result<ChangeMembershipResponse> {
     loop {
         CatchUp::new(session, broker, node, deadline).run().await?;
-        match make(session, broker, change.clone()).await {
+        match apply(session, broker, change.clone()).await {
             Ok(changed) => return Ok(changed),
             Err(failure @ Failure::Rejected(_)) => return Err(failure.into()),
             Err(failure) if Instant::now() >= deadline => return Err(failure.into()),
-            Err(Failure::NotDone(_) | Failure::Unknown(_)) => sleep(RETRY).await,
+            Err(Failure::NotDone(_) | Failure::Unknown(_)) => sleep(RETRY_DELAY).await,
         }
     }
 }

@@ -15,22 +15,23 @@ use proto::{
 use serde_json::{Value, json};
 
 use super::{
-    Session, topic,
-    when::{When, heading, show},
+    Session,
+    time::{TimeArg, format_time, heading},
+    topic,
 };
 use crate::{
     failure::Failure,
     output::{Report, Rows},
 };
 
-/// Messages of a list when no number is given, as in RocketMQ.
-pub(super) const LIST: u32 = 64;
+/// Default maximum number of listed messages, as in RocketMQ.
+pub(super) const DEFAULT_LIMIT: u32 = 64;
 
-/// Topics that are searched at a time.
-const AT_ONCE: usize = 16;
+/// Maximum number of topics that are searched concurrently.
+const MAX_CONCURRENT_QUERIES: usize = 16;
 
-/// What people are shown of one message, in this order.
-const FACTS: [&str; 16] = [
+/// The fields shown for one message, in order.
+const FIELDS: [&str; 16] = [
     "topic",
     "broker",
     "queue",
@@ -49,16 +50,16 @@ const FACTS: [&str; 16] = [
     "body",
 ];
 
-/// Which replica answers.
+/// The read consistency of a query.
 #[derive(Debug, Args)]
-struct Replica {
+struct ReadOptions {
     /// Reads the applied state of the broker at -n, even if it is not the leader; the result may be
     /// stale.
     #[arg(long = "applied")]
     applied: bool,
 }
 
-impl Replica {
+impl ReadOptions {
     fn reading(&self) -> i32 {
         if self.applied { Reading::Applied.into() } else { Reading::Unspecified.into() }
     }
@@ -73,7 +74,7 @@ pub struct ById {
     #[arg(short = 'i', long = "msgId")]
     id: String,
     #[command(flatten)]
-    replica: Replica,
+    read_options: ReadOptions,
 }
 
 impl ById {
@@ -83,17 +84,17 @@ impl ById {
             None => (topic::names(session).await?, "no topic".to_owned()),
         };
         let mut found = Vec::new();
-        for some in topics.chunks(AT_ONCE) {
-            for answer in join_all(some.iter().map(|topic| self.look(session, topic))).await {
-                found.extend(answer?);
+        for some in topics.chunks(MAX_CONCURRENT_QUERIES) {
+            for response in join_all(some.iter().map(|topic| self.search(session, topic))).await {
+                found.extend(response?);
             }
         }
         let has = if self.topic.is_some() { "has no" } else { "has a" };
         details(session, &found, format!("{place} {has} message with the id {}", self.id)).await
     }
 
-    /// In one topic.
-    async fn look(
+    /// Searches one topic.
+    async fn search(
         &self,
         session: &Session,
         topic: &str,
@@ -101,8 +102,8 @@ impl ById {
         let request = QueryMessagesRequest {
             topic: topic.to_owned(),
             by: Some(By::MessageId(self.id.clone())),
-            max: LIST,
-            reading: self.replica.reading(),
+            max: DEFAULT_LIMIT,
+            reading: self.read_options.reading(),
             ..Default::default()
         };
         let found = query(session, request).await?.messages.into_iter();
@@ -121,7 +122,7 @@ pub struct ByOffset {
     #[arg(short = 'o', long = "offset")]
     offset: u64,
     #[command(flatten)]
-    replica: Replica,
+    read_options: ReadOptions,
 }
 
 impl ByOffset {
@@ -131,7 +132,7 @@ impl ByOffset {
             topic: self.topic.to_string(),
             broker_name: self.broker.to_string(),
             by: Some(By::Place(place)),
-            reading: self.replica.reading(),
+            reading: self.read_options.reading(),
             ..Default::default()
         };
         let found = query(session, request).await?;
@@ -142,32 +143,32 @@ impl ByOffset {
     }
 }
 
-/// Which stretch of time, and how many.
+/// The time range and limit of a query.
 #[derive(Debug, Args)]
-struct Span {
+struct QueryRange {
     /// Stored at this time or later: now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS
     /// (see --timeZone).
     #[arg(short = 'b', long = "beginTimestamp")]
-    begin: Option<When>,
+    begin: Option<TimeArg>,
     /// Stored before this time.
     #[arg(short = 'e', long = "endTimestamp")]
-    end: Option<When>,
+    end: Option<TimeArg>,
     /// Maximum number of messages.
-    #[arg(short = 'm', long = "maxNum", default_value_t = LIST)]
+    #[arg(short = 'm', long = "maxNum", default_value_t = DEFAULT_LIMIT)]
     max: u32,
     #[command(flatten)]
-    replica: Replica,
+    read_options: ReadOptions,
 }
 
-impl Span {
+impl QueryRange {
     fn request(&self, topic: &Topic, by: By) -> QueryMessagesRequest {
         QueryMessagesRequest {
             topic: topic.to_string(),
             by: Some(by),
-            from_ms: self.begin.map_or(0, |when| when.timestamp().0),
-            until_ms: self.end.map_or(0, |when| when.timestamp().0),
+            from_ms: self.begin.map_or(0, |time| time.timestamp().0),
+            until_ms: self.end.map_or(0, |time| time.timestamp().0),
             max: self.max,
-            reading: self.replica.reading(),
+            reading: self.read_options.reading(),
             ..Default::default()
         }
     }
@@ -181,12 +182,12 @@ pub struct ByKey {
     #[arg(short = 'k', long = "msgKey")]
     key: String,
     #[command(flatten)]
-    span: Span,
+    range: QueryRange,
 }
 
 impl ByKey {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        let request = self.span.request(&self.topic, By::Key(self.key));
+        let request = self.range.request(&self.topic, By::Key(self.key));
         let found = query(session, request).await?;
         Ok(list(&found, &found.messages, false))
     }
@@ -203,7 +204,7 @@ pub struct Print {
     #[arg(short = 'i', long = "queueId", requires = "broker")]
     queue: Option<u32>,
     #[command(flatten)]
-    span: Span,
+    range: QueryRange,
     /// Only messages with these tags: `a || b`.
     #[arg(short = 's', long = "subExpression", default_value = "*")]
     tags: TagFilter,
@@ -220,7 +221,7 @@ impl Print {
         let all = By::Any(QueueChoice { queue_id: self.queue });
         let request = QueryMessagesRequest {
             broker_name: self.broker.as_ref().map(BrokerName::to_string).unwrap_or_default(),
-            ..self.span.request(&self.topic, all)
+            ..self.range.request(&self.topic, all)
         };
         let found = query(session, request).await?;
         let wanted = |stored: &&StoredMessage| {
@@ -237,12 +238,13 @@ async fn query(
     session: &Session,
     request: QueryMessagesRequest,
 ) -> Result<QueryMessagesResponse, Failure> {
-    let answer = session.call(request, |mut c, r| async move { c.query_messages(r).await }).await?;
-    Failure::of(answer.error.clone())?;
-    Ok(answer)
+    let response =
+        session.call(request, |mut c, r| async move { c.query_messages(r).await }).await?;
+    Failure::of(response.error.clone())?;
+    Ok(response)
 }
 
-/// Everything about a few messages.
+/// Reports every field and the consumption status of each message.
 async fn details(
     session: &Session,
     found: &[(String, StoredMessage)],
@@ -260,19 +262,19 @@ async fn details(
             queue_id: stored.queue_id,
             offset: stored.offset,
         };
-        let answer =
+        let response =
             session.call(request, |mut c, r| async move { c.track_message(r).await }).await?;
-        Failure::of(answer.error)?;
+        Failure::of(response.error)?;
         let mut message = message_json(stored);
         message["topic"] = topic.as_str().into();
-        message["tracks"] = answer.tracks.iter().map(track_json).collect();
-        facts.push((message.clone(), answer.tracks));
+        message["tracks"] = response.tracks.iter().map(track_json).collect();
+        facts.push((message.clone(), response.tracks));
         json.push(message);
     }
     let mut report = Report::new(json!({ "messages": json }));
     for (message, tracks) in facts {
         let mut rows = Rows::new(["property", "value"]);
-        for name in FACTS {
+        for name in FIELDS {
             let value = &message[name];
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             if !matches!(text.as_str(), "null" | "[]" | "{}") {
@@ -287,9 +289,9 @@ async fn details(
     Ok(report)
 }
 
-fn list(answer: &QueryMessagesResponse, messages: &[StoredMessage], bodies: bool) -> Report {
+fn list(response: &QueryMessagesResponse, messages: &[StoredMessage], bodies: bool) -> Report {
     let json: Vec<_> = messages.iter().map(message_json).collect();
-    let report = Report::new(json!({ "messages": json, "truncated": answer.truncated }));
+    let report = Report::new(json!({ "messages": json, "truncated": response.truncated }));
     let header = ["broker", "queue", "offset", "stored (UTC)", "id", "tag", "keys", "body"];
     let mut rows = Rows::new(header.map(heading));
     for stored in messages {
@@ -302,7 +304,7 @@ fn list(answer: &QueryMessagesResponse, messages: &[StoredMessage], bodies: bool
             stored.broker_name.clone(),
             stored.queue_id.to_string(),
             stored.offset.to_string(),
-            show(stored.stored_ms),
+            format_time(stored.stored_ms),
             text("id"),
             text("tag"),
             keys.join(" "),
@@ -310,7 +312,7 @@ fn list(answer: &QueryMessagesResponse, messages: &[StoredMessage], bodies: bool
         ]);
     }
     let report = report.rows(rows);
-    match answer.truncated {
+    match response.truncated {
         true => report.line("there may be more: narrow the time, or ask for more with -m"),
         false => report,
     }
@@ -325,7 +327,7 @@ fn message_json(stored: &StoredMessage) -> Value {
         "queue": stored.queue_id,
         "offset": stored.offset,
         "stored_ms": stored.stored_ms,
-        "stored": show(stored.stored_ms),
+        "stored": format_time(stored.stored_ms),
         "log_offset": stored.log_offset,
         "log_bytes": stored.log_bytes,
         "id": system.message_id,
@@ -368,7 +370,7 @@ fn track_rows(tracks: &[MessageTrack]) -> Rows {
     let mut rows = Rows::new(header.map(heading));
     for track in tracks {
         let attempt = if track.attempt == 0 { "-".to_owned() } else { track.attempt.to_string() };
-        let times = [track.since_ms, track.due_ms, track.done_ms].map(show);
+        let times = [track.since_ms, track.due_ms, track.done_ms].map(format_time);
         let [since, due, done] = times;
         rows.push([track.group.clone(), state(track).to_owned(), attempt, since, due, done]);
     }

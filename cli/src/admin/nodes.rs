@@ -1,4 +1,4 @@
-//! Which brokers a command is about, and asking each of their nodes by itself.
+//! Selects brokers and their nodes by flags, and connects to individual nodes.
 
 use anyhow::{Result, bail};
 use clap::Args;
@@ -7,9 +7,9 @@ use proto::admin::GroupStatus;
 use super::{Session, cluster};
 use crate::failure::Failure;
 
-/// Without either: every broker.
+/// Without either flag, all brokers are selected.
 #[derive(Debug, Default, Args)]
-pub(super) struct Chosen {
+pub(super) struct BrokerSelector {
     /// Broker name, or HOST:PORT of one of its nodes; comma-separated for several.
     #[arg(short = 'b', long = "brokerAddr", alias = "brokerName", conflicts_with = "cluster")]
     broker: Option<String>,
@@ -18,7 +18,7 @@ pub(super) struct Chosen {
     cluster: Option<String>,
 }
 
-/// A node to be asked.
+/// A selected node.
 #[derive(Debug, Clone)]
 pub(super) struct Node {
     pub(super) broker: String,
@@ -27,7 +27,7 @@ pub(super) struct Node {
     pub(super) leads: bool,
 }
 
-impl Chosen {
+impl BrokerSelector {
     /// The names of the brokers.
     pub(super) async fn brokers(&self, session: &Session) -> Result<Vec<String>> {
         match (&self.broker, &self.cluster) {
@@ -40,7 +40,7 @@ impl Chosen {
         }
     }
 
-    /// The nodes that are named by their addresses; of other brokers, all nodes.
+    /// The nodes given by address, and all nodes of the other selected brokers.
     pub(super) async fn nodes(&self, session: &Session) -> Result<Vec<Node>> {
         let (names, groups) = (self.brokers(session).await?, session.broker_groups().await?);
         let all = groups.iter().filter(|group| names.contains(&group.broker_name)).flat_map(nodes);
@@ -61,7 +61,7 @@ impl Chosen {
         Ok(all)
     }
 
-    /// The node that leads each of the brokers.
+    /// The leader of each selected broker.
     pub(super) async fn leaders(&self, session: &Session) -> Result<Vec<Node>> {
         let names = self.brokers(session).await?;
         let groups = session.broker_groups().await?;
@@ -76,20 +76,20 @@ impl Chosen {
 }
 
 impl Node {
-    /// A session with this very node, for who has the other one.
+    /// Opens a session with this node, with the credentials of `through`.
     pub(super) async fn session(&self, through: &Session) -> Result<Session> {
         let channel = through.operator.connector.dial_one(&self.address).await?;
         Ok(Session::new(channel, self.address.clone(), through.operator.clone()))
     }
 
-    /// For people.
+    /// The node's description in text output.
     pub(super) fn title(&self) -> String {
         let role = if self.leads { "leader" } else { "follower" };
         format!("broker {}, node {} at {} ({role})", self.broker, self.node_id, self.address)
     }
 }
 
-/// The nodes of a broker that can be reached.
+/// The nodes of a broker that have a client address.
 pub(super) fn nodes(group: &GroupStatus) -> impl Iterator<Item = Node> {
     group.members.iter().filter(|member| !member.client_address.is_empty()).map(|member| Node {
         broker: group.broker_name.clone(),

@@ -8,7 +8,7 @@ use proto::{
 };
 use serde_json::json;
 
-use super::{Session, cluster, consumer_group, members::Consent, when::When};
+use super::{Session, cluster, consumer_group, members::Confirmation, time::TimeArg};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -23,7 +23,7 @@ pub struct Reset {
     /// now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS (see --timeZone).
     #[arg(short = 's', long = "timestamp", allow_hyphen_values = true)]
     #[arg(required_unless_present = "offset")]
-    timestamp: Option<When>,
+    timestamp: Option<TimeArg>,
     /// Only on this broker, given by name or address.
     #[arg(short = 'b', long = "broker")]
     broker: Option<String>,
@@ -38,17 +38,17 @@ pub struct Reset {
     #[arg(short = 'f', long = "force", num_args = 0..=1, default_missing_value = "true")]
     force: Option<bool>,
     #[command(flatten)]
-    consent: Consent,
+    confirmation: Confirmation,
 }
 
 impl Reset {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let to = match (self.offset, self.timestamp) {
             (Some(offset), _) => To::Offset(offset),
-            (None, Some(When::Now) | None) => To::End(true),
-            (None, Some(when)) => {
-                when.check_reset()?;
-                To::TimeMs(when.timestamp().0)
+            (None, Some(TimeArg::Now) | None) => To::End(true),
+            (None, Some(time)) => {
+                time.check_reset()?;
+                To::TimeMs(time.timestamp().0)
             }
         };
         let broker_name = match &self.broker {
@@ -63,7 +63,7 @@ impl Reset {
             to: Some(to),
         };
         if self.force != Some(true) {
-            self.consent.get(&format!(
+            self.confirmation.get(&format!(
                 "reset the offsets of consumer group {} in {}",
                 request.group, request.topic
             ))?;
@@ -93,7 +93,7 @@ pub struct Skip {
     #[arg(short = 'f', long = "force", num_args = 0..=1, default_missing_value = "true")]
     force: Option<bool>,
     #[command(flatten)]
-    consent: Consent,
+    confirmation: Confirmation,
 }
 
 impl Skip {
@@ -106,7 +106,7 @@ impl Skip {
         };
         if self.force != Some(true) {
             let (group, topic) = (&request.group, &request.topic);
-            self.consent.get(&format!("skip the backlog of {group} in {topic}"))?;
+            self.confirmation.get(&format!("skip the backlog of {group} in {topic}"))?;
         }
         reset(session, request).await
     }
@@ -117,11 +117,12 @@ async fn reset(session: &Session, request: ResetOffsetsRequest) -> Result<Report
     let ordered = consumer_group::find(session, &group.parse()?)
         .await
         .is_ok_and(|config| config.is_some_and(|config| config.fifo));
-    let answer = session.call(request, |mut c, r| async move { c.reset_offsets(r).await }).await?;
-    Failure::of(answer.error)?;
+    let response =
+        session.call(request, |mut c, r| async move { c.reset_offsets(r).await }).await?;
+    Failure::of(response.error)?;
     let mut rows = Rows::new(["broker", "queue", "from", "to", "deliveries ended"]);
     let mut json = Vec::new();
-    for queue in &answer.queues {
+    for queue in &response.queues {
         rows.push([
             queue.broker_name.clone(),
             queue.queue_id.to_string(),
@@ -137,7 +138,7 @@ async fn reset(session: &Session, request: ResetOffsetsRequest) -> Result<Report
             "ended": queue.ended,
         }));
     }
-    let warning = (ordered && answer.queues.iter().any(|queue| queue.ended > 0)).then(|| format!("warning: ordered group {group} held deliveries; its consumers may process old and replayed messages at the same time. Stop them before a reset to keep the order"));
+    let warning = (ordered && response.queues.iter().any(|queue| queue.ended > 0)).then(|| format!("warning: ordered group {group} held deliveries; its consumers may process old and replayed messages at the same time. Stop them before a reset to keep the order"));
     let json = json!({ "group": group, "topic": topic, "queues": json, "warning": warning });
     Ok(warning.into_iter().fold(Report::new(json).rows(rows), Report::line))
 }

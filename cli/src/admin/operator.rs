@@ -1,18 +1,18 @@
-//! Calls that say who makes them.
+//! Authenticates admin calls.
 
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use proto::{
     clock,
-    operator::{OperatorSecret, PROOF},
+    operator::{OperatorSecret, TOKEN_HEADER},
 };
 use tonic::Request;
 
 use super::CALL_TIMEOUT;
 use crate::connect::Connector;
 
-/// Signs each call with the user's credentials and the operators' secret, as far as they are given.
+/// Signs each call with the user's credentials and the operators' secret, if they are given.
 #[derive(Debug, Clone)]
 pub(super) struct Operator {
     secret: Option<OperatorSecret>,
@@ -32,19 +32,19 @@ impl Operator {
         Ok(Self { secret: secret_file.map(read).transpose()?, connector })
     }
 
-    /// A call that is to be answered soon.
+    /// A request with the ordinary timeout.
     pub(super) fn request<T>(&self, message: T) -> Request<T> {
-        let mut request = self.lasting_request(message);
+        let mut request = self.request_without_timeout(message);
         request.set_timeout(CALL_TIMEOUT);
         request
     }
 
-    /// A call that takes as long as it takes.
-    pub(super) fn lasting_request<T>(&self, message: T) -> Request<T> {
+    /// A request without a timeout.
+    pub(super) fn request_without_timeout<T>(&self, message: T) -> Request<T> {
         let mut request = self.connector.request(message);
         if let Some(secret) = &self.secret {
-            let proof = secret.proof(clock::wall_now());
-            request.metadata_mut().insert(PROOF, proof.parse().expect("digits are ASCII"));
+            let token = secret.token(clock::wall_now());
+            request.metadata_mut().insert(TOKEN_HEADER, token.parse().expect("digits are ASCII"));
         }
         request
     }

@@ -1,23 +1,23 @@
-//! How far a long command has come, for whoever looks: on a terminal alone, on standard error.
+//! Progress bars of long commands. They are drawn on standard error, and only on a terminal.
 
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
 const TICK: Duration = Duration::from_millis(200);
-/// A command that ends sooner shows nothing.
-const PATIENCE: Duration = Duration::from_millis(300);
+/// A command that finishes sooner shows no bar.
+const INITIAL_DELAY: Duration = Duration::from_millis(300);
 
-/// So many steps.
+/// A bar for a known number of steps.
 pub(super) fn bar(what: &'static str, steps: u64) -> ProgressBar {
     let template = "{msg} [{bar:30}] {pos}/{len} {eta}";
     let style = ProgressStyle::with_template(template).expect("the template is constant");
     let bar = ProgressBar::new(steps).with_style(style.progress_chars("=> ")).with_message(what);
-    bar.enable_steady_tick(PATIENCE);
+    bar.enable_steady_tick(INITIAL_DELAY);
     bar
 }
 
-/// So many of them, and nobody knows how many there will be.
+/// A counter for an unknown number of steps.
 pub(super) fn counter(what: &'static str) -> ProgressBar {
     let style = ProgressStyle::with_template("{spinner} {pos} {msg}");
     let style = style.expect("the template is constant");
@@ -26,7 +26,7 @@ pub(super) fn counter(what: &'static str) -> ProgressBar {
     counter
 }
 
-/// A step whose length nobody knows.
+/// A spinner for one step of unknown length.
 pub(super) fn spinner(what: String) -> ProgressBar {
     let spinner = ProgressBar::new_spinner().with_message(what);
     spinner.enable_steady_tick(TICK);

@@ -48,7 +48,7 @@ pub(super) async fn update(
     Ok((TopicInfo { config, placement, version, ..TopicInfo::default() }, Vec::new()))
 }
 
-/// Of one topic, or of all for the empty name.
+/// The queue counts of one topic, or of all if `topic` is empty.
 pub(super) async fn list(session: &Session, topic: &str) -> Result<Vec<QueueConfig>, Failure> {
     let mut request = ListQueueConfigsRequest::default();
     request.topic = topic.to_owned();
@@ -71,7 +71,7 @@ pub(super) fn as_json(queues: &[QueueConfig]) -> Value {
     queues.iter().map(of_broker).collect()
 }
 
-/// Adds the counts to a report, if one count and one permission do not say it all.
+/// Adds a table of the counts to a report, if read and write counts or permissions differ.
 pub(super) fn shown(report: Report, queues: &[QueueConfig], held: &[QueueInfo]) -> Report {
     let report = unread(queues, held).into_iter().fold(report, Report::line);
     let is_plain = |it: &QueueConfig| {

@@ -12,7 +12,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::{Session, members::Group, nodes, stats};
+use super::{Session, members::BrokerArg, nodes, stats};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -21,12 +21,12 @@ use crate::{
 #[derive(Debug, Args)]
 pub struct Status {
     #[command(flatten)]
-    group: Group,
+    group: BrokerArg,
 }
 
 impl Status {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        let status = ask(session, &self.group.broker).await;
+        let status = fetch(session, &self.group.broker).await;
         if !matches!(&status, Ok(status) if status.members.iter().all(|peer| peer.connected))
             && let Ok(groups) = session.broker_groups().await
             && let Some(group) =
@@ -70,17 +70,25 @@ impl Status {
     }
 }
 
-/// What each node knows by itself, and what to do.
+/// Reports each node's local state, with advice on restoring a quorum.
 async fn without_leader(session: &Session, group: &GroupStatus) -> Report {
     let nodes: Vec<_> = nodes::nodes(group).collect();
-    let answers = join_all(nodes.iter().map(|node| stats::stats(session, node))).await;
+    let responses = join_all(nodes.iter().map(|node| stats::stats(session, node))).await;
     let mut rows = Rows::new(["node", "address", "state", "term", "last entry", "committed"]);
     let mut members = Vec::new();
-    for (node, answer) in nodes.iter().zip(answers) {
+    for (node, response) in nodes.iter().zip(responses) {
         let [term, last, committed] = ["raftTerm", "raftLast", "raftCommitted"].map(|key| {
-            answer.as_ref().ok()?.runtime.iter().find(|entry| entry.key == key)?.value.parse().ok()
+            response
+                .as_ref()
+                .ok()?
+                .runtime
+                .iter()
+                .find(|entry| entry.key == key)?
+                .value
+                .parse()
+                .ok()
         });
-        let state = if answer.is_ok() { "up" } else { "down" };
+        let state = if response.is_ok() { "up" } else { "down" };
         rows.push([
             node.node_id.to_string(),
             node.address.clone(),
@@ -92,7 +100,7 @@ async fn without_leader(session: &Session, group: &GroupStatus) -> Report {
         members.push(json!({
             "node_id": node.node_id,
             "client_address": node.address,
-            "connected": answer.is_ok(),
+            "connected": response.is_ok(),
             "term": term,
             "last_index": last,
             "committed_index": committed,
@@ -108,15 +116,15 @@ async fn without_leader(session: &Session, group: &GroupStatus) -> Report {
     Report::new(json).rows(rows).not_done(advice)
 }
 
-/// The leader's word.
-pub(super) async fn ask(
+/// Fetches the status from the leader.
+pub(super) async fn fetch(
     session: &Session,
     broker: &BrokerName,
 ) -> Result<RaftStatusResponse, Failure> {
     let request = RaftStatusRequest { broker_name: broker.to_string() };
-    let answer = session.call(request, |mut c, r| async move { c.raft_status(r).await }).await?;
-    Failure::of(answer.error.clone())?;
-    Ok(answer)
+    let response = session.call(request, |mut c, r| async move { c.raft_status(r).await }).await?;
+    Failure::of(response.error.clone())?;
+    Ok(response)
 }
 
 fn as_json(broker: &BrokerName, status: &RaftStatusResponse) -> Value {
@@ -186,7 +194,7 @@ fn state(peer: &PeerStatus) -> String {
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
-/// How far the snapshot is that is on its way to a replica.
+/// Formats the progress of a snapshot transfer.
 pub(super) fn snapshot(progress: &SnapshotProgress) -> String {
     format!(
         "receiving a snapshot: {} of {} at {}/s, left: {}",

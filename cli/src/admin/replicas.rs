@@ -18,7 +18,7 @@ use super::{Session, operator::Operator, progress, raft_status};
 use crate::output::{Report, Rows};
 
 const NOT_COMPARED: &str = "not compared";
-/// How long a replica may be silent while it reads one segment.
+/// Timeout for a replica to read one segment.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
@@ -31,7 +31,7 @@ pub struct Verify {
     digest_only: bool,
 }
 
-/// What one replica said.
+/// The digest and segment checksums of one replica.
 struct Replica {
     node: u64,
     address: String,
@@ -54,7 +54,7 @@ impl Verify {
         let read = progress::counter("segments read");
         for group in &mut groups {
             // NameServers learn of a membership change later than the leader.
-            let status = raft_status::ask(session, &group.broker_name.parse()?).await?;
+            let status = raft_status::fetch(session, &group.broker_name.parse()?).await?;
             let nodes = status.members.into_iter().filter_map(|peer| peer.node);
             let known = |id| {
                 group
@@ -136,7 +136,7 @@ impl Verify {
     ) -> Result<String> {
         let channel = operator.connector.dial_one(&node.client_address).await?;
         let request =
-            operator.lasting_request(ReadRequest { index, digest_only: self.digest_only });
+            operator.request_without_timeout(ReadRequest { index, digest_only: self.digest_only });
         let call = ReplicasClient::new(channel).read(request).await;
         let mut parts =
             call.map_err(|status| anyhow::anyhow!("{}", status.message()))?.into_inner();
@@ -156,7 +156,7 @@ impl Verify {
     }
 }
 
-/// What is wrong with each of them. Where they differ, what most of them have is taken for right.
+/// The differences of each replica. The most common value is taken as correct.
 fn compare(replicas: &[Replica]) -> Vec<Vec<String>> {
     let digests = replicas.iter().filter_map(|replica| replica.digest.as_ref().ok());
     let right = most_common(digests);
@@ -170,7 +170,7 @@ fn compare(replicas: &[Replica]) -> Vec<Vec<String>> {
             Some((base, *most_common(sums.iter())?))
         })
         .collect();
-    let judge = |replica: &Replica| {
+    let differences = |replica: &Replica| {
         let mut found = Vec::new();
         match &replica.digest {
             Err(error) => found.push(format!("{NOT_COMPARED}: {error:#}")),
@@ -186,7 +186,7 @@ fn compare(replicas: &[Replica]) -> Vec<Vec<String>> {
         }
         found
     };
-    replicas.iter().map(judge).collect()
+    replicas.iter().map(differences).collect()
 }
 
 fn most_common<'a, T: Ord>(all: impl Iterator<Item = &'a T>) -> Option<&'a T> {

@@ -1,4 +1,4 @@
-//! retireBroker: takes every topic off a broker group without losing a message.
+//! retireBroker: removes every topic from a broker group without losing a message.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use proto::{
 };
 use serde_json::json;
 
-use super::{Session, change, members::Consent, queue_counts, topic, write_permission};
+use super::{Session, change, members::Confirmation, queue_counts, topic, write_permission};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -28,7 +28,7 @@ pub(super) struct Retire {
     #[arg(long = "wait", value_name = "SECONDS", default_value_t = 0)]
     wait: u32,
     #[command(flatten)]
-    consent: Consent,
+    confirmation: Confirmation,
 }
 
 impl Retire {
@@ -39,7 +39,7 @@ impl Retire {
         if !alone.is_empty() {
             bail!(Failure::Rejected(write_permission::only_writable(&broker, &alone)));
         }
-        self.consent
+        self.confirmation
             .get(&format!("close {broker} for sends, and remove its topics once drained"))?;
         for topic in open {
             write_permission::put(session, topic, &broker, 0, None).await?;
@@ -89,7 +89,7 @@ async fn topics_of(session: &Session, broker: &str) -> Result<Vec<String>, Failu
     let mut names: Vec<_> =
         hosted.filter(|it| it.broker_name == broker).map(|it| it.topic).collect();
     for info in topic::topics(session).await? {
-        if info.placement.iter().any(|place| place.broker_name == broker) {
+        if info.placement.iter().any(|placement| placement.broker_name == broker) {
             names.push(topic::name(&info).to_owned());
         }
     }

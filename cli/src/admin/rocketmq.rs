@@ -1,16 +1,16 @@
-//! What RocketMQ's own tool has and this one has not, or not so: who types it is told where to look,
-//! and scripts that pass flags without a meaning here go on working.
+//! Compatibility with RocketMQ's `mqadmin`: commands that it alone has point to their alternative,
+//! and flags that have no effect here are accepted, so that scripts keep working.
 //!
-//! A test reads `tests/rocketmq.txt`, which lists all commands and flags of that tool, and finds each
-//! of them: as a command or flag of ours, or here.
+//! `tests/rocketmq.txt` lists all its commands and flags. A test checks that each is implemented or
+//! listed here.
 
 use clap::{
     Arg, ArgAction, Command, Error,
     error::{ContextKind, ContextValue, ErrorKind},
 };
 
-/// Commands that are none here, and what does their work.
-const ELSEWHERE: &[(&str, &str)] = &[
+/// RocketMQ commands that do not exist here, each with its alternative.
+const ALTERNATIVES: &[(&str, &str)] = &[
     ("addBroker", "a broker is a process: start one with --join, then addLearner"),
     ("checkRocksdbCqWriteProgress", "there is one store and nothing to migrate"),
     ("cleanBrokerMetadata", "removePeer permanently removes a node from its broker group"),
@@ -63,37 +63,37 @@ const NO_COLD: &str = "reading old messages has no limit of its own; updateQuota
 const NO_CONTROLLER: &str = "there is no controller: replicas elect their leader, see raftStatus";
 const NO_STATIC: &str = "queues stay where they are; updateTopic -b BROKER adds a broker's";
 
-/// A flag that our command of that name does not have by itself.
+/// A RocketMQ flag that our command of the same name does not define.
 struct Flag {
     command: &'static str,
     short: char,
     long: &'static str,
-    takes: Takes,
-    /// Why it changes nothing, or what to do instead.
+    accepts: Accepts,
+    /// Why it has no effect, or what to do instead.
     about: &'static str,
 }
 
-/// What may be given.
+/// The values that a flag accepts.
 #[derive(Clone, Copy)]
-enum Takes {
-    /// Anything: it makes no difference here.
+enum Accepts {
+    /// Any value, which is ignored.
     Anything,
-    /// What this tool does anyway.
+    /// Only the value that matches this tool's behaviour.
     Only(&'static str),
-    /// Nothing: what it asks for is not there.
+    /// No value: the feature is not supported.
     Nothing,
 }
 
 const fn flag(
     command: &'static str,
     (short, long): (char, &'static str),
-    takes: Takes,
+    accepts: Accepts,
     about: &'static str,
 ) -> Flag {
-    Flag { command, short, long, takes, about }
+    Flag { command, short, long, accepts, about }
 }
 
-use Takes::{Anything, Nothing, Only};
+use Accepts::{Anything, Nothing, Only};
 
 const CLUSTER: (char, &str) = ('c', "cluster");
 const BROKER: (char, &str) = ('b', "brokerAddr");
@@ -175,18 +175,18 @@ const FLAGS: &[Flag] = &[
     flag("updateTopicPerm", ('c', "clusterName"), Anything, ONLY_CLUSTER),
 ];
 
-/// A command with the flags that RocketMQ's has besides. They are not in its help.
+/// Adds RocketMQ's other flags to a command, hidden from its help.
 pub(super) fn with_flags(command: Command) -> Command {
     let name = command.get_name().to_owned();
     FLAGS.iter().filter(|flag| flag.command == name).fold(command, |command, flag| {
-        // Two commands of theirs may be one of ours.
+        // Several RocketMQ commands may map to one of ours.
         let is_it = |arg: &&Arg| arg.get_short() == Some(flag.short);
         let known = command.get_arguments().find(is_it).map(|arg| arg.get_id().clone());
         if let Some(id) = known {
             return command.mut_arg(id, |arg| arg.alias(flag.long));
         }
-        let (takes, about) = (flag.takes, flag.about);
-        let check = move |value: &str| match takes {
+        let (accepts, about) = (flag.accepts, flag.about);
+        let check = move |value: &str| match accepts {
             Anything => Ok(value.to_owned()),
             Only(wanted) if wanted.eq_ignore_ascii_case(value) => Ok(value.to_owned()),
             Only(_) | Nothing => Err(about),
@@ -204,15 +204,15 @@ pub(super) fn with_flags(command: Command) -> Command {
     })
 }
 
-/// Where the work of a command is done that RocketMQ has and this tool has not.
-pub(super) fn elsewhere(error: &Error) -> Option<String> {
+/// If the error is about a command that only RocketMQ has, describes its alternative.
+pub(super) fn alternative(error: &Error) -> Option<String> {
     if error.kind() != ErrorKind::InvalidSubcommand {
         return None;
     }
     let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand) else {
         return None;
     };
-    let (_, about) = ELSEWHERE.iter().find(|(known, _)| known.eq_ignore_ascii_case(name))?;
+    let (_, about) = ALTERNATIVES.iter().find(|(known, _)| known.eq_ignore_ascii_case(name))?;
     Some(format!("RocketMQ's {name} is not a command here: {about}"))
 }
 
@@ -241,7 +241,7 @@ mod tests {
         let ours = invocation::command();
         let mut missing = Vec::new();
         for (name, flags) in theirs() {
-            let answered = ELSEWHERE.iter().any(|(known, _)| *known == name);
+            let answered = ALTERNATIVES.iter().any(|(known, _)| *known == name);
             let Some(command) = ours.find_subcommand(name) else {
                 if !answered {
                     missing.push(name.to_owned());
@@ -277,7 +277,7 @@ mod tests {
     #[test]
     fn nothing_is_answered_that_rocketmq_has_not() {
         let theirs = theirs();
-        for (name, _) in ELSEWHERE {
+        for (name, _) in ALTERNATIVES {
             assert!(theirs.iter().any(|(known, _)| known == name), "{name}");
         }
         for flag in FLAGS {
@@ -293,10 +293,10 @@ mod tests {
 
     #[test]
     fn who_looks_for_something_of_rocketmqs_is_told_where_it_is() {
-        let said = elsewhere(&error("electMaster -a 127.0.0.1:9878")).unwrap();
-        assert!(said.contains("transferLeader"), "{said}");
-        assert_eq!(elsewhere(&error("updateTopics")), None);
-        let said = error("deleteSubGroup -g a -b broker-a").to_string();
-        assert!(said.contains("from all brokers"), "{said}");
+        let message = alternative(&error("electMaster -a 127.0.0.1:9878")).unwrap();
+        assert!(message.contains("transferLeader"), "{message}");
+        assert_eq!(alternative(&error("updateTopics")), None);
+        let message = error("deleteSubGroup -g a -b broker-a").to_string();
+        assert!(message.contains("from all brokers"), "{message}");
     }
 }

@@ -9,7 +9,7 @@ use proto::{
     admin::{Attributes, GroupConfig, LimitedKind, TopicConfig},
     lite::{AttributeMap, GroupAttributes, TopicAttributes},
     name::{InvalidName, owning_group},
-    text::Flaw,
+    text::InvalidText,
     v2::Permission,
 };
 use serde::{Deserialize, de::IgnoredAny};
@@ -19,12 +19,12 @@ use super::{attributes, backoff, consumer_group::DEFAULT_RETRIES};
 
 /// Brokers allow 1,000 attempts.
 const MAX_RETRIES: u32 = 999;
-/// Queues that a broker group can hold.
+/// Maximum number of queues in a broker group.
 const MAX_QUEUES: u64 = 1_000_000;
-/// Invalid entries that one error lists.
+/// Maximum number of invalid entries that an error lists.
 const MAX_ERRORS_SHOWN: usize = 20;
 const SYSTEM_TOPIC_PREFIX: &str = "RMQ_SYS_";
-/// Those that every RocketMQ broker defines, beside the ones with a reserved prefix.
+/// The groups that every RocketMQ broker defines, besides those with a reserved prefix.
 const SYSTEM_GROUPS: [&str; 11] = [
     "DEFAULT_CONSUMER",
     "TOOLS_CONSUMER",
@@ -81,11 +81,11 @@ struct RetryPolicy {
 #[derive(Debug)]
 pub(super) struct ImportedTopic {
     pub(super) config: TopicConfig,
-    /// 0 leaves it to the brokers.
+    /// 0 means the brokers' default.
     pub(super) retention_ms: u64,
 }
 
-/// A validated file, in the order of its names.
+/// A validated file, sorted by name.
 #[derive(Debug, Default)]
 pub(super) struct Metadata {
     pub(super) topics: Vec<ImportedTopic>,
@@ -146,7 +146,7 @@ impl Metadata {
         let TopicEntry { read_queue_nums: read, write_queue_nums: write, perm, .. } = entry;
         ensure!(perm <= ALL_BITS, "perm {perm} is invalid; 2 is write, 4 is read, 6 is both");
         let (mut notes, mut lite) = (Vec::new(), AttributeMap::new());
-        // RocketMQ's brokers take every type in a topic that has none.
+        // In RocketMQ, a topic without a type accepts every type.
         let (mut kind, mut retention_ms) = ("MIXED".to_owned(), 0);
         for (key, value) in entry.attributes.unwrap_or_default() {
             match (key.as_str(), value.as_str()) {
@@ -158,7 +158,7 @@ impl Metadata {
                 | ("cleanup.policy", "DELETE")
                 | ("queue.type", "SimpleCQ") => {}
                 ("message.type", _) => kind = value,
-                ("reserve.time", hours) => retention_ms = attributes::reserved(hours)?,
+                ("reserve.time", hours) => retention_ms = attributes::parse_reserve_time(hours)?,
                 (key, _) if TopicAttributes::NAMES.contains(&key) => {
                     drop(lite.insert(key.to_owned(), value));
                 }
@@ -259,7 +259,7 @@ impl RetryPolicy {
 fn is_reserved<T>(parsed: Result<T, InvalidName>) -> Result<bool> {
     match parsed {
         Ok(_) => Ok(false),
-        Err(error) if error.flaw == Flaw::Reserved => Ok(true),
+        Err(error) if error.flaw == InvalidText::Reserved => Ok(true),
         Err(error) => Err(error.into()),
     }
 }

@@ -24,21 +24,21 @@ pub struct Route {
 }
 
 impl Route {
-    /// What a client is told that asks the same address.
+    /// Shows the route that a client gets from the same address.
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let topic = Resource { name: self.topic.to_string(), ..Resource::default() };
         let request = session
             .operator
             .request(QueryRouteRequest { topic: Some(topic), ..Default::default() });
         let mut client = MessagingServiceClient::new(session.channel.clone());
-        let answer = client.query_route(request).await;
-        let answer =
-            answer.map_err(|status| Failure::of_status(&status, &session.address))?.into_inner();
-        let status = answer.status.unwrap_or_default();
+        let response = client.query_route(request).await;
+        let response =
+            response.map_err(|status| Failure::of_status(&status, &session.address))?.into_inner();
+        let status = response.status.unwrap_or_default();
         if status.code != Code::Ok as i32 {
             return Err(Failure::Rejected(status.message).into());
         }
-        let mut queues = answer.message_queues;
+        let mut queues = response.message_queues;
         queues.sort_by(|a, b| (broker(a), a.id).cmp(&(broker(b), b.id)));
         let mut rows = Rows::new(["broker", "queue", "permission", "message types", "addresses"]);
         for queue in &queues {

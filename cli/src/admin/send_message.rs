@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use clap::Args;
 use proto::{MessageGroup, Topic};
-use raftmq_client::{ClientConfig, Error, Fate, Message, Producer};
+use raftmq_client::{ClientConfig, Error, Message, Outcome, Producer};
 use serde_json::json;
 
 use crate::{
@@ -52,7 +52,7 @@ fn property(text: &str) -> Result<(String, String), String> {
 }
 
 impl Send {
-    /// As any producer would, with its retries.
+    /// Sends through an ordinary producer, with its retries.
     pub(super) async fn run(self, config: ClientConfig) -> Result<Report> {
         if self.body.is_empty() {
             bail!("a message has a body; give one by -p");
@@ -110,11 +110,11 @@ impl Send {
     }
 }
 
-/// The client's word for what became of a call, as this tool's.
+/// Converts an SDK error, keeping its outcome.
 pub(super) fn failure(error: &Error) -> Failure {
-    match error.fate() {
-        Fate::Rejected => Failure::Rejected(error.to_string()),
-        Fate::NotDone => Failure::NotDone(error.to_string()),
-        Fate::Unknown => Failure::Unknown(error.to_string()),
+    match error.outcome() {
+        Outcome::Rejected => Failure::Rejected(error.to_string()),
+        Outcome::NotDone => Failure::NotDone(error.to_string()),
+        Outcome::Unknown => Failure::Unknown(error.to_string()),
     }
 }

@@ -27,7 +27,7 @@ pub struct Check {
 }
 
 impl Check {
-    /// The first send, which finds the route, is timed by itself.
+    /// The first send, which looks up the route, is reported separately.
     pub(super) async fn run(self, config: ClientConfig) -> Result<Report> {
         let producer = Producer::builder(config).topic(self.topic.as_str());
         let producer = producer.build().await.map_err(|error| failure(&error))?;
@@ -49,7 +49,7 @@ impl Check {
         };
         let mut sorted = if rest.is_empty() { vec![*first] } else { rest.to_vec() };
         sorted.sort_unstable();
-        let figures = [
+        let latencies = [
             ("first", *first),
             ("average", sorted.iter().sum::<Duration>() / u32::try_from(sorted.len())?),
             ("p50", quantile(&sorted, 50)),
@@ -58,7 +58,7 @@ impl Check {
         ];
         let mut rows = Rows::new(["sends", "milliseconds"]);
         let mut json = serde_json::Map::new();
-        for (name, time) in figures {
+        for (name, time) in latencies {
             let ms = time.as_secs_f64() * 1000.0;
             rows.push([name.to_owned(), format!("{ms:.3}")]);
             json.insert(format!("{name}_ms"), json!(ms));
@@ -76,7 +76,7 @@ impl Check {
     }
 }
 
-/// Of times in order; the highest for 100.
+/// A percentile of sorted latencies; 100 gives the maximum.
 fn quantile(sorted: &[Duration], percent: usize) -> Duration {
     sorted[(sorted.len() * percent).div_ceil(100).max(1) - 1]
 }

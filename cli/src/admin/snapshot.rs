@@ -5,7 +5,7 @@ use clap::Args;
 use proto::admin::MakeSnapshotRequest;
 use serde_json::json;
 
-use super::{Session, nodes::Chosen, progress};
+use super::{Session, nodes::BrokerSelector, progress};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -14,14 +14,14 @@ use crate::{
 #[derive(Debug, Args)]
 pub struct SnapshotNow {
     #[command(flatten)]
-    of: Chosen,
+    of: BrokerSelector,
     /// Only this node of the broker [default: all of them].
     #[arg(short = 'i', long = "nodeId", requires = "broker")]
     node_id: Option<u64>,
 }
 
 impl SnapshotNow {
-    /// One node after the other, so that not all of them are busy at once.
+    /// One node at a time, so that they are not all busy at once.
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let mut nodes = self.of.nodes(session).await?;
         nodes.retain(|node| self.node_id.is_none_or(|wanted| node.node_id == wanted));
@@ -34,23 +34,23 @@ impl SnapshotNow {
             let spinner = progress::spinner(format!("snapshot of {}", node.title()));
             let (broker_name, node_id) = (node.broker.clone(), node.node_id);
             let request = MakeSnapshotRequest { broker_name, node_id };
-            let asked = node.session(session).await?;
-            let answer = asked
-                .call_patiently(request, |mut c, r| async move { c.make_snapshot(r).await })
+            let node_session = node.session(session).await?;
+            let response = node_session
+                .call_long(request, |mut c, r| async move { c.make_snapshot(r).await })
                 .await?;
             spinner.finish_and_clear();
-            Failure::of(answer.error)?;
+            Failure::of(response.error)?;
             rows.push([
                 node.broker.clone(),
                 node.node_id.to_string(),
-                answer.last_index.to_string(),
-                format!("{} ms", answer.took_ms),
+                response.last_index.to_string(),
+                format!("{} ms", response.took_ms),
             ]);
             json.push(json!({
                 "broker": node.broker,
                 "node_id": node.node_id,
-                "last_index": answer.last_index,
-                "took_ms": answer.took_ms,
+                "last_index": response.last_index,
+                "took_ms": response.took_ms,
             }));
         }
         Ok(Report::new(json!({ "snapshots": json })).rows(rows))

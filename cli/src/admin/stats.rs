@@ -13,9 +13,10 @@ use serde_json::{Value, json};
 
 use super::{
     Session, consumer_group,
-    nodes::{self, Chosen, Node},
-    progress, topic,
-    when::{heading, show},
+    nodes::{self, BrokerSelector, Node},
+    progress,
+    time::{format_time, heading},
+    topic,
 };
 use crate::{
     failure::Failure,
@@ -25,25 +26,25 @@ use crate::{
 #[derive(Debug, Args)]
 pub struct BrokerStatus {
     #[command(flatten)]
-    of: Chosen,
+    of: BrokerSelector,
 }
 
 impl BrokerStatus {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let mut found = Vec::new();
         for node in self.of.nodes(session).await? {
-            let answer = stats(session, &node).await;
-            found.push((node, answer));
+            let response = stats(session, &node).await;
+            found.push((node, response));
         }
         let mut json = Vec::new();
-        let (mut texts, mut silent) = (Vec::new(), Vec::new());
-        for (node, answer) in &found {
-            let runtime: BTreeMap<&str, &str> = match answer {
-                Ok(answer) => {
-                    answer.runtime.iter().map(|e| (e.key.as_str(), e.value.as_str())).collect()
+        let (mut texts, mut errors) = (Vec::new(), Vec::new());
+        for (node, response) in &found {
+            let runtime: BTreeMap<&str, &str> = match response {
+                Ok(response) => {
+                    response.runtime.iter().map(|e| (e.key.as_str(), e.value.as_str())).collect()
                 }
                 Err(error) => {
-                    silent.push(format!("{}: {error:#}", node.title()));
+                    errors.push(format!("{}: {error:#}", node.title()));
                     BTreeMap::new()
                 }
             };
@@ -62,11 +63,11 @@ impl BrokerStatus {
         for (title, rows) in texts {
             report = report.line(title).rows(rows);
         }
-        Ok(if silent.is_empty() { report } else { report.failing(silent.join("; ")) })
+        Ok(if errors.is_empty() { report } else { report.failing(errors.join("; ")) })
     }
 }
 
-/// What passes through each node of these brokers, beside a list of them.
+/// Reports `list` together with the throughput of each node of these brokers.
 pub(super) async fn traffic(
     session: &Session,
     groups: &[GroupStatus],
@@ -74,19 +75,19 @@ pub(super) async fn traffic(
     list: Rows,
 ) -> Result<Report> {
     let nodes: Vec<Node> = groups.iter().flat_map(nodes::nodes).collect();
-    let answers = join_all(nodes.iter().map(|node| stats(session, node))).await;
+    let responses = join_all(nodes.iter().map(|node| stats(session, node))).await;
     let header = ["broker", "node", "version", "in TPS", "out TPS", "in today", "out today"];
-    let (mut rows, mut told, mut silent) = (Rows::new(header), Vec::new(), Vec::new());
-    for (node, answer) in nodes.iter().zip(answers) {
-        let answer = match answer {
-            Ok(answer) => answer,
+    let (mut rows, mut traffic, mut errors) = (Rows::new(header), Vec::new(), Vec::new());
+    for (node, response) in nodes.iter().zip(responses) {
+        let response = match response {
+            Ok(response) => response,
             Err(error) => {
-                silent.push(format!("{}: {error:#}", node.title()));
+                errors.push(format!("{}: {error:#}", node.title()));
                 continue;
             }
         };
         let of = |key: &str| {
-            let entry = answer.runtime.iter().find(|entry| entry.key == key);
+            let entry = response.runtime.iter().find(|entry| entry.key == key);
             entry.map_or("", |entry| entry.value.as_str())
         };
         // The first of three windows is that of the last ten seconds.
@@ -96,16 +97,16 @@ pub(super) async fn traffic(
             count(now).saturating_sub(count(morning))
         };
         let stored = today("msgPutTotalTodayNow", "msgPutTotalTodayMorning");
-        let handed_out = today("msgGetTotalTodayNow", "msgGetTotalTodayMorning");
+        let delivered = today("msgGetTotalTodayNow", "msgGetTotalTodayMorning");
         let (into, out) = (rate("putTps"), rate("getFoundTps"));
-        told.push(json!({
+        traffic.push(json!({
             "broker": node.broker,
             "node_id": node.node_id,
             "version": of("brokerVersionDesc"),
             "in_tps": into.parse::<f64>().ok(),
             "out_tps": out.parse::<f64>().ok(),
             "in_today": stored,
-            "out_today": handed_out,
+            "out_today": delivered,
         }));
         rows.push([
             node.broker.clone(),
@@ -114,21 +115,21 @@ pub(super) async fn traffic(
             into,
             out,
             stored.to_string(),
-            handed_out.to_string(),
+            delivered.to_string(),
         ]);
     }
-    json["traffic"] = told.into();
+    json["traffic"] = traffic.into();
     let report = Report::new(json).rows(list).line("").rows(rows);
-    Ok(if silent.is_empty() { report } else { report.failing(silent.join("; ")) })
+    Ok(if errors.is_empty() { report } else { report.failing(errors.join("; ")) })
 }
 
 pub(super) async fn stats(through: &Session, node: &Node) -> Result<BrokerStatsResponse> {
     let session = node.session(through).await?;
-    let answer = session
+    let response = session
         .call(BrokerStatsRequest {}, |mut c, r| async move { c.broker_stats(r).await })
         .await?;
-    Failure::of(answer.error.clone())?;
-    Ok(answer)
+    Failure::of(response.error.clone())?;
+    Ok(response)
 }
 
 #[derive(Debug, Args)]
@@ -150,9 +151,9 @@ struct Line {
 }
 
 impl StatsAll {
-    /// Rates are those of the last minute, as the leaders count them.
+    /// Rates are the leaders' counts over the last minute.
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        let everywhere = Chosen::default();
+        let everywhere = BrokerSelector::default();
         let mut into: BTreeMap<String, Flow> = BTreeMap::new();
         let mut out: BTreeMap<(String, String), Flow> = BTreeMap::new();
         for node in everywhere.leaders(session).await? {
@@ -173,13 +174,13 @@ impl StatsAll {
             let groups =
                 if groups.is_empty() { none } else { groups.into_iter().cloned().collect() };
             for group in groups {
-                let place = (name.clone(), group);
+                let key = (name.clone(), group);
                 let line = Line {
                     into: into.get(&name).copied().unwrap_or_default(),
-                    out: out.get(&place).copied().unwrap_or_default(),
-                    lag: lags.get(&place).copied().unwrap_or(0),
+                    out: out.get(&key).copied().unwrap_or_default(),
+                    lag: lags.get(&key).copied().unwrap_or(0),
                 };
-                lines.insert(place, line);
+                lines.insert(key, line);
             }
         }
         lines.retain(|(name, _), line| {
@@ -236,7 +237,7 @@ fn add(sum: &mut Flow, more: Option<Flow>) {
     sum.bytes += more.bytes;
 }
 
-/// What each consumer group has not consumed of each topic.
+/// The lag by topic and consumer group.
 async fn lags(session: &Session) -> Result<BTreeMap<(String, String), u64>> {
     let mut lags = BTreeMap::new();
     let groups = consumer_group::groups(session).await?;
@@ -255,7 +256,7 @@ async fn lags(session: &Session) -> Result<BTreeMap<(String, String), u64>> {
 #[derive(Debug, Args)]
 pub struct BrokerConsumeStats {
     #[command(flatten)]
-    of: Chosen,
+    of: BrokerSelector,
     /// Only queues with at least this lag.
     #[arg(short = 'l', long = "level", default_value_t = 0)]
     level: u64,
@@ -293,7 +294,7 @@ impl BrokerConsumeStats {
                     queue.max_offset.to_string(),
                     queue.committed_offset.to_string(),
                     lag.to_string(),
-                    show(queue.last_consumed_ms),
+                    format_time(queue.last_consumed_ms),
                 ]);
                 json.push(json!({
                     "topic": queue.topic,

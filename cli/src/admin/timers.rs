@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::{
     Session,
-    messages::LIST,
-    when::{When, show},
+    messages::DEFAULT_LIMIT,
+    time::{TimeArg, format_time},
 };
 use crate::{
     failure::Failure,
@@ -25,12 +25,12 @@ pub struct List {
     /// Due at this time or later: now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS
     /// (see --timeZone).
     #[arg(short = 'b', long = "beginTimestamp")]
-    begin: Option<When>,
+    begin: Option<TimeArg>,
     /// Due before this time.
     #[arg(short = 'e', long = "endTimestamp")]
-    end: Option<When>,
+    end: Option<TimeArg>,
     /// Maximum number of messages.
-    #[arg(short = 'm', long = "maxNum", default_value_t = LIST, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(short = 'm', long = "maxNum", default_value_t = DEFAULT_LIMIT, value_parser = clap::value_parser!(u32).range(1..))]
     max: u32,
 }
 
@@ -38,8 +38,8 @@ impl List {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let all = ListTimersRequest {
             topic: self.topic.to_string(),
-            from_ms: self.begin.map_or(0, |when| when.timestamp().0),
-            until_ms: self.end.map_or(0, |when| when.timestamp().0),
+            from_ms: self.begin.map_or(0, |time| time.timestamp().0),
+            until_ms: self.end.map_or(0, |time| time.timestamp().0),
             max: self.max,
             ..Default::default()
         };
@@ -50,12 +50,12 @@ impl List {
             let broker: BrokerName = stretch.broker_name.parse()?;
             let mut timers = stretch.timers;
             let mut next = stretch.next;
-            // What is beyond the number asked for of one broker cannot be among the first of all.
-            while let Some(place) = next.filter(|_| timers.len() < self.max as usize) {
+            // The first `max` timers overall are among the first `max` of each broker.
+            while let Some(position) = next.filter(|_| timers.len() < self.max as usize) {
                 let rest = ListTimersRequest {
                     broker_name: broker.to_string(),
-                    from_ms: place.due_ms,
-                    from_number: place.number,
+                    from_ms: position.due_ms,
+                    from_number: position.number,
                     ..all.clone()
                 };
                 next = None;
@@ -76,9 +76,9 @@ impl List {
 }
 
 async fn page(session: &Session, request: ListTimersRequest) -> Result<ListTimersResponse> {
-    let answer = session.call(request, |mut c, r| async move { c.list_timers(r).await }).await?;
-    Failure::of(answer.error.clone())?;
-    Ok(answer)
+    let response = session.call(request, |mut c, r| async move { c.list_timers(r).await }).await?;
+    Failure::of(response.error.clone())?;
+    Ok(response)
 }
 
 fn report(waiting: u64, found: &[(BrokerName, Timer)], more: bool) -> Report {
@@ -86,8 +86,8 @@ fn report(waiting: u64, found: &[(BrokerName, Timer)], more: bool) -> Report {
     let mut rows = Rows::new(header);
     for (broker, timer) in found {
         rows.push([
-            show(timer.due_ms),
-            show(timer.sent_ms),
+            format_time(timer.due_ms),
+            format_time(timer.sent_ms),
             broker.to_string(),
             timer.queue_id.to_string(),
             timer.message_id.clone(),

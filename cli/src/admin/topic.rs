@@ -1,4 +1,4 @@
-//! updateTopic, updateTopicPerm, topicList, topicStatus.
+//! updateTopic, updateTopicPerm, deleteTopic, topicList, topicStatus.
 
 use anyhow::{Result, bail};
 use clap::Args;
@@ -18,7 +18,7 @@ use crate::{
     output::{Report, Rows},
 };
 
-/// Queues that a new topic gets on each broker, as in RocketMQ.
+/// The default number of queues per broker, as in RocketMQ.
 const DEFAULT_QUEUES: u32 = 8;
 
 #[derive(Debug, Args)]
@@ -67,10 +67,10 @@ impl Update {
             check_unambiguous(session, &self.topic).await?;
         }
         let broker_names = self.broker_names(session, old.as_ref()).await?;
-        let asked = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
-        let config = self.config(&asked, old.as_ref().and_then(|topic| topic.config.as_ref()))?;
+        let changes = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
+        let config = self.config(&changes, old.as_ref().and_then(|topic| topic.config.as_ref()))?;
         let of = (LimitedKind::Topic, self.topic.as_str());
-        let lite_attributes = lite::edited(session, of, &asked.lite).await?;
+        let lite_attributes = lite::edited(session, of, &changes.lite).await?;
         let mut request = UpdateTopicRequest::default();
         (request.topic, request.broker_names) = (self.topic.to_string(), broker_names);
         (request.read_queues, request.write_queues) = (self.read_queues, self.write_queues);
@@ -78,11 +78,11 @@ impl Update {
         request.accepts.clone_from(&config.accepts);
         let (topic, queues) = queue_counts::update(session, request, config).await?;
         lite::put(session, lite_attributes).await?;
-        let retention = self.retention(&asked, old.as_ref())?;
+        let retention = self.retention(&changes, old.as_ref())?;
         if let Some(retention) = &retention {
             change::change(session, Change::PutRetention(retention.clone())).await?;
         }
-        let kept = retention.unwrap_or_else(|| kept(old.as_ref()));
+        let kept = retention.unwrap_or_else(|| retention_of(old.as_ref()));
         let done = if old.is_some() { "updated" } else { "created" };
         let topic = TopicInfo {
             retention_ms: kept.ms,
@@ -105,17 +105,17 @@ impl Update {
         cluster::common_cluster(session, brokers).await
     }
 
-    /// What to set; nothing if nothing is given.
+    /// The new retention; `None` if no flag changes it.
     fn retention(
         &self,
-        asked: &attributes::Asked,
+        changes: &attributes::AttributeChanges,
         old: Option<&TopicInfo>,
     ) -> Result<Option<Retention>> {
-        let before = kept(old);
-        if self.retention_ms.is_some() && asked.retention_ms.is_some() {
+        let before = retention_of(old);
+        if self.retention_ms.is_some() && changes.retention_ms.is_some() {
             bail!("--retentionMs and reserve.time are two names of one setting; give one");
         }
-        let ms = self.retention_ms.or(asked.retention_ms);
+        let ms = self.retention_ms.or(changes.retention_ms);
         let given = ms.is_some() || self.retention_bytes.is_some();
         Ok(given.then(|| Retention {
             topic: self.topic.to_string(),
@@ -136,10 +136,10 @@ impl Update {
         if let Some(brokers) = &self.broker {
             return cluster::broker_names(session, brokers).await;
         }
-        // A topic stays where it is; a new one goes everywhere, which is what naming none means.
-        let placement = old.map(|topic| topic.placement.as_slice()).unwrap_or_default();
+        // An existing topic keeps its brokers. For a new one the list is empty, which means all.
+        let brokers = old.map(|topic| topic.placement.as_slice()).unwrap_or_default();
         let mut names: Vec<String> =
-            placement.iter().map(|place| place.broker_name.clone()).collect();
+            brokers.iter().map(|placement| placement.broker_name.clone()).collect();
         if let Some(cluster) = &session.scope.cluster {
             let own = cluster::brokers_of(session, cluster).await?;
             names.retain(|name| own.contains(name));
@@ -147,7 +147,11 @@ impl Update {
         Ok(names)
     }
 
-    fn config(&self, asked: &attributes::Asked, old: Option<&TopicConfig>) -> Result<TopicConfig> {
+    fn config(
+        &self,
+        changes: &attributes::AttributeChanges,
+        old: Option<&TopicConfig>,
+    ) -> Result<TopicConfig> {
         let closes = self.write_queues == Some(0);
         if closes && self.broker.is_none() {
             bail!("-w 0 closes the topic on some brokers: name them by -b");
@@ -161,7 +165,7 @@ impl Update {
             Some(number) => permission(number)? as i32,
             None => old.map_or(Permission::ReadWrite as i32, |old| old.permission),
         };
-        let accepts = match &asked.types {
+        let accepts = match &changes.types {
             Some(types) => types.iter().map(|one| *one as i32).collect(),
             None if old.is_none() && self.ordered == Some(true) => vec![MessageType::Fifo as i32],
             None => old.map_or(vec![MessageType::Normal as i32], |old| old.accepts.clone()),
@@ -189,7 +193,7 @@ impl UpdatePermission {
         };
         if let Some(brokers) = &self.broker {
             for name in cluster::broker_names(session, brokers).await? {
-                if old.placement.iter().all(|place| place.broker_name != name) {
+                if old.placement.iter().all(|placement| placement.broker_name != name) {
                     bail!(Failure::Rejected(format!("{name} does not host {}", self.topic)));
                 }
             }
@@ -210,7 +214,7 @@ impl UpdatePermission {
     }
 }
 
-fn kept(topic: Option<&TopicInfo>) -> Retention {
+fn retention_of(topic: Option<&TopicInfo>) -> Retention {
     topic.map_or_else(Retention::default, |topic| Retention {
         topic: name(topic).to_owned(),
         ms: topic.retention_ms,
@@ -219,21 +223,21 @@ fn kept(topic: Option<&TopicInfo>) -> Retention {
     })
 }
 
-/// Messages are kept however old they are.
-const FOR_EVER: u64 = u64::MAX;
+/// The retention time of messages that never expire.
+const FOREVER: u64 = u64::MAX;
 
 fn retention_ms(text: &str) -> Result<u64, String> {
     match text {
-        "forever" => Ok(FOR_EVER),
+        "forever" => Ok(FOREVER),
         ms => ms.parse().map_err(|_| "write milliseconds, or forever".to_owned()),
     }
 }
 
-/// How much of a topic is kept, in words.
-fn kept_line(topic: &TopicInfo) -> String {
+/// Formats a topic's retention.
+fn retention_line(topic: &TopicInfo) -> String {
     let time = match topic.retention_ms {
         0 => "for the brokers' log.retention_time".to_owned(),
-        FOR_EVER => "for ever".to_owned(),
+        FOREVER => "for ever".to_owned(),
         ms => format!("for {} s", ms as f64 / 1000.0),
     };
     match topic.retention_bytes {
@@ -266,8 +270,8 @@ pub struct Status {
 
 impl Status {
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
-        let answer = describe(session, &self.topic).await?;
-        let mut queues = answer.queues;
+        let response = describe(session, &self.topic).await?;
+        let mut queues = response.queues;
         queues.sort_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
         let mut rows = Rows::new(["broker", "queue", "min offset", "max offset", "messages"]);
         let mut json = Vec::new();
@@ -287,12 +291,12 @@ impl Status {
                 "max_offset": queue.max_offset,
             }));
         }
-        let line = answer.topic.as_ref().map_or_else(String::new, kept_line);
-        let topic = answer.topic.as_ref().map(as_json);
+        let line = response.topic.as_ref().map_or_else(String::new, retention_line);
+        let topic = response.topic.as_ref().map(as_json);
         let counts = queue_counts::list(session, self.topic.as_str()).await?;
         let mut json =
             json!({ "topic": topic, "queues": json, "brokers": queue_counts::as_json(&counts) });
-        if !answer.topic.is_some_and(|topic| has_type(&topic, MessageType::Lite)) {
+        if !response.topic.is_some_and(|topic| has_type(&topic, MessageType::Lite)) {
             return Ok(queue_counts::shown(
                 Report::new(json).line(line).rows(rows),
                 &counts,
@@ -310,12 +314,13 @@ impl Status {
 
 async fn describe(session: &Session, topic: &Topic) -> Result<DescribeTopicResponse, Failure> {
     let request = DescribeTopicRequest { topic: topic.to_string() };
-    let answer = session.call(request, |mut c, r| async move { c.describe_topic(r).await }).await?;
-    Failure::of(answer.error.clone())?;
-    Ok(answer)
+    let response =
+        session.call(request, |mut c, r| async move { c.describe_topic(r).await }).await?;
+    Failure::of(response.error.clone())?;
+    Ok(response)
 }
 
-/// The names of all topics, in order.
+/// The names of all topics, sorted.
 pub(super) async fn names(session: &Session) -> Result<Vec<String>> {
     let mut names: Vec<String> =
         topics(session).await?.iter().map(|topic| name(topic).to_owned()).collect();
@@ -324,27 +329,28 @@ pub(super) async fn names(session: &Session) -> Result<Vec<String>> {
 }
 
 pub(super) async fn topics(session: &Session) -> Result<Vec<TopicInfo>, Failure> {
-    let answer = session
+    let response = session
         .call(ListTopicsRequest {}, |mut c, r| async move { c.list_topics(r).await })
         .await?;
-    Failure::of(answer.error)?;
-    Ok(answer.topics)
+    Failure::of(response.error)?;
+    Ok(response.topics)
 }
 
-/// The topic, if it exists. A broker that does not answer matters only while no other one has it.
+/// The topic, if it exists. An unresponsive broker is an error only if no other broker has the
+/// topic.
 async fn find(session: &Session, topic: &Topic) -> Result<Option<TopicInfo>, Failure> {
-    let answer = session
+    let response = session
         .call(ListTopicsRequest {}, |mut c, r| async move { c.list_topics(r).await })
         .await?;
-    let found = answer.topics.into_iter().find(|known| name(known) == topic.as_str());
+    let found = response.topics.into_iter().find(|known| name(known) == topic.as_str());
     if found.is_none() {
-        Failure::of(answer.error)?;
+        Failure::of(response.error)?;
     }
     Ok(found)
 }
 
-/// Refuses a name that stands for separate topics in several clusters: a change to all of them
-/// would copy one topic's type and permission to the others.
+/// Rejects a name that refers to separate topics in several clusters: a change to all of them would
+/// copy one topic's type and permission to the others.
 async fn check_unambiguous(session: &Session, topic: &Topic) -> Result<()> {
     let clusters = cluster::cluster_names(session).await?;
     if clusters.len() < 2 {
@@ -380,13 +386,13 @@ fn table(topics: &[TopicInfo]) -> Rows {
     let mut rows = Rows::new(["topic", "message type", "permission", "queues", "brokers"]);
     for topic in topics {
         let config = topic.config.clone().unwrap_or_default();
-        let place = |p: &Placement| format!("{}:{}", p.broker_name, p.queues);
+        let placement = |p: &Placement| format!("{}:{}", p.broker_name, p.queues);
         rows.push([
             config.topic.clone(),
             attributes::describe(&config.accepts),
             permission_name(config.permission),
             topic.placement.iter().map(|p| p.queues).sum::<u32>().to_string(),
-            topic.placement.iter().map(place).collect::<Vec<_>>().join(", "),
+            topic.placement.iter().map(placement).collect::<Vec<_>>().join(", "),
         ]);
     }
     rows
@@ -394,13 +400,13 @@ fn table(topics: &[TopicInfo]) -> Rows {
 
 fn as_json(topic: &TopicInfo) -> Value {
     let config = topic.config.clone().unwrap_or_default();
-    let place = |p: &Placement| json!({ "broker": p.broker_name, "queues": p.queues });
+    let placement = |p: &Placement| json!({ "broker": p.broker_name, "queues": p.queues });
     json!({
         "name": config.topic,
         "message_type": attributes::describe(&config.accepts),
         "permission": permission_name(config.permission),
         "queues_per_broker": config.queues,
-        "placement": topic.placement.iter().map(place).collect::<Vec<_>>(),
+        "placement": topic.placement.iter().map(placement).collect::<Vec<_>>(),
         "version": topic.version,
         "retention_ms": topic.retention_ms,
         "retention_bytes": topic.retention_bytes,
@@ -428,13 +434,13 @@ mod tests {
 
     impl Update {
         fn config_of(&self, old: Option<&TopicConfig>) -> Result<TopicConfig> {
-            let asked = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
-            self.config(&asked, old)
+            let changes = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
+            self.config(&changes, old)
         }
 
         fn kept(&self) -> Result<Option<u64>> {
-            let asked = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
-            Ok(self.retention(&asked, None)?.map(|retention| retention.ms))
+            let changes = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
+            Ok(self.retention(&changes, None)?.map(|retention| retention.ms))
         }
     }
 
@@ -450,9 +456,9 @@ mod tests {
             retention_bytes: bytes,
             ..TopicInfo::default()
         };
-        assert_eq!(kept_line(&info(1500, 0)), "messages are kept for 1.5 s");
+        assert_eq!(retention_line(&info(1500, 0)), "messages are kept for 1.5 s");
         assert_eq!(
-            kept_line(&info(FOR_EVER, 9)),
+            retention_line(&info(FOREVER, 9)),
             "messages are kept for ever, and 9 bytes of them on each broker"
         );
     }

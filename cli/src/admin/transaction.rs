@@ -8,7 +8,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::{Session, members::Consent};
+use super::{Session, members::Confirmation};
 use crate::{
     failure::Failure,
     output::{Report, Rows},
@@ -34,12 +34,12 @@ impl List {
             parked_only: self.parked,
             after: self.after.unwrap_or_default(),
         };
-        let answer =
+        let response =
             session.call(request, |mut c, r| async move { c.list_transactions(r).await }).await?;
-        Failure::of(answer.error)?;
+        Failure::of(response.error)?;
         let header = ["transaction id", "broker", "topic", "message id", "born", "checks", "state"];
         let mut rows = Rows::new(header);
-        for one in &answer.transactions {
+        for one in &response.transactions {
             rows.push([
                 one.transaction_id.clone(),
                 broker(one),
@@ -50,7 +50,7 @@ impl List {
                 state(one).to_owned(),
             ]);
         }
-        let list: Vec<_> = answer.transactions.iter().map(as_json).collect();
+        let list: Vec<_> = response.transactions.iter().map(as_json).collect();
         Ok(Report::new(json!({ "transactions": list })).rows(rows))
     }
 }
@@ -91,7 +91,7 @@ pub struct Resolve {
     #[arg(long)]
     rollback: bool,
     #[command(flatten)]
-    consent: Consent,
+    confirmation: Confirmation,
 }
 
 impl Resolve {
@@ -100,14 +100,14 @@ impl Resolve {
             bail!("give --commit or --rollback");
         }
         if self.rollback {
-            self.consent
+            self.confirmation
                 .get(&format!("permanently discard the message of transaction {}", self.id))?;
         }
         let (transaction_id, commit) = (self.id.clone(), self.commit);
         let request = ResolveTransactionRequest { transaction_id, commit };
-        let answer =
+        let response =
             session.call(request, |mut c, r| async move { c.resolve_transaction(r).await }).await?;
-        Failure::of(answer.error)?;
+        Failure::of(response.error)?;
         let ended = if commit { "committed" } else { "rolled back" };
         let json = json!({ "transaction_id": self.id, "ended": ended });
         Ok(Report::new(json).line(format!("{ended}: transaction {}", self.id)))

@@ -53,7 +53,7 @@ impl Users {
         UsersClient::new(self.0.channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 
-    /// Whether anything changed.
+    /// Returns whether anything changed.
     pub(super) async fn change(&self, name: &str, change: Change) -> Result<bool, Failure> {
         let request = ChangeUserRequest { name: name.to_owned(), change: Some(change) };
         let call = |_, request| async { self.client().change_user(request).await };

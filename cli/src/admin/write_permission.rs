@@ -10,7 +10,7 @@ use proto::{
 };
 use serde_json::json;
 
-use super::{Session, cluster, members::Consent, queue_counts, topic};
+use super::{Session, cluster, members::Confirmation, queue_counts, topic};
 use crate::{failure::Failure, output::Report};
 
 #[derive(Debug, Args)]
@@ -19,17 +19,18 @@ pub struct Wipe {
     #[arg(short = 'b', long = "brokerName")]
     broker: String,
     #[command(flatten)]
-    consent: Consent,
+    confirmation: Confirmation,
 }
 
 impl Wipe {
-    /// Topics that no other broker takes messages of stay open: closing them would stop producers.
+    /// Topics with no other writable broker stay open: closing them would stop producers.
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let broker = one_broker(session, &self.broker).await?;
         let (elsewhere, alone) = open_topics(session, &broker).await?;
         if !elsewhere.is_empty() {
             let many = elsewhere.len();
-            self.consent.get(&format!("remove write permission on {broker} from {many} topics"))?;
+            self.confirmation
+                .get(&format!("remove write permission on {broker} from {many} topics"))?;
         }
         let mut closed = Vec::new();
         for topic in elsewhere {
@@ -56,8 +57,8 @@ pub struct Add {
 }
 
 impl Add {
-    /// With the write count that each topic had there. One that an earlier release closed gets the
-    /// highest of the other brokers.
+    /// Restores each topic's previous write count. A topic that an earlier release closed gets the
+    /// highest count of the other brokers.
     pub(super) async fn run(self, session: &Session) -> Result<Report> {
         let broker = one_broker(session, &self.broker).await?;
         let mut counts = queue_counts::list(session, "").await?;
@@ -67,10 +68,10 @@ impl Add {
             if queues(&topic, &broker) != Some(0) {
                 continue;
             }
-            let most = topic.placement.iter().map(|place| place.queues).max();
+            let most = topic.placement.iter().map(|placement| placement.queues).max();
             let before = counts.iter().find(|config| config.topic == topic::name(&topic));
             let last = before.map(|config| config.last_write_queues).filter(|last| *last > 0);
-            // With a write count, it is the permission that closes it here.
+            // If it has write queues, it is closed by its permission.
             let read_only = before.filter(|config| config.write_queues > 0);
             let permission = read_only.map(|config| permission(can_read(config.allowed()), true));
             let write = last.or(most).unwrap_or(0).max(1);
@@ -92,8 +93,9 @@ pub(super) async fn one_broker(session: &Session, name: &str) -> Result<String> 
     Ok(names.remove(0))
 }
 
-/// The topics that are open on a broker: those that another one takes too, and the names of the
-/// rest. Retry and dead-letter topics are left out, since what it still delivers may go there.
+/// The topics that are writable on a broker: those also writable elsewhere, and the names of the
+/// rest. Retry and dead-letter topics are left out, because the messages that the broker still
+/// delivers may move there.
 pub(super) async fn open_topics(
     session: &Session,
     broker: &str,
@@ -104,7 +106,10 @@ pub(super) async fn open_topics(
         queues(topic, broker) > Some(0) && !is_internal
     });
     let (elsewhere, alone): (Vec<_>, Vec<_>) = open.into_iter().partition(|topic| {
-        topic.placement.iter().any(|place| place.broker_name != broker && place.queues > 0)
+        topic
+            .placement
+            .iter()
+            .any(|placement| placement.broker_name != broker && placement.queues > 0)
     });
     Ok((elsewhere, alone.iter().map(|topic| topic::name(topic).to_owned()).collect()))
 }
@@ -117,12 +122,16 @@ pub(super) fn only_writable(broker: &str, topics: &[String]) -> String {
     )
 }
 
-/// That take messages; nothing where the broker does not have the topic.
+/// The topic's write count on a broker; `None` if the broker does not host it.
 fn queues(topic: &TopicInfo, broker: &str) -> Option<u32> {
-    topic.placement.iter().find(|place| place.broker_name == broker).map(|place| place.queues)
+    topic
+        .placement
+        .iter()
+        .find(|placement| placement.broker_name == broker)
+        .map(|placement| placement.queues)
 }
 
-/// The topic's name, once it has so many queues there that take messages.
+/// Sets the topic's write count on a broker, and returns the topic's name.
 pub(super) async fn put(
     session: &Session,
     topic: TopicInfo,

@@ -1,4 +1,4 @@
-//! The echo as the other half of a comparison: a process of its own, as a broker is.
+//! The echo server that a benchmark compares with. Like a broker, it runs in its own process.
 
 use std::{env, process::Stdio, time::Duration};
 
@@ -22,14 +22,14 @@ pub struct CeilingArgs {
     pub ceiling_at: Option<String>,
 }
 
-/// An echo to send to. One that was started here ends when this is dropped.
+/// An echo server. If it was started here, dropping this stops it.
 pub(super) struct Ceiling {
     pub(super) address: String,
     _child: Option<Child>,
 }
 
 impl Ceiling {
-    /// `None` when nobody asked for it.
+    /// `None` unless a flag requests the comparison.
     pub(super) async fn find(args: &CeilingArgs) -> Result<Option<Self>> {
         match &args.ceiling_at {
             Some(address) => Ok(Some(Self { address: address.clone(), _child: None })),
@@ -42,7 +42,7 @@ impl Ceiling {
 async fn start() -> Result<Ceiling> {
     let mut child = Command::new(env::current_exe()?)
         .args(["echo", "--listen", "127.0.0.1:0", "--as-child"])
-        // It holds the other end, which closes when this process ends, however it ends.
+        // The pipe closes however this process ends, and the child then exits.
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .kill_on_drop(true)

@@ -1,4 +1,4 @@
-//! Clients of the official protocol: a connection with an identity.
+//! A minimal client of the official protocol.
 
 use std::time::Duration;
 
@@ -10,22 +10,22 @@ use proto::{
 };
 use tonic::{Code, Request, Status, metadata::AsciiMetadataValue, transport::Channel};
 
-use super::{streamed::Pipe, template::Run};
+use super::{produce_stream::ProduceStream, template::Run};
 use crate::connect::Connector;
 
-/// One client: a connection and the id that its requests carry.
+/// A connection, and the client id that its requests carry.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
     pub(super) rpc: MessagingServiceClient<Channel>,
     channel: Channel,
     connector: Connector,
-    pipe: Option<Pipe>,
+    produce_stream: Option<ProduceStream>,
     id: AsciiMetadataValue,
     timeout: Duration,
 }
 
 impl Client {
-    /// Opens this many connections to one address of the list, and says which.
+    /// Opens `count` connections to one address of the list, and returns that address too.
     pub(super) async fn open(
         connector: &Connector,
         list: &str,
@@ -44,17 +44,17 @@ impl Client {
                 .max_decoding_message_size(limits::GRPC_BYTES)
                 .max_encoding_message_size(limits::GRPC_BYTES);
             let id = id.parse().expect("digits and signs");
-            Self { rpc, channel, connector: connector.clone(), pipe: None, id, timeout }
+            Self { rpc, channel, connector: connector.clone(), produce_stream: None, id, timeout }
         };
         Ok((channels.into_iter().enumerate().map(client).collect(), address))
     }
 
-    /// A request in this client's name, with its deadline.
+    /// A request with this client's id and timeout.
     pub(super) fn request<T>(&self, body: T) -> Request<T> {
-        self.request_within(body, self.timeout)
+        self.request_with_timeout(body, self.timeout)
     }
 
-    pub(super) fn request_within<T>(&self, body: T, timeout: Duration) -> Request<T> {
+    pub(super) fn request_with_timeout<T>(&self, body: T, timeout: Duration) -> Request<T> {
         let mut request = self.connector.request(body);
         request.metadata_mut().insert(header::CLIENT_ID, self.id.clone());
         request.metadata_mut().insert(header::LANGUAGE, AsciiMetadataValue::from_static("RUST"));
@@ -62,8 +62,8 @@ impl Client {
         request
     }
 
-    /// A request in this client's name that ends when either side ends it.
-    pub(super) fn request_without_end<T>(&self, body: T) -> Request<T> {
+    /// A request with this client's id and no timeout.
+    pub(super) fn request_without_timeout<T>(&self, body: T) -> Request<T> {
         let mut request = self.request(body);
         request.metadata_mut().remove("grpc-timeout");
         request
@@ -92,8 +92,12 @@ impl Client {
         let commands =
             stream::iter([v2::TelemetryCommand { status: None, command }]).chain(stream::pending());
         let open = async {
-            let mut replies =
-                self.rpc.clone().telemetry(self.request_without_end(commands)).await?.into_inner();
+            let mut replies = self
+                .rpc
+                .clone()
+                .telemetry(self.request_without_timeout(commands))
+                .await?
+                .into_inner();
             let status = replies.message().await?.and_then(|reply| reply.status);
             if let Some(denied) = status.filter(|status| status.code() == v2::Code::Unauthorized) {
                 return Err(Status::unauthenticated(denied.message));
@@ -110,18 +114,19 @@ impl Client {
         }
     }
 
-    /// Sends go through a produce stream from now on.
-    pub(super) async fn stream(&mut self) -> Result<()> {
-        self.pipe = Some(Pipe::open(self).await?);
+    /// Opens a produce stream, which all later sends use.
+    pub(super) async fn open_produce_stream(&mut self) -> Result<()> {
+        self.produce_stream = Some(
+            ProduceStream::open(self.channel.clone(), self.timeout, |sends| {
+                self.request_without_timeout(sends)
+            })
+            .await?,
+        );
         Ok(())
     }
 
-    pub(super) fn pipe(&self) -> Option<&Pipe> {
-        self.pipe.as_ref()
-    }
-
-    pub(super) fn channel(&self) -> Channel {
-        self.channel.clone()
+    pub(super) fn produce_stream(&self) -> Option<&ProduceStream> {
+        self.produce_stream.as_ref()
     }
 
     pub(super) fn timeout(&self) -> Duration {
@@ -132,25 +137,25 @@ impl Client {
     pub(super) async fn route(&self, topic: &Topic) -> Result<Vec<v2::MessageQueue>> {
         let query =
             v2::QueryRouteRequest { topic: Some(topic.to_resource()), ..Default::default() };
-        let answer = self.rpc.clone().query_route(self.request(query)).await;
-        let answer = answer.context("ask for the topic's route")?.into_inner();
-        match verdict(answer.status.as_ref()) {
-            Ok(()) if answer.message_queues.is_empty() => bail!("topic {topic} has no queue"),
-            Ok(()) => Ok(answer.message_queues),
+        let response = self.rpc.clone().query_route(self.request(query)).await;
+        let response = response.context("ask for the topic's route")?.into_inner();
+        match check_status(response.status.as_ref()) {
+            Ok(()) if response.message_queues.is_empty() => bail!("topic {topic} has no queue"),
+            Ok(()) => Ok(response.message_queues),
             Err(code) if code == "TOPIC_NOT_FOUND" => bail!(
                 "there is no topic {topic}: create it with `mqadmin updateTopic -t {topic}`, or \
                  let mqbench do it with --create-topic 8"
             ),
             Err(code) => {
-                let reason = answer.status.unwrap_or_default().message;
+                let reason = response.status.unwrap_or_default().message;
                 bail!("the route of topic {topic} was refused: {code}: {reason}")
             }
         }
     }
 }
 
-/// The name of what went wrong, by the status that an answer carries.
-pub(super) fn verdict(status: Option<&v2::Status>) -> Result<(), String> {
+/// Converts a response's status to a result, with the code's name as the error.
+pub(super) fn check_status(status: Option<&v2::Status>) -> Result<(), String> {
     let Some(status) = status else { return Err("answer without status".into()) };
     match v2::Code::try_from(status.code) {
         Ok(v2::Code::Ok) => Ok(()),
@@ -159,12 +164,12 @@ pub(super) fn verdict(status: Option<&v2::Status>) -> Result<(), String> {
     }
 }
 
-/// The name of what went wrong when there was no answer.
+/// The name under which a gRPC error is counted.
 pub(super) fn failure(status: &Status) -> String {
-    match (status.code(), hop::fate(status)) {
-        (_, Some(hop::Fate::NotDone)) => "gRPC: not done".into(),
-        (_, Some(hop::Fate::Unknown)) => "gRPC: unknown".into(),
-        // What our own deadline looks like from inside.
+    match (status.code(), hop::outcome(status)) {
+        (_, Some(hop::Outcome::NotDone)) => "gRPC: not done".into(),
+        (_, Some(hop::Outcome::Unknown)) => "gRPC: unknown".into(),
+        // This is how our own deadline is reported.
         (Code::DeadlineExceeded | Code::Cancelled, None) => "gRPC: deadline exceeded".into(),
         (code, None) => format!("gRPC: {code:?}"),
     }
@@ -177,9 +182,9 @@ mod tests {
     #[test]
     fn a_verdict_has_the_name_of_its_code() {
         let status = |code: i32| v2::Status { code, message: String::new() };
-        assert_eq!(verdict(Some(&status(20_000))), Ok(()));
-        assert_eq!(verdict(Some(&status(42_900))), Err("TOO_MANY_REQUESTS".into()));
-        assert_eq!(verdict(Some(&status(7))), Err("code 7".into()));
-        assert_eq!(verdict(None), Err("answer without status".into()));
+        assert_eq!(check_status(Some(&status(20_000))), Ok(()));
+        assert_eq!(check_status(Some(&status(42_900))), Err("TOO_MANY_REQUESTS".into()));
+        assert_eq!(check_status(Some(&status(7))), Err("code 7".into()));
+        assert_eq!(check_status(None), Err("answer without status".into()));
     }
 }

@@ -17,14 +17,14 @@ use serde::Serialize;
 use tokio::{sync::watch, task::JoinSet, time};
 
 use super::{
+    bit_set::BitSet,
     connection::{self, Client},
-    marks::Marks,
     recorder::{Latencies, Percentiles, Recorder, Summary, Window},
     template::Run,
     units,
 };
 
-/// After a failure a receiver waits this long.
+/// Delay after a failed receive.
 const BACKOFF: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Args)]
@@ -74,18 +74,18 @@ impl ConsumeArgs {
     }
 }
 
-/// What receiving came to.
+/// The results of the receivers.
 #[derive(Clone, Debug)]
-pub(super) struct Consumed {
+pub(super) struct ConsumeStats {
     pub(super) receives: Summary,
     pub(super) acks: Summary,
-    /// From when a send was due to its arrival, for messages of this run.
+    /// Latency from a send's scheduled time to its arrival, for messages of this run.
     pub(super) send_to_receive: Option<Percentiles>,
-    /// Messages of this run that came more than once.
+    /// Duplicate deliveries of this run's messages.
     pub(super) duplicates: u64,
 }
 
-/// Receivers at work.
+/// The running receivers.
 pub(super) struct Consumers {
     shared: Arc<Shared>,
     stop: watch::Sender<bool>,
@@ -98,14 +98,14 @@ struct Shared {
     run: Run,
     window: Window,
     queues: Vec<v2::MessageQueue>,
-    tally: Mutex<Tally>,
+    counters: Mutex<Counters>,
 }
 
-struct Tally {
+struct Counters {
     receives: Recorder,
     acks: Recorder,
     send_to_receive: Latencies,
-    arrived: Marks,
+    arrived: BitSet,
     duplicates: u64,
 }
 
@@ -119,11 +119,11 @@ impl Consumers {
         window: Window,
     ) -> Self {
         assert!(!queues.is_empty(), "a route has a queue");
-        let tally = Tally {
+        let counters = Counters {
             receives: Recorder::new(window),
             acks: Recorder::new(window),
             send_to_receive: Latencies::new(),
-            arrived: Marks::default(),
+            arrived: BitSet::default(),
             duplicates: 0,
         };
         let shared = Arc::new(Shared {
@@ -132,7 +132,7 @@ impl Consumers {
             run,
             window,
             queues,
-            tally: Mutex::new(tally),
+            counters: Mutex::new(counters),
         });
         let (stop, stopped) = watch::channel(false);
         let mut tasks = JoinSet::new();
@@ -146,48 +146,48 @@ impl Consumers {
 
     /// Messages received so far, of any run.
     pub(super) fn received(&self) -> u64 {
-        self.shared.tally().receives.total()
+        self.shared.counters().receives.total()
     }
 
     /// How many of these messages have not arrived.
-    pub(super) fn missing(&self, sent: &Marks) -> u64 {
-        sent.missing_from(&self.shared.tally().arrived)
+    pub(super) fn missing(&self, sent: &BitSet) -> u64 {
+        sent.missing_from(&self.shared.counters().arrived)
     }
 
-    /// Lets the receivers finish what they hold.
-    pub(super) async fn stop(mut self) -> Result<Consumed> {
+    /// Stops the receivers once they have acknowledged their messages.
+    pub(super) async fn stop(mut self) -> Result<ConsumeStats> {
         self.stop.send_replace(true);
         while let Some(end) = self.tasks.join_next().await {
             end?;
         }
-        let tally = self.shared.tally();
-        Ok(Consumed {
-            receives: tally.receives.summary(),
-            acks: tally.acks.summary(),
-            send_to_receive: tally.send_to_receive.summary(),
-            duplicates: tally.duplicates,
+        let counters = self.shared.counters();
+        Ok(ConsumeStats {
+            receives: counters.receives.summary(),
+            acks: counters.acks.summary(),
+            send_to_receive: counters.send_to_receive.summary(),
+            duplicates: counters.duplicates,
         })
     }
 }
 
 impl Shared {
-    fn tally(&self) -> std::sync::MutexGuard<'_, Tally> {
-        self.tally.lock().expect("no receiver panics while it counts")
+    fn counters(&self) -> std::sync::MutexGuard<'_, Counters> {
+        self.counters.lock().expect("no receiver panics while it counts")
     }
 
     fn arrived(&self, message: &v2::Message, at: Instant) {
         let Some(stamp) = self.run.read(&message.body) else { return };
-        let mut tally = self.tally();
-        if !tally.arrived.mark(stamp.number) {
-            tally.duplicates += 1;
+        let mut counters = self.counters();
+        if !counters.arrived.insert(stamp.number) {
+            counters.duplicates += 1;
         } else if self.window.from <= stamp.due && stamp.due < self.window.to {
-            tally.send_to_receive.record(at.saturating_duration_since(stamp.due));
+            counters.send_to_receive.record(at.saturating_duration_since(stamp.due));
         }
     }
 }
 
-async fn asked_to_stop(mut stopped: watch::Receiver<bool>) {
-    // Nobody left to ask means the same.
+async fn wait_for_stop(mut stopped: watch::Receiver<bool>) {
+    // A dropped sender also means stop.
     let _ = stopped.wait_for(|stop| *stop).await;
 }
 
@@ -207,8 +207,8 @@ impl Receiver {
                 tokio::pin!(receiving);
                 tokio::select! {
                     biased;
-                    () = asked_to_stop(stopped.clone()) => {
-                        // What is on its way is acknowledged: it would come again.
+                    () = wait_for_stop(stopped.clone()) => {
+                        // Finish a response that is arriving, or its messages would be redelivered.
                         if !arriving.load(Ordering::Relaxed) {
                             return;
                         }
@@ -221,25 +221,25 @@ impl Receiver {
             match messages {
                 Ok(messages) if messages.is_empty() => {}
                 Ok(messages) => {
-                    self.shared.tally().receives.success(began, ended, messages.len() as u64);
+                    self.shared.counters().receives.success(began, ended, messages.len() as u64);
                     self.acknowledge(&messages).await;
                 }
                 Err(what) => {
-                    self.shared.tally().receives.failure(began, &what);
+                    self.shared.counters().receives.failure(began, &what);
                     time::sleep(BACKOFF).await;
                 }
             }
         }
     }
 
-    /// Tells when the first message of the answer is here.
+    /// Sets `arriving` at the first message of the response.
     async fn receive(&mut self, arriving: &AtomicBool) -> Result<Vec<v2::Message>, String> {
         let args = &self.shared.args;
         let queue = self.shared.queues[self.next_queue % self.shared.queues.len()].clone();
         self.next_queue += 1;
         let request = receive_request(args, queue);
         let timeout = args.long_poll + self.client.timeout();
-        let request = self.client.request_within(request, timeout);
+        let request = self.client.request_with_timeout(request, timeout);
         let poll = receive(&mut self.client, request, |message| {
             arriving.store(true, Ordering::Relaxed);
             self.shared.arrived(message, Instant::now());
@@ -260,17 +260,17 @@ impl Receiver {
             let (began, count) = (Instant::now(), entries.len() as u64);
             let outcome = ack(&self.client, &args.group, &self.shared.topic, entries).await;
             let ended = Instant::now();
-            let mut tally = self.shared.tally();
+            let mut counters = self.shared.counters();
             match outcome {
-                Ok(()) => tally.acks.success(began, ended, count),
-                Err(what) => tally.acks.failure(began, &what),
+                Ok(()) => counters.acks.success(began, ended, count),
+                Err(what) => counters.acks.failure(began, &what),
             }
         };
         join_all(requests.into_iter().map(ack)).await;
     }
 }
 
-/// A receive as a simple consumer makes it.
+/// Builds a simple consumer's receive request.
 pub(super) fn receive_request(
     args: &ConsumeArgs,
     queue: v2::MessageQueue,
@@ -290,17 +290,18 @@ pub(super) fn receive_request(
     }
 }
 
-/// Reads one answer to its end; each message is shown at once. An empty poll is no failure.
+/// Reads one response stream, and calls `seen` as each message arrives. An empty poll is not a
+/// failure.
 pub(super) async fn receive(
     client: &mut Client,
     request: tonic::Request<v2::ReceiveMessageRequest>,
     mut seen: impl FnMut(&v2::Message),
 ) -> Result<Vec<v2::Message>, String> {
     use v2::receive_message_response::Content;
-    let answer = client.rpc.receive_message(request).await;
-    let mut stream = answer.map_err(|status| connection::failure(&status))?.into_inner();
+    let response = client.rpc.receive_message(request).await;
+    let mut stream = response.map_err(|status| connection::failure(&status))?.into_inner();
     let mut messages = Vec::new();
-    let mut verdict = Err("answer without status".to_owned());
+    let mut result = Err("answer without status".to_owned());
     loop {
         match stream.message().await {
             Ok(None) => break,
@@ -311,21 +312,21 @@ pub(super) async fn receive(
                     seen(&message);
                     messages.push(message);
                 }
-                Some(Content::Status(status)) if is_empty_poll(&status) => verdict = Ok(()),
-                Some(Content::Status(status)) => verdict = connection::verdict(Some(&status)),
+                Some(Content::Status(status)) if is_empty_poll(&status) => result = Ok(()),
+                Some(Content::Status(status)) => result = connection::check_status(Some(&status)),
                 Some(Content::DeliveryTimestamp(_)) | None => {}
             },
             Err(status) => return Err(connection::failure(&status)),
         }
     }
-    verdict.map(|()| messages)
+    result.map(|()| messages)
 }
 
 fn is_empty_poll(status: &v2::Status) -> bool {
     status.code == v2::Code::MessageNotFound as i32
 }
 
-/// What acknowledges a message.
+/// The acknowledgement entry of a message.
 pub(super) fn entry(message: &v2::Message) -> v2::AckMessageEntry {
     let system = message.system_properties.as_ref();
     v2::AckMessageEntry {
@@ -335,7 +336,7 @@ pub(super) fn entry(message: &v2::Message) -> v2::AckMessageEntry {
     }
 }
 
-/// Acknowledges; the name of the first failure comes back.
+/// Acknowledges messages. The error is the name of the first failure.
 pub(super) async fn ack(
     client: &Client,
     group: &ConsumerGroup,
@@ -349,10 +350,10 @@ pub(super) async fn ack(
     });
     let mut rpc = client.rpc.clone();
     let deadline = client.timeout() + Duration::from_secs(1);
-    let answer = match time::timeout(deadline, rpc.ack_message(request)).await {
-        Ok(answer) => answer.map_err(|status| connection::failure(&status))?.into_inner(),
+    let response = match time::timeout(deadline, rpc.ack_message(request)).await {
+        Ok(response) => response.map_err(|status| connection::failure(&status))?.into_inner(),
         Err(_) => return Err("no answer".into()),
     };
-    connection::verdict(answer.status.as_ref())?;
-    answer.entries.iter().try_for_each(|entry| connection::verdict(entry.status.as_ref()))
+    connection::check_status(response.status.as_ref())?;
+    response.entries.iter().try_for_each(|entry| connection::check_status(entry.status.as_ref()))
 }

@@ -1,5 +1,4 @@
-//! How long this machine's disk takes to make a write durable: the floor under every acknowledged
-//! send.
+//! Measures this machine's fdatasync latency: the lower bound for an acknowledged send.
 
 use std::{
     fs::File,
@@ -17,28 +16,28 @@ use super::recorder::Latencies;
 const WRITE_BYTES: usize = 4096;
 /// Enough for a p99.
 const SAMPLES: u32 = 300;
-/// On a slow disk fewer samples must do.
-const LONGEST: Duration = Duration::from_secs(3);
+/// A slow disk gets fewer samples.
+const MAX_DURATION: Duration = Duration::from_secs(3);
 
-/// The time of `write` and `fdatasync`, one at a time, into a preallocated file.
+/// The latency of sequential `write` and `fdatasync` calls on a preallocated file.
 ///
-/// Waiting for a processor is part of it: where all are busy with something else, the median can be
-/// a scheduler's tick (4 ms) on a disk that takes a tenth of that.
+/// It includes scheduling delay: when all CPUs are busy, the median can be a scheduler tick (4 ms)
+/// on a disk that takes a tenth of that.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(super) struct DiskFigure {
+pub(super) struct DiskLatency {
     pub(super) samples: u64,
     pub(super) write_bytes: usize,
     pub(super) p50_ms: f64,
     pub(super) p99_ms: f64,
 }
 
-/// Measures in a file of its own in this directory, which goes away afterwards.
-pub(super) async fn measure(directory: &Path) -> Result<DiskFigure> {
+/// Measures with a temporary file in this directory.
+pub(super) async fn measure(directory: &Path) -> Result<DiskLatency> {
     let directory = directory.to_owned();
     tokio::task::spawn_blocking(move || measure_now(&directory)).await?
 }
 
-fn measure_now(directory: &Path) -> Result<DiskFigure> {
+fn measure_now(directory: &Path) -> Result<DiskLatency> {
     let doing = || format!("measure fdatasync in {} (--disk)", directory.display());
     let mut file = tempfile::tempfile_in(directory).with_context(doing)?;
     preallocate(&file).with_context(doing)?;
@@ -49,12 +48,12 @@ fn measure_now(directory: &Path) -> Result<DiskFigure> {
         let start = Instant::now();
         file.write_all(&block).and_then(|()| file.sync_data()).with_context(doing)?;
         latencies.record(start.elapsed());
-        if began.elapsed() > LONGEST {
+        if began.elapsed() > MAX_DURATION {
             break;
         }
     }
     let found = latencies.summary().expect("at least one sample");
-    Ok(DiskFigure {
+    Ok(DiskLatency {
         samples: found.samples,
         write_bytes: WRITE_BYTES,
         p50_ms: found.p50_ms,
@@ -62,12 +61,12 @@ fn measure_now(directory: &Path) -> Result<DiskFigure> {
     })
 }
 
-/// As the log does, so that the file's size is not written each time.
+/// Preallocates as the log does, so that a sync need not write the file's size.
 fn preallocate(file: &File) -> Result<()> {
     let bytes = u64::from(SAMPLES) * WRITE_BYTES as u64;
     match fallocate(file, FallocateFlags::empty(), 0, bytes) {
         Ok(()) => {}
-        // Some file systems cannot; then the size is part of what is measured.
+        // Unsupported by some file systems; the measurement then includes the size updates.
         Err(rustix::io::Errno::OPNOTSUPP) => {}
         Err(error) => return Err(error.into()),
     }
@@ -82,8 +81,12 @@ mod tests {
     #[tokio::test]
     async fn a_disk_is_measured() {
         let directory = tempfile::tempdir().unwrap();
-        let figure = measure(directory.path()).await.unwrap();
-        assert!(figure.samples > 0 && figure.p50_ms > 0.0 && figure.p50_ms <= figure.p99_ms);
+        let measurement = measure(directory.path()).await.unwrap();
+        assert!(
+            measurement.samples > 0
+                && measurement.p50_ms > 0.0
+                && measurement.p50_ms <= measurement.p99_ms
+        );
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
     }
 

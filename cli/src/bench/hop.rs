@@ -1,9 +1,9 @@
-//! Which two nodes to compare to see what forwarding costs.
+//! Chooses the two nodes whose comparison shows the cost of forwarding.
 
 use anyhow::Result;
 use clap::Args;
 
-use super::facts;
+use super::cluster;
 use crate::connect::Connector;
 
 #[derive(Clone, Debug, Args)]
@@ -25,7 +25,7 @@ impl HopArgs {
     ) -> Result<(String, String)> {
         match (&self.leader, &self.access_point) {
             (Some(leader), Some(access_point)) => Ok((leader.clone(), access_point.clone())),
-            _ => facts::leader_and_other(connector, endpoint).await,
+            _ => cluster::leader_and_other(connector, endpoint).await,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What load to make: the flags that all commands share, checked.
+//! The load flags that all commands share, and their validation.
 
 use std::{
     num::{NonZeroU32, NonZeroU64},
@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
-use proto::{Topic, limits};
+use proto::{Topic, limits, units::parse_size};
 use serde::Serialize;
 
 use super::{template, units};
@@ -23,7 +23,7 @@ pub struct LoadArgs {
     #[arg(long, value_name = "QUEUES")]
     pub create_topic: Option<NonZeroU32>,
     /// Body size in bytes.
-    #[arg(long, value_parser = units::size, default_value = "1KiB")]
+    #[arg(long, value_parser = parse_size::<usize>, default_value = "1KiB")]
     pub size: usize,
     /// Messages per SendMessage call.
     #[arg(long, default_value_t = 1)]
@@ -75,13 +75,13 @@ pub enum Flush {
 }
 
 impl LoadArgs {
-    /// The same with one message at a time.
+    /// The same load with one message at a time.
     #[must_use]
     pub fn one_at_a_time(self) -> Self {
         Self { in_flight: 1, connections: 1, batch: 1, rate: None, ..self }
     }
 
-    /// Refuses what cannot be sent, or could not be counted.
+    /// Rejects a load that cannot be sent or measured.
     pub fn check(&self) -> Result<()> {
         if self.batch == 0 || self.in_flight == 0 || self.connections == 0 {
             bail!("--batch, --in-flight and --connections must be at least 1");
@@ -138,6 +138,15 @@ mod tests {
     fn the_defaults_are_a_load() {
         load("").check().unwrap();
         load("").one_at_a_time().check().unwrap();
+    }
+
+    #[test]
+    fn sizes_are_written_as_in_the_brokers_settings() {
+        assert_eq!(load("--size 2k").size, 2048);
+        assert_eq!(load("--size 1GiB").size, 1 << 30);
+        // It is parsed, and then exceeds the limit of a message body.
+        let error = load("--size 1GiB").check().unwrap_err().to_string();
+        assert!(error.starts_with("--size 1073741824 is not within"), "{error}");
     }
 
     #[test]

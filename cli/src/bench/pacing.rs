@@ -1,8 +1,7 @@
-//! When to send.
+//! Schedules sends.
 //!
-//! Closed loop: at once after each answer. Open loop: at times that are fixed beforehand, so that a
-//! slow answer does not delay the sends after it and hide how long they would have waited
-//! (coordinated omission).
+//! A closed loop sends right after each response. An open loop sends at fixed times, so that a slow
+//! response does not delay later sends and hide their latency (coordinated omission).
 
 use std::{
     num::NonZeroU64,
@@ -20,7 +19,7 @@ use tokio::sync::Semaphore;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Schedule {
     start: Instant,
-    /// Messages of one send.
+    /// Messages per send.
     batch: u64,
     per_second: NonZeroU64,
 }
@@ -40,7 +39,7 @@ impl Schedule {
         self.start + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
-    /// How many sends are due by then.
+    /// How many sends are due by `now`.
     pub(super) fn due(&self, now: Instant) -> u64 {
         let Some(elapsed) = now.checked_duration_since(self.start) else { return 0 };
         let messages = elapsed.as_nanos() * u128::from(self.per_second.get()) / NANOS_PER_SECOND;
@@ -53,7 +52,7 @@ impl Schedule {
     }
 }
 
-/// Hands out the times of sends until the load ends.
+/// Yields the scheduled time of each send until the load ends.
 #[derive(Debug)]
 pub(super) enum Pace {
     Closed { end: Instant },
@@ -64,7 +63,7 @@ pub(super) enum Pace {
 pub(super) struct Open {
     schedule: Schedule,
     end: Instant,
-    /// One for each send that is due and not taken.
+    /// One permit for each send that is due and not yet taken.
     due: Arc<Semaphore>,
     taken: AtomicU64,
     pacer: Option<JoinHandle<u64>>,
@@ -75,8 +74,8 @@ impl Pace {
         Self::Closed { end }
     }
 
-    /// Starts the thread that watches the clock. The runtime's timers count whole milliseconds,
-    /// which is as long as a send takes.
+    /// Starts a pacing thread. The runtime's timers have a resolution of one millisecond, which is
+    /// as long as a send takes.
     pub(super) fn open(schedule: Schedule, end: Instant) -> Self {
         let due = Arc::new(Semaphore::new(0));
         let release = Arc::clone(&due);
@@ -95,7 +94,7 @@ impl Pace {
         }
     }
 
-    /// Sends that were due and that nobody was free to make. Call it after the end.
+    /// The number of sends skipped because no sender was free. Call it after the end.
     pub(super) fn not_sent(self) -> u64 {
         match self {
             Self::Closed { .. } => 0,
@@ -110,9 +109,9 @@ impl Pace {
 
 impl Open {
     async fn next(&self) -> Option<Instant> {
-        // Closed at the end, which refuses what is left.
+        // The semaphore is closed at the end, which drops the remaining sends.
         self.due.acquire().await.ok()?.forget();
-        // Whichever send this permit was meant for, the earliest that is missing comes first.
+        // Take the earliest outstanding send, whichever one this permit was released for.
         let due = self.schedule.at(self.taken.fetch_add(1, Ordering::Relaxed));
         (due < self.end).then_some(due)
     }

@@ -1,4 +1,4 @@
-//! Sends messages, at a rate or one after another, many at once.
+//! Sends messages concurrently, in an open or a closed loop.
 
 use std::{
     sync::{
@@ -13,25 +13,25 @@ use proto::{SendMessageRequest, v2};
 use tokio::{task::JoinSet, time};
 
 use super::{
+    bit_set::BitSet,
     connection::{self, Client},
     load::LoadArgs,
-    marks::Marks,
     pacing::{Pace, Schedule},
     progress::Progress,
     recorder::{Recorder, Summary, Window},
-    template::{Look, Run, Stamp, Template},
+    template::{MessageSpec, Run, Stamp, Template},
 };
 
-/// After a failure a sender of a closed loop waits this long, then twice as long each time, so that
-/// a server in trouble is not buried.
-const FIRST_BACKOFF: Duration = Duration::from_millis(10);
-const LAST_BACKOFF: Duration = Duration::from_millis(500);
+/// A closed loop's first delay after a failure. It doubles each time, so that a struggling server
+/// is not overwhelmed.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// Load is spread over this many queues at most.
 const MAX_QUEUES: usize = 256;
 
-/// What sending came to.
+/// The results of the senders.
 #[derive(Clone, Debug)]
-pub(super) struct Produced {
+pub(super) struct ProduceStats {
     pub(super) sends: Summary,
     /// Sends of an open loop that were due when no sender was free.
     pub(super) not_sent: u64,
@@ -39,31 +39,31 @@ pub(super) struct Produced {
 
 struct Shared {
     pace: Pace,
-    /// One for each queue; they take turns, as with official producers.
+    /// One per queue, used round-robin as by the official producers.
     templates: Vec<Template>,
     batch: usize,
     next_number: AtomicU64,
     recorder: Mutex<Recorder>,
-    /// Messages that the server said it stored, if anybody wants to know.
-    stored: Option<Arc<Mutex<Marks>>>,
+    /// The acknowledged messages, if the caller tracks them.
+    stored: Option<Arc<Mutex<BitSet>>>,
 }
 
-/// The window that counts when the load starts now.
+/// The measurement window of a load that starts now.
 pub(super) fn window(load: &LoadArgs) -> Window {
     let from = Instant::now() + load.warm_up;
     Window { from, to: from + load.duration }
 }
 
-/// Sends until the window closes, and waits for the last answers.
+/// Sends until the window closes, and waits for the last responses.
 pub(super) async fn run(
     load: &LoadArgs,
     clients: &[Client],
     queues: &[v2::MessageQueue],
     run: Run,
     window: Window,
-    stored: Option<Arc<Mutex<Marks>>>,
+    stored: Option<Arc<Mutex<BitSet>>>,
     progress: &Progress,
-) -> Result<Produced> {
+) -> Result<ProduceStats> {
     let templates: Result<Vec<_>> =
         queues.iter().take(MAX_QUEUES).map(|queue| template(load, run, queue.id)).collect();
     let pace = match load.rate {
@@ -85,14 +85,14 @@ pub(super) async fn run(
     progress.watch("sending", window, || recorded(&shared).total(), &mut senders).await?;
     let shared = Arc::into_inner(shared).expect("the senders are gone");
     let sends = shared.recorder.into_inner().expect("no sender panicked").summary();
-    Ok(Produced { sends, not_sent: shared.pace.not_sent() })
+    Ok(ProduceStats { sends, not_sent: shared.pace.not_sent() })
 }
 
-/// How the messages for one queue look.
+/// The template of the messages for one queue.
 pub(super) fn template(load: &LoadArgs, run: Run, queue_id: i32) -> Result<Template> {
     let tag = load.tag.as_deref();
-    let look = Look { topic: &load.topic, size: load.size, tag, keys: load.keys, queue_id };
-    Template::new(run, &look)
+    let spec = MessageSpec { topic: &load.topic, size: load.size, tag, keys: load.keys, queue_id };
+    Template::new(run, &spec)
 }
 
 fn recorded(shared: &Shared) -> std::sync::MutexGuard<'_, Recorder> {
@@ -100,7 +100,7 @@ fn recorded(shared: &Shared) -> std::sync::MutexGuard<'_, Recorder> {
 }
 
 async fn send_until_the_end(mut client: Client, shared: Arc<Shared>) {
-    let mut backoff = FIRST_BACKOFF;
+    let mut backoff = INITIAL_BACKOFF;
     while let Some(due) = shared.pace.next().await {
         let count = shared.batch as u64;
         let first = shared.next_number.fetch_add(count, Ordering::Relaxed);
@@ -113,12 +113,12 @@ async fn send_until_the_end(mut client: Client, shared: Arc<Shared>) {
         let ended = Instant::now();
         match outcome {
             Ok(()) => {
-                backoff = FIRST_BACKOFF;
+                backoff = INITIAL_BACKOFF;
                 recorded(&shared).success(due, ended, count);
                 if let Some(stored) = &shared.stored {
                     let mut stored = stored.lock().expect("nobody panics while marking");
                     for number in first..first + count {
-                        stored.mark(number);
+                        stored.insert(number);
                     }
                 }
             }
@@ -126,38 +126,38 @@ async fn send_until_the_end(mut client: Client, shared: Arc<Shared>) {
                 recorded(&shared).failure(due, &what);
                 if matches!(shared.pace, Pace::Closed { .. }) {
                     time::sleep(backoff).await;
-                    backoff = (backoff * 2).min(LAST_BACKOFF);
+                    backoff = (backoff * 2).min(MAX_BACKOFF);
                 }
             }
         }
     }
 }
 
-/// Sends one request; all its messages are stored, or the name of the failure comes back.
+/// Sends one request. Fails with the name of the failure unless all its messages are stored.
 pub(super) async fn send(client: &mut Client, request: SendMessageRequest) -> Result<(), String> {
     let expected = request.messages.len();
-    // The deadline of the call, and a little more in case nobody keeps it.
+    // The call's deadline, plus a margin in case it is not enforced.
     let deadline = client.timeout() + Duration::from_secs(1);
-    let answer = match time::timeout(deadline, call(client, request)).await {
-        Ok(answer) => answer?,
+    let response = match time::timeout(deadline, call(client, request)).await {
+        Ok(response) => response?,
         Err(_) => return Err("no answer".into()),
     };
-    connection::verdict(answer.status.as_ref())?;
+    connection::check_status(response.status.as_ref())?;
     // Apache's proxy returns one entry for a whole batch.
-    if ![1, expected].contains(&answer.entries.len()) {
+    if ![1, expected].contains(&response.entries.len()) {
         return Err("answer without an entry for each message".into());
     }
-    answer.entries.iter().try_for_each(|entry| connection::verdict(entry.status.as_ref()))
+    response.entries.iter().try_for_each(|entry| connection::check_status(entry.status.as_ref()))
 }
 
 async fn call(
     client: &mut Client,
     request: SendMessageRequest,
 ) -> Result<v2::SendMessageResponse, String> {
-    if let Some(pipe) = client.pipe() {
-        return pipe.send(request).await.ok_or_else(|| "produce stream broke".into());
+    if let Some(produce_stream) = client.produce_stream() {
+        return produce_stream.send(request).await.ok_or_else(|| "produce stream broke".into());
     }
     let request = client.request(request);
-    let answer = client.rpc.send_message(request).await;
-    answer.map(tonic::Response::into_inner).map_err(|status| connection::failure(&status))
+    let response = client.rpc.send_message(request).await;
+    response.map(tonic::Response::into_inner).map_err(|status| connection::failure(&status))
 }

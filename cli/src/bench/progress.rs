@@ -1,4 +1,4 @@
-//! A line on the terminal while a load runs.
+//! The progress bar of a running load.
 
 use std::time::{Duration, Instant};
 
@@ -10,20 +10,19 @@ use super::recorder::Window;
 
 const TICK: Duration = Duration::from_millis(200);
 
-/// Shows how a load goes, or nothing where nobody looks.
+/// Shows the progress of a load, only on a terminal.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Progress {
     shown: bool,
 }
 
 impl Progress {
-    /// Nothing is shown for programs; on a terminal only.
-    pub(super) fn new(for_a_program: bool) -> Self {
-        Self { shown: !for_a_program }
+    /// JSON output has no progress bar.
+    pub(super) fn new(as_json: bool) -> Self {
+        Self { shown: !as_json }
     }
 
-    /// Waits for the tasks to end and shows what they have done so far. A task that panicked is an
-    /// error.
+    /// Shows the progress until all tasks have ended. A panic in a task is an error.
     pub(super) async fn watch(
         self,
         what: &'static str,

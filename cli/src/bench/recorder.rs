@@ -1,4 +1,4 @@
-//! Counts what happened within the measured time.
+//! Records throughput, latency and failures within the measurement window.
 
 use std::{
     collections::BTreeMap,
@@ -8,7 +8,7 @@ use std::{
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-/// From when to when things count.
+/// The measurement window.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Window {
     pub(super) from: Instant,
@@ -16,7 +16,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    fn holds(&self, time: Instant) -> bool {
+    fn contains(&self, time: Instant) -> bool {
         self.from <= time && time < self.to
     }
 
@@ -25,15 +25,15 @@ impl Window {
     }
 }
 
-/// Latencies with three significant figures. Longer ones than a minute count as a minute.
+/// A latency histogram with three significant digits, capped at one minute.
 #[derive(Clone, Debug)]
 pub(super) struct Latencies(Histogram<u64>);
 
-const LONGEST: Duration = Duration::from_secs(60);
+const MAX_LATENCY: Duration = Duration::from_secs(60);
 
 impl Latencies {
     pub(super) fn new() -> Self {
-        let longest = u64::try_from(LONGEST.as_nanos()).expect("a minute fits");
+        let longest = u64::try_from(MAX_LATENCY.as_nanos()).expect("a minute fits");
         Self(Histogram::new_with_bounds(1000, longest, 3).expect("constant bounds are valid"))
     }
 
@@ -64,7 +64,7 @@ fn milliseconds(nanos: u64) -> f64 {
     nanos as f64 / 1e6
 }
 
-/// What a set of latencies looks like.
+/// The summary of a latency histogram.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(super) struct Percentiles {
     pub(super) samples: u64,
@@ -76,7 +76,7 @@ pub(super) struct Percentiles {
     pub(super) max_ms: f64,
 }
 
-/// One kind of request: sends, receives or acknowledgements.
+/// Records one kind of request: sends, receives or acknowledgements.
 #[derive(Clone, Debug)]
 pub(super) struct Recorder {
     window: Window,
@@ -86,7 +86,7 @@ pub(super) struct Recorder {
     failures: BTreeMap<String, u64>,
     last_success: Option<Instant>,
     longest_gap: Duration,
-    /// Messages of all successes, counted or not.
+    /// Messages of all successful requests, including those outside the window.
     total: u64,
 }
 
@@ -104,25 +104,25 @@ impl Recorder {
         }
     }
 
-    /// A request that was due at one time and ended well at another.
+    /// Records a successful request.
     ///
-    /// Latencies belong to what was due within the window, even if it ended after it: else the
-    /// slowest would be missing. Throughput belongs to what ended within it.
+    /// Latency counts if the request was due within the window, even if it ended later; otherwise
+    /// the slowest requests would be missing. Throughput counts if it ended within the window.
     pub(super) fn success(&mut self, due: Instant, ended: Instant, messages: u64) {
         self.total += messages;
-        if self.window.holds(due) {
+        if self.window.contains(due) {
             self.latencies.record(ended.saturating_duration_since(due));
         }
-        if self.window.holds(ended) {
+        if self.window.contains(ended) {
             self.requests += 1;
             self.messages += messages;
             self.close_gap(ended);
         }
     }
 
-    /// A request that was due at some time and failed, with the name of its failure.
+    /// Records a failed request under the name of its failure.
     pub(super) fn failure(&mut self, due: Instant, what: &str) {
-        if self.window.holds(due) {
+        if self.window.contains(due) {
             *self.failures.entry(what.to_owned()).or_default() += 1;
         }
     }
@@ -133,7 +133,7 @@ impl Recorder {
         self.last_success = Some(ended.max(since));
     }
 
-    /// Messages of all successes, those outside the window too.
+    /// Messages of all successful requests, including those outside the window.
     pub(super) fn total(&self) -> u64 {
         self.total
     }
@@ -159,7 +159,7 @@ fn per_second(count: u64, seconds: f64) -> f64 {
     count as f64 / seconds
 }
 
-/// What one kind of request came to.
+/// The results for one kind of request.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Summary {
     pub(super) seconds: f64,

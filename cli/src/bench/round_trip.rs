@@ -1,4 +1,4 @@
-//! From a send to the arrival at a consumer that waits for it, one message at a time.
+//! End-to-end latency from a send to a waiting consumer, one message at a time.
 
 use std::{
     sync::Arc,
@@ -20,11 +20,11 @@ use super::{
     units,
 };
 
-/// Samples that are not counted, before those which are.
+/// Number of initial samples that are discarded.
 const WARM_UP: u64 = 10;
-/// A message that takes longer than this has not arrived.
+/// A message that takes longer counts as lost.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// After a failed poll.
+/// Delay after a failed poll.
 const BACKOFF: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Args)]
@@ -39,7 +39,7 @@ pub struct RoundTripArgs {
     pub pause: Duration,
 }
 
-/// What a message's way takes.
+/// The measured latencies.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RoundTrips {
     /// From the send to its acknowledgement to the producer.
@@ -63,7 +63,7 @@ pub(super) async fn run(
 ) -> Result<RoundTrips> {
     let (arrived, mut arrivals) = mpsc::channel(1024);
     let args = Arc::new(args.clone());
-    // A poll for each broker: any of its queues brings what is in the others.
+    // One poll per broker: a poll of any queue returns the messages of all its queues.
     let mut brokers: Vec<&v2::MessageQueue> = queues.iter().collect();
     brokers.sort_by_key(|queue| broker_name(queue));
     brokers.dedup_by_key(|queue| broker_name(queue));
@@ -79,7 +79,7 @@ pub(super) async fn run(
         });
     }
     drop(arrived);
-    // The consumers end with the set.
+    // Dropping the `JoinSet` stops the consumers.
     measure(load, &args, sender, run, &mut arrivals).await
 }
 
@@ -96,7 +96,7 @@ async fn measure(
 ) -> Result<RoundTrips> {
     let template = produce::template(load, run, 0)?;
     let mut client = sender.clone();
-    let (mut sends, mut ways) = (Latencies::new(), Latencies::new());
+    let (mut sends, mut end_to_end) = (Latencies::new(), Latencies::new());
     for number in 0..WARM_UP + args.samples {
         let due = Instant::now();
         let messages = vec![template.message(Stamp { number, due })];
@@ -105,7 +105,7 @@ async fn measure(
         if let Err(code) = sent {
             bail!("message {number} was rejected: {code}");
         }
-        // Before the first the consumers may have to work off what others left in the topic.
+        // Before the first message, the consumers may have to drain the topic's backlog.
         let limit = if number == 0 { args.consume.drain } else { ARRIVAL_TIMEOUT };
         let Ok(at) = time::timeout(limit, arrival(arrivals, number)).await else {
             bail!(
@@ -117,11 +117,11 @@ async fn measure(
         };
         if number >= WARM_UP {
             sends.record(acknowledged);
-            ways.record(at?.saturating_duration_since(due));
+            end_to_end.record(at?.saturating_duration_since(due));
         }
         time::sleep(args.pause).await;
     }
-    match (sends.summary(), ways.summary()) {
+    match (sends.summary(), end_to_end.summary()) {
         (Some(send), Some(send_to_receive)) => Ok(RoundTrips { send, send_to_receive }),
         _ => bail!("--samples must be at least 1"),
     }
@@ -131,7 +131,7 @@ async fn arrival(arrivals: &mut mpsc::Receiver<Arrival>, number: u64) -> Result<
     loop {
         match arrivals.recv().await {
             Some(arrival) if arrival.number == number => return Ok(arrival.at),
-            // An earlier one that came twice.
+            // A duplicate of an earlier message.
             Some(_) => {}
             None => bail!("the consumers ended"),
         }
@@ -152,7 +152,7 @@ impl Consumer {
         loop {
             let request = consume::receive_request(&consume, self.queue.clone());
             let timeout = consume.long_poll + self.client.timeout();
-            let request = self.client.request_within(request, timeout);
+            let request = self.client.request_with_timeout(request, timeout);
             let run = self.run;
             let mut full = false;
             let received = consume::receive(&mut self.client, request, |message| {
@@ -165,13 +165,14 @@ impl Consumer {
                 time::sleep(BACKOFF).await;
                 continue;
             };
-            // One message is under way at a time: nobody listens any more.
+            // Only one message is in flight at a time, so a full channel means that the run is
+            // over.
             if full {
                 return;
             }
             if !messages.is_empty() {
                 let entries = messages.iter().map(consume::entry).collect();
-                // What is not acknowledged comes again and is known by its number.
+                // An unacknowledged message is redelivered, and recognised by its number.
                 let _ = consume::ack(&self.client, &consume.group, &self.topic, entries).await;
             }
         }

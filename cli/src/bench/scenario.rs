@@ -1,4 +1,4 @@
-//! What each command does, step by step.
+//! The steps of each `mqbench` command.
 
 use std::{
     sync::{Arc, Mutex},
@@ -10,16 +10,16 @@ use proto::v2;
 use tokio::time;
 
 use super::{
+    bit_set::BitSet,
     ceiling::{Ceiling, CeilingArgs},
+    cluster::{self, ClusterInfo},
     connection::Client,
     consume::{ConsumeArgs, Consumers},
     disk,
-    facts::{self, Facts},
-    figure::{Figure, Figures},
     hop::HopArgs,
     load::LoadArgs,
-    marks::Marks,
-    produce::{self, Produced},
+    measurement::{Measurement, Results},
+    produce::{self, ProduceStats},
     progress::Progress,
     round_trip::{self, RoundTripArgs},
     template::Run,
@@ -35,7 +35,7 @@ struct Target {
     address: String,
     clients: Vec<Client>,
     queues: Vec<v2::MessageQueue>,
-    facts: Facts,
+    cluster: ClusterInfo,
     run: Run,
 }
 
@@ -47,21 +47,21 @@ impl Target {
             Client::open(connector, &load.endpoint, load.connections, run, load.timeout).await?;
         if load.streamed {
             for client in &mut clients {
-                client.stream().await?;
+                client.open_produce_stream().await?;
             }
         }
         let queues = match load.create_topic {
             None => clients[0].route(&load.topic).await?,
             Some(queues) => {
-                facts::ensure_topic(connector, &address, &load.topic, queues.get()).await?;
+                cluster::ensure_topic(connector, &address, &load.topic, queues.get()).await?;
                 wait_for_route(&clients[0], load).await?
             }
         };
-        let facts = Facts::gather(connector, &address, load).await;
-        Ok(Self { address, clients, queues, facts, run })
+        let cluster = ClusterInfo::gather(connector, &address, load).await;
+        Ok(Self { address, clients, queues, cluster, run })
     }
 
-    async fn produce(&self, load: &LoadArgs, progress: &Progress) -> Result<Produced> {
+    async fn produce(&self, load: &LoadArgs, progress: &Progress) -> Result<ProduceStats> {
         let window = produce::window(load);
         let produced =
             produce::run(load, &self.clients, &self.queues, self.run, window, None, progress)
@@ -72,9 +72,9 @@ impl Target {
         Ok(produced)
     }
 
-    fn figure(&self, what: &str, load: &LoadArgs, produced: &Produced) -> Figure {
+    fn measurement(&self, what: &str, load: &LoadArgs, produced: &ProduceStats) -> Measurement {
         let what = if load.streamed { format!("streamed {what}") } else { what.to_owned() };
-        Figure::of_sends(&what, &self.address, &self.facts, load, produced)
+        Measurement::of_sends(&what, &self.address, &self.cluster, load, produced)
     }
 }
 
@@ -99,23 +99,27 @@ pub(super) async fn produce(
 ) -> Result<Report> {
     let target = Target::prepare(connector, load).await?;
     let progress = Progress::new(as_json);
-    let mut figures = Figures::new(disk::measure(&load.disk).await?);
+    let mut results = Results::new(disk::measure(&load.disk).await?);
     let produced = target.produce(load, &progress).await?;
-    let figure = target.figure("send", load, &produced);
-    figures.push(figure.clone());
+    let measurement = target.measurement("send", load, &produced);
+    results.push(measurement.clone());
     if let Some(ceiling) = Ceiling::find(ceiling).await? {
         let load =
             LoadArgs { endpoint: ceiling.address.clone(), create_topic: None, ..load.clone() };
         let echo = Target {
-            facts: Facts::of_an_echo(),
+            cluster: ClusterInfo::for_echo(),
             ..Target::prepare(&connector.plaintext(), &load).await?
         };
         let highest = echo.produce(&load, &progress).await?;
-        let highest = echo.figure("send to an echo", &load, &highest);
-        figures.push(highest.clone());
-        figures.ratio("messages a second, of an echo's", figure.per_second(), highest.per_second());
+        let highest = echo.measurement("send to an echo", &load, &highest);
+        results.push(highest.clone());
+        results.ratio(
+            "messages a second, of an echo's",
+            measurement.per_second(),
+            highest.per_second(),
+        );
     }
-    Ok(figures.into_report())
+    Ok(results.into_report())
 }
 
 pub(super) async fn consume(
@@ -126,7 +130,7 @@ pub(super) async fn consume(
 ) -> Result<Report> {
     args.check()?;
     let target = Target::prepare(connector, load).await?;
-    let mut figures = Figures::new(disk::measure(&load.disk).await?);
+    let mut results = Results::new(disk::measure(&load.disk).await?);
     for client in &target.clients {
         client.subscribe(&args.group, &load.topic).await?;
     }
@@ -153,10 +157,10 @@ pub(super) async fn consume(
             consumed.receives.failures
         );
     }
-    Figure::of_consumption(&target.address, &target.facts, load, args, &consumed)
+    Measurement::of_consumption(&target.address, &target.cluster, load, args, &consumed)
         .into_iter()
-        .for_each(|figure| figures.push(figure));
-    Ok(figures.into_report())
+        .for_each(|measurement| results.push(measurement));
+    Ok(results.into_report())
 }
 
 pub(super) async fn both(
@@ -170,18 +174,18 @@ pub(super) async fn both(
     let (receiving, _) =
         Client::open(connector, &target.address, load.connections, target.run, load.timeout)
             .await?;
-    let mut figures = Figures::new(disk::measure(&load.disk).await?);
+    let mut results = Results::new(disk::measure(&load.disk).await?);
     for client in &receiving {
         client.subscribe(&args.group, &load.topic).await?;
     }
     let window = produce::window(load);
     let queues = target.queues.clone();
     let consumers = Consumers::start(args, &load.topic, &receiving, queues, target.run, window);
-    let stored = Arc::new(Mutex::new(Marks::default()));
-    let marks = Some(Arc::clone(&stored));
+    let stored = Arc::new(Mutex::new(BitSet::default()));
+    let bit_set = Some(Arc::clone(&stored));
     let progress = Progress::new(as_json);
     let produced =
-        produce::run(load, &target.clients, &target.queues, target.run, window, marks, &progress)
+        produce::run(load, &target.clients, &target.queues, target.run, window, bit_set, &progress)
             .await?;
 
     let stored = stored.lock().expect("the senders are gone").clone();
@@ -193,24 +197,25 @@ pub(super) async fn both(
     let consumed = consumers.stop().await?;
 
     let seconds = produced.sends.seconds;
-    figures.push(target.figure("send", load, &produced));
-    Figure::of_consumption(&target.address, &target.facts, load, args, &consumed)
+    results.push(target.measurement("send", load, &produced));
+    Measurement::of_consumption(&target.address, &target.cluster, load, args, &consumed)
         .into_iter()
-        .for_each(|figure| figures.push(figure));
-    if let Some(way) = consumed.send_to_receive {
-        let (address, facts) = (&target.address, &target.facts);
-        let mut way = Figure::of_latency("send to receive", address, facts, load, way, seconds);
-        (way.in_flight, way.batch) = (load.in_flight, load.batch);
-        figures.push(way);
+        .for_each(|measurement| results.push(measurement));
+    if let Some(end_to_end) = consumed.send_to_receive {
+        let (address, cluster) = (&target.address, &target.cluster);
+        let mut end_to_end =
+            Measurement::of_latency("send to receive", address, cluster, load, end_to_end, seconds);
+        (end_to_end.in_flight, end_to_end.batch) = (load.in_flight, load.batch);
+        results.push(end_to_end);
     }
-    figures.note(format!(
+    results.note(format!(
         "{} messages acknowledged, {missing} of them not received, {} received twice; the last \
          arrived {} ms after sending ended",
         stored.count(),
         consumed.duplicates,
         drained.as_millis()
     ));
-    let report = figures.into_report();
+    let report = results.into_report();
     if stored.count() == 0 {
         bail!("no message was acknowledged\n{}", report.text());
     }
@@ -235,20 +240,27 @@ pub(super) async fn send_to_receive(
     args.consume.check()?;
     let load = &load.clone().one_at_a_time();
     let target = Target::prepare(connector, load).await?;
-    // The waiting polls get a connection of their own.
+    // The long polls get their own connection.
     let (waiting, _) =
         Client::open(connector, &target.address, 1, target.run, load.timeout).await?;
-    let mut figures = Figures::new(disk::measure(&load.disk).await?);
+    let mut results = Results::new(disk::measure(&load.disk).await?);
     let began = Instant::now();
     let trips =
         round_trip::run(load, args, &target.clients[0], &waiting[0], &target.queues, target.run)
             .await?;
     let seconds = began.elapsed().as_secs_f64();
-    let (address, facts) = (&target.address, &target.facts);
-    figures.push(Figure::of_latency("send", address, facts, load, trips.send, seconds));
-    let way = trips.send_to_receive;
-    figures.push(Figure::of_latency("send to receive", address, facts, load, way, seconds));
-    Ok(figures.into_report())
+    let (address, cluster) = (&target.address, &target.cluster);
+    results.push(Measurement::of_latency("send", address, cluster, load, trips.send, seconds));
+    let end_to_end = trips.send_to_receive;
+    results.push(Measurement::of_latency(
+        "send to receive",
+        address,
+        cluster,
+        load,
+        end_to_end,
+        seconds,
+    ));
+    Ok(results.into_report())
 }
 
 pub(super) async fn hop(
@@ -259,22 +271,22 @@ pub(super) async fn hop(
 ) -> Result<Report> {
     let (leader, other) = args.find(connector, &load.endpoint).await?;
     let progress = Progress::new(as_json);
-    let mut figures = Figures::new(disk::measure(&load.disk).await?);
+    let mut results = Results::new(disk::measure(&load.disk).await?);
     let mut measured = Vec::new();
     for (what, address) in [("send to the leader", leader), ("send to another node", other)] {
         let load = LoadArgs { endpoint: address, ..load.clone() };
         let target = Target::prepare(connector, &load).await.context(what)?;
         let produced = target.produce(&load, &progress).await.context(what)?;
-        let figure = target.figure(what, &load, &produced);
-        figures.push(figure.clone());
-        measured.push(figure);
+        let measurement = target.measurement(what, &load, &produced);
+        results.push(measurement.clone());
+        measured.push(measurement);
     }
     let [direct, forwarded] = measured.as_slice() else { unreachable!("two were measured") };
     let what = "messages a second, forwarded over direct";
-    figures.ratio(what, forwarded.per_second(), direct.per_second());
+    results.ratio(what, forwarded.per_second(), direct.per_second());
     if let (Some(direct), Some(forwarded)) = (direct.p50_ms(), forwarded.p50_ms()) {
-        figures.ratio("p50, forwarded over direct", forwarded, direct);
-        figures.note(format!("the hop adds {:.2} ms at p50", forwarded - direct));
+        results.ratio("p50, forwarded over direct", forwarded, direct);
+        results.note(format!("the hop adds {:.2} ms at p50", forwarded - direct));
     }
-    Ok(figures.into_report())
+    Ok(results.into_report())
 }

@@ -1,5 +1,5 @@
-//! Messages that differ only in their ids and stamps, made by copying and patching one that is
-//! already encoded: the load generator should not be the bottleneck.
+//! Builds messages by patching the id and stamp in a copy of an encoded one, so that the load
+//! generator is not the bottleneck.
 
 use std::time::Instant;
 
@@ -9,22 +9,22 @@ use prost::Message;
 use proto::{Topic, clock, v2};
 use rand::Rng;
 
-/// At the beginning of each body: which run sent it, which message it is, and when it was due.
+/// Size of the stamp at the start of each body: the run, the message number and the scheduled time.
 pub(super) const STAMP_BYTES: usize = 32;
 
-/// Long like the ids of official clients, and found nowhere else in a message.
+/// As long as the ids of the official clients, and found nowhere else in a message.
 const ID_PLACEHOLDER: &str = "01\u{7e}\u{7e}\u{7e}\u{7e}mqbench-id-placeholder-of-34";
 const MAGIC: [u8; 8] = *b"mqbench1";
 
-/// One run of this program.
+/// One run of `mqbench`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Run {
     id: u64,
-    /// What the times in stamps are counted from.
+    /// The origin of the times in stamps.
     anchor: Instant,
 }
 
-/// What a message of this run says of itself.
+/// A message's number and scheduled time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stamp {
     pub(super) number: u64,
@@ -51,7 +51,7 @@ impl Run {
         bytes
     }
 
-    /// The stamp of a body; `None` when another run or another program made it.
+    /// The stamp of a body; `None` if it is not from this run.
     pub(super) fn read(&self, body: &[u8]) -> Option<Stamp> {
         let (stamp, _) = body.split_first_chunk::<STAMP_BYTES>()?;
         let number =
@@ -64,7 +64,7 @@ impl Run {
     }
 }
 
-/// An encoded message with the places where messages differ.
+/// An encoded message, with the offsets of the bytes that vary.
 #[derive(Clone, Debug)]
 pub(super) struct Template {
     run: Run,
@@ -73,9 +73,9 @@ pub(super) struct Template {
     body_at: usize,
 }
 
-/// How all messages of a load look.
+/// The properties that all messages of a template share.
 #[derive(Clone, Debug)]
-pub(super) struct Look<'a> {
+pub(super) struct MessageSpec<'a> {
     pub(super) topic: &'a Topic,
     pub(super) size: usize,
     pub(super) tag: Option<&'a str>,
@@ -86,36 +86,36 @@ pub(super) struct Look<'a> {
 }
 
 impl Template {
-    pub(super) fn new(run: Run, look: &Look<'_>) -> Result<Self> {
-        ensure!(look.size >= STAMP_BYTES, "a body has at least {STAMP_BYTES} bytes");
-        let mut body = vec![0; look.size];
-        // Nothing on the way should find it easy to compress.
+    pub(super) fn new(run: Run, spec: &MessageSpec<'_>) -> Result<Self> {
+        ensure!(spec.size >= STAMP_BYTES, "a body has at least {STAMP_BYTES} bytes");
+        let mut body = vec![0; spec.size];
+        // Random bytes, so that the body is incompressible.
         rand::rng().fill_bytes(&mut body);
         let message = v2::Message {
-            topic: Some(look.topic.to_resource()),
+            topic: Some(spec.topic.to_resource()),
             user_properties: [].into(),
             system_properties: Some(Box::new(v2::SystemProperties {
-                tag: look.tag.map(str::to_owned),
-                keys: look.keys.then(|| ID_PLACEHOLDER.to_owned()).into_iter().collect(),
+                tag: spec.tag.map(str::to_owned),
+                keys: spec.keys.then(|| ID_PLACEHOLDER.to_owned()).into_iter().collect(),
                 message_id: ID_PLACEHOLDER.to_owned(),
                 body_encoding: v2::Encoding::Identity as i32,
                 message_type: v2::MessageType::Normal as i32,
                 born_timestamp: Some(clock::wall_now().into()),
                 born_host: "mqbench".into(),
-                queue_id: look.queue_id,
+                queue_id: spec.queue_id,
                 ..v2::SystemProperties::default()
             })),
             body: body.into(),
         };
         let encoded = message.encode_to_vec();
-        let body_at = encoded.len() - look.size;
+        let body_at = encoded.len() - spec.size;
         let ids_at: Vec<_> = encoded[..body_at]
             .windows(ID_PLACEHOLDER.len())
             .enumerate()
             .filter(|(_, window)| *window == ID_PLACEHOLDER.as_bytes())
             .map(|(at, _)| at)
             .collect();
-        assert_eq!(ids_at.len(), 1 + usize::from(look.keys), "an id for each place");
+        assert_eq!(ids_at.len(), 1 + usize::from(spec.keys), "an id for each place");
         Ok(Self { run, encoded, ids_at, body_at })
     }
 
@@ -142,8 +142,8 @@ mod tests {
 
     fn template(run: Run, keys: bool) -> Template {
         let topic = "orders".parse().unwrap();
-        let look = Look { topic: &topic, size: 100, tag: Some("t"), keys, queue_id: 3 };
-        Template::new(run, &look).unwrap()
+        let spec = MessageSpec { topic: &topic, size: 100, tag: Some("t"), keys, queue_id: 3 };
+        Template::new(run, &spec).unwrap()
     }
 
     #[test]

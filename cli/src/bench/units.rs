@@ -1,20 +1,6 @@
-//! Sizes and durations as flags, and figures as people read them.
+//! Parses durations in flags, and formats latencies.
 
 use std::time::Duration;
-
-/// `1024`, `64KiB`, `4MiB`.
-pub(crate) fn size(text: &str) -> Result<usize, String> {
-    let (number, unit) = split(text);
-    let factor = match unit {
-        "" | "B" => 1,
-        "KiB" | "K" | "k" => 1 << 10,
-        "MiB" | "M" => 1 << 20,
-        other => return Err(format!("{other:?} is not a size unit; use KiB or MiB")),
-    };
-    let number: usize =
-        number.parse().map_err(|_| format!("{text:?} is not a size such as 1KiB"))?;
-    number.checked_mul(factor).ok_or_else(|| format!("{text:?} is too large"))
-}
 
 /// `250ms`, `10s`, `2m`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
@@ -34,18 +20,8 @@ fn split(text: &str) -> (&str, &str) {
     text.split_at(end)
 }
 
-/// A size in the largest unit that divides it.
-pub(super) fn show_size(bytes: usize) -> String {
-    match bytes {
-        0 => "0 B".into(),
-        _ if bytes.is_multiple_of(1 << 20) => format!("{} MiB", bytes >> 20),
-        _ if bytes.is_multiple_of(1 << 10) => format!("{} KiB", bytes >> 10),
-        _ => format!("{bytes} B"),
-    }
-}
-
-/// Milliseconds with three significant figures or so.
-pub(super) fn show_ms(ms: f64) -> String {
+/// Formats milliseconds with about three significant digits.
+pub(super) fn format_ms(ms: f64) -> String {
     match ms {
         _ if ms < 10.0 => format!("{ms:.2}"),
         _ if ms < 100.0 => format!("{ms:.1}"),
@@ -56,19 +32,6 @@ pub(super) fn show_ms(ms: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sizes_are_read_and_shown() {
-        assert_eq!(size("1024"), Ok(1024));
-        assert_eq!(size("1KiB"), Ok(1024));
-        assert_eq!(size("4MiB"), Ok(4 << 20));
-        for bad in ["", "KiB", "1GiB", "-1", "99999999999999999999", "18446744073709551615KiB"] {
-            assert!(size(bad).is_err(), "{bad}");
-        }
-        assert_eq!(show_size(1024), "1 KiB");
-        assert_eq!(show_size(1000), "1000 B");
-        assert_eq!(show_size(4 << 20), "4 MiB");
-    }
 
     #[test]
     fn durations_are_read() {
@@ -82,8 +45,8 @@ mod tests {
 
     #[test]
     fn milliseconds_have_fitting_precision() {
-        assert_eq!(show_ms(0.7), "0.70");
-        assert_eq!(show_ms(12.34), "12.3");
-        assert_eq!(show_ms(1234.5), "1234");
+        assert_eq!(format_ms(0.7), "0.70");
+        assert_eq!(format_ms(12.34), "12.3");
+        assert_eq!(format_ms(1234.5), "1234");
     }
 }

@@ -1,4 +1,4 @@
-//! Administers a cluster, with the command names and flags of RocketMQ's own tool.
+//! Administers a cluster, with the command names and flags of RocketMQ's `mqadmin`.
 
 use std::process::ExitCode;
 

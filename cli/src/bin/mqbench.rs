@@ -1,4 +1,4 @@
-//! Loads a cluster over the official protocol and measures it.
+//! Benchmarks a cluster over the official protocol.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `mqadmin` and `mqbench` as programs.
+//! Tests of the `mqadmin` and `mqbench` binaries.
 
 mod mocks;
 mod mqadmin;

@@ -1,4 +1,4 @@
-//! The `mqadmin` program against a server that remembers what it was asked.
+//! `mqadmin` against a fake server that records its requests.
 
 use proto::admin::{self, error::Fate};
 use serde_json::Value;
@@ -128,7 +128,7 @@ fn members_are_shown_and_changed() {
     assert_eq!(status["waiting"][0]["node_id"], 4);
     let text = String::from_utf8(cluster.mqadmin("raftStatus -b broker-a").stdout).unwrap();
     assert!(text.contains("2 voters") && text.contains("node 4"), "{text}");
-    // Nobody is there to be asked.
+    // There is no terminal to prompt at.
     let output = cluster.mqadmin("removePeer -b broker-a -i 2");
     assert!(!output.status.success() && stderr(&output).contains("--yes"), "{output:?}");
     assert!(cluster.fake.0.lock().unwrap().members_changed.is_empty());

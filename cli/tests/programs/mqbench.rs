@@ -1,4 +1,4 @@
-//! The `mqbench` program against its own echo.
+//! `mqbench` against its own echo server.
 
 use std::{
     io::{BufRead, BufReader},
@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::Value;
 
-/// A running echo; it ends with this.
+/// A running echo server, which is killed on drop.
 struct Echo {
     child: Child,
     address: String,
@@ -75,7 +75,7 @@ fn a_figure_states_its_conditions() {
     assert_eq!(figure["in_flight"], 16);
     assert_eq!(figure["size"], 2048);
     assert_eq!(figure["batch"], 1);
-    // An echo does not tell, so the flags count.
+    // An echo server does not report these, so the flags apply.
     assert_eq!(figure["replicas"], 3);
     assert_eq!(figure["flush"], "sync");
     assert!(number(&figure["messages_per_second"]) > 0.0);

@@ -1,4 +1,4 @@
-//! The `mqbench` program against a broker in memory: what it receives, and what it finds missing.
+//! `mqbench` against an in-memory broker: received and missing messages.
 
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::mocks::broker::FakeBroker;
 
-/// In flight are few, because the broker in memory is slow and the drain is short.
+/// Few requests are in flight, because the in-memory broker is slow and the drain is short.
 const SHORT: &str =
     "--warm-up 50ms --duration 300ms --in-flight 4 --connections 2 --long-poll 100ms";
 
@@ -41,13 +41,13 @@ fn samples(figure: &Value) -> u64 {
 #[test]
 fn all_that_was_sent_arrives_and_is_acknowledged() {
     for ack in ["each", "together"] {
-        // The last messages are here before the answers that they came in have ended.
+        // The last messages arrive before their response streams end.
         let served = FakeBroker::serve_lingering(Duration::from_millis(120));
         let found = json(&format!("both -e {} {SHORT} --ack {ack}", served.address));
         let note = found["notes"][0].as_str().unwrap();
         assert!(note.contains(" 0 of them not received, 0 received twice"), "{note}");
         assert!(note.starts_with(&format!("{} messages", served.broker.acknowledged())), "{note}");
-        // The shelf's route has two queues, and the sends take turns.
+        // The broker's route has two queues, which the sends use in turn.
         let [first, second] = served.broker.by_queue();
         assert!(first.abs_diff(second) <= 4 && first > 0, "{first} and {second}");
         for what in ["send", "receive", "ack", "send to receive"] {

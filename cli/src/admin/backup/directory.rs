@@ -1,8 +1,8 @@
-//! The directory that keeps a backup.
+//! The backup directory.
 //!
-//! What the manifest names is never changed but by bytes behind those that count, and the manifest
-//! is replaced in one step when everything that the new one names is durable. So an attempt that
-//! ends half way leaves the backup before it as it was, and is continued by the next.
+//! Files that the manifest lists are only ever appended to, and the manifest is replaced atomically
+//! once all files of the new one are durable. So an interrupted attempt leaves the previous backup
+//! intact, and the next attempt resumes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -19,29 +19,29 @@ use proto::backup_rpc::{Manifest, Part, Segment};
 use crate::failure::Failure;
 
 const LOCK: &str = "lock";
-const FRESH: &str = "MANIFEST.new";
-/// Bytes read at once.
+const NEW_MANIFEST: &str = "MANIFEST.new";
+/// Size of the read buffer.
 const CHUNK: usize = 1 << 20;
 
 pub(super) struct Directory {
     path: PathBuf,
-    /// The backup that is there already.
+    /// The manifest of the existing backup.
     before: Option<Manifest>,
     _lock: File,
 }
 
-/// What of an offer has to be fetched.
+/// The parts of an offered backup that must be fetched.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) wants: Vec<Part>,
-    /// Bytes that the directory has.
+    /// Bytes that are already in the directory.
     pub(super) reused: u64,
-    /// Checksums of segments that are not fetched, by their place in the offer.
+    /// Checksums of the segments that are not fetched, by their index in the offer.
     known: BTreeMap<usize, u32>,
 }
 
-/// A file that is being fetched.
-pub(super) struct Fetched {
+/// A file that is being downloaded.
+pub(super) struct FileDownload {
     path: PathBuf,
     file: File,
     at: u64,
@@ -50,7 +50,7 @@ pub(super) struct Fetched {
 }
 
 impl Directory {
-    /// Creates the directory if need be. Nobody else writes into it as long as this lives.
+    /// Creates the directory if necessary, and locks it until this is dropped.
     pub(super) fn open(path: &Path) -> Result<Directory> {
         for part in [path.to_owned(), path.join(STATE), path.join(LOG)] {
             fs::create_dir_all(&part).with_context(|| format!("create {}", part.display()))?;
@@ -72,7 +72,7 @@ impl Directory {
         Ok(Directory { path: path.to_owned(), before, _lock: lock })
     }
 
-    /// Compares an offer with what is there.
+    /// Compares an offer with the existing files.
     pub(super) fn plan(&self, offer: &Manifest) -> Result<Plan> {
         if let Some(before) = &self.before
             && before.group_id != offer.group_id
@@ -93,8 +93,8 @@ impl Directory {
         }
         let kept = self.before.iter().flat_map(|before| &before.segments);
         let kept: BTreeMap<u64, _> = kept.map(|segment| (segment.base, segment)).collect();
-        for (place, wanted) in offer.segments.iter().enumerate() {
-            let file = offer.state.len() + place;
+        for (index, wanted) in offer.segments.iter().enumerate() {
+            let file = offer.state.len() + index;
             let there = len_of(&self.path.join(LOG).join(segment_name(wanted)))?.unwrap_or(0);
             let same = kept.get(&wanted.base).filter(|kept| {
                 let last = |segment: &Segment| (segment.last_term, segment.last_index);
@@ -102,10 +102,10 @@ impl Directory {
             });
             if let Some(same) = same {
                 plan.reused += same.len;
-                plan.known.insert(place, same.crc);
+                plan.known.insert(index, same.crc);
                 continue;
             }
-            // Committed bytes are the same in every log of the group: any beginning can be continued.
+            // Committed bytes are identical on all replicas, so any prefix can be continued.
             let from = there.min(wanted.len);
             plan.reused += from;
             plan.want(file, from);
@@ -113,15 +113,15 @@ impl Directory {
         Ok(plan)
     }
 
-    /// Opens a file of the offer that is fetched from the byte `from` on.
-    pub(super) fn fetch(&self, offer: &Manifest, file: usize, from: u64) -> Result<Fetched> {
+    /// Opens a file of the offer, to download it from byte `from` on.
+    pub(super) fn fetch(&self, offer: &Manifest, file: usize, from: u64) -> Result<FileDownload> {
         let (path, len) = match file.checked_sub(offer.state.len()) {
             None => {
                 let wanted = &offer.state[file];
                 (self.path.join(STATE).join(state_name(wanted)), wanted.len)
             }
-            Some(place) => {
-                let wanted = &offer.segments[place];
+            Some(index) => {
+                let wanted = &offer.segments[index];
                 (self.path.join(LOG).join(segment_name(wanted)), wanted.len)
             }
         };
@@ -129,17 +129,18 @@ impl Directory {
         options.create(true).truncate(from == 0).read(true).write(true);
         let opened = options.open(&path);
         let file = opened.with_context(|| format!("create {}", path.display()))?;
-        let mut fetched = Fetched { path, file, at: 0, len, hasher: crc32fast::Hasher::new() };
-        fetched.take_in(from)?;
-        Ok(fetched)
+        let mut download =
+            FileDownload { path, file, at: 0, len, hasher: crc32fast::Hasher::new() };
+        download.hash_prefix(from)?;
+        Ok(download)
     }
 
-    /// Makes what `manifest` names the backup, and removes what it does not name.
+    /// Commits `manifest`, and removes the files that it does not list.
     pub(super) fn commit(&mut self, manifest: &Manifest) -> Result<()> {
         for part in [STATE, LOG] {
             sync_dir(&self.path.join(part))?;
         }
-        let fresh = self.path.join(FRESH);
+        let fresh = self.path.join(NEW_MANIFEST);
         let write = || {
             let mut file = File::create(&fresh)?;
             file.write_all(&encode_manifest(manifest))?;
@@ -161,17 +162,17 @@ impl Plan {
         self.wants.push(Part { file: u32::try_from(file).expect("few files"), from });
     }
 
-    /// Notes the checksums of what was not fetched.
+    /// Fills in the checksums of the segments that are not fetched.
     pub(super) fn complete(&self, manifest: &mut Manifest) {
-        for (&place, &crc) in &self.known {
-            manifest.segments[place].crc = crc;
+        for (&index, &crc) in &self.known {
+            manifest.segments[index].crc = crc;
         }
     }
 }
 
-impl Fetched {
-    /// Reads what is there of the file's beginning.
-    fn take_in(&mut self, from: u64) -> Result<()> {
+impl FileDownload {
+    /// Hashes the prefix that is already on disk.
+    fn hash_prefix(&mut self, from: u64) -> Result<()> {
         let mut buf = vec![0; CHUNK];
         while self.at < from {
             let most = usize::try_from(from - self.at).unwrap_or(CHUNK).min(CHUNK);
@@ -197,13 +198,13 @@ impl Fetched {
         Ok(())
     }
 
-    /// Checks the whole file and makes it durable.
+    /// Verifies the file's length and checksum, and syncs it.
     pub(super) fn end(self, crc: u32) -> Result<u32> {
-        let Fetched { path, file, at, len, hasher } = self;
+        let FileDownload { path, file, at, len, hasher } = self;
         ensure!(at == len, "{} has {at} bytes of {len}", path.display());
         let found = hasher.finalize();
         if found != crc {
-            // What an earlier attempt left is not what it should be. The next one starts over.
+            // The prefix from an earlier attempt is corrupt. The next attempt starts over.
             fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))?;
             bail!(Failure::NotDone(format!(
                 "{} was corrupt: checksum {found:08x}, not {crc:08x}; it was removed and will be \
@@ -232,8 +233,9 @@ fn load(dir: &Path) -> Result<Option<Manifest>> {
 /// files keeps its mode: the secrets are in the two subdirectories.
 fn restrict(dir: &Path) -> Result<()> {
     let mut entries = fs::read_dir(dir).with_context(|| format!("read {}", dir.display()))?;
-    let ours =
-        |name: &std::ffi::OsStr| [STATE, LOG, MANIFEST, FRESH, LOCK].iter().any(|own| name == *own);
+    let ours = |name: &std::ffi::OsStr| {
+        [STATE, LOG, MANIFEST, NEW_MANIFEST, LOCK].iter().any(|own| name == *own)
+    };
     let exclusive = entries.all(|entry| entry.is_ok_and(|entry| ours(&entry.file_name())));
     for part in
         [dir.join(STATE), dir.join(LOG)].into_iter().chain(exclusive.then(|| dir.to_owned()))
@@ -315,20 +317,20 @@ mod tests {
         let mut received = 0;
         for part in &plan.wants {
             let file = usize::try_from(part.file).unwrap();
-            let mut fetched = directory.fetch(&offer, file, part.from).unwrap();
+            let mut download = directory.fetch(&offer, file, part.from).unwrap();
             let data: Vec<u8> = match file.checked_sub(offer.state.len()) {
                 None => b"s".to_vec(),
-                Some(place) => {
-                    let Segment { base, len, .. } = offer.segments[place];
+                Some(index) => {
+                    let Segment { base, len, .. } = offer.segments[index];
                     (base..base + len).map(byte).collect()
                 }
             };
             let from = usize::try_from(part.from).unwrap();
-            fetched.write(part.from, &data[from..]).unwrap();
+            download.write(part.from, &data[from..]).unwrap();
             received += (data.len() - from) as u64;
-            let crc = fetched.end(crc32fast::hash(&data)).unwrap();
-            if let Some(place) = file.checked_sub(offer.state.len()) {
-                offer.segments[place].crc = crc;
+            let crc = download.end(crc32fast::hash(&data)).unwrap();
+            if let Some(index) = file.checked_sub(offer.state.len()) {
+                offer.segments[index].crc = crc;
             }
         }
         directory.commit(&offer).unwrap();
@@ -358,7 +360,7 @@ mod tests {
         assert_eq!(fetch(&mut directory, offer(150)), 50);
         let kept = load(dir.path()).unwrap().unwrap();
         assert!(kept.segments.iter().all(|segment| segment.crc != 0), "{kept:?}");
-        // What the log has let go of goes here too.
+        // Segments that the log has purged are removed here too.
         let mut later = offer(150);
         later.segments.remove(0);
         assert_eq!(fetch(&mut directory, later), 0);
@@ -376,10 +378,10 @@ mod tests {
         let path = dir.path().join(LOG).join("00000000000000000128.seg");
         fs::write(&path, [0; 10]).unwrap();
         let offer = offer(150);
-        let mut fetched = directory.fetch(&offer, 3, 10).unwrap();
+        let mut download = directory.fetch(&offer, 3, 10).unwrap();
         let data: Vec<u8> = (128..150).map(byte).collect();
-        fetched.write(10, &data[10..]).unwrap();
-        let error = fetched.end(crc32fast::hash(&data)).unwrap_err().to_string();
+        download.write(10, &data[10..]).unwrap();
+        let error = download.end(crc32fast::hash(&data)).unwrap_err().to_string();
         assert!(error.contains("00000000000000000128.seg") && error.contains("corrupt"), "{error}");
         assert!(!path.exists());
     }

@@ -1,4 +1,4 @@
-//! backup: a copy of a broker group, taken while it runs and kept in a directory.
+//! backup: copies a running broker group into a directory.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -11,18 +11,19 @@ use proto::{
     admin::{GroupStatus, NodeStatus},
     backup_rpc::{MarkRequest, backup_client::BackupClient},
     clock,
+    units::parse_size,
 };
 use serde_json::json;
 use tonic::transport::Channel;
 
 use super::{Session, operator::Operator};
-use crate::{bench::units::size, failure::Failure, output::Report};
+use crate::{failure::Failure, output::Report};
 
 mod directory;
 mod take;
 
 use directory::Directory;
-use take::Taken;
+use take::Downloaded;
 
 #[derive(Debug, Args)]
 pub struct Backup {
@@ -36,8 +37,8 @@ pub struct Backup {
     #[arg(short = 'i', long = "nodeId", alias = "node-id", default_value_t = 0)]
     node_id: u64,
     /// Rate limit in bytes per second, such as 20MiB [default: the broker's snapshot rate].
-    #[arg(long, value_parser = size, default_value = "0")]
-    rate: usize,
+    #[arg(long, value_parser = parse_size::<u64>, default_value = "0")]
+    rate: u64,
     /// Backs up everything that the broker at -n has stored, even if the group has no leader.
     /// Writes acknowledged without that replica are missing.
     #[arg(long)]
@@ -45,17 +46,18 @@ pub struct Backup {
 }
 
 impl Backup {
-    pub(super) async fn run(self, session: &Session, for_a_program: bool) -> Result<Report> {
+    pub(super) async fn run(self, session: &Session, as_json: bool) -> Result<Report> {
         let started = Instant::now();
         let (channel, address, index) = self.source(session).await?;
         let mut directory = Directory::open(&self.to)?;
-        let rate = u64::try_from(self.rate).unwrap_or(u64::MAX);
+        let rate = self.rate;
         let operator = &session.operator;
-        let wish = take::Wish { operator, broker: self.broker.to_string(), index, rate };
-        let bar = bar(for_a_program);
-        let taken = take::take((channel, &address), wish, &mut directory, &bar).await;
+        let options =
+            take::BackupOptions { operator, broker: self.broker.to_string(), index, rate };
+        let bar = bar(as_json);
+        let downloaded = take::take((channel, &address), options, &mut directory, &bar).await;
         bar.finish_and_clear();
-        let Taken { mut manifest, received, reused } = taken?;
+        let Downloaded { mut manifest, received, reused } = downloaded?;
         manifest.taken_at_ms = clock::wall_now().0;
         directory.commit(&manifest)?;
         let took = started.elapsed();
@@ -82,7 +84,7 @@ impl Backup {
         Ok(Report::new(json).line(text))
     }
 
-    /// Whom to copy, and up to where it has to reach.
+    /// The replica to copy, and the log index that the copy must reach.
     async fn source(&self, session: &Session) -> Result<(Channel, String, u64)> {
         if self.without_leader {
             let channel = session.operator.connector.dial_one(&session.address).await?;
@@ -139,17 +141,17 @@ fn member(group: &GroupStatus, id: u64) -> Option<&NodeStatus> {
     group.members.iter().find(|node| node.node_id == id && is_reachable(node))
 }
 
-/// Everything that was acknowledged before this call is in a copy that reaches up to this entry.
+/// Returns a log index that covers everything acknowledged before this call.
 async fn mark(operator: &Operator, leader: &str, broker: &BrokerName) -> Result<u64> {
     let channel = operator.connector.dial_one(leader).await?;
     let request = operator.request(MarkRequest { broker_name: broker.to_string() });
-    let answer = BackupClient::new(channel).mark(request).await;
-    let answer = answer.map_err(|status| Failure::of_status(&status, leader));
-    Ok(answer.context("get the backup's target index from the leader")?.into_inner().index)
+    let response = BackupClient::new(channel).mark(request).await;
+    let response = response.map_err(|status| Failure::of_status(&status, leader));
+    Ok(response.context("get the backup's target index from the leader")?.into_inner().index)
 }
 
-fn bar(for_a_program: bool) -> ProgressBar {
-    if for_a_program {
+fn bar(as_json: bool) -> ProgressBar {
+    if as_json {
         return ProgressBar::hidden();
     }
     let template = "[{bar:30}] {bytes}/{total_bytes} {bytes_per_sec} {eta} {msg}";

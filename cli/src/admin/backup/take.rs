@@ -1,4 +1,4 @@
-//! Fetches what a directory lacks of a replica's copy.
+//! Downloads the parts of a replica's backup that the directory lacks.
 
 use std::time::Duration;
 
@@ -14,24 +14,24 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming, transport::Channel};
 
-use super::directory::{Directory, Fetched};
+use super::directory::{Directory, FileDownload};
 use crate::{admin::operator::Operator, failure::Failure};
 
-/// A replica says something every second; one that is silent for so long is given up.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// A replica sends a message every second. The backup fails after this long without one.
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The largest message is a chunk of 1 MiB, or an offer with many files.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// What is asked for.
-pub(super) struct Wish<'a> {
+/// The parameters of a backup.
+pub(super) struct BackupOptions<'a> {
     pub(super) operator: &'a Operator,
     pub(super) broker: String,
     pub(super) index: u64,
     pub(super) rate: u64,
 }
 
-/// What the directory holds now, but for the manifest.
-pub(super) struct Taken {
+/// A completed download, whose manifest is not committed yet.
+pub(super) struct Downloaded {
     pub(super) manifest: Manifest,
     pub(super) received: u64,
     pub(super) reused: u64,
@@ -39,25 +39,26 @@ pub(super) struct Taken {
 
 pub(super) async fn take(
     (channel, address): (Channel, &str),
-    wish: Wish<'_>,
+    options: BackupOptions<'_>,
     directory: &mut Directory,
     bar: &ProgressBar,
-) -> Result<Taken> {
+) -> Result<Downloaded> {
     let mut client = BackupClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let (requests, outbound) = mpsc::channel(2);
-    let begin = Begin { broker_name: wish.broker, at_least_index: wish.index, rate: wish.rate };
+    let begin =
+        Begin { broker_name: options.broker, at_least_index: options.index, rate: options.rate };
     let send = async |step| {
         let request = TakeRequest { step: Some(step) };
         requests.send(request).await.context("the replica ended the backup")
     };
     send(take_request::Step::Begin(begin)).await?;
     bar.set_message("making a snapshot");
-    let request = wish.operator.lasting_request(ReceiverStream::new(outbound));
-    let call = timeout(PATIENCE, client.take(request)).await;
-    let answers = call.with_context(|| format!("{address} does not respond"))?;
-    let answers = answers.map_err(|status| failure(&status, address))?.into_inner();
-    let mut answers = Answers { answers, address };
-    let Step::Offer(mut manifest) = answers.next().await? else {
+    let request = options.operator.request_without_timeout(ReceiverStream::new(outbound));
+    let call = timeout(TIMEOUT, client.take(request)).await;
+    let responses = call.with_context(|| format!("{address} does not respond"))?;
+    let responses = responses.map_err(|status| failure(&status, address))?.into_inner();
+    let mut responses = Responses { responses, address };
+    let Step::Offer(mut manifest) = responses.next().await? else {
         bail!("{address} does not begin with an offer");
     };
     let checked = backup::check(&manifest);
@@ -71,29 +72,29 @@ pub(super) async fn take(
     let mut received = 0;
     for part in wants {
         let file = usize::try_from(part.file).context("indexes fit")?;
-        let mut fetched = directory.fetch(&manifest, file, part.from)?;
+        let mut download = directory.fetch(&manifest, file, part.from)?;
         let crc = loop {
-            match answers.next().await? {
+            match responses.next().await? {
                 Step::Chunk(chunk) if chunk.file == part.file => {
                     received += chunk.data.len() as u64;
                     bar.inc(chunk.data.len() as u64);
-                    // The disk must not hold up the connection's signs of life.
-                    fetched = write(fetched, chunk.at, chunk.data, chunk.crc).await?;
+                    // Disk I/O must not block the connection's keep-alives.
+                    download = write(download, chunk.at, chunk.data, chunk.crc).await?;
                 }
                 Step::End(end) if end.file == part.file => break end.crc,
                 _ => bail!("{address} sent data that was not requested"),
             }
         };
-        let ended = tokio::task::spawn_blocking(move || fetched.end(crc)).await;
+        let ended = tokio::task::spawn_blocking(move || download.end(crc)).await;
         let crc = ended.context("write the backup")??;
         if let Some(segment) = file.checked_sub(manifest.state.len()) {
             manifest.segments[segment].crc = crc;
         }
     }
-    let Step::Done(_) = answers.next().await? else {
+    let Step::Done(_) = responses.next().await? else {
         bail!("{address} does not end the backup");
     };
-    Ok(Taken { manifest, received, reused: plan.reused })
+    Ok(Downloaded { manifest, received, reused: plan.reused })
 }
 
 fn missing(manifest: &Manifest, wants: &[proto::backup_rpc::Part]) -> u64 {
@@ -106,25 +107,30 @@ fn missing(manifest: &Manifest, wants: &[proto::backup_rpc::Part]) -> u64 {
     wants.iter().map(left).sum()
 }
 
-async fn write(mut fetched: Fetched, at: u64, data: bytes::Bytes, crc: u32) -> Result<Fetched> {
+async fn write(
+    mut download: FileDownload,
+    at: u64,
+    data: bytes::Bytes,
+    crc: u32,
+) -> Result<FileDownload> {
     let written = tokio::task::spawn_blocking(move || {
         ensure!(crc32fast::hash(&data) == crc, "data was corrupted in transit");
-        fetched.write(at, &data)?;
-        Ok(fetched)
+        download.write(at, &data)?;
+        Ok(download)
     });
     written.await.context("write the backup")?
 }
 
-struct Answers<'a> {
-    answers: Streaming<TakeResponse>,
+struct Responses<'a> {
+    responses: Streaming<TakeResponse>,
     address: &'a str,
 }
 
-impl Answers<'_> {
-    /// The next answer that says something.
+impl Responses<'_> {
+    /// The next response that is not a keep-alive.
     async fn next(&mut self) -> Result<Step> {
         loop {
-            let message = timeout(PATIENCE, self.answers.message()).await;
+            let message = timeout(TIMEOUT, self.responses.message()).await;
             let message = message.with_context(|| format!("{} timed out", self.address))?;
             let message = message.map_err(|status| failure(&status, self.address))?;
             let ended = || format!("{} closed the backup stream unexpectedly", self.address);
@@ -136,7 +142,7 @@ impl Answers<'_> {
     }
 }
 
-/// A backup changes nothing at the replica, so whatever ends it leaves nothing unknown there.
+/// A backup changes nothing at the replica, so an unknown outcome is safe to retry.
 fn failure(status: &Status, address: &str) -> Failure {
     match Failure::of_status(status, address) {
         Failure::Unknown(text) => Failure::NotDone(text),

@@ -1,57 +1,58 @@
-//! Figures with the conditions under which they were taken, as rows and as JSON.
+//! Measurements with their conditions, as a table and as JSON.
 
+use proto::units::display_size;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{
-    consume::{Ack, ConsumeArgs, Consumed},
-    disk::DiskFigure,
-    facts::Facts,
+    cluster::ClusterInfo,
+    consume::{Ack, ConsumeArgs, ConsumeStats},
+    disk::DiskLatency,
     load::LoadArgs,
-    produce::Produced,
+    produce::ProduceStats,
     recorder::{Percentiles, Summary},
-    units::{show_ms, show_size},
+    units::format_ms,
 };
 use crate::output::{Report, Rows};
 
-/// One line of a result.
+/// One row of the results.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Figure {
+pub(super) struct Measurement {
     pub(super) what: String,
-    /// Who was asked.
+    /// The server's address.
     pub(super) target: String,
     #[serde(flatten)]
-    pub(super) facts: Facts,
-    /// Requests under way at once.
+    pub(super) cluster: ClusterInfo,
+    /// Number of concurrent requests.
     pub(super) in_flight: usize,
     pub(super) connections: usize,
-    /// Messages of one request.
+    /// Messages per request.
     pub(super) batch: usize,
-    /// Bytes of one body.
+    /// Body size in bytes.
     pub(super) size: usize,
-    /// Messages a second that an open loop was to send; `None` for a closed one.
+    /// The target rate of an open loop, in messages per second; `None` for a closed loop.
     pub(super) rate: Option<u64>,
     #[serde(flatten)]
     pub(super) summary: Summary,
-    /// Sends of an open loop that nobody was free to make.
+    /// Scheduled sends that were skipped because no sender was free.
     pub(super) not_sent: u64,
-    /// Whether the latency is all that this says: how often it was taken is not a throughput.
+    /// Whether only the latency is meaningful: the sampling rate is not a throughput.
     #[serde(skip)]
     latency_only: bool,
 }
 
-impl Figure {
+impl Measurement {
     pub(super) fn of_sends(
         what: &str,
         target: &str,
-        facts: &Facts,
+        cluster: &ClusterInfo,
         load: &LoadArgs,
-        produced: &Produced,
+        produced: &ProduceStats,
     ) -> Self {
         Self {
             what: what.into(),
             target: target.into(),
-            facts: facts.clone(),
+            cluster: cluster.clone(),
             in_flight: load.in_flight,
             connections: load.connections,
             batch: load.batch,
@@ -63,18 +64,18 @@ impl Figure {
         }
     }
 
-    /// Receives, and acknowledgements.
+    /// The measurements of receives and of acknowledgements.
     pub(super) fn of_consumption(
         target: &str,
-        facts: &Facts,
+        cluster: &ClusterInfo,
         load: &LoadArgs,
         args: &ConsumeArgs,
-        consumed: &Consumed,
+        consumed: &ConsumeStats,
     ) -> [Self; 2] {
         let receive = Self {
             what: "receive".into(),
             target: target.into(),
-            facts: facts.clone(),
+            cluster: cluster.clone(),
             in_flight: args.receivers,
             connections: load.connections,
             batch: args.receive_batch,
@@ -98,11 +99,11 @@ impl Figure {
         [receive, ack]
     }
 
-    /// A figure that is a latency and nothing else.
+    /// A measurement of latency only.
     pub(super) fn of_latency(
         what: &str,
         target: &str,
-        facts: &Facts,
+        cluster: &ClusterInfo,
         load: &LoadArgs,
         latency: Percentiles,
         seconds: f64,
@@ -120,7 +121,7 @@ impl Figure {
         Self {
             what: what.into(),
             target: target.into(),
-            facts: facts.clone(),
+            cluster: cluster.clone(),
             in_flight: 1,
             connections: load.connections,
             batch: 1,
@@ -141,42 +142,42 @@ impl Figure {
     }
 }
 
-/// The figures of one command.
+/// The results of one command.
 #[derive(Clone, Debug)]
-pub(super) struct Figures {
-    disk: DiskFigure,
-    figures: Vec<Figure>,
+pub(super) struct Results {
+    disk: DiskLatency,
+    measurements: Vec<Measurement>,
     ratios: Vec<Ratio>,
     notes: Vec<String>,
 }
 
-/// One figure over another, taken in the same run.
+/// The ratio of two measurements of the same run.
 #[derive(Clone, Debug, Serialize)]
 struct Ratio {
     what: String,
     value: f64,
 }
 
-impl Figures {
-    pub(super) fn new(disk: DiskFigure) -> Self {
-        Self { disk, figures: Vec::new(), ratios: Vec::new(), notes: Vec::new() }
+impl Results {
+    pub(super) fn new(disk: DiskLatency) -> Self {
+        Self { disk, measurements: Vec::new(), ratios: Vec::new(), notes: Vec::new() }
     }
 
-    pub(super) fn push(&mut self, figure: Figure) {
-        if figure.not_sent > 0 {
+    pub(super) fn push(&mut self, measurement: Measurement) {
+        if measurement.not_sent > 0 {
             self.notes.push(format!(
                 "{}: {} scheduled sends were skipped: the target, or --in-flight {}, cannot \
                  sustain this rate",
-                figure.what, figure.not_sent, figure.in_flight
+                measurement.what, measurement.not_sent, measurement.in_flight
             ));
         }
-        for (failure, count) in &figure.summary.failures {
-            self.notes.push(format!("{}: {count} failed with {failure}", figure.what));
+        for (failure, count) in &measurement.summary.failures {
+            self.notes.push(format!("{}: {count} failed with {failure}", measurement.what));
         }
-        self.figures.push(figure);
+        self.measurements.push(measurement);
     }
 
-    /// Adds a ratio, unless there is nothing to divide by.
+    /// Adds a ratio, unless the denominator is zero.
     pub(super) fn ratio(&mut self, what: &str, numerator: f64, denominator: f64) {
         if denominator > 0.0 {
             self.ratios.push(Ratio { what: what.into(), value: numerator / denominator });
@@ -205,7 +206,7 @@ impl Figures {
             "gap",
             "failed",
         ]);
-        self.figures.iter().for_each(|figure| rows.push(row(figure)));
+        self.measurements.iter().for_each(|measurement| rows.push(row(measurement)));
         let mut report = Report::new(self.as_json()).rows(rows);
         for ratio in &self.ratios {
             report = report.line(format!("{}: {:.2}", ratio.what, ratio.value));
@@ -215,15 +216,15 @@ impl Figures {
         }
         report.line(format!(
             "fdatasync of {} on this machine: p50 {} ms, p99 {} ms",
-            show_size(self.disk.write_bytes),
-            show_ms(self.disk.p50_ms),
-            show_ms(self.disk.p99_ms)
+            display_size(self.disk.write_bytes as u64),
+            format_ms(self.disk.p50_ms),
+            format_ms(self.disk.p99_ms)
         ))
     }
 
     fn as_json(&self) -> Value {
         json!({
-            "figures": self.figures,
+            "figures": self.measurements,
             "ratios": self.ratios,
             "notes": self.notes,
             "fdatasync": self.disk,
@@ -232,26 +233,29 @@ impl Figures {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "sizes are far below 2^53")]
-fn row(figure: &Figure) -> [String; 15] {
+fn row(measurement: &Measurement) -> [String; 15] {
     let latency = |of: fn(&Percentiles) -> f64| {
-        figure.summary.latency.as_ref().map_or("-".into(), |latency| show_ms(of(latency)))
+        measurement.summary.latency.as_ref().map_or("-".into(), |latency| format_ms(of(latency)))
     };
-    let throughput = |text: String| if figure.latency_only { "-".into() } else { text };
+    let throughput = |text: String| if measurement.latency_only { "-".into() } else { text };
     [
-        figure.what.clone(),
-        figure.facts.replicas.map_or("unknown".into(), |n| n.to_string()),
-        figure.facts.flush.clone(),
-        figure.in_flight.to_string(),
-        figure.batch.to_string(),
-        show_size(figure.size),
-        throughput(format!("{:.0}", figure.per_second())),
-        throughput(format!("{:.1}", figure.per_second() * figure.size as f64 / f64::from(1 << 20))),
+        measurement.what.clone(),
+        measurement.cluster.replicas.map_or("unknown".into(), |n| n.to_string()),
+        measurement.cluster.flush.clone(),
+        measurement.in_flight.to_string(),
+        measurement.batch.to_string(),
+        display_size(measurement.size as u64),
+        throughput(format!("{:.0}", measurement.per_second())),
+        throughput(format!(
+            "{:.1}",
+            measurement.per_second() * measurement.size as f64 / f64::from(1 << 20)
+        )),
         latency(|l| l.p50_ms),
         latency(|l| l.p90_ms),
         latency(|l| l.p99_ms),
         latency(|l| l.p999_ms),
         latency(|l| l.max_ms),
-        throughput(format!("{:.0}", figure.summary.longest_gap_ms)),
-        figure.summary.failed().to_string(),
+        throughput(format!("{:.0}", measurement.summary.longest_gap_ms)),
+        measurement.summary.failed().to_string(),
     ]
 }

@@ -1,4 +1,4 @@
-//! What the cluster says of itself: without it a figure means little.
+//! Queries the cluster's replica count, flush mode and leaders, and creates the topic.
 
 use std::time::Duration;
 
@@ -17,27 +17,27 @@ use tonic::Request;
 use super::load::{Flush, LoadArgs};
 use crate::{connect::Connector, failure::Failure};
 
-/// No question to the cluster waits longer.
+/// Timeout of an admin call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The conditions of a figure that the cluster decides.
+/// The conditions of a measurement that depend on the cluster.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Facts {
-    /// Voters of the broker with the fewest; `None` when nobody knows.
+pub(super) struct ClusterInfo {
+    /// The smallest number of voters in a broker group; `None` if unknown.
     pub(super) replicas: Option<u32>,
     /// `sync`, `async`, `mixed`, `unknown`; `none` where nothing is stored.
     pub(super) flush: String,
 }
 
-impl Facts {
-    /// Those of a server that stores nothing.
-    pub(super) fn of_an_echo() -> Self {
+impl ClusterInfo {
+    /// The values for an echo server, which stores nothing.
+    pub(super) fn for_echo() -> Self {
         Self { replicas: Some(0), flush: "none".into() }
     }
 
-    /// What the cluster tells, or else what the flags say.
+    /// Queries the cluster, and falls back to the flags.
     pub(super) async fn gather(connector: &Connector, address: &str, load: &LoadArgs) -> Self {
-        // Another product, or an echo, has no such service; the flags are for that.
+        // Other products and the echo server have no admin service; the flags cover them.
         let groups = broker_groups(connector, address).await.unwrap_or_default();
         let voters = |group: &GroupStatus| group.members.iter().filter(|node| node.voter).count();
         let replicas = groups.iter().map(voters).min().and_then(|n| u32::try_from(n).ok());
@@ -64,7 +64,7 @@ fn summary(known: &[String], flag: Option<Flush>) -> String {
     }
 }
 
-/// A broker's flush mode; one of its own replicas knows it, others may not.
+/// A broker's flush mode. Its own replicas know it; other nodes may not.
 async fn flush_of(connector: &Connector, group: &GroupStatus) -> String {
     if !group.flush.is_empty() {
         return group.flush.clone();
@@ -75,7 +75,7 @@ async fn flush_of(connector: &Connector, group: &GroupStatus) -> String {
     own.map(|own| own.flush).unwrap_or_default()
 }
 
-/// Where the group's leader serves clients, if it has one.
+/// The client address of the group's leader, if it has one.
 pub(super) fn leader_address(group: &GroupStatus) -> Option<&str> {
     let leads = |node: &&proto::admin::NodeStatus| node.node_id == group.leader_id;
     let address = group.members.iter().find(leads)?.client_address.as_str();
@@ -88,10 +88,10 @@ pub(super) async fn broker_groups(
     address: &str,
 ) -> Result<Vec<GroupStatus>> {
     let mut client = AdminClient::new(connector.dial_one(address).await?);
-    let answer = client.cluster_status(request(connector, ClusterStatusRequest {})).await;
-    let answer = answer.map_err(|status| Failure::of_status(&status, address))?.into_inner();
-    Failure::of(answer.error)?;
-    Ok(answer.groups)
+    let response = client.cluster_status(request(connector, ClusterStatusRequest {})).await;
+    let response = response.map_err(|status| Failure::of_status(&status, address))?.into_inner();
+    Failure::of(response.error)?;
+    Ok(response.groups)
 }
 
 /// Creates the topic on all brokers unless it exists.
@@ -118,8 +118,8 @@ pub(super) async fn ensure_topic(
         accepts: vec![v2::MessageType::Normal as i32],
     };
     let put = PutTopicRequest { config: Some(config), ..Default::default() };
-    let answer = client.put_topic(request(connector, put)).await.map_err(refused)?.into_inner();
-    Failure::of(answer.error).with_context(|| format!("create topic {topic}"))?;
+    let response = client.put_topic(request(connector, put)).await.map_err(refused)?.into_inner();
+    Failure::of(response.error).with_context(|| format!("create topic {topic}"))?;
     Ok(())
 }
 
@@ -134,13 +134,13 @@ pub(super) async fn leader_and_other(
     connector: &Connector,
     address: &str,
 ) -> Result<(String, String)> {
-    const SAY: &str = "choose them with --leader and --access-point";
-    let groups = broker_groups(connector, address).await.context(SAY)?;
+    const HINT: &str = "choose them with --leader and --access-point";
+    let groups = broker_groups(connector, address).await.context(HINT)?;
     let [group] = groups.as_slice() else {
-        bail!("{address} knows {} brokers, not one; {SAY}", groups.len());
+        bail!("{address} knows {} brokers, not one; {HINT}", groups.len());
     };
     let Some(leader) = leader_address(group) else {
-        bail!("broker {} has no leader with a known address now; {SAY}", group.broker_name);
+        bail!("broker {} has no leader with a known address now; {HINT}", group.broker_name);
     };
     if address != leader {
         return Ok((leader.to_owned(), address.to_owned()));
@@ -149,7 +149,7 @@ pub(super) async fn leader_and_other(
         node.node_id != group.leader_id && !node.client_address.is_empty()
     };
     let Some(other) = group.members.iter().find(other) else {
-        bail!("broker {} has no other node that could forward; {SAY}", group.broker_name);
+        bail!("broker {} has no other node that could forward; {HINT}", group.broker_name);
     };
     Ok((leader.to_owned(), other.client_address.clone()))
 }

@@ -1,16 +1,16 @@
-//! Which of a run's messages were seen, a bit for each.
+//! A bit set of the messages seen in a run.
 
 /// A set of message numbers.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Marks {
+pub(super) struct BitSet {
     words: Vec<u64>,
     count: u64,
 }
 
-impl Marks {
+impl BitSet {
     /// Returns whether the number is new.
-    pub(super) fn mark(&mut self, number: u64) -> bool {
-        let (word, bit) = place(number);
+    pub(super) fn insert(&mut self, number: u64) -> bool {
+        let (word, bit) = position(number);
         if word >= self.words.len() {
             self.words.resize(word + 1, 0);
         }
@@ -24,7 +24,7 @@ impl Marks {
         self.count
     }
 
-    /// How many of these numbers are not among the others.
+    /// How many of these numbers are not in `others`.
     pub(super) fn missing_from(&self, others: &Self) -> u64 {
         let other = |at| others.words.get(at).copied().unwrap_or(0);
         let missing = |(at, word): (usize, &u64)| u64::from((word & !other(at)).count_ones());
@@ -32,7 +32,7 @@ impl Marks {
     }
 }
 
-fn place(number: u64) -> (usize, u64) {
+fn position(number: u64) -> (usize, u64) {
     let word = usize::try_from(number / 64).expect("messages of a run fit the memory as bits");
     (word, 1 << (number % 64))
 }
@@ -48,15 +48,15 @@ mod tests {
     proptest! {
         #[test]
         fn marks_are_a_set(sent in prop::collection::vec(0u64..300, 0..60), got in prop::collection::vec(0u64..300, 0..60)) {
-            let marks = |numbers: &[u64]| {
-                let mut marks = Marks::default();
+            let bit_set = |numbers: &[u64]| {
+                let mut bit_set = BitSet::default();
                 let mut set = BTreeSet::new();
                 for &number in numbers {
-                    assert_eq!(marks.mark(number), set.insert(number));
+                    assert_eq!(bit_set.insert(number), set.insert(number));
                 }
-                (marks, set)
+                (bit_set, set)
             };
-            let ((sent, sent_set), (got, got_set)) = (marks(&sent), marks(&got));
+            let ((sent, sent_set), (got, got_set)) = (bit_set(&sent), bit_set(&got));
             prop_assert_eq!(sent.count(), sent_set.len() as u64);
             prop_assert_eq!(sent.missing_from(&got), sent_set.difference(&got_set).count() as u64);
         }

@@ -1,4 +1,4 @@
-//! Times as RocketMQ's tools take them.
+//! Parses and formats times, in the syntax of RocketMQ's tools.
 
 use std::str::FromStr;
 
@@ -30,13 +30,13 @@ pub(super) fn parse_zone(text: &str) -> Result<TimeZone> {
 
 /// A time: `now`, milliseconds since 1970, RFC 3339, or `yyyy-MM-dd#HH:mm:ss:SSS`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum When {
+pub(super) enum TimeArg {
     Now,
     At(Timestamp),
     WithoutZone(DateTime),
 }
 
-impl When {
+impl TimeArg {
     /// A time without a zone is read in `--timeZone`, or else in UTC.
     pub(super) fn timestamp(self) -> Timestamp {
         match self {
@@ -46,18 +46,18 @@ impl When {
         }
     }
 
-    /// RocketMQ's reading, in local time, if it differs from ours and no zone was chosen.
-    fn local_reading(self) -> Option<Timestamp> {
+    /// RocketMQ's interpretation, as local time, if it differs from ours and no zone was chosen.
+    fn as_local_time(self) -> Option<Timestamp> {
         let (Self::WithoutZone(time), None) = (self, chosen_zone()) else { return None };
         Some(in_zone(time, &TimeZone::system())).filter(|local| *local != self.timestamp())
     }
 
     pub(super) fn warn_if_ambiguous(self) {
-        if let Some(local) = self.local_reading() {
+        if let Some(local) = self.as_local_time() {
             terminal::warn(&format!(
                 "the time is read as {} UTC; RocketMQ reads it as local time, which is {} UTC. Choose with --timeZone local or --timeZone UTC",
-                show(self.timestamp().0),
-                show(local.0)
+                format_time(self.timestamp().0),
+                format_time(local.0)
             ));
         }
     }
@@ -65,7 +65,7 @@ impl When {
     /// Refuses a reset that is meant as a rewind in local time but skips everything in UTC.
     pub(super) fn check_reset(self) -> Result<()> {
         let now = wall_now();
-        if self.timestamp() > now && self.local_reading().is_some_and(|local| local <= now) {
+        if self.timestamp() > now && self.as_local_time().is_some_and(|local| local <= now) {
             bail!(
                 "the time is in the future in UTC, so the reset would skip every unread message; add --timeZone local or --timeZone UTC"
             );
@@ -74,11 +74,11 @@ impl When {
     }
 }
 
-impl FromStr for When {
+impl FromStr for TimeArg {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        // RocketMQ's tools take -1 for the latest.
+        // In RocketMQ's tools, -1 means the latest.
         if text == "now" || text == "-1" {
             return Ok(Self::Now);
         }
@@ -108,8 +108,8 @@ fn millis(time: jiff::Timestamp) -> Timestamp {
     Timestamp(time.as_millisecond().try_into().unwrap_or(0))
 }
 
-/// A time for people: in UTC, or in `--timeZone` with its offset.
-pub(super) fn show(ms: u64) -> String {
+/// Formats a time in UTC, or in `--timeZone` with its offset.
+pub(super) fn format_time(ms: u64) -> String {
     if ms == 0 {
         return "-".to_owned();
     }
@@ -134,29 +134,29 @@ mod tests {
 
     fn at(text: &str) -> Option<u64> {
         match text.parse() {
-            Ok(When::Now) | Err(_) => None,
-            Ok(when) => Some(when.timestamp().0),
+            Ok(TimeArg::Now) | Err(_) => None,
+            Ok(time) => Some(time.timestamp().0),
         }
     }
 
     #[test]
     fn a_time_is_now_a_number_or_a_date() {
-        assert_eq!("now".parse::<When>().unwrap(), When::Now);
-        assert_eq!("-1".parse::<When>().unwrap(), When::Now);
+        assert_eq!("now".parse::<TimeArg>().unwrap(), TimeArg::Now);
+        assert_eq!("-1".parse::<TimeArg>().unwrap(), TimeArg::Now);
         assert_eq!(at("1700000000123"), Some(1_700_000_000_123));
         assert_eq!(at("2023-11-14#22:13:20:123"), Some(1_700_000_000_123));
         assert_eq!(at("1970-01-01#00:00:00:000"), Some(0));
         assert_eq!(at("2024-02-29#00:00:00:000"), Some(1_709_164_800_000));
         for wrong in ["2023-02-29#00:00:00:000", "2023-11-14", "x", "2023-13-01#00:00:00:000"] {
             assert_eq!(at(wrong), None, "{wrong}");
-            assert!(wrong.parse::<When>().is_err());
+            assert!(wrong.parse::<TimeArg>().is_err());
         }
     }
 
     #[test]
     fn what_is_shown_is_what_was_meant() {
-        assert_eq!(show(1_700_000_000_123), "2023-11-14 22:13:20.123");
-        assert_eq!(show(1_709_164_800_000), "2024-02-29 00:00:00.000");
-        assert_eq!(show(0), "-");
+        assert_eq!(format_time(1_700_000_000_123), "2023-11-14 22:13:20.123");
+        assert_eq!(format_time(1_709_164_800_000), "2024-02-29 00:00:00.000");
+        assert_eq!(format_time(0), "-");
     }
 }
