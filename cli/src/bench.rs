@@ -3,12 +3,12 @@
 //! Every measurement states its conditions: replicas, flush mode, requests in flight, messages per
 //! request and message size.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, process::ExitCode};
 
 use anyhow::Result;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::{connect::Connector, output::Report, security::SecurityArgs};
+use crate::{connect::Connector, output::Report, security::SecurityArgs, terminal};
 
 mod bit_set;
 mod ceiling;
@@ -94,6 +94,15 @@ pub enum Command {
         #[arg(long, hide = true)]
         as_child: bool,
     },
+}
+
+/// The `main` of `mqbench`. It starts the runtime here, so that the binary does not compile the
+/// commands' futures again.
+#[tokio::main]
+pub async fn main() -> ExitCode {
+    let invocation = Invocation::of_process();
+    let as_json = invocation.as_json();
+    terminal::finish("mqbench", invocation.run().await, as_json)
 }
 
 /// Runs one command, unsigned and in plaintext. [`Invocation`] adds credentials and TLS.

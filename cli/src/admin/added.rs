@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Subcommand;
 
-use super::{Session, retire_broker};
+use super::{brokers::retire_broker, session::Session};
 use crate::output::Report;
 
 #[derive(Debug, Subcommand)]

@@ -1,16 +1,49 @@
 //! The released flags and subcommands of `mqadmin`.
 
-use anyhow::Result;
-use clap::Subcommand;
+use std::path::PathBuf;
+
+use clap::{Parser, Subcommand};
 
 use super::{
-    Session, acl, allocate, backup, balance, broker_config, change, clone_offsets, cluster,
-    completion, connections, consume_message, consumer_group, consumer_status, dead_letters,
-    export, import_acl, import_metadata, in_flight, init_security, lite, local_cluster, log_level,
-    members, messages, offsets, raft_status, replicas, route, send_message, send_time, snapshot,
-    stats, timers, topic, transaction, users, write_permission,
+    backup,
+    brokers::{broker_config, cluster, log_level, quotas, stats},
+    command_line::completion,
+    consumers::{
+        clone_offsets, connections, consumer_group, consumer_status, dead_letters, in_flight,
+        offsets,
+    },
+    local_cluster,
+    messages::{consume_message, query, send_message, send_time, timers, transaction},
+    metadata::{export, import_metadata},
+    replication::{balance, members, raft_status, replicas, snapshot},
+    security::{acl, import_acl, init_security, users},
+    topics::{allocate, lite, route, topic, write_permission},
 };
-use crate::output::Report;
+
+#[derive(Debug, Parser)]
+#[command(name = "mqadmin", version, about = "Administers a RaftMQ cluster.")]
+pub struct Args {
+    /// Addresses of any NameServers or brokers: HOST:PORT, separated by `;`.
+    #[arg(
+        short = 'n',
+        long = "namesrvAddr",
+        global = true,
+        env = "NAMESRV_ADDR",
+        default_value = "127.0.0.1:9876"
+    )]
+    pub namesrv: String,
+
+    /// File with the operators' secret, for brokers with admin.secret_file.
+    #[arg(long = "secret-file", global = true, env = "RAFTMQ_SECRET_FILE", value_name = "FILE")]
+    pub secret_file: Option<PathBuf>,
+
+    /// Print JSON instead of tables.
+    #[arg(long, global = true)]
+    pub json: bool,
+
+    #[command(subcommand)]
+    pub command: Command,
+}
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -19,13 +52,13 @@ pub enum Command {
     UpdateTopic(topic::Update),
     /// Deletes a topic with its messages.
     #[command(name = "deleteTopic")]
-    DeleteTopic(change::DeleteTopic),
+    DeleteTopic(topic::DeleteTopic),
     /// Deletes a consumer group with its offsets.
     #[command(name = "deleteSubGroup")]
-    DeleteSubGroup(change::DeleteGroup),
+    DeleteSubGroup(consumer_group::DeleteGroup),
     /// Sets the rate limit of a topic, a consumer group or a client.
     #[command(name = "updateQuota")]
-    UpdateQuota(change::UpdateQuota),
+    UpdateQuota(quotas::UpdateQuota),
     /// Lists the quotas.
     #[command(name = "quotaList")]
     QuotaList,
@@ -76,16 +109,16 @@ pub enum Command {
     SkipAccumulatedMessage(offsets::Skip),
     /// Shows a message by its id, with its consumption status.
     #[command(name = "queryMsgById", visible_aliases = ["queryMsgByUniqueKey", "queryMsgTraceById"])]
-    QueryMsgById(messages::ById),
+    QueryMsgById(query::ById),
     /// Finds messages by key.
     #[command(name = "queryMsgByKey")]
-    QueryMsgByKey(messages::ByKey),
+    QueryMsgByKey(query::ByKey),
     /// Shows the message at a queue offset, with its consumption status.
     #[command(name = "queryMsgByOffset")]
-    QueryMsgByOffset(messages::ByOffset),
+    QueryMsgByOffset(query::ByOffset),
     /// Lists the messages of a topic by time.
     #[command(name = "printMsg", visible_alias = "printMsgByQueue")]
-    PrintMsg(messages::Print),
+    PrintMsg(query::Print),
     /// Lists a consumer group's connected consumers and their subscriptions.
     #[command(name = "consumerConnection")]
     ConsumerConnection(connections::Consumers),
@@ -231,90 +264,4 @@ pub enum Command {
     LocalCluster(local_cluster::LocalCluster),
     /// Prints a shell completion script.
     Completion(completion::Completion),
-}
-
-impl Command {
-    pub(super) async fn run(
-        self,
-        session: &Session,
-        namesrv: &str,
-        as_json: bool,
-    ) -> Result<Report> {
-        let client_config = || session.operator.connector.client_config(namesrv);
-        match self {
-            Self::UpdateTopic(command) => command.run(session).await,
-            Self::DeleteTopic(command) => command.run(session).await,
-            Self::DeleteSubGroup(command) => command.run(session).await,
-            Self::UpdateQuota(command) => command.run(session).await,
-            Self::QuotaList => change::list_quotas(session).await,
-            Self::TopicList => topic::list(session).await,
-            Self::TopicStatus(command) => command.run(session).await,
-            Self::UpdateTopicPerm(command) => command.run(session).await,
-            Self::WipeWritePerm(command) => command.run(session).await,
-            Self::AddWritePerm(command) => command.run(session).await,
-            Self::TopicRoute(command) => command.run(session).await,
-            Self::SendMessage(command) => command.run(client_config()?).await,
-            Self::ConsumeMessage(command) => command.run(client_config()?).await,
-            Self::ClusterList(command) => command.run(session).await,
-            Self::UpdateSubGroup(command) => command.run(session).await,
-            Self::GetConsumerConfig(command) => command.run(session).await,
-            Self::ConsumerProgress(command) => command.run(session).await,
-            Self::DlqRedrive(command) => command.run(session).await,
-            Self::ResetOffsetByTime(command) => command.run(session).await,
-            Self::SkipAccumulatedMessage(command) => command.run(session).await,
-            Self::QueryMsgById(command) => command.run(session).await,
-            Self::QueryMsgByKey(command) => command.run(session).await,
-            Self::QueryMsgByOffset(command) => command.run(session).await,
-            Self::PrintMsg(command) => command.run(session).await,
-            Self::ConsumerConnection(command) => command.run(session).await,
-            Self::ProducerConnection(command) => command.run(session).await,
-            Self::TimerList(command) => command.run(session).await,
-            Self::TxList(command) => command.run(session).await,
-            Self::TxResolve(command) => command.run(session).await,
-            Self::TransferLeader(command) => command.run(session).await,
-            Self::BalanceLeaders(command) => command.run(session).await,
-            Self::RaftStatus(command) => command.run(session).await,
-            Self::AddLearner(command) => command.run(session).await,
-            Self::Promote(command) => command.run(session).await,
-            Self::Demote(command) => command.run(session).await,
-            Self::RemovePeer(command) => command.run(session).await,
-            Self::ReplacePeer(command) => command.run(session).await,
-            Self::UpdatePeer(command) => command.run(session).await,
-            Self::Drain(command) => command.run(session).await,
-            Self::VerifyReplicas(command) => command.run(session).await,
-            Self::Backup(command) => command.run(session, as_json).await,
-            Self::ChangeLogLevel(command) => command.run(&session.operator, namesrv).await,
-            Self::BrokerStatus(command) => command.run(session).await,
-            Self::StatsAll(command) => command.run(session).await,
-            Self::BrokerConsumeStats(command) => command.run(session).await,
-            Self::GetBrokerConfig(command) => command.run(session).await,
-            Self::UpdateBrokerConfig(command) => command.run(session).await,
-            Self::ConsumerStatus(command) => command.run(session).await,
-            Self::ListLiteTopics(command) => command.run(session).await,
-            Self::PopInflight(command) => command.run(session).await,
-            Self::CloneGroupOffset(command) => command.run(session).await,
-            Self::SnapshotNow(command) => command.run(session).await,
-            Self::CheckMsgSendRt(command) => command.run(client_config()?).await,
-            Self::AllocateMq(command) => command.run(session).await,
-            Self::TopicClusterList(command) => command.run(session).await,
-            Self::ExportConfigs(command) => command.run(session).await,
-            Self::ExportMetadata(command) => command.run(session).await,
-            Self::ImportMetadata(command) => command.run(session).await,
-            Self::CreateUser(command) => command.run(session).await,
-            Self::UpdateUser(command) => command.run(session).await,
-            Self::DeleteUser(command) => command.run(session).await,
-            Self::GetUser(command) => command.run(session).await,
-            Self::ListUser(command) => command.run(session).await,
-            Self::CreateAcl(command) => command.run(session).await,
-            Self::UpdateAcl(command) => command.run(session).await,
-            Self::DeleteAcl(command) => command.run(session).await,
-            Self::GetAcl(command) => command.run(session).await,
-            Self::ListAcl(command) => command.run(session).await,
-            Self::ImportAcl(command) => command.run(session).await,
-            Self::InitSecurity(command) => command.run(),
-            Self::IssueCertificate(command) => command.run(),
-            Self::LocalCluster(command) => command.run(as_json).await,
-            Self::Completion(command) => command.run(),
-        }
-    }
 }

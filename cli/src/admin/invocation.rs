@@ -1,30 +1,31 @@
 //! A parsed `mqadmin` command line, and the entry point that runs it.
 
-use std::{ffi::OsString, path::PathBuf, time::Duration};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::Result;
-use clap::{
-    Arg, ArgMatches, CommandFactory, FromArgMatches, Subcommand,
-    error::{ContextKind, ErrorKind},
-    value_parser,
-};
+use clap::{ArgMatches, FromArgMatches, Subcommand};
 
 use super::{
-    Args, Session,
     added::Added,
-    manual, rocketmq, run_in,
-    time::{self, TimeArg},
+    command::Args,
+    command_line::parser::{CLUSTER, TIME_ZONE, WATCH, exit_with_usage_error, parse},
+    dispatch::run_in,
+    session::Session,
+    ui::time::{self, TimeArg},
 };
-use crate::{output::Report, security::SecurityArgs};
+use crate::{output::Report, security::SecurityArgs, terminal};
 
-const TIME_ZONE: &str = "timeZone";
-const CLUSTER: &str = "clusterName";
-/// Commands that span clusters and have no flag for one in RocketMQ.
-const SCOPED: [&str; 6] =
-    ["topicList", "statsAll", "printMsg", "dlqRedrive", "updateQuota", "txList"];
-const WATCH: &str = "watch-every";
-/// The interval of `--watch` without a number.
-const WATCH_SECONDS: &str = "2";
+/// The `main` of `mqadmin`. It starts the runtime here, so that the binary does not compile the
+/// commands' futures again.
+#[tokio::main(flavor = "current_thread")]
+pub async fn main() -> ExitCode {
+    let invocation = Invocation::of_process();
+    let as_json = invocation.as_json();
+    if let Some(interval) = invocation.watch() {
+        return terminal::watch("mqadmin", interval, as_json, || invocation.run()).await;
+    }
+    terminal::finish("mqadmin", invocation.run().await, as_json)
+}
 
 /// A parsed command line.
 #[derive(Debug)]
@@ -110,75 +111,10 @@ impl Invocation {
     }
 }
 
-/// Parses a command line whose command is in any letter case, as RocketMQ allows.
-fn parse(words: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
-    let commands = command();
-    let parsed = commands.clone().try_get_matches_from(&words);
-    let unknown = parsed.as_ref().err().and_then(|error| error.get(ContextKind::InvalidSubcommand));
-    let Some(unknown) = unknown.map(ToString::to_string) else { return parsed };
-    let mut names =
-        commands.get_subcommands().flat_map(|one| one.get_all_aliases().chain([one.get_name()]));
-    let name = names.find(|name| name.eq_ignore_ascii_case(&unknown));
-    let (Some(name), Some(position)) = (name, words.iter().position(|word| *word == *unknown))
-    else {
-        return parsed;
-    };
-    let mut words = words;
-    words[position] = name.into();
-    command().try_get_matches_from(words)
-}
-
-/// Exits with a usage error. For a command that only RocketMQ has, it names the alternative.
-fn exit_with_usage_error(error: &clap::Error) -> ! {
-    match rocketmq::alternative(error) {
-        Some(text) => Args::command().error(ErrorKind::InvalidSubcommand, text).exit(),
-        None => error.exit(),
-    }
-}
-
-/// All commands, with their examples. Read-only ones have `--watch`.
-pub(super) fn command() -> clap::Command {
-    let zone = Arg::new(TIME_ZONE)
-        .long(TIME_ZONE)
-        .global(true)
-        .env("RAFTMQ_TIME_ZONE")
-        .value_name("ZONE")
-        .allow_hyphen_values(true)
-        .value_parser(time::parse_zone)
-        .help("Time zone: local, UTC, +08:00 or Asia/Shanghai [default: UTC]");
-    let all = Added::augment_subcommands(Args::command().arg(zone));
-    SecurityArgs::add_to(all).mut_subcommands(|command| {
-        let mut command = rocketmq::with_flags(command);
-        if SCOPED.contains(&command.get_name()) {
-            let is_free = command.get_arguments().all(|arg| arg.get_short() != Some('c'));
-            command = command.arg(
-                Arg::new(CLUSTER)
-                    .long(CLUSTER)
-                    .short(is_free.then_some('c'))
-                    .help("Only this cluster"),
-            );
-        }
-        let Some(page) = manual::page(command.get_name()) else { return command };
-        let command = command.after_help(format!("Example:\n  mqadmin {}", page.example));
-        if !page.read_only {
-            return command;
-        }
-        let watch = Arg::new(WATCH)
-            .long("watch")
-            .value_name("SECONDS")
-            .num_args(0..=1)
-            .default_missing_value(WATCH_SECONDS)
-            .value_parser(value_parser!(u64).range(1..))
-            .help("Repeats at this interval in seconds [without a number: 2] until interrupted");
-        // RocketMQ's name for it.
-        let has_interval = command.get_name() == "clusterList";
-        command.arg(if has_interval { watch.short('i').alias("interval") } else { watch })
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admin::command_line::{manual, parser::command};
 
     fn invocation(line: &str) -> Result<Invocation, clap::Error> {
         let words = std::iter::once("mqadmin").chain(line.split_whitespace());
@@ -194,7 +130,7 @@ mod tests {
             command().get_subcommands().map(|c| c.get_name().to_owned()).collect();
         let pages: Vec<&str> = manual::PAGES.iter().map(|page| page.name).collect();
         for name in &commands {
-            assert!(pages.contains(&name.as_str()), "{name} is not in manual.rs");
+            assert!(pages.contains(&name.as_str()), "{name} is not in command_line/manual.rs");
         }
         for page in &pages {
             assert!(commands.iter().any(|name| name == page), "there is no command {page}");

@@ -16,7 +16,7 @@ use proto::{
 use serde_json::json;
 use tonic::transport::Channel;
 
-use super::{Session, operator::Operator};
+use super::session::{Session, operator::Operator};
 use crate::{failure::Failure, output::Report};
 
 mod directory;

@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming, transport::Channel};
 
 use super::directory::{Directory, FileDownload};
-use crate::{admin::operator::Operator, failure::Failure};
+use crate::{admin::session::operator::Operator, failure::Failure};
 
 /// A replica sends a message every second. The backup fails after this long without one.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,0 +1,138 @@
+//! getBrokerConfig, updateBrokerConfig.
+
+use anyhow::Result;
+use clap::Args;
+use futures::future::join_all;
+use proto::admin::{
+    ConfigEntry, GetConfigRequest, GetConfigResponse, LiveSetting, change_request::Change,
+};
+use serde_json::json;
+
+use crate::{
+    admin::session::{
+        Session, change,
+        nodes::{BrokerSelector, Node},
+    },
+    failure::Failure,
+    output::{Report, Rows},
+};
+
+#[derive(Debug, Args)]
+pub struct Get {
+    #[command(flatten)]
+    of: BrokerSelector,
+    /// Only this setting.
+    #[arg(short = 'k', long = "key")]
+    key: Option<String>,
+    /// Only settings that differ from the default.
+    #[arg(long = "changed")]
+    changed: bool,
+}
+
+impl Get {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let (mut json, mut texts, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+        let nodes = self.of.nodes(session).await?;
+        let responses = join_all(nodes.iter().map(|node| config(session, node))).await;
+        for (node, response) in nodes.iter().zip(responses) {
+            // Report the other nodes even if one is down.
+            let response = match response {
+                Ok(response) => response,
+                Err(error) => {
+                    errors.push(format!("{}: {error:#}", node.title()));
+                    continue;
+                }
+            };
+            let wanted = |entry: &&ConfigEntry| {
+                self.key.as_ref().is_none_or(|key| entry.key == *key)
+                    && (!self.changed || entry.origin != "default")
+            };
+            let entries: Vec<_> = response.entries.iter().filter(wanted).collect();
+            if let Some(key) = &self.key
+                && entries.is_empty()
+                && !response.entries.iter().any(|entry| entry.key == *key)
+            {
+                let why = format!("there is no setting {key}; getBrokerConfig lists all");
+                return Err(Failure::Rejected(why).into());
+            }
+            let mut rows = Rows::new(["key", "value", "origin", "live"]);
+            for entry in &entries {
+                let live = if entry.live { "yes" } else { "" };
+                rows.push([
+                    entry.key.clone(),
+                    entry.value.clone(),
+                    entry.origin.clone(),
+                    live.to_owned(),
+                ]);
+            }
+            let entry = |entry: &&ConfigEntry| {
+                json!({
+                    "key": entry.key,
+                    "value": entry.value,
+                    "origin": entry.origin,
+                    "live": entry.live,
+                    "meaning": entry.meaning,
+                })
+            };
+            json.push(json!({
+                "broker": node.broker,
+                "node_id": node.node_id,
+                "address": node.address,
+                "settings": entries.iter().map(entry).collect::<Vec<_>>(),
+            }));
+            texts.push((node.title(), rows));
+        }
+        let mut report = Report::new(json!({ "nodes": json }));
+        for (title, rows) in texts {
+            report = report.line(title).rows(rows);
+        }
+        Ok(if errors.is_empty() { report } else { report.failing(errors.join("; ")) })
+    }
+}
+
+async fn config(through: &Session, node: &Node) -> Result<GetConfigResponse> {
+    let session = node.session(through).await?;
+    let response =
+        session.call(GetConfigRequest {}, |mut c, r| async move { c.get_config(r).await }).await?;
+    Failure::of(response.error.clone())?;
+    Ok(response)
+}
+
+#[derive(Debug, Args)]
+pub struct Update {
+    #[command(flatten)]
+    of: BrokerSelector,
+    /// A setting that getBrokerConfig shows as live.
+    #[arg(short = 'k', long = "key")]
+    key: String,
+    /// New value, written as in the configuration file.
+    #[arg(short = 'v', long = "value", required_unless_present = "own", conflicts_with = "own")]
+    value: Option<String>,
+    /// Resets the setting to each node's startup value.
+    #[arg(long = "own")]
+    own: bool,
+}
+
+impl Update {
+    /// The setting takes effect on each replica when it applies the change, and survives restarts.
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let brokers = self.of.brokers(session).await?;
+        for broker in &brokers {
+            let setting = LiveSetting {
+                key: self.key.clone(),
+                value: self.value.clone(),
+                broker_name: broker.clone(),
+                version: 0,
+            };
+            change::change(session, Change::PutLiveSetting(setting)).await?;
+        }
+        let summary = match &self.value {
+            Some(value) => format!("{} = {value}", self.key),
+            None => format!("{} is reset to each node's startup value", self.key),
+        };
+        let json = json!({
+            "done": "updated", "key": self.key, "value": self.value, "brokers": brokers,
+        });
+        Ok(Report::new(json).line(format!("{summary}, on {}", brokers.join(", "))))
+    }
+}

@@ -1,0 +1,115 @@
+//! clusterList, transferLeader.
+
+use anyhow::Result;
+use clap::Args;
+use proto::{
+    BrokerName,
+    admin::{GroupStatus, NodeStatus, TransferLeaderRequest},
+};
+use serde_json::{Value, json};
+
+use super::stats;
+use crate::{
+    admin::session::Session,
+    failure::Failure,
+    output::{Report, Rows},
+};
+
+#[derive(Debug, Args)]
+pub struct List {
+    /// Only this cluster.
+    #[arg(short = 'c', long = "clusterName")]
+    cluster: Option<String>,
+    /// Also shows each node's throughput.
+    #[arg(short = 'm', long = "moreStats")]
+    more: bool,
+}
+
+impl List {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let mut groups = session.broker_groups().await?;
+        groups.retain(|group| self.cluster.as_ref().is_none_or(|name| group.cluster == *name));
+        groups.sort_by(|a, b| (&a.cluster, &a.broker_name).cmp(&(&b.cluster, &b.broker_name)));
+        let header =
+            ["cluster", "broker", "node", "role", "client address", "raft address", "term"];
+        let mut rows = Rows::new(header);
+        for group in &groups {
+            if group.members.is_empty() {
+                let unheard = ["", &group.broker_name, "", "not heard of", "", "", ""];
+                rows.push(unheard.map(str::to_owned));
+            }
+            for node in &group.members {
+                rows.push([
+                    group.cluster.clone(),
+                    group.broker_name.clone(),
+                    node.node_id.to_string(),
+                    role(group, node).into(),
+                    node.client_address.clone(),
+                    node.raft_address.clone(),
+                    group.term.to_string(),
+                ]);
+            }
+        }
+        let json = groups.iter().map(as_json).collect::<Vec<_>>();
+        let json = json!({ "brokers": json });
+        if !self.more {
+            return Ok(Report::new(json).rows(rows));
+        }
+        stats::traffic(session, &groups, json, rows).await
+    }
+}
+
+fn role(group: &GroupStatus, node: &NodeStatus) -> &'static str {
+    if node.node_id == group.leader_id {
+        "leader"
+    } else if group.down_node_ids.contains(&node.node_id) {
+        "down"
+    } else if node.voter {
+        "follower"
+    } else {
+        "learner"
+    }
+}
+
+fn as_json(group: &GroupStatus) -> Value {
+    let node = |node: &NodeStatus| {
+        json!({
+            "node_id": node.node_id,
+            "role": role(group, node),
+            "client_address": node.client_address,
+            "raft_address": node.raft_address,
+        })
+    };
+    json!({
+        "cluster": group.cluster,
+        "broker": group.broker_name,
+        "group_id": group.group_id,
+        "term": group.term,
+        "leader_id": group.leader_id,
+        "flush": group.flush,
+        "members": group.members.iter().map(node).collect::<Vec<_>>(),
+    })
+}
+
+#[derive(Debug, Args)]
+pub struct Transfer {
+    /// The broker's name.
+    #[arg(short = 'b', long = "brokerName")]
+    broker: BrokerName,
+    /// The new leader [default: the most up-to-date follower].
+    #[arg(short = 'i', long = "nodeId", default_value_t = 0)]
+    node_id: u64,
+}
+
+impl Transfer {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let request =
+            TransferLeaderRequest { broker_name: self.broker.to_string(), node_id: self.node_id };
+        let response =
+            session.call(request, |mut c, r| async move { c.transfer_leader(r).await }).await?;
+        Failure::of(response.error)?;
+        let json = json!({ "broker": self.broker.as_str(), "leader_id": response.leader_id });
+        let text = format!("broker {}: node {} leads", self.broker, response.leader_id);
+        Ok(Report::new(json).line(text))
+    }
+}

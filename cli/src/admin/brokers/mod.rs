@@ -1,0 +1,8 @@
+//! Commands for the brokers' settings, statistics and quotas.
+
+pub(super) mod broker_config;
+pub(super) mod cluster;
+pub(super) mod log_level;
+pub(super) mod quotas;
+pub(super) mod retire_broker;
+pub(super) mod stats;

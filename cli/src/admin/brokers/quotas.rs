@@ -1,0 +1,131 @@
+//! updateQuota, quotaList.
+
+use anyhow::{Result, bail};
+use clap::Args;
+use proto::{
+    ClientId, ConsumerGroup, Topic,
+    admin::{LimitedKind, ListQuotasRequest, Quota, change_request::Change},
+};
+use serde_json::json;
+
+use crate::{
+    admin::session::{Session, change::change},
+    failure::Failure,
+    output::{Report, Rows},
+};
+
+#[derive(Debug, Args)]
+#[group(id = "of", required = true, multiple = false)]
+pub(crate) struct QuotaTarget {
+    /// Limits sends to this topic.
+    #[arg(short = 't', long = "topic", group = "of")]
+    topic: Option<Topic>,
+    /// Limits deliveries to this consumer group.
+    #[arg(short = 'g', long = "groupName", group = "of")]
+    consumers: Option<ConsumerGroup>,
+    /// Limits sends from and deliveries to this client.
+    #[arg(short = 'i', long = "clientId", group = "of")]
+    client: Option<ClientId>,
+}
+
+#[derive(Debug, Args)]
+pub struct UpdateQuota {
+    #[command(flatten)]
+    of: QuotaTarget,
+    /// Messages per second on each broker; 0 is unlimited.
+    #[arg(long = "messages", default_value_t = 0)]
+    messages: u64,
+    /// Body bytes per second on each broker; 0 is unlimited.
+    #[arg(long = "bytes", default_value_t = 0)]
+    bytes: u64,
+}
+
+impl UpdateQuota {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let quota = self.quota()?;
+        let text = format!("quota of {} {} set", kind_name(&quota), quota.name);
+        let json = json!({ "done": "updated", "quota": as_json(&quota) });
+        change(session, Change::PutQuota(quota)).await?;
+        Ok(Report::new(json).line(text))
+    }
+
+    fn quota(&self) -> Result<Quota> {
+        let (kind, name) = match &self.of {
+            QuotaTarget { topic: Some(topic), .. } => (LimitedKind::Topic, topic.to_string()),
+            QuotaTarget { consumers: Some(group), .. } => (LimitedKind::Group, group.to_string()),
+            QuotaTarget { client: Some(client), .. } => (LimitedKind::Client, client.to_string()),
+            QuotaTarget { .. } => bail!("give one of -t, -g and -i"),
+        };
+        Ok(Quota {
+            kind: kind.into(),
+            name,
+            messages_per_second: self.messages,
+            bytes_per_second: self.bytes,
+            // The servers assign the version.
+            version: 0,
+        })
+    }
+}
+
+pub(crate) async fn list_quotas(session: &Session) -> Result<Report> {
+    let response = session
+        .call(ListQuotasRequest {}, |mut c, r| async move { c.list_quotas(r).await })
+        .await?;
+    Failure::of(response.error)?;
+    let mut rows = Rows::new(["of", "name", "messages/s", "bytes/s"]);
+    for quota in &response.quotas {
+        rows.push([
+            kind_name(quota).to_owned(),
+            quota.name.clone(),
+            quota.messages_per_second.to_string(),
+            quota.bytes_per_second.to_string(),
+        ]);
+    }
+    let json: Vec<_> = response.quotas.iter().map(as_json).collect();
+    Ok(Report::new(json!({ "quotas": json })).rows(rows))
+}
+
+fn kind_name(quota: &Quota) -> &'static str {
+    match quota.kind() {
+        LimitedKind::Topic => "topic",
+        LimitedKind::Group => "consumer group",
+        LimitedKind::Client => "client",
+        LimitedKind::Unspecified => "unknown",
+    }
+}
+
+fn as_json(quota: &Quota) -> serde_json::Value {
+    json!({
+        "of": kind_name(quota),
+        "name": quota.name,
+        "messages_per_second": quota.messages_per_second,
+        "bytes_per_second": quota.bytes_per_second,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn quota(flags: &str) -> Result<Quota, clap::Error> {
+        #[derive(clap::Parser)]
+        struct Only {
+            #[command(flatten)]
+            update: UpdateQuota,
+        }
+        let flags = std::iter::once("updateQuota").chain(flags.split_whitespace());
+        let parsed = <Only as clap::Parser>::try_parse_from(flags)?;
+        Ok(parsed.update.quota().expect("clap asks for one"))
+    }
+
+    #[test]
+    fn a_quota_is_of_one_and_what_is_not_given_is_no_bound() {
+        let of_topic = quota("-t orders --messages 5").unwrap();
+        assert_eq!((of_topic.kind(), &*of_topic.name), (LimitedKind::Topic, "orders"));
+        assert_eq!((of_topic.messages_per_second, of_topic.bytes_per_second), (5, 0));
+        assert_eq!(quota("-g audit").unwrap().kind(), LimitedKind::Group);
+        assert_eq!(quota("-i me").unwrap().kind(), LimitedKind::Client);
+        assert!(quota("--messages 5").is_err());
+        assert!(quota("-t orders -g audit").is_err());
+    }
+}

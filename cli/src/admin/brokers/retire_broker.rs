@@ -1,0 +1,120 @@
+//! retireBroker: removes every topic from a broker group without losing a message.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use clap::Args;
+use proto::{
+    Topic,
+    admin::{ListPendingRequest, Pending, RetireTopic, change_request::Change},
+    queues::is_internal,
+};
+use serde_json::json;
+
+use crate::{
+    admin::{
+        session::{Session, change},
+        topics::{queue_counts, topic, write_permission},
+        ui::confirmation::Confirmation,
+    },
+    failure::Failure,
+    output::{Report, Rows},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+pub(crate) struct Retire {
+    /// The broker's name.
+    #[arg(short = 'b', long = "brokerName")]
+    broker: String,
+    /// Waits this long for consumers to drain the broker.
+    #[arg(long = "wait", value_name = "SECONDS", default_value_t = 0)]
+    wait: u32,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Retire {
+    /// Nothing is removed before everything is drained: a redrive needs the original topics.
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let broker = write_permission::one_broker(session, &self.broker).await?;
+        let (open, alone) = write_permission::open_topics(session, &broker).await?;
+        if !alone.is_empty() {
+            bail!(Failure::Rejected(write_permission::only_writable(&broker, &alone)));
+        }
+        self.confirmation
+            .get(&format!("close {broker} for sends, and remove its topics once drained"))?;
+        for topic in open {
+            write_permission::put(session, topic, &broker, 0, None).await?;
+        }
+
+        let until = Instant::now() + Duration::from_secs(self.wait.into());
+        loop {
+            let pending = pending(session, &broker).await?;
+            if pending.is_empty() {
+                break;
+            }
+            if Instant::now() >= until {
+                return Ok(waiting(&broker, &pending));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+
+        let removed = topics_of(session, &broker).await?;
+        for topic in &removed {
+            let retire =
+                RetireTopic { topic: topic.clone(), broker_name: broker.clone(), force: false };
+            change::change(session, Change::RetireTopic(retire)).await?;
+        }
+        let json = json!({ "broker": broker, "retired": true, "removed": removed, "pending": [] });
+        let report = match removed.is_empty() {
+            true => Report::new(json),
+            false => {
+                Report::new(json).line(format!("removed {}", write_permission::listed(&removed)))
+            }
+        };
+        Ok(report.line(format!("{broker} is retired: it hosts no topic, and can be stopped")))
+    }
+}
+
+async fn pending(session: &Session, broker: &str) -> Result<Vec<Pending>, Failure> {
+    let mut request = ListPendingRequest::default();
+    request.broker_name = broker.to_owned();
+    let response = session.call(request, |mut c, r| async move { c.list_pending(r).await }).await?;
+    Failure::of(response.error)?;
+    Ok(response.pending)
+}
+
+/// The topics that the broker has or that a route places there. Each comes before the topics that
+/// its messages could still move to: ordinary topics, then retries, then dead letters.
+async fn topics_of(session: &Session, broker: &str) -> Result<Vec<String>, Failure> {
+    let hosted = queue_counts::list(session, "").await?.into_iter();
+    let mut names: Vec<_> =
+        hosted.filter(|it| it.broker_name == broker).map(|it| it.topic).collect();
+    for info in topic::topics(session).await? {
+        if info.placement.iter().any(|placement| placement.broker_name == broker) {
+            names.push(topic::name(&info).to_owned());
+        }
+    }
+    names.sort_by_cached_key(|name| {
+        let kind = name.parse::<Topic>().ok().map(|it| (is_internal(&it), it.is_dead_letters()));
+        (kind, name.clone())
+    });
+    names.dedup();
+    Ok(names)
+}
+
+fn waiting(broker: &str, pending: &[Pending]) -> Report {
+    let (mut rows, mut listed) = (Rows::new(["topic", "waiting for"]), Vec::new());
+    for it in pending {
+        rows.push([it.topic.clone(), it.to_string()]);
+        let kind = it.kind().as_str_name().to_lowercase();
+        listed
+            .push(json!({ "topic": it.topic, "kind": kind, "group": it.group, "count": it.count }));
+    }
+    let json = json!({ "broker": broker, "retired": false, "removed": [], "pending": listed });
+    Report::new(json).rows(rows).failing(format!(
+        "{broker} is closed for sends but not drained; repeat the command, or add --wait SECONDS"
+    ))
+}

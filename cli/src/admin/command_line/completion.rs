@@ -1,0 +1,23 @@
+//! completion.
+
+use anyhow::Result;
+use clap::Args;
+use clap_complete::Shell;
+use serde_json::json;
+
+use crate::output::Report;
+
+#[derive(Debug, Args)]
+pub struct Completion {
+    shell: Shell,
+}
+
+impl Completion {
+    pub(crate) fn run(self, mut command: clap::Command) -> Result<Report> {
+        let mut script = Vec::new();
+        clap_complete::generate(self.shell, &mut command, "mqadmin", &mut script);
+        let script = String::from_utf8(script)?;
+        let json = json!({ "shell": self.shell.to_string(), "script": script });
+        Ok(Report::new(json).document(&script))
+    }
+}

@@ -1,0 +1,6 @@
+//! The command line: its definition, examples and compatibility with RocketMQ.
+
+pub(super) mod completion;
+pub(super) mod manual;
+pub(super) mod parser;
+mod rocketmq;

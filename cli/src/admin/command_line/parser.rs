@@ -1,0 +1,90 @@
+//! The complete clap definition of `mqadmin`: released and added commands, examples, shared flags.
+
+use std::ffi::OsString;
+
+use clap::{
+    Arg, ArgMatches, CommandFactory, Subcommand,
+    error::{ContextKind, ErrorKind},
+    value_parser,
+};
+
+use super::{manual, rocketmq};
+use crate::{
+    admin::{added::Added, command::Args, ui::time},
+    security::SecurityArgs,
+};
+
+pub(crate) const TIME_ZONE: &str = "timeZone";
+pub(crate) const CLUSTER: &str = "clusterName";
+/// Commands that span clusters and have no flag for one in RocketMQ.
+const SCOPED: [&str; 6] =
+    ["topicList", "statsAll", "printMsg", "dlqRedrive", "updateQuota", "txList"];
+pub(crate) const WATCH: &str = "watch-every";
+/// The interval of `--watch` without a number.
+const WATCH_SECONDS: &str = "2";
+
+/// Parses a command line whose command is in any letter case, as RocketMQ allows.
+pub(crate) fn parse(words: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
+    let commands = command();
+    let parsed = commands.clone().try_get_matches_from(&words);
+    let unknown = parsed.as_ref().err().and_then(|error| error.get(ContextKind::InvalidSubcommand));
+    let Some(unknown) = unknown.map(ToString::to_string) else { return parsed };
+    let mut names =
+        commands.get_subcommands().flat_map(|one| one.get_all_aliases().chain([one.get_name()]));
+    let name = names.find(|name| name.eq_ignore_ascii_case(&unknown));
+    let (Some(name), Some(position)) = (name, words.iter().position(|word| *word == *unknown))
+    else {
+        return parsed;
+    };
+    let mut words = words;
+    words[position] = name.into();
+    command().try_get_matches_from(words)
+}
+
+/// Exits with a usage error. For a command that only RocketMQ has, it names the alternative.
+pub(crate) fn exit_with_usage_error(error: &clap::Error) -> ! {
+    match rocketmq::alternative(error) {
+        Some(text) => Args::command().error(ErrorKind::InvalidSubcommand, text).exit(),
+        None => error.exit(),
+    }
+}
+
+/// All commands, with their examples. Read-only ones have `--watch`.
+pub(crate) fn command() -> clap::Command {
+    let zone = Arg::new(TIME_ZONE)
+        .long(TIME_ZONE)
+        .global(true)
+        .env("RAFTMQ_TIME_ZONE")
+        .value_name("ZONE")
+        .allow_hyphen_values(true)
+        .value_parser(time::parse_zone)
+        .help("Time zone: local, UTC, +08:00 or Asia/Shanghai [default: UTC]");
+    let all = Added::augment_subcommands(Args::command().arg(zone));
+    SecurityArgs::add_to(all).mut_subcommands(|command| {
+        let mut command = rocketmq::with_flags(command);
+        if SCOPED.contains(&command.get_name()) {
+            let is_free = command.get_arguments().all(|arg| arg.get_short() != Some('c'));
+            command = command.arg(
+                Arg::new(CLUSTER)
+                    .long(CLUSTER)
+                    .short(is_free.then_some('c'))
+                    .help("Only this cluster"),
+            );
+        }
+        let Some(page) = manual::page(command.get_name()) else { return command };
+        let command = command.after_help(format!("Example:\n  mqadmin {}", page.example));
+        if !page.read_only {
+            return command;
+        }
+        let watch = Arg::new(WATCH)
+            .long("watch")
+            .value_name("SECONDS")
+            .num_args(0..=1)
+            .default_missing_value(WATCH_SECONDS)
+            .value_parser(value_parser!(u64).range(1..))
+            .help("Repeats at this interval in seconds [without a number: 2] until interrupted");
+        // RocketMQ's name for it.
+        let has_interval = command.get_name() == "clusterList";
+        command.arg(if has_interval { watch.short('i').alias("interval") } else { watch })
+    })
+}

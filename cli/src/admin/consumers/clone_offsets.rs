@@ -1,0 +1,83 @@
+//! cloneGroupOffset.
+
+use anyhow::{Result, bail};
+use clap::Args;
+use proto::{
+    ConsumerGroup, Topic,
+    admin::{ResetOffsetsRequest, reset_offsets_request::To},
+};
+use serde_json::json;
+
+use super::consumer_group;
+use crate::{
+    admin::{session::Session, ui::confirmation::Confirmation},
+    failure::Failure,
+    output::{Report, Rows},
+};
+
+#[derive(Debug, Args)]
+pub struct Clone {
+    /// Source consumer group.
+    #[arg(short = 's', long = "srcGroup")]
+    from: ConsumerGroup,
+    /// Destination consumer group. It must exist (updateSubGroup).
+    #[arg(short = 'd', long = "destGroup")]
+    to: ConsumerGroup,
+    #[arg(short = 't', long = "topic")]
+    topic: Topic,
+    /// Accepted for compatibility with RocketMQ.
+    #[arg(short = 'o', long = "offline", num_args = 0..=1, default_missing_value = "true")]
+    _offline: Option<bool>,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Clone {
+    /// Copies each queue's committed offset, so the destination gets every message that the source
+    /// has not finished, including those in flight.
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let Self { from, to, topic, confirmation, .. } = self;
+        if from == to {
+            bail!(Failure::Rejected(format!("{from} is both source and destination")));
+        }
+        let queues = consumer_group::queues(session, from.as_str(), Some(&topic)).await?;
+        if queues.is_empty() {
+            bail!(Failure::Rejected(format!(
+                "consumer group {from} has consumed nothing of {topic}"
+            )));
+        }
+        confirmation.get(&format!("copy offsets to consumer group {to} from {from} in {topic}"))?;
+        let mut rows = Rows::new(["broker", "queue", "from", "to"]);
+        let mut json = Vec::new();
+        for queue in queues {
+            let request = ResetOffsetsRequest {
+                group: to.to_string(),
+                topic: topic.to_string(),
+                broker_name: queue.broker_name.clone(),
+                queue_id: Some(queue.queue_id),
+                to: Some(To::Offset(queue.committed_offset)),
+            };
+            let response =
+                session.call(request, |mut c, r| async move { c.reset_offsets(r).await }).await?;
+            Failure::of(response.error)?;
+            for reset in response.queues {
+                rows.push([
+                    reset.broker_name.clone(),
+                    reset.queue_id.to_string(),
+                    reset.from_offset.to_string(),
+                    reset.to_offset.to_string(),
+                ]);
+                json.push(json!({
+                    "broker": reset.broker_name,
+                    "queue": reset.queue_id,
+                    "from": reset.from_offset,
+                    "to": reset.to_offset,
+                }));
+            }
+        }
+        let json = json!({
+            "from_group": from.as_str(), "group": to.as_str(), "topic": topic.as_str(), "queues": json,
+        });
+        Ok(Report::new(json).rows(rows))
+    }
+}

@@ -1,0 +1,459 @@
+//! updateSubGroup, deleteSubGroup, getConsumerConfig, consumerProgress.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail};
+use clap::{ArgAction, Args};
+use proto::{
+    ConsumerGroup, Topic,
+    admin::{
+        GroupConfig, GroupProgressRequest, LimitedKind, ListGroupsRequest, PutGroupRequest,
+        QueueProgress, SwitchGroup, change_request::Change,
+    },
+    lite::GroupAttributes,
+    v2::MessageType,
+};
+use serde_json::{Value, json};
+
+use super::backoff;
+use crate::{
+    admin::{
+        session::{Session, change, resolve},
+        topics::{lite, topic},
+        ui::{
+            confirmation::Confirmation,
+            time::{format_time, heading},
+        },
+    },
+    failure::Failure,
+    output::{Report, Rows},
+};
+
+/// The default number of retries, as in RocketMQ.
+pub(crate) const DEFAULT_RETRIES: u32 = 16;
+
+#[derive(Debug, Args)]
+pub struct Update {
+    #[arg(short = 'g', long = "groupName")]
+    group: ConsumerGroup,
+    /// Only in this cluster.
+    #[arg(short = 'c', long = "clusterName")]
+    cluster: Option<String>,
+    /// Only in the cluster of this broker, given by name or address.
+    #[arg(short = 'b', long = "brokerAddr")]
+    broker: Option<String>,
+    /// Whether the group consumes in order.
+    #[arg(short = 'o', long = "consumeMessageOrderly", action = ArgAction::Set)]
+    orderly: Option<bool>,
+    /// Maximum retries before a message becomes a dead letter [default: 16].
+    #[arg(short = 'r', long = "retryMaxTimes")]
+    retries: Option<u32>,
+    /// Retry delays: {"type":"CUSTOMIZED","customizedRetryPolicy":{"next":[1000,5000]}} or
+    /// {"type":"EXPONENTIAL","exponentialRetryPolicy":{"initial":5000,"max":7200000,"multiplier":2}}
+    #[arg(short = 'p', long = "groupRetryPolicy")]
+    retry_policy: Option<String>,
+    /// Whether the group may consume [default for a new group: true].
+    #[arg(short = 's', long = "consumeEnable", action = ArgAction::Set)]
+    enabled: Option<bool>,
+    /// +lite.bind.topic=TOPIC, +lite.sub.model=Shared|Exclusive, +lite.sub.client.quota=N,
+    /// +lite.sub.reset.offset.exclusive=true, +lite.sub.reset.offset.unsubscribe=true or
+    /// +priority.factor=PERCENT, separated by commas. -NAME restores a default.
+    #[arg(long = "attributes", allow_hyphen_values = true, value_delimiter = ',')]
+    attributes: Vec<String>,
+    /// Has no effect: a new group always starts at the oldest retained message.
+    #[arg(short = 'm', long = "consumeFromMinEnable", action = ArgAction::Set)]
+    _from_min: Option<bool>,
+    /// Has no effect: each client decides whether it broadcasts.
+    #[arg(short = 'd', long = "consumeBroadcastEnable", action = ArgAction::Set)]
+    _broadcast: Option<bool>,
+}
+
+impl Update {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let session = &session.within(self.only_cluster(session).await?.as_deref()).await?;
+        let old = find(session, &self.group).await?;
+        let config = self.config(old.as_ref())?;
+        let of = (LimitedKind::Group, self.group.as_str());
+        let attributes = lite::edited(session, of, &self.attributes).await?;
+        let bound =
+            attributes.as_ref().and_then(|it| GroupAttributes::parse(&it.values).ok()?.bind_topic);
+        let done = if old.is_some() { "updated" } else { "created" };
+        let json = json!({
+            "done": done,
+            "group": config.group,
+            "fifo": config.fifo,
+            "enabled": !config.disabled,
+            "max_attempts": config.max_attempts,
+            "backoff_ms": config.backoff_ms,
+            "exponential_backoff": config.exponential_backoff.map(|e| json!({
+                "initial_ms": e.initial_ms, "max_ms": e.max_ms, "multiplier": e.multiplier,
+            })),
+        });
+        let order = match bound {
+            Some(topic) => format!("the lite topics of {topic}"),
+            None => if config.fifo { "in order" } else { "concurrently" }.to_owned(),
+        };
+        let text = format!(
+            "consumer group {} {done}: consumes {order}, {} attempts",
+            config.group, config.max_attempts
+        );
+        let request = PutGroupRequest { config: Some(config) };
+        let response =
+            session.call(request, |mut c, r| async move { c.put_group(r).await }).await?;
+        Failure::of(response.error)?;
+        lite::put(session, attributes).await?;
+        if let Some(enabled) = self.enabled {
+            let group = self.group.to_string();
+            change::change(
+                session,
+                Change::SwitchGroup(SwitchGroup { group, enabled, version: 0 }),
+            )
+            .await?;
+        }
+        Ok(Report::new(json).line(text))
+    }
+
+    /// The cluster that `-c` names, or that the broker of `-b` belongs to.
+    async fn only_cluster(&self, session: &Session) -> Result<Option<String>> {
+        let (None, Some(brokers)) = (&self.cluster, &self.broker) else {
+            return Ok(self.cluster.clone());
+        };
+        // With one cluster any address is accepted, such as RocketMQ's default 127.0.0.1:10911.
+        if resolve::cluster_names(session).await?.len() < 2 {
+            return Ok(None);
+        }
+        resolve::common_cluster(session, brokers).await
+    }
+
+    fn config(&self, old: Option<&GroupConfig>) -> Result<GroupConfig> {
+        let max_attempts = match self.retries {
+            Some(retries) => retries.saturating_add(1),
+            None => old.map_or(DEFAULT_RETRIES + 1, |old| old.max_attempts),
+        };
+        let (backoff_ms, exponential_backoff) = match (&self.retry_policy, old) {
+            (Some(json), _) => backoff::parse(json)?,
+            (None, Some(old)) => (old.backoff_ms.clone(), old.exponential_backoff),
+            (None, None) => (backoff::DEFAULT_MS.to_vec(), None),
+        };
+        let fifo = self.orderly.unwrap_or_else(|| old.is_some_and(|old| old.fifo));
+        let group = self.group.to_string();
+        let disabled = old.is_some_and(|old| old.disabled);
+        let disabled = self.enabled.map_or(disabled, |enabled| !enabled);
+        Ok(GroupConfig {
+            group,
+            fifo,
+            max_attempts,
+            backoff_ms,
+            exponential_backoff,
+            disabled,
+            // The servers assign the version.
+            ..GroupConfig::default()
+        })
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct DeleteGroup {
+    #[arg(short = 'g', long = "groupName")]
+    group: ConsumerGroup,
+    /// Only in this cluster.
+    #[arg(short = 'c', long = "clusterName")]
+    cluster: Option<String>,
+    /// Accepted for compatibility: offsets are always deleted with the group.
+    #[arg(short = 'r', long = "removeOffset", action = clap::ArgAction::Set)]
+    _remove_offset: Option<bool>,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl DeleteGroup {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let session = &session.within(self.cluster.as_deref()).await?;
+        self.confirmation
+            .get(&format!("delete consumer group {} with its progress", self.group))?;
+        let done = change::delete(session, Change::DeleteGroup(self.group.to_string())).await?;
+        let json = json!({ "done": done.name(), "group": self.group.to_string() });
+        Ok(Report::new(json).line(format!("consumer group {} {done}", self.group)))
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Progress {
+    /// Consumer group [default: one summary line for each].
+    #[arg(short = 'g', long = "groupName")]
+    group: Option<ConsumerGroup>,
+    /// Only this topic.
+    #[arg(short = 't', long = "topic", alias = "topicName")]
+    topic: Option<Topic>,
+}
+
+impl Progress {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        match &self.group {
+            Some(group) => self.of_one(session, group).await,
+            None => self.of_all(session).await,
+        }
+    }
+
+    async fn of_one(&self, session: &Session, group: &ConsumerGroup) -> Result<Report> {
+        let queues = queues(session, group.as_str(), self.topic.as_ref()).await?;
+        let mut rows = Rows::new([
+            "topic",
+            "broker",
+            "queue",
+            "max offset",
+            "next",
+            "committed",
+            "ready",
+            "in flight",
+            "lag",
+            heading("last time (UTC)"),
+        ]);
+        let mut json = Vec::new();
+        for queue in &queues {
+            rows.push([
+                queue.topic.clone(),
+                queue.broker_name.clone(),
+                queue.queue_id.to_string(),
+                queue.max_offset.to_string(),
+                queue.next_offset.to_string(),
+                queue.committed_offset.to_string(),
+                queue.ready.to_string(),
+                queue.lasting.to_string(),
+                lag(queue).to_string(),
+                format_time(queue.last_consumed_ms),
+            ]);
+            json.push(json!({
+                "topic": queue.topic,
+                "broker": queue.broker_name,
+                "queue": queue.queue_id,
+                "max_offset": queue.max_offset,
+                "next_offset": queue.next_offset,
+                "committed_offset": queue.committed_offset,
+                "ready": queue.ready,
+                "in_flight": queue.lasting,
+                "lag": lag(queue),
+                "at_limit": queue.at_limit,
+                "last_consumed_ms": queue.last_consumed_ms,
+            }));
+        }
+        let total: u64 = queues.iter().map(lag).sum();
+        let mut json = json!({ "group": group.as_str(), "lag": total, "queues": json });
+        let by_priority = lag_by_priority(session, &queues).await;
+        if !by_priority.is_empty() {
+            json["lag_by_priority"] = json!(by_priority);
+        }
+        let mut report = Report::new(json).rows(rows).line(format!("total lag: {total}"));
+        for (topic, lags) in by_priority {
+            let lags = lags.iter().rev().map(|(priority, lag)| format!("{priority}: {lag}"));
+            report = report
+                .line(format!("lag by priority in {topic}: {}", Vec::from_iter(lags).join(", ")));
+        }
+        Ok(match queues.iter().filter(|queue| queue.at_limit).count() {
+0 => report,
+count => report.line(format!("warning: in-flight limit reached in {count} queue(s); no new messages are delivered there until some are acknowledged (see popInflight)")),
+})
+    }
+
+    async fn of_all(&self, session: &Session) -> Result<Report> {
+        let mut rows = Rows::new(["group", "in order", "attempts", "topics", "in flight", "lag"]);
+        let mut json = Vec::new();
+        let sorted: BTreeMap<_, _> =
+            groups(session).await?.into_iter().map(|group| (group.group.clone(), group)).collect();
+        for (name, group) in sorted {
+            let queues = queues(session, &name, self.topic.as_ref()).await?;
+            let mut topics: Vec<_> = queues.iter().map(|queue| queue.topic.as_str()).collect();
+            topics.sort_unstable();
+            topics.dedup();
+            let in_flight: u64 = queues.iter().map(|queue| queue.lasting).sum();
+            let lag: u64 = queues.iter().map(lag).sum();
+            json.push(json!({
+                "group": name,
+                "fifo": group.fifo,
+                "max_attempts": group.max_attempts,
+                "topics": topics,
+                "in_flight": in_flight,
+                "lag": lag,
+            }));
+            rows.push([
+                name,
+                group.fifo.to_string(),
+                group.max_attempts.to_string(),
+                topics.join(", "),
+                in_flight.to_string(),
+                lag.to_string(),
+            ]);
+        }
+        Ok(Report::new(json!({ "groups": json })).rows(rows))
+    }
+}
+
+/// For each PRIORITY topic among `queues`, the lag by priority over all broker groups.
+async fn lag_by_priority(
+    session: &Session,
+    queues: &[QueueProgress],
+) -> BTreeMap<String, BTreeMap<u32, u64>> {
+    let topics = topic::topics(session).await.unwrap_or_default();
+    let topics = topics.iter().filter(|it| topic::has_type(it, MessageType::Priority));
+    let topics: BTreeSet<_> = topics.map(topic::name).collect();
+    let mut lags = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for queue in queues.iter().filter(|queue| topics.contains(queue.topic.as_str())) {
+        *lags.entry(queue.topic.clone()).or_default().entry(queue.queue_id).or_default() +=
+            lag(queue);
+    }
+    lags
+}
+
+/// A group's progress in each queue, of one topic or of all, sorted.
+pub(crate) async fn queues(
+    session: &Session,
+    group: &str,
+    topic: Option<&Topic>,
+) -> Result<Vec<QueueProgress>> {
+    let topic = topic.map(Topic::to_string).unwrap_or_default();
+    let request = GroupProgressRequest { group: group.to_owned(), topic };
+    let response =
+        session.call(request, |mut c, r| async move { c.group_progress(r).await }).await?;
+    Failure::of(response.error)?;
+    let mut queues = response.queues;
+    let key = |q: &QueueProgress| (q.topic.clone(), q.broker_name.clone(), q.queue_id);
+    queues.sort_by_key(key);
+    Ok(queues)
+}
+
+#[derive(Debug, Args)]
+pub struct Settings {
+    #[arg(short = 'g', long = "groupName")]
+    group: ConsumerGroup,
+}
+
+impl Settings {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let Some(config) = find(session, &self.group).await? else {
+            bail!(Failure::Rejected(format!("consumer group {} does not exist", self.group)));
+        };
+        let mut json = settings_json(&config);
+        let attributes = lite::shown(session, LimitedKind::Group, self.group.as_str()).await;
+        if !attributes.is_empty() {
+            json["attributes"] = json!(attributes);
+        }
+        let mut rows = Rows::new(["setting", "value"]);
+        for (name, value) in json.as_object().into_iter().flatten() {
+            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            rows.push([name.clone(), text]);
+        }
+        Ok(Report::new(json).rows(rows))
+    }
+}
+
+/// The settings of every group, by name.
+pub(crate) async fn all_settings(session: &Session) -> Result<Vec<Value>> {
+    let mut all = groups(session).await?;
+    all.sort_by(|a, b| a.group.cmp(&b.group));
+    Ok(all.iter().map(settings_json).collect())
+}
+
+pub(crate) fn settings_json(config: &GroupConfig) -> Value {
+    let waits = match &config.exponential_backoff {
+        Some(policy) => json!({
+            "initial_ms": policy.initial_ms,
+            "max_ms": policy.max_ms,
+            "multiplier": policy.multiplier,
+        }),
+        None => json!(config.backoff_ms),
+    };
+    json!({
+        "group": config.group,
+        "consume_enable": !config.disabled,
+        "consume_message_orderly": config.fifo,
+        "retry_max_times": config.max_attempts.saturating_sub(1),
+        "retry_policy": waits,
+    })
+}
+
+/// Messages that the group has yet to finish, those in flight included.
+pub(crate) fn lag(queue: &QueueProgress) -> u64 {
+    queue.ready + queue.lasting
+}
+
+/// The group, if it exists. An unresponsive broker is an error only if no other broker has the
+/// group.
+pub(crate) async fn find(
+    session: &Session,
+    group: &ConsumerGroup,
+) -> Result<Option<GroupConfig>, Failure> {
+    let mut session = session.clone();
+    session.scope.group = Some(group.clone());
+    let response = session
+        .call(ListGroupsRequest {}, |mut c, r| async move { c.list_groups(r).await })
+        .await?;
+    let found = response.groups.into_iter().find(|known| known.group == group.as_str());
+    if found.is_none() {
+        Failure::of(response.error)?;
+    }
+    Ok(found)
+}
+
+pub(crate) async fn groups(session: &Session) -> Result<Vec<GroupConfig>, Failure> {
+    let response = session
+        .call(ListGroupsRequest {}, |mut c, r| async move { c.list_groups(r).await })
+        .await?;
+    Failure::of(response.error)?;
+    Ok(response.groups)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn update(flags: &str) -> Update {
+        #[derive(clap::Parser)]
+        struct Only {
+            #[command(flatten)]
+            update: Update,
+        }
+        let flags = std::iter::once("updateSubGroup").chain(flags.split_whitespace());
+        <Only as clap::Parser>::parse_from(flags).update
+    }
+
+    #[test]
+    fn the_flags_of_the_official_tests_are_understood() {
+        let config = update("-g g -c DefaultCluster -s true -o true -m false -d false");
+        let config = config.config(None).unwrap();
+        assert!(config.fifo);
+        assert_eq!(config.max_attempts, 17);
+        assert_eq!(config.backoff_ms, backoff::DEFAULT_MS);
+    }
+
+    #[test]
+    fn what_is_not_given_stays() {
+        let old = GroupConfig {
+            group: "g".into(),
+            fifo: true,
+            max_attempts: 3,
+            backoff_ms: vec![7],
+            ..Default::default()
+        };
+        assert_eq!(update("-g g").config(Some(&old)).unwrap(), old);
+        let changed = update("-g g -o false -r 4").config(Some(&old)).unwrap();
+        assert_eq!(changed, GroupConfig { fifo: false, max_attempts: 5, ..old });
+    }
+
+    #[test]
+    fn what_is_not_supported_is_said() {
+        assert!(update("-g g -s false").config(None).unwrap().disabled);
+        assert!(update("-g g -p {}").config(None).is_err());
+    }
+
+    #[test]
+    fn rocketmqs_defaults_are_accepted_and_change_nothing() {
+        let config = |flags| update(flags).config(None).unwrap();
+        assert_eq!(config("-g g -m true -d true"), config("-g g"));
+    }
+
+    #[test]
+    fn what_is_in_flight_counts_as_lag() {
+        let queue = QueueProgress { ready: 4, lasting: 2, ..Default::default() };
+        assert_eq!(lag(&queue), 6);
+    }
+}

@@ -1,0 +1,89 @@
+//! popInflight.
+
+use anyhow::Result;
+use clap::Args;
+use proto::{
+    ConsumerGroup, Topic,
+    admin::{InFlight, ListInFlightRequest},
+};
+use serde_json::{Value, json};
+
+use crate::{
+    admin::{session::Session, ui::time::format_time},
+    failure::Failure,
+    output::{Report, Rows},
+};
+
+/// Default maximum number of listed messages.
+const DEFAULT_LIMIT: u32 = 64;
+
+#[derive(Debug, Args)]
+pub struct List {
+    #[arg(short = 'g', long = "groupName")]
+    group: ConsumerGroup,
+    /// Only this topic.
+    #[arg(short = 't', long = "topic")]
+    topic: Option<Topic>,
+    /// Maximum number of messages per broker.
+    #[arg(short = 'm', long = "maxNum", default_value_t = DEFAULT_LIMIT)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    max: u32,
+}
+
+impl List {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let topic = self.topic.map(|topic| topic.to_string()).unwrap_or_default();
+        let request = ListInFlightRequest { group: self.group.to_string(), topic, max: self.max };
+        let response =
+            session.call(request, |mut c, r| async move { c.list_in_flight(r).await }).await?;
+        Failure::of(response.error)?;
+        let header =
+            ["topic", "broker", "queue", "offset", "held by", "attempt", "since", "due", ""];
+        let mut rows = Rows::new(header);
+        for in_flight in &response.messages {
+            rows.push([
+                in_flight.topic.clone(),
+                in_flight.broker_name.clone(),
+                in_flight.queue_id.to_string(),
+                in_flight.offset.to_string(),
+                in_flight.client_id.clone(),
+                in_flight.attempt.to_string(),
+                format_time(in_flight.since_ms),
+                due(in_flight),
+                state(in_flight).to_owned(),
+            ]);
+        }
+        let json: Vec<_> = response.messages.iter().map(as_json).collect();
+        let (group, truncated) = (self.group.as_str(), response.truncated);
+        let json = json!({ "group": group, "messages": json, "truncated": truncated });
+        let report = Report::new(json).rows(rows);
+        Ok(if truncated { report.line("there are more; see -m") } else { report })
+    }
+}
+
+fn due(in_flight: &InFlight) -> String {
+    if in_flight.waits { "-".to_owned() } else { format_time(in_flight.due_ms) }
+}
+
+fn state(in_flight: &InFlight) -> &'static str {
+    match (in_flight.waits, in_flight.auto_renew) {
+        (true, _) => "waits for its message group",
+        (false, true) => "renewed while the client is connected",
+        (false, false) => "",
+    }
+}
+
+fn as_json(in_flight: &InFlight) -> Value {
+    json!({
+        "topic": in_flight.topic,
+        "broker": in_flight.broker_name,
+        "queue": in_flight.queue_id,
+        "offset": in_flight.offset,
+        "client_id": in_flight.client_id,
+        "attempt": in_flight.attempt,
+        "since_ms": in_flight.since_ms,
+        "due_ms": (!in_flight.waits).then_some(in_flight.due_ms),
+        "auto_renew": in_flight.auto_renew,
+        "waits": in_flight.waits,
+    })
+}

@@ -1,0 +1,10 @@
+//! Commands for consumer groups, their offsets and their clients.
+
+pub(super) mod backoff;
+pub(super) mod clone_offsets;
+pub(super) mod connections;
+pub(super) mod consumer_group;
+pub(super) mod consumer_status;
+pub(super) mod dead_letters;
+pub(super) mod in_flight;
+pub(super) mod offsets;

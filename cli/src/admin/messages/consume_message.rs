@@ -1,0 +1,179 @@
+//! consumeMessage.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use anyhow::{Result, bail};
+use clap::Args;
+use proto::{ConsumerGroup, Topic};
+use raftmq_client::{
+    ClientConfig, FilterExpression, InitialOffset, MessageQueue, MessageView, PullConsumer,
+};
+use serde_json::{Value, json};
+
+use super::send_message::failure;
+use crate::{
+    admin::ui::time::TimeArg,
+    output::{Report, Rows},
+};
+
+/// A poll that is empty after this long means that there are no more messages.
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The command is meant for spot checks.
+const MAX_MESSAGES: u32 = 10_000;
+/// Number of body characters shown in the table.
+const PREVIEW_CHARS: usize = 60;
+
+#[derive(Debug, Args)]
+pub struct Consume {
+    #[arg(short = 't', long = "topic")]
+    topic: Topic,
+    /// Reads as this group, without creating it or changing its offsets.
+    #[arg(short = 'g', long = "consumerGroup", default_value = "TOOLS_CONSUMER")]
+    group: ConsumerGroup,
+    /// Only queues of this broker.
+    #[arg(short = 'b', long = "brokerName")]
+    broker: Option<String>,
+    /// Only this queue of the broker.
+    #[arg(short = 'i', long = "queueId", requires = "broker")]
+    queue: Option<i32>,
+    /// Start offset in the queue [default: its first message].
+    #[arg(short = 'o', long = "offset", requires = "queue")]
+    offset: Option<i64>,
+    /// Stored at this time or later: now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS
+    /// (see --timeZone).
+    #[arg(short = 's', long = "beginTimestamp", conflicts_with = "offset")]
+    begin: Option<TimeArg>,
+    /// Stored before this time.
+    #[arg(short = 'e', long = "endTimestamp")]
+    end: Option<TimeArg>,
+    /// Tags, as in `a || b`.
+    #[arg(long = "subExpression", default_value = "*")]
+    expression: String,
+    /// Maximum number of messages.
+    #[arg(short = 'c', long = "messageNumber", alias = "MessageNumber", default_value_t = 128,
+          value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_MESSAGES)))]
+    most: u32,
+}
+
+impl Consume {
+    /// Reads without consuming: nothing is committed or marked in flight.
+    pub(crate) async fn run(self, config: ClientConfig) -> Result<Report> {
+        let consumer =
+            PullConsumer::builder(config, self.group.as_str()).initial_offset(InitialOffset::First);
+        let consumer = consumer.build().await.map_err(|error| failure(&error))?;
+        let read = self.read(&consumer).await;
+        consumer.close().await;
+        let messages = read?;
+        let mut rows = Rows::new(["broker", "queue", "offset", "message id", "tag", "body"]);
+        for message in &messages {
+            let queue = message.queue();
+            rows.push([
+                queue.broker_name().to_owned(),
+                queue.id().to_string(),
+                message.offset().to_string(),
+                message.message_id().to_owned(),
+                message.tag().unwrap_or_default().to_owned(),
+                short(&text(message)),
+            ]);
+        }
+        let json = messages.iter().map(as_json).collect::<Vec<_>>();
+        let line = format!("{} messages", messages.len());
+        Ok(Report::new(json!({ "messages": json })).rows(rows).line(line))
+    }
+
+    async fn read(&self, consumer: &PullConsumer) -> Result<Vec<MessageView>> {
+        let topic = self.topic.as_str();
+        let mut queues = consumer.message_queues(topic).await.map_err(|error| failure(&error))?;
+        let wanted = |queue: &MessageQueue| {
+            self.broker.as_ref().is_none_or(|name| queue.broker_name() == name)
+                && self.queue.is_none_or(|id| queue.id() == id)
+        };
+        queues.retain(wanted);
+        if queues.is_empty() {
+            bail!("topic {topic} has no such queue; `mqadmin topicRoute -t {topic}` lists them");
+        }
+        let filter = FilterExpression::tag(&self.expression);
+        consumer.assign(topic, &queues, filter).await.map_err(|error| failure(&error))?;
+        let mut ends = BTreeMap::new();
+        for queue in &queues {
+            if let Some(end) = self.end {
+                ends.insert(queue.clone(), seek_to(consumer, queue, end).await?);
+            }
+            if let Some(offset) = self.offset {
+                consumer.seek(queue, offset).map_err(|error| failure(&error))?;
+            } else if let Some(begin) = self.begin {
+                seek_to(consumer, queue, begin).await?;
+            } else if self.end.is_some() {
+                consumer
+                    .seek_to(queue, InitialOffset::First)
+                    .await
+                    .map_err(|error| failure(&error))?;
+            }
+        }
+        let is_wanted = |message: &MessageView| {
+            ends.get(message.queue()).is_none_or(|end| message.offset() < *end)
+        };
+        let most = self.most as usize;
+        let mut messages = Vec::new();
+        while messages.len() < most {
+            let more = consumer.poll(POLL_TIMEOUT).await.map_err(|error| failure(&error))?;
+            if more.is_empty() {
+                break;
+            }
+            for message in more {
+                match is_wanted(&message) {
+                    true => messages.push(message),
+                    // The rest of this queue is past the end time too.
+                    false => consumer.pause(message.queue()),
+                }
+            }
+        }
+        messages.truncate(most);
+        messages.sort_by(|a, b| (a.queue(), a.offset()).cmp(&(b.queue(), b.offset())));
+        Ok(messages)
+    }
+}
+
+/// Seeks to a time, and returns its offset.
+async fn seek_to(consumer: &PullConsumer, queue: &MessageQueue, time: TimeArg) -> Result<i64> {
+    let time = UNIX_EPOCH + Duration::from_millis(time.timestamp().0);
+    let found = consumer.seek_to(queue, InitialOffset::Time(time)).await;
+    Ok(found.map_err(|error| failure(&error))?)
+}
+
+fn text(message: &MessageView) -> String {
+    String::from_utf8_lossy(message.body()).into_owned()
+}
+
+fn short(text: &str) -> String {
+    let end = text.char_indices().nth(PREVIEW_CHARS).map(|(at, _)| at);
+    end.map_or_else(|| text.to_owned(), |end| format!("{}...", &text[..end]))
+}
+
+fn as_json(message: &MessageView) -> Value {
+    json!({
+        "broker": message.queue().broker_name(),
+        "queue": message.queue().id(),
+        "offset": message.offset(),
+        "message_id": message.message_id(),
+        "tag": message.tag(),
+        "keys": message.keys(),
+        "properties": message.properties(),
+        "body": text(message),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_body_is_cut_between_characters() {
+        assert_eq!(short("short"), "short");
+        let long = "ä".repeat(PREVIEW_CHARS + 1);
+        assert_eq!(short(&long), format!("{}...", "ä".repeat(PREVIEW_CHARS)));
+    }
+}

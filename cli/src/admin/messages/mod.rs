@@ -1,0 +1,8 @@
+//! Commands that send, read and query messages, including delayed and half messages.
+
+pub(super) mod consume_message;
+pub(super) mod query;
+pub(super) mod send_message;
+pub(super) mod send_time;
+pub(super) mod timers;
+pub(super) mod transaction;

@@ -1,0 +1,400 @@
+//! queryMsgById, queryMsgByKey, queryMsgByOffset, printMsg.
+
+use anyhow::Result;
+use clap::{ArgAction, Args};
+use futures::future::join_all;
+use proto::{
+    BrokerName, TagFilter, Topic,
+    admin::{
+        MessageTrack, QueryMessagesRequest, QueryMessagesResponse, QueueChoice, QueuePlace,
+        StoredMessage, TrackMessageRequest,
+        message_track::State,
+        query_messages_request::{By, Reading},
+    },
+};
+use serde_json::{Value, json};
+
+use crate::{
+    admin::{
+        session::Session,
+        topics::topic,
+        ui::time::{TimeArg, format_time, heading},
+    },
+    failure::Failure,
+    output::{Report, Rows},
+};
+
+/// Default maximum number of listed messages, as in RocketMQ.
+pub(crate) const DEFAULT_LIMIT: u32 = 64;
+
+/// Maximum number of topics that are searched concurrently.
+const MAX_CONCURRENT_QUERIES: usize = 16;
+
+/// The fields shown for one message, in order.
+const FIELDS: [&str; 16] = [
+    "topic",
+    "broker",
+    "queue",
+    "offset",
+    "id",
+    "tag",
+    "keys",
+    "message_group",
+    "born",
+    "born_host",
+    "stored",
+    "log_offset",
+    "log_bytes",
+    "properties",
+    "body_bytes",
+    "body",
+];
+
+/// The read consistency of a query.
+#[derive(Debug, Args)]
+struct ReadOptions {
+    /// Reads the applied state of the broker at -n, even if it is not the leader; the result may be
+    /// stale.
+    #[arg(long = "applied")]
+    applied: bool,
+}
+
+impl ReadOptions {
+    fn reading(&self) -> i32 {
+        if self.applied { Reading::Applied.into() } else { Reading::Unspecified.into() }
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct ById {
+    /// Only in this topic [default: all topics].
+    #[arg(short = 't', long = "topic", alias = "traceTopic")]
+    topic: Option<Topic>,
+    /// The message id that the producer received.
+    #[arg(short = 'i', long = "msgId")]
+    id: String,
+    #[command(flatten)]
+    read_options: ReadOptions,
+}
+
+impl ById {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let (topics, place) = match &self.topic {
+            Some(topic) => (vec![topic.to_string()], format!("topic {topic}")),
+            None => (topic::names(session).await?, "no topic".to_owned()),
+        };
+        let mut found = Vec::new();
+        for some in topics.chunks(MAX_CONCURRENT_QUERIES) {
+            for response in join_all(some.iter().map(|topic| self.search(session, topic))).await {
+                found.extend(response?);
+            }
+        }
+        let has = if self.topic.is_some() { "has no" } else { "has a" };
+        details(session, &found, format!("{place} {has} message with the id {}", self.id)).await
+    }
+
+    /// Searches one topic.
+    async fn search(
+        &self,
+        session: &Session,
+        topic: &str,
+    ) -> Result<Vec<(String, StoredMessage)>, Failure> {
+        let request = QueryMessagesRequest {
+            topic: topic.to_owned(),
+            by: Some(By::MessageId(self.id.clone())),
+            max: DEFAULT_LIMIT,
+            reading: self.read_options.reading(),
+            ..Default::default()
+        };
+        let found = query(session, request).await?.messages.into_iter();
+        Ok(found.map(|message| (topic.to_owned(), message)).collect())
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct ByOffset {
+    #[arg(short = 't', long = "topic")]
+    topic: Topic,
+    #[arg(short = 'b', long = "brokerName")]
+    broker: BrokerName,
+    #[arg(short = 'i', long = "queueId")]
+    queue: u32,
+    #[arg(short = 'o', long = "offset")]
+    offset: u64,
+    #[command(flatten)]
+    read_options: ReadOptions,
+}
+
+impl ByOffset {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let place = QueuePlace { queue_id: self.queue, offset: self.offset };
+        let request = QueryMessagesRequest {
+            topic: self.topic.to_string(),
+            broker_name: self.broker.to_string(),
+            by: Some(By::Place(place)),
+            reading: self.read_options.reading(),
+            ..Default::default()
+        };
+        let found = query(session, request).await?;
+        let none = format!("the queue has no message at offset {}", self.offset);
+        let topic = self.topic.to_string();
+        let found: Vec<_> = found.messages.into_iter().map(|one| (topic.clone(), one)).collect();
+        details(session, &found, none).await
+    }
+}
+
+/// The time range and limit of a query.
+#[derive(Debug, Args)]
+struct QueryRange {
+    /// Stored at this time or later: now, milliseconds since 1970 or yyyy-MM-dd#HH:mm:ss:SSS
+    /// (see --timeZone).
+    #[arg(short = 'b', long = "beginTimestamp")]
+    begin: Option<TimeArg>,
+    /// Stored before this time.
+    #[arg(short = 'e', long = "endTimestamp")]
+    end: Option<TimeArg>,
+    /// Maximum number of messages.
+    #[arg(short = 'm', long = "maxNum", default_value_t = DEFAULT_LIMIT)]
+    max: u32,
+    #[command(flatten)]
+    read_options: ReadOptions,
+}
+
+impl QueryRange {
+    fn request(&self, topic: &Topic, by: By) -> QueryMessagesRequest {
+        QueryMessagesRequest {
+            topic: topic.to_string(),
+            by: Some(by),
+            from_ms: self.begin.map_or(0, |time| time.timestamp().0),
+            until_ms: self.end.map_or(0, |time| time.timestamp().0),
+            max: self.max,
+            reading: self.read_options.reading(),
+            ..Default::default()
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct ByKey {
+    #[arg(short = 't', long = "topic")]
+    topic: Topic,
+    /// One of the keys that the producer gave the message.
+    #[arg(short = 'k', long = "msgKey")]
+    key: String,
+    #[command(flatten)]
+    range: QueryRange,
+}
+
+impl ByKey {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let request = self.range.request(&self.topic, By::Key(self.key));
+        let found = query(session, request).await?;
+        Ok(list(&found, &found.messages, false))
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Print {
+    #[arg(short = 't', long = "topic")]
+    topic: Topic,
+    /// Only this broker.
+    #[arg(short = 'a', long = "brokerName")]
+    broker: Option<BrokerName>,
+    /// Only this queue.
+    #[arg(short = 'i', long = "queueId", requires = "broker")]
+    queue: Option<u32>,
+    #[command(flatten)]
+    range: QueryRange,
+    /// Only messages with these tags: `a || b`.
+    #[arg(short = 's', long = "subExpression", default_value = "*")]
+    tags: TagFilter,
+    /// Show bodies.
+    #[arg(
+        short = 'd', long = "printBody", action = ArgAction::Set, default_value_t = true,
+        num_args = 0..=1, default_missing_value = "true"
+    )]
+    body: bool,
+}
+
+impl Print {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let all = By::Any(QueueChoice { queue_id: self.queue });
+        let request = QueryMessagesRequest {
+            broker_name: self.broker.as_ref().map(BrokerName::to_string).unwrap_or_default(),
+            ..self.range.request(&self.topic, all)
+        };
+        let found = query(session, request).await?;
+        let wanted = |stored: &&StoredMessage| {
+            let message = stored.message.as_ref();
+            let system = message.and_then(|message| message.system_properties.as_ref());
+            self.tags.matches(system.and_then(|system| system.tag.as_deref()))
+        };
+        let messages: Vec<_> = found.messages.iter().filter(wanted).cloned().collect();
+        Ok(list(&found, &messages, self.body))
+    }
+}
+
+async fn query(
+    session: &Session,
+    request: QueryMessagesRequest,
+) -> Result<QueryMessagesResponse, Failure> {
+    let response =
+        session.call(request, |mut c, r| async move { c.query_messages(r).await }).await?;
+    Failure::of(response.error.clone())?;
+    Ok(response)
+}
+
+/// Reports every field and the consumption status of each message.
+async fn details(
+    session: &Session,
+    found: &[(String, StoredMessage)],
+    none: String,
+) -> Result<Report> {
+    if found.is_empty() {
+        return Err(Failure::Rejected(none).into());
+    }
+    let mut json = Vec::new();
+    let mut facts = Vec::new();
+    for (topic, stored) in found {
+        let request = TrackMessageRequest {
+            topic: topic.clone(),
+            broker_name: stored.broker_name.clone(),
+            queue_id: stored.queue_id,
+            offset: stored.offset,
+        };
+        let response =
+            session.call(request, |mut c, r| async move { c.track_message(r).await }).await?;
+        Failure::of(response.error)?;
+        let mut message = message_json(stored);
+        message["topic"] = topic.as_str().into();
+        message["tracks"] = response.tracks.iter().map(track_json).collect();
+        facts.push((message.clone(), response.tracks));
+        json.push(message);
+    }
+    let mut report = Report::new(json!({ "messages": json }));
+    for (message, tracks) in facts {
+        let mut rows = Rows::new(["property", "value"]);
+        for name in FIELDS {
+            let value = &message[name];
+            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            if !matches!(text.as_str(), "null" | "[]" | "{}") {
+                rows.push([name.to_owned(), text]);
+            }
+        }
+        report = report.rows(rows);
+        if !tracks.is_empty() {
+            report = report.rows(track_rows(&tracks));
+        }
+    }
+    Ok(report)
+}
+
+fn list(response: &QueryMessagesResponse, messages: &[StoredMessage], bodies: bool) -> Report {
+    let json: Vec<_> = messages.iter().map(message_json).collect();
+    let report = Report::new(json!({ "messages": json, "truncated": response.truncated }));
+    let header = ["broker", "queue", "offset", "stored (UTC)", "id", "tag", "keys", "body"];
+    let mut rows = Rows::new(header.map(heading));
+    for stored in messages {
+        let message = message_json(stored);
+        let text = |name: &str| message[name].as_str().unwrap_or_default().to_owned();
+        let keys = message["keys"].as_array().into_iter().flatten();
+        let keys: Vec<_> = keys.filter_map(Value::as_str).collect();
+        let size = format!("{} bytes", message["body_bytes"]);
+        rows.push([
+            stored.broker_name.clone(),
+            stored.queue_id.to_string(),
+            stored.offset.to_string(),
+            format_time(stored.stored_ms),
+            text("id"),
+            text("tag"),
+            keys.join(" "),
+            if bodies { text("body") } else { size },
+        ]);
+    }
+    let report = report.rows(rows);
+    match response.truncated {
+        true => report.line("there may be more: narrow the time, or ask for more with -m"),
+        false => report,
+    }
+}
+
+fn message_json(stored: &StoredMessage) -> Value {
+    let message = stored.message.clone().unwrap_or_default();
+    let system = message.system_properties.unwrap_or_default();
+    let born = system.born_timestamp.map(|time| time.to_string());
+    json!({
+        "broker": stored.broker_name,
+        "queue": stored.queue_id,
+        "offset": stored.offset,
+        "stored_ms": stored.stored_ms,
+        "stored": format_time(stored.stored_ms),
+        "log_offset": stored.log_offset,
+        "log_bytes": stored.log_bytes,
+        "id": system.message_id,
+        "tag": system.tag,
+        "keys": system.keys,
+        "message_group": system.message_group,
+        "born": born,
+        "born_host": system.born_host,
+        "properties": message.user_properties,
+        "body_bytes": message.body.len(),
+        "body": String::from_utf8_lossy(&message.body),
+    })
+}
+
+fn state(track: &MessageTrack) -> &'static str {
+    match track.state() {
+        State::Consumed => "CONSUMED",
+        State::InFlight => "IN_FLIGHT",
+        State::NotConsumed => "NOT_CONSUME_YET",
+        State::Filtered => "CONSUMED_BUT_FILTERED",
+        State::Unspecified => "UNKNOWN",
+    }
+}
+
+fn track_json(track: &MessageTrack) -> Value {
+    let mut json = json!({ "group": track.group, "state": state(track) });
+    if track.state() == State::InFlight {
+        json["since_ms"] = track.since_ms.into();
+        json["due_ms"] = track.due_ms.into();
+        json["attempt"] = track.attempt.into();
+    }
+    if track.done_ms > 0 {
+        json["done_ms"] = track.done_ms.into();
+    }
+    json
+}
+
+fn track_rows(tracks: &[MessageTrack]) -> Rows {
+    let header = ["group", "state", "attempt", "since (UTC)", "due (UTC)", "done (UTC)"];
+    let mut rows = Rows::new(header.map(heading));
+    for track in tracks {
+        let attempt = if track.attempt == 0 { "-".to_owned() } else { track.attempt.to_string() };
+        let times = [track.since_ms, track.due_ms, track.done_ms].map(format_time);
+        let [since, due, done] = times;
+        rows.push([track.group.clone(), state(track).to_owned(), attempt, since, due, done]);
+    }
+    rows
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_track_says_what_is_known() {
+        let track = MessageTrack { group: "g".into(), ..Default::default() };
+        let consumed = MessageTrack { state: State::Consumed.into(), ..track.clone() };
+        assert_eq!(track_json(&consumed), json!({ "group": "g", "state": "CONSUMED" }));
+        let known = MessageTrack { done_ms: 9, ..consumed };
+        assert_eq!(track_json(&known)["done_ms"], 9);
+        let held = MessageTrack {
+            state: State::InFlight.into(),
+            since_ms: 1,
+            due_ms: 2,
+            attempt: 3,
+            ..track
+        };
+        assert_eq!(track_json(&held)["attempt"], 3);
+    }
+}

@@ -1,0 +1,82 @@
+//! exportMetadata, exportConfigs.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use clap::Args;
+use serde_json::json;
+
+use crate::{
+    admin::{
+        brokers::{broker_config, quotas},
+        consumers::consumer_group,
+        session::Session,
+        topics::topic,
+    },
+    output::Report,
+};
+
+#[derive(Debug, Args)]
+pub struct Export {
+    /// Writes to this file, or to metadata.json in this directory [default: standard output].
+    #[arg(short = 'f', long = "filePath")]
+    path: Option<PathBuf>,
+}
+
+impl Export {
+    /// Topics, consumer groups and quotas, as JSON.
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let topics = topic::list(session).await?;
+        let groups = consumer_group::all_settings(session).await?;
+        let quotas = quotas::list_quotas(session).await?;
+        let all = json!({
+            "topics": topics.json()["topics"],
+            "groups": groups,
+            "quotas": quotas.json()["quotas"],
+        });
+        let Some(path) = self.path else {
+            return Ok(Report::new(all.clone()).document(&format!("{all:#}")));
+        };
+        if path.as_os_str().as_encoded_bytes().ends_with(b"/") {
+            std::fs::create_dir_all(&path).with_context(|| format!("create {}", path.display()))?;
+        }
+        let path = if path.is_dir() { path.join("metadata.json") } else { path };
+        let text = format!("{all:#}\n");
+        std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;
+        let count = |key: &str| all[key].as_array().map_or(0, Vec::len);
+        let summary = format!(
+            "{} topics, {} consumer groups and {} quotas written to {}",
+            count("topics"),
+            count("groups"),
+            count("quotas"),
+            path.display()
+        );
+        Ok(Report::new(all).line(summary))
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Configs {
+    #[command(flatten)]
+    settings: broker_config::Get,
+    /// Writes configs.json in this directory [default: standard output].
+    #[arg(short = 'f', long = "filePath")]
+    directory: Option<PathBuf>,
+}
+
+impl Configs {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let settings = self.settings.run(session).await?;
+        if let Some(why) = settings.failure() {
+            anyhow::bail!("nothing was exported: {why}");
+        }
+        let (report, text) =
+            (Report::new(settings.json().clone()), format!("{:#}", settings.json()));
+        let Some(directory) = self.directory else { return Ok(report.document(&text)) };
+        let path = directory.join("configs.json");
+        std::fs::create_dir_all(&directory)
+            .and_then(|()| std::fs::write(&path, text + "\n"))
+            .with_context(|| format!("write {}", path.display()))?;
+        Ok(report.line(format!("settings written to {}", path.display())))
+    }
+}

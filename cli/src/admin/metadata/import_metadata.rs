@@ -1,0 +1,276 @@
+//! importMetadata.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::Args;
+use proto::admin::{
+    GroupConfig, PutGroupRequest, PutTopicRequest, Retention, SwitchGroup, TopicInfo,
+    change_request::Change,
+};
+use serde_json::json;
+
+use super::rocketmq_metadata::{ImportedTopic, Metadata};
+use crate::{
+    admin::{
+        consumers::consumer_group,
+        session::{Session, change},
+        topics::{attributes, lite, topic},
+        ui::progress,
+    },
+    failure::Failure,
+    output::{Report, Rows},
+    text_file,
+};
+
+#[derive(Debug, Args)]
+pub struct Import {
+    /// The metadata.json, topic.json or subscriptionGroup.json. All of it is validated before anything
+    /// is changed. Topics and groups that exist keep their settings.
+    file: PathBuf,
+    /// Into this cluster; required if the NameServers know several.
+    #[arg(short = 'c', long = "clusterName")]
+    cluster: Option<String>,
+    /// Shows what would be created, and changes nothing.
+    #[arg(long = "dryRun", alias = "dry-run")]
+    dry_run: bool,
+}
+
+/// How an entry of the file compares with the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Status {
+    New,
+    Same,
+    /// It exists with other settings, which are kept.
+    Differs,
+}
+
+impl Status {
+    fn of(is_new: bool, is_same: bool) -> Self {
+        match (is_new, is_same) {
+            (true, _) => Self::New,
+            (false, true) => Self::Same,
+            (false, false) => Self::Differs,
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::New => "new",
+            Self::Same => "exists",
+            Self::Differs => "differs",
+        }
+    }
+}
+
+/// One request. Each sets only values that are unset, so repeating an interrupted import completes
+/// it.
+enum Step {
+    Topic(PutTopicRequest),
+    Group(GroupConfig),
+    Change(Change),
+    Attributes(proto::admin::Attributes),
+}
+
+#[derive(Default)]
+struct Plan {
+    /// In the order of the file's topics and groups.
+    topics: Vec<Status>,
+    groups: Vec<Status>,
+    /// Each step with the name of its topic or group.
+    steps: Vec<(String, Step)>,
+}
+
+impl Import {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let text = text_file::read(&self.file).map_err(anyhow::Error::from);
+        let file = text.and_then(|text| Metadata::parse(&text));
+        let mut file = file.with_context(|| format!("read {}", self.file.display()))?;
+        let session = &session.within(self.cluster.as_deref()).await?;
+        let brokers = broker_names(session).await?;
+        if !file.per_broker {
+            let count = u32::try_from(brokers.len())?;
+            for topic in &mut file.topics {
+                topic.config.queues = topic.config.queues.div_ceil(count);
+            }
+        }
+        let plan = Plan::of(session, &file, &brokers).await?;
+        let report = report(&file, &plan, brokers.len(), self.dry_run);
+        if !self.dry_run {
+            plan.apply(session).await?;
+        }
+        Ok(report)
+    }
+}
+
+/// The broker groups of the one cluster to import into; never empty.
+async fn broker_names(session: &Session) -> Result<Vec<String>> {
+    let groups = session.broker_groups().await?;
+    ensure!(!groups.is_empty(), Failure::NotDone("no broker has registered yet".into()));
+    let clusters: BTreeSet<&str> = groups.iter().map(|group| group.cluster.as_str()).collect();
+    if clusters.len() > 1 {
+        let names = Vec::from_iter(clusters).join(", ");
+        bail!(Failure::Rejected(format!("there are clusters {names}; choose one with -c")));
+    }
+    Ok(groups.into_iter().map(|group| group.broker_name).collect())
+}
+
+impl Plan {
+    async fn of(session: &Session, file: &Metadata, brokers: &[String]) -> Result<Self> {
+        let mut plan = Self::default();
+        let known = topic::topics(session).await?;
+        let known: BTreeMap<_, _> = known.iter().map(|it| (topic::name(it), it)).collect();
+        for wanted in &file.topics {
+            plan.topic(wanted, known.get(wanted.config.topic.as_str()).copied(), brokers);
+        }
+        let known = consumer_group::groups(session).await?;
+        let known: BTreeMap<_, _> = known.iter().map(|it| (&it.group, it)).collect();
+        for wanted in &file.groups {
+            plan.group(wanted, known.get(&wanted.group).copied());
+        }
+        for wanted in &file.attributes {
+            if lite::attributes(session, wanted.kind(), &wanted.name).await?.is_empty() {
+                let name = format!("the attributes of {}", wanted.name);
+                plan.steps.push((name, Step::Attributes(wanted.clone())));
+            }
+        }
+        Ok(plan)
+    }
+
+    fn topic(&mut self, wanted: &ImportedTopic, old: Option<&TopicInfo>, brokers: &[String]) {
+        let ImportedTopic { config, retention_ms } = wanted;
+        let name = format!("topic {}", config.topic);
+        if old.is_none() {
+            let (config, broker_names) = (Some(config.clone()), brokers.to_vec());
+            let request = PutTopicRequest { config, broker_names, ..PutTopicRequest::default() };
+            self.steps.push((name.clone(), Step::Topic(request)));
+        }
+        let sets_retention = *retention_ms > 0 && old.is_none_or(|old| old.retention_version == 0);
+        if sets_retention {
+            let topic = config.topic.clone();
+            let retention = Retention { topic, ms: *retention_ms, ..Retention::default() };
+            self.steps.push((name, Step::Change(Change::PutRetention(retention))));
+        }
+        let is_same = old.is_some_and(|old| {
+            old.config.as_ref() == Some(config)
+                && old.placement.len() == brokers.len()
+                && old.placement.iter().all(|placement| placement.queues == config.queues)
+                && (sets_retention || old.retention_ms == *retention_ms)
+        });
+        self.topics.push(Status::of(old.is_none(), is_same));
+    }
+
+    fn group(&mut self, wanted: &GroupConfig, old: Option<&GroupConfig>) {
+        let name = format!("consumer group {}", wanted.group);
+        // A group that a consumer created implicitly has no settings yet.
+        let is_new = old.is_none_or(|old| old.version == 0);
+        if is_new {
+            self.steps.push((name.clone(), Step::Group(wanted.clone())));
+        }
+        let disables = wanted.disabled && old.is_none_or(|old| old.switch_version == 0);
+        if disables {
+            let switch = SwitchGroup { group: wanted.group.clone(), enabled: false, version: 0 };
+            self.steps.push((name, Step::Change(Change::SwitchGroup(switch))));
+        }
+        let is_same = old.is_some_and(|old| {
+            let disabled = old.disabled || disables;
+            *wanted == GroupConfig { version: 0, switch_version: 0, disabled, ..old.clone() }
+        });
+        self.groups.push(Status::of(is_new, is_same));
+    }
+
+    async fn apply(self, session: &Session) -> Result<()> {
+        let total = self.steps.len();
+        let bar = progress::bar("changes", u64::try_from(total)?);
+        for (done, (name, step)) in self.steps.into_iter().enumerate() {
+            step.apply(session).await.with_context(|| {
+                format!("{done} of {total} changes made (safe to repeat); {name}")
+            })?;
+            bar.inc(1);
+        }
+        bar.finish_and_clear();
+        Ok(())
+    }
+}
+
+impl Step {
+    async fn apply(self, session: &Session) -> Result<(), Failure> {
+        match self {
+            Self::Topic(request) => {
+                let put = session.call(request, |mut c, r| async move { c.put_topic(r).await });
+                Failure::of(put.await?.error)
+            }
+            Self::Group(config) => {
+                let request = PutGroupRequest { config: Some(config) };
+                let put = session.call(request, |mut c, r| async move { c.put_group(r).await });
+                Failure::of(put.await?.error)
+            }
+            Self::Attributes(attributes) => lite::put(session, Some(attributes)).await,
+            Self::Change(setting) => change::change(session, setting).await,
+        }
+    }
+}
+
+fn report(file: &Metadata, plan: &Plan, brokers: usize, dry_run: bool) -> Report {
+    let mut topic_rows = Rows::new(["topic", "message type", "permission", "queues", "status"]);
+    let mut topics = Vec::new();
+    for (ImportedTopic { config, retention_ms }, status) in file.topics.iter().zip(&plan.topics) {
+        let kind = attributes::describe(&config.accepts);
+        let permission = topic::permission_name(config.permission);
+        topics.push(json!({
+            "name": config.topic,
+            "message_type": kind,
+            "permission": permission,
+            "queues_per_broker": config.queues,
+            "retention_ms": retention_ms,
+            "status": status.name(),
+        }));
+        let queues = format!("{brokers} x {}", config.queues);
+        topic_rows.push([config.topic.clone(), kind, permission, queues, status.name().into()]);
+    }
+    let mut group_rows = Rows::new(["consumer group", "enabled", "orderly", "retries", "status"]);
+    let mut groups = Vec::new();
+    for (config, status) in file.groups.iter().zip(&plan.groups) {
+        let mut json = consumer_group::settings_json(config);
+        json["status"] = status.name().into();
+        groups.push(json);
+        group_rows.push([
+            config.group.clone(),
+            (!config.disabled).to_string(),
+            config.fifo.to_string(),
+            (config.max_attempts - 1).to_string(),
+            status.name().into(),
+        ]);
+    }
+    let mut report = Report::new(json!({
+        "dry_run": dry_run,
+        "topics": topics,
+        "groups": groups,
+        "system": file.system,
+        "not_imported": file.not_imported,
+    }));
+    report = report.rows(topic_rows).line("").rows(group_rows);
+    for note in &file.not_imported {
+        report = report.line(format!("not imported: {note}"));
+    }
+    if !file.system.is_empty() {
+        report = report.line(format!("system topics and groups skipped: {}", file.system.len()));
+    }
+    let count = |all: &[Status], status| all.iter().filter(|it| **it == status).count();
+    let differing = count(&plan.topics, Status::Differs) + count(&plan.groups, Status::Differs);
+    if differing > 0 {
+        report = report.line(format!(
+            "warning: {differing} exist with other settings and keep them; see updateTopic and \
+             updateSubGroup"
+        ));
+    }
+    let (topics, groups) = (count(&plan.topics, Status::New), count(&plan.groups, Status::New));
+    let new = format!("{topics} topics and {groups} consumer groups");
+    report.line(match dry_run {
+        true => format!("dry run: {new} would be created; nothing was changed"),
+        false => format!("{new} created"),
+    })
+}

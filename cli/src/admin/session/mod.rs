@@ -1,0 +1,9 @@
+//! Connections to the cluster, and the selection of its brokers and nodes.
+
+pub(super) mod change;
+mod connection;
+pub(super) mod nodes;
+pub(super) mod operator;
+pub(super) mod resolve;
+
+pub(super) use connection::{MAX_RESPONSE_BYTES, Session};

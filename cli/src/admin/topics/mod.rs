@@ -1,0 +1,9 @@
+//! Commands for topics and their queues.
+
+pub(super) mod allocate;
+pub(super) mod attributes;
+pub(super) mod lite;
+pub(super) mod queue_counts;
+pub(super) mod route;
+pub(super) mod topic;
+pub(super) mod write_permission;

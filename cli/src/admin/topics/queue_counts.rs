@@ -1,0 +1,112 @@
+//! The read count, write count and permission of a topic on each broker.
+
+use proto::admin::{
+    ListQueueConfigsRequest, PutTopicRequest, QueueConfig, QueueInfo, TopicConfig, TopicInfo,
+    UpdateTopicRequest,
+};
+use serde_json::{Value, json};
+use tonic::{Code, Response, Status};
+
+use crate::{
+    admin::session::Session,
+    failure::Failure,
+    output::{Report, Rows},
+};
+
+/// `None` from a server of an earlier release, which lacks the RPC.
+fn if_served<T>(result: Result<Response<T>, Status>) -> Result<Response<Option<T>>, Status> {
+    match result {
+        Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
+        result => Ok(result?.map(Some)),
+    }
+}
+
+/// Returns the topic and its counts. A server of an earlier release gets `config` instead, which
+/// has one count, and reports no counts.
+pub(crate) async fn update(
+    session: &Session,
+    request: UpdateTopicRequest,
+    config: TopicConfig,
+) -> Result<(TopicInfo, Vec<QueueConfig>), Failure> {
+    let (read, broker_names) = (request.read_queues, request.broker_names.clone());
+    let call = session.call(request, |mut c, r| async move { if_served(c.update_topic(r).await) });
+    if let Some(response) = call.await? {
+        Failure::of(response.error)?;
+        return Ok((response.topic.unwrap_or_default(), response.queues));
+    }
+    if let Some(read) = read.filter(|read| *read != config.queues && config.queues > 0) {
+        return Err(Failure::Rejected(format!(
+            "-r {read} and -w {} differ, but the release at {} has only one queue count",
+            config.queues, session.address
+        )));
+    }
+    let config = Some(config);
+    let request = PutTopicRequest { config: config.clone(), broker_names, ..Default::default() };
+    let put = session.call(request, |mut c, r| async move { c.put_topic(r).await }).await?;
+    Failure::of(put.error)?;
+    let (placement, version) = (put.placement, put.version);
+    Ok((TopicInfo { config, placement, version, ..TopicInfo::default() }, Vec::new()))
+}
+
+/// The queue counts of one topic, or of all if `topic` is empty.
+pub(crate) async fn list(session: &Session, topic: &str) -> Result<Vec<QueueConfig>, Failure> {
+    let mut request = ListQueueConfigsRequest::default();
+    request.topic = topic.to_owned();
+    let call =
+        session.call(request, |mut c, r| async move { if_served(c.list_queue_configs(r).await) });
+    let response = call.await?.unwrap_or_default();
+    Failure::of(response.error)?;
+    Ok(response.queues)
+}
+
+pub(crate) fn as_json(queues: &[QueueConfig]) -> Value {
+    let of_broker = |it: &QueueConfig| {
+        json!({
+            "broker": it.broker_name,
+            "read_queues": it.read_queues,
+            "write_queues": it.write_queues,
+            "permission": it.allowed().as_str_name(),
+        })
+    };
+    queues.iter().map(of_broker).collect()
+}
+
+/// Adds a table of the counts to a report, if read and write counts or permissions differ.
+pub(crate) fn shown(report: Report, queues: &[QueueConfig], held: &[QueueInfo]) -> Report {
+    let report = unread(queues, held).into_iter().fold(report, Report::line);
+    let is_plain = |it: &QueueConfig| {
+        it.read_queues == it.write_queues && it.permission == queues[0].permission
+    };
+    if queues.iter().all(is_plain) {
+        return report;
+    }
+    let mut rows = Rows::new(["broker", "read queues", "write queues", "permission"]);
+    for it in queues {
+        rows.push([
+            it.broker_name.clone(),
+            it.read_queues.to_string(),
+            it.write_queues.to_string(),
+            it.allowed().as_str_name().to_owned(),
+        ]);
+    }
+    report.rows(rows)
+}
+
+/// A warning for each broker whose queues beyond the read count hold messages.
+fn unread(queues: &[QueueConfig], held: &[QueueInfo]) -> Vec<String> {
+    let warning = |config: &QueueConfig| {
+        let is_unread = |queue: &&QueueInfo| {
+            queue.broker_name == config.broker_name && queue.queue_id >= config.read_queues
+        };
+        let count = |queue: &QueueInfo| queue.max_offset.saturating_sub(queue.min_offset);
+        let messages: u64 = held.iter().filter(is_unread).map(count).sum();
+        (messages > 0).then(|| {
+            format!(
+                "warning: {messages} messages on {} are in queues beyond its read count of {}; no \
+                 consumer gets them until -r is raised",
+                config.broker_name, config.read_queues
+            )
+        })
+    };
+    queues.iter().filter_map(warning).collect()
+}

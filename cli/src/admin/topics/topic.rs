@@ -1,0 +1,548 @@
+//! updateTopic, updateTopicPerm, deleteTopic, topicList, topicStatus.
+
+use anyhow::{Result, bail};
+use clap::Args;
+use proto::{
+    BrokerName, Topic,
+    admin::{
+        DescribeTopicRequest, DescribeTopicResponse, LimitedKind, ListTopicsRequest, Placement,
+        Retention, RetireTopic, TopicConfig, TopicInfo, UpdateTopicRequest, change_request::Change,
+    },
+    v2::{MessageType, Permission},
+};
+use serde_json::{Value, json};
+
+use super::{attributes, lite, queue_counts};
+use crate::{
+    admin::{
+        session::{Session, change, resolve},
+        ui::confirmation::Confirmation,
+    },
+    failure::Failure,
+    output::{Report, Rows},
+};
+
+/// The default number of queues per broker, as in RocketMQ.
+const DEFAULT_QUEUES: u32 = 8;
+
+#[derive(Debug, Args)]
+pub struct Update {
+    #[arg(short = 't', long = "topic")]
+    topic: Topic,
+    /// On all brokers of this cluster.
+    #[arg(short = 'c', long = "clusterName", conflicts_with = "broker")]
+    cluster: Option<String>,
+    /// Only on these brokers, comma-separated: names, or the address of one of a broker's replicas.
+    #[arg(short = 'b', long = "brokerAddr")]
+    broker: Option<String>,
+    /// Queues that consumers read on each broker; the others keep their messages. Without -w it
+    /// also sets the write count, if the two were equal [default for a new topic: 8].
+    #[arg(short = 'r', long = "readQueueNums")]
+    read_queues: Option<u32>,
+    /// Queues that producers send to on each broker; 0 closes the topic on the named brokers.
+    /// Without -r, surplus queues stay readable.
+    #[arg(short = 'w', long = "writeQueueNums")]
+    write_queues: Option<u32>,
+    /// 2: write, 4: read, 6: both; with -b on those brokers only [default for a new topic: 6].
+    #[arg(short = 'p', long = "perm")]
+    permission: Option<u8>,
+    /// Comma-separated: +message.type=NORMAL|FIFO|DELAY|TRANSACTION|PRIORITY|LITE|MIXED [default for
+    /// a new topic: NORMAL], +reserve.time=HOURS (the retention time), and for a LITE topic
+    /// +lite.topic.expiration=MINUTES and +lite.topic.quota=N. -NAME removes an attribute.
+    #[arg(short = 'a', long = "attributes", allow_hyphen_values = true)]
+    attributes: Option<String>,
+    /// true: a new topic is a FIFO topic, unless -a gives its type.
+    #[arg(short = 'o', long = "order", num_args = 0..=1, default_missing_value = "true", value_parser = clap::builder::BoolishValueParser::new())]
+    ordered: Option<bool>,
+    /// Retention time in milliseconds, or `forever`; 0 uses the brokers' setting [default for a new
+    /// topic: 0].
+    #[arg(long = "retentionMs", value_parser = retention_ms)]
+    retention_ms: Option<u64>,
+    /// Retention size in bytes on each broker; 0 is unlimited [default for a new topic: 0].
+    #[arg(long = "retentionBytes")]
+    retention_bytes: Option<u64>,
+}
+
+impl Update {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let session = &session.within(self.only_cluster(session).await?.as_deref()).await?;
+        let old = find(session, &self.topic).await?;
+        if old.is_some() {
+            check_unambiguous(session, &self.topic).await?;
+        }
+        let broker_names = self.broker_names(session, old.as_ref()).await?;
+        let changes = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
+        let config = self.config(&changes, old.as_ref().and_then(|topic| topic.config.as_ref()))?;
+        let of = (LimitedKind::Topic, self.topic.as_str());
+        let lite_attributes = lite::edited(session, of, &changes.lite).await?;
+        let mut request = UpdateTopicRequest::default();
+        (request.topic, request.broker_names) = (self.topic.to_string(), broker_names);
+        (request.read_queues, request.write_queues) = (self.read_queues, self.write_queues);
+        request.permission = self.permission.map(|_| config.permission);
+        request.accepts.clone_from(&config.accepts);
+        let (topic, queues) = queue_counts::update(session, request, config).await?;
+        lite::put(session, lite_attributes).await?;
+        let retention = self.retention(&changes, old.as_ref())?;
+        if let Some(retention) = &retention {
+            change::change(session, Change::PutRetention(retention.clone())).await?;
+        }
+        let kept = retention.unwrap_or_else(|| retention_of(old.as_ref()));
+        let done = if old.is_some() { "updated" } else { "created" };
+        let topic = TopicInfo {
+            retention_ms: kept.ms,
+            retention_bytes: kept.bytes,
+            retention_version: kept.version,
+            ..topic
+        };
+        let json = json!({ "done": done, "topic": as_json(&topic), "brokers": queue_counts::as_json(&queues) });
+        let report = Report::new(json).line(format!("topic {} {done}", self.topic));
+        let held = match self.read_queues.and(old) {
+            Some(_) => describe(session, &self.topic).await?.queues,
+            None => Vec::new(),
+        };
+        Ok(queue_counts::shown(report.rows(table(&[topic])), &queues, &held))
+    }
+
+    /// The cluster that `-c` names, or that all brokers of `-b` belong to.
+    async fn only_cluster(&self, session: &Session) -> Result<Option<String>> {
+        let Some(brokers) = &self.broker else { return Ok(self.cluster.clone()) };
+        resolve::common_cluster(session, brokers).await
+    }
+
+    /// The new retention; `None` if no flag changes it.
+    fn retention(
+        &self,
+        changes: &attributes::AttributeChanges,
+        old: Option<&TopicInfo>,
+    ) -> Result<Option<Retention>> {
+        let before = retention_of(old);
+        if self.retention_ms.is_some() && changes.retention_ms.is_some() {
+            bail!("--retentionMs and reserve.time are two names of one setting; give one");
+        }
+        let ms = self.retention_ms.or(changes.retention_ms);
+        let given = ms.is_some() || self.retention_bytes.is_some();
+        Ok(given.then(|| Retention {
+            topic: self.topic.to_string(),
+            ms: ms.unwrap_or(before.ms),
+            bytes: self.retention_bytes.unwrap_or(before.bytes),
+            version: 0,
+        }))
+    }
+
+    async fn broker_names(
+        &self,
+        session: &Session,
+        old: Option<&TopicInfo>,
+    ) -> Result<Vec<String>> {
+        if let Some(cluster) = &self.cluster {
+            return session.brokers_of(cluster).await;
+        }
+        if let Some(brokers) = &self.broker {
+            return resolve::broker_names(session, brokers).await;
+        }
+        // An existing topic keeps its brokers. For a new one the list is empty, which means all.
+        let brokers = old.map(|topic| topic.placement.as_slice()).unwrap_or_default();
+        let mut names: Vec<String> =
+            brokers.iter().map(|placement| placement.broker_name.clone()).collect();
+        if let Some(cluster) = &session.scope.cluster {
+            let own = session.brokers_of(cluster).await?;
+            names.retain(|name| own.contains(name));
+        }
+        Ok(names)
+    }
+
+    fn config(
+        &self,
+        changes: &attributes::AttributeChanges,
+        old: Option<&TopicConfig>,
+    ) -> Result<TopicConfig> {
+        let closes = self.write_queues == Some(0);
+        if closes && self.broker.is_none() {
+            bail!("-w 0 closes the topic on some brokers: name them by -b");
+        }
+        let queues = self.write_queues.or(self.read_queues);
+        let queues = queues.unwrap_or(old.map_or(DEFAULT_QUEUES, |old| old.queues));
+        if queues == 0 && !closes {
+            bail!("a topic has at least one queue");
+        }
+        let permission = match self.permission {
+            Some(number) => permission(number)? as i32,
+            None => old.map_or(Permission::ReadWrite as i32, |old| old.permission),
+        };
+        let accepts = match &changes.types {
+            Some(types) => types.iter().map(|one| *one as i32).collect(),
+            None if old.is_none() && self.ordered == Some(true) => vec![MessageType::Fifo as i32],
+            None => old.map_or(vec![MessageType::Normal as i32], |old| old.accepts.clone()),
+        };
+        Ok(TopicConfig { topic: self.topic.to_string(), queues, permission, accepts })
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct UpdatePermission {
+    #[arg(short = 't', long = "topic")]
+    topic: Topic,
+    /// 2: write, 4: read, 6: both.
+    #[arg(short = 'p', long = "perm")]
+    permission: u8,
+    /// Only on these brokers, comma-separated: names, or the address of one of a broker's replicas.
+    #[arg(short = 'b', long = "brokerAddr")]
+    broker: Option<String>,
+}
+
+impl UpdatePermission {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let Some(old) = find(session, &self.topic).await? else {
+            bail!(Failure::Rejected(format!("topic {} does not exist", self.topic)));
+        };
+        if let Some(brokers) = &self.broker {
+            for name in resolve::broker_names(session, brokers).await? {
+                if old.placement.iter().all(|placement| placement.broker_name != name) {
+                    bail!(Failure::Rejected(format!("{name} does not host {}", self.topic)));
+                }
+            }
+        }
+        let update = Update {
+            topic: self.topic,
+            cluster: None,
+            broker: self.broker,
+            read_queues: None,
+            write_queues: None,
+            permission: Some(self.permission),
+            attributes: None,
+            ordered: None,
+            retention_ms: None,
+            retention_bytes: None,
+        };
+        update.run(session).await
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct DeleteTopic {
+    #[arg(short = 't', long = "topic")]
+    topic: Topic,
+    /// Only in this cluster.
+    #[arg(short = 'c', long = "clusterName", conflicts_with = "broker")]
+    cluster: Option<String>,
+    /// Only on this broker: the topic must be closed there (updateTopic -b BROKER -w 0) and all its
+    /// messages there consumed.
+    #[arg(short = 'b', long = "brokerName")]
+    broker: Option<BrokerName>,
+    /// With -b: deletes even if unconsumed messages remain, which are lost, or if the broker does
+    /// not respond.
+    #[arg(short = 'f', long = "force", requires = "broker")]
+    force: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl DeleteTopic {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        if let Some(broker) = &self.broker {
+            return self.retire(session, broker).await;
+        }
+        let session = &session.within(self.cluster.as_deref()).await?;
+        self.confirmation.get(&format!("delete topic {} with its messages", self.topic))?;
+        let done = change::delete(session, Change::DeleteTopic(self.topic.to_string())).await?;
+        let json = json!({ "done": done.name(), "topic": self.topic.to_string() });
+        Ok(Report::new(json).line(format!("topic {} {done}", self.topic)))
+    }
+
+    async fn retire(&self, session: &Session, broker: &BrokerName) -> Result<Report> {
+        let with = if self.force { " with the messages that it has there" } else { "" };
+        self.confirmation.get(&format!("delete topic {} from {broker}{with}", self.topic))?;
+        let retire = RetireTopic {
+            topic: self.topic.to_string(),
+            broker_name: broker.to_string(),
+            force: self.force,
+        };
+        change::change(session, Change::RetireTopic(retire)).await?;
+        let json = json!({ "done": "deleted", "topic": self.topic.to_string(), "broker": broker.as_str() });
+        Ok(Report::new(json).line(format!("topic {} deleted from {broker}", self.topic)))
+    }
+}
+
+fn retention_of(topic: Option<&TopicInfo>) -> Retention {
+    topic.map_or_else(Retention::default, |topic| Retention {
+        topic: name(topic).to_owned(),
+        ms: topic.retention_ms,
+        bytes: topic.retention_bytes,
+        version: topic.retention_version,
+    })
+}
+
+/// The retention time of messages that never expire.
+const FOREVER: u64 = u64::MAX;
+
+fn retention_ms(text: &str) -> Result<u64, String> {
+    match text {
+        "forever" => Ok(FOREVER),
+        ms => ms.parse().map_err(|_| "write milliseconds, or forever".to_owned()),
+    }
+}
+
+/// Formats a topic's retention.
+fn retention_line(topic: &TopicInfo) -> String {
+    let time = match topic.retention_ms {
+        0 => "for the brokers' log.retention_time".to_owned(),
+        FOREVER => "for ever".to_owned(),
+        ms => format!("for {} s", ms as f64 / 1000.0),
+    };
+    match topic.retention_bytes {
+        0 => format!("messages are kept {time}"),
+        bytes => format!("messages are kept {time}, and {bytes} bytes of them on each broker"),
+    }
+}
+
+fn permission(number: u8) -> Result<Permission> {
+    match number {
+        2 => Ok(Permission::Write),
+        4 => Ok(Permission::Read),
+        6 => Ok(Permission::ReadWrite),
+        other => bail!("-p {other} is not a permission; 2 is write, 4 is read, 6 is both"),
+    }
+}
+
+pub(crate) async fn list(session: &Session) -> Result<Report> {
+    let mut topics = topics(session).await?;
+    topics.sort_by(|a, b| name(a).cmp(name(b)));
+    let json = topics.iter().map(as_json).collect::<Vec<_>>();
+    Ok(Report::new(json!({ "topics": json })).rows(table(&topics)))
+}
+
+#[derive(Debug, Args)]
+pub struct Status {
+    #[arg(short = 't', long = "topic")]
+    topic: Topic,
+}
+
+impl Status {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let response = describe(session, &self.topic).await?;
+        let mut queues = response.queues;
+        queues.sort_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
+        let mut rows = Rows::new(["broker", "queue", "min offset", "max offset", "messages"]);
+        let mut json = Vec::new();
+        for queue in &queues {
+            let messages = queue.max_offset.saturating_sub(queue.min_offset);
+            rows.push([
+                queue.broker_name.clone(),
+                queue.queue_id.to_string(),
+                queue.min_offset.to_string(),
+                queue.max_offset.to_string(),
+                messages.to_string(),
+            ]);
+            json.push(json!({
+                "broker": queue.broker_name,
+                "queue": queue.queue_id,
+                "min_offset": queue.min_offset,
+                "max_offset": queue.max_offset,
+            }));
+        }
+        let line = response.topic.as_ref().map_or_else(String::new, retention_line);
+        let topic = response.topic.as_ref().map(as_json);
+        let counts = queue_counts::list(session, self.topic.as_str()).await?;
+        let mut json =
+            json!({ "topic": topic, "queues": json, "brokers": queue_counts::as_json(&counts) });
+        if !response.topic.is_some_and(|topic| has_type(&topic, MessageType::Lite)) {
+            return Ok(queue_counts::shown(
+                Report::new(json).line(line).rows(rows),
+                &counts,
+                &queues,
+            ));
+        }
+        let attributes = json!(lite::shown(session, LimitedKind::Topic, self.topic.as_str()).await);
+        let note = format!(
+            "its messages are in lite topics (see listLiteTopics); attributes: {attributes}"
+        );
+        json["attributes"] = attributes;
+        Ok(Report::new(json).line(line).line(note))
+    }
+}
+
+async fn describe(session: &Session, topic: &Topic) -> Result<DescribeTopicResponse, Failure> {
+    let request = DescribeTopicRequest { topic: topic.to_string() };
+    let response =
+        session.call(request, |mut c, r| async move { c.describe_topic(r).await }).await?;
+    Failure::of(response.error.clone())?;
+    Ok(response)
+}
+
+/// The names of all topics, sorted.
+pub(crate) async fn names(session: &Session) -> Result<Vec<String>> {
+    let mut names: Vec<String> =
+        topics(session).await?.iter().map(|topic| name(topic).to_owned()).collect();
+    names.sort_unstable();
+    Ok(names)
+}
+
+pub(crate) async fn topics(session: &Session) -> Result<Vec<TopicInfo>, Failure> {
+    let response = session
+        .call(ListTopicsRequest {}, |mut c, r| async move { c.list_topics(r).await })
+        .await?;
+    Failure::of(response.error)?;
+    Ok(response.topics)
+}
+
+/// The topic, if it exists. An unresponsive broker is an error only if no other broker has the
+/// topic.
+async fn find(session: &Session, topic: &Topic) -> Result<Option<TopicInfo>, Failure> {
+    let response = session
+        .call(ListTopicsRequest {}, |mut c, r| async move { c.list_topics(r).await })
+        .await?;
+    let found = response.topics.into_iter().find(|known| name(known) == topic.as_str());
+    if found.is_none() {
+        Failure::of(response.error)?;
+    }
+    Ok(found)
+}
+
+/// Rejects a name that refers to separate topics in several clusters: a change to all of them would
+/// copy one topic's type and permission to the others.
+async fn check_unambiguous(session: &Session, topic: &Topic) -> Result<()> {
+    let clusters = resolve::cluster_names(session).await?;
+    if clusters.len() < 2 {
+        return Ok(());
+    }
+    let (mut hosts, mut versions) = (Vec::new(), Vec::new());
+    for cluster in clusters {
+        let scoped = session.within(Some(cluster.as_str())).await?;
+        if let Ok(Some(found)) = find(&scoped, topic).await {
+            hosts.push(cluster);
+            versions.push(found.version);
+        }
+    }
+    // A topic that was created across clusters has the same version in all of them.
+    if versions.windows(2).any(|pair| pair[0] != pair[1]) {
+        bail!(Failure::Rejected(format!(
+            "topic {topic} exists separately in clusters {}; choose one with -c",
+            hosts.join(", ")
+        )));
+    }
+    Ok(())
+}
+
+pub(crate) fn has_type(topic: &TopicInfo, kind: MessageType) -> bool {
+    topic.config.as_ref().is_some_and(|config| config.accepts.contains(&kind.into()))
+}
+
+pub(crate) fn name(topic: &TopicInfo) -> &str {
+    topic.config.as_ref().map_or("", |config| &config.topic)
+}
+
+fn table(topics: &[TopicInfo]) -> Rows {
+    let mut rows = Rows::new(["topic", "message type", "permission", "queues", "brokers"]);
+    for topic in topics {
+        let config = topic.config.clone().unwrap_or_default();
+        let placement = |p: &Placement| format!("{}:{}", p.broker_name, p.queues);
+        rows.push([
+            config.topic.clone(),
+            attributes::describe(&config.accepts),
+            permission_name(config.permission),
+            topic.placement.iter().map(|p| p.queues).sum::<u32>().to_string(),
+            topic.placement.iter().map(placement).collect::<Vec<_>>().join(", "),
+        ]);
+    }
+    rows
+}
+
+fn as_json(topic: &TopicInfo) -> Value {
+    let config = topic.config.clone().unwrap_or_default();
+    let placement = |p: &Placement| json!({ "broker": p.broker_name, "queues": p.queues });
+    json!({
+        "name": config.topic,
+        "message_type": attributes::describe(&config.accepts),
+        "permission": permission_name(config.permission),
+        "queues_per_broker": config.queues,
+        "placement": topic.placement.iter().map(placement).collect::<Vec<_>>(),
+        "version": topic.version,
+        "retention_ms": topic.retention_ms,
+        "retention_bytes": topic.retention_bytes,
+    })
+}
+
+pub(crate) fn permission_name(number: i32) -> String {
+    Permission::try_from(number)
+        .map_or_else(|_| number.to_string(), |permission| permission.as_str_name().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn update(flags: &str) -> Update {
+        #[derive(clap::Parser)]
+        struct Only {
+            #[command(flatten)]
+            update: Update,
+        }
+        let flags = std::iter::once("updateTopic").chain(flags.split_whitespace());
+        <Only as clap::Parser>::parse_from(flags).update
+    }
+
+    impl Update {
+        fn config_of(&self, old: Option<&TopicConfig>) -> Result<TopicConfig> {
+            let changes = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
+            self.config(&changes, old)
+        }
+
+        fn kept(&self) -> Result<Option<u64>> {
+            let changes = attributes::parse(self.attributes.as_deref().unwrap_or(""))?;
+            Ok(self.retention(&changes, None)?.map(|retention| retention.ms))
+        }
+    }
+
+    #[test]
+    fn the_time_to_keep_has_two_names() {
+        assert_eq!(update("-t a").kept().unwrap(), None);
+        assert_eq!(update("-t a --retentionMs 5").kept().unwrap(), Some(5));
+        assert_eq!(update("-t a --retentionMs forever").kept().unwrap(), Some(u64::MAX));
+        assert_eq!(update("-t a -a +reserve.time=1").kept().unwrap(), Some(3_600_000));
+        assert!(update("-t a --retentionMs 5 -a +reserve.time=1").kept().is_err());
+        let info = |ms, bytes| TopicInfo {
+            retention_ms: ms,
+            retention_bytes: bytes,
+            ..TopicInfo::default()
+        };
+        assert_eq!(retention_line(&info(1500, 0)), "messages are kept for 1.5 s");
+        assert_eq!(
+            retention_line(&info(FOREVER, 9)),
+            "messages are kept for ever, and 9 bytes of them on each broker"
+        );
+    }
+
+    #[test]
+    fn a_new_topic_has_the_usual_settings() {
+        let config = update("-t orders").config_of(None).unwrap();
+        assert_eq!(config.queues, 8);
+        assert_eq!(config.permission, Permission::ReadWrite as i32);
+        assert_eq!(config.accepts, [MessageType::Normal as i32]);
+    }
+
+    #[test]
+    fn what_is_not_given_stays() {
+        let old = TopicConfig {
+            topic: "orders".into(),
+            queues: 3,
+            permission: Permission::Read as i32,
+            accepts: vec![MessageType::Fifo as i32],
+        };
+        assert_eq!(update("-t orders").config_of(Some(&old)).unwrap(), old);
+        let wider = update("-t orders -r 9").config_of(Some(&old)).unwrap();
+        assert_eq!(wider, TopicConfig { queues: 9, ..old.clone() });
+        let delay = update("-t orders -a +message.type=DELAY").config_of(Some(&old)).unwrap();
+        assert_eq!(delay.accepts, [MessageType::Delay as i32]);
+        let normal = update("-t orders -a -message.type").config_of(Some(&old)).unwrap();
+        assert_eq!(normal.accepts, [MessageType::Normal as i32]);
+    }
+
+    #[test]
+    fn contradictions_are_refused() {
+        for bad in ["-t a -p 7", "-t a -r 0", "-t a -w 0", "-t a -a +x=y"] {
+            assert!(update(bad).config_of(None).is_err(), "{bad}");
+        }
+        assert_eq!(update("-t a -r 4 -w 4").config_of(None).unwrap().queues, 4);
+        assert_eq!(update("-t a -b broker-b -w 0").config_of(None).unwrap().queues, 0);
+    }
+}

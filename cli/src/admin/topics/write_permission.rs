@@ -1,0 +1,162 @@
+//! wipeWritePerm, addWritePerm: all topics of a broker at once.
+
+use anyhow::{Result, bail};
+use clap::Args;
+use proto::{
+    Topic,
+    admin::{TopicConfig, TopicInfo, UpdateTopicRequest},
+    queues::{can_read, is_internal, permission},
+    v2::Permission,
+};
+use serde_json::json;
+
+use super::{queue_counts, topic};
+use crate::{
+    admin::{
+        session::{Session, resolve},
+        ui::confirmation::Confirmation,
+    },
+    failure::Failure,
+    output::Report,
+};
+
+#[derive(Debug, Args)]
+pub struct Wipe {
+    /// The broker's name. Its stored messages are still delivered.
+    #[arg(short = 'b', long = "brokerName")]
+    broker: String,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Wipe {
+    /// Topics with no other writable broker stay open: closing them would stop producers.
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let broker = one_broker(session, &self.broker).await?;
+        let (elsewhere, alone) = open_topics(session, &broker).await?;
+        if !elsewhere.is_empty() {
+            let many = elsewhere.len();
+            self.confirmation
+                .get(&format!("remove write permission on {broker} from {many} topics"))?;
+        }
+        let mut closed = Vec::new();
+        for topic in elsewhere {
+            closed.push(put(session, topic, &broker, 0, None).await?);
+        }
+        let json = json!({ "broker": broker, "closed": closed, "alone": alone });
+        let line = match closed.is_empty() {
+            true => format!("nothing was closed on {broker}"),
+            false => format!("{broker} is no longer writable for {}", listed(&closed)),
+        };
+        let report = Report::new(json).line(line);
+        Ok(match alone.is_empty() {
+            true => report,
+            false => report.failing(only_writable(&broker, &alone)),
+        })
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Add {
+    /// The broker's name.
+    #[arg(short = 'b', long = "brokerName")]
+    broker: String,
+}
+
+impl Add {
+    /// Restores each topic's previous write count. A topic that an earlier release closed gets the
+    /// highest count of the other brokers.
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let broker = one_broker(session, &self.broker).await?;
+        let mut counts = queue_counts::list(session, "").await?;
+        counts.retain(|config| config.broker_name == broker);
+        let mut opened = Vec::new();
+        for topic in topic::topics(session).await? {
+            if queues(&topic, &broker) != Some(0) {
+                continue;
+            }
+            let most = topic.placement.iter().map(|placement| placement.queues).max();
+            let before = counts.iter().find(|config| config.topic == topic::name(&topic));
+            let last = before.map(|config| config.last_write_queues).filter(|last| *last > 0);
+            // If it has write queues, it is closed by its permission.
+            let read_only = before.filter(|config| config.write_queues > 0);
+            let permission = read_only.map(|config| permission(can_read(config.allowed()), true));
+            let write = last.or(most).unwrap_or(0).max(1);
+            opened.push(put(session, topic, &broker, write, permission).await?);
+        }
+        let line = match opened.is_empty() {
+            true => format!("nothing was closed on {broker}"),
+            false => format!("{broker} is writable again for {}", listed(&opened)),
+        };
+        Ok(Report::new(json!({ "broker": broker, "opened": opened })).line(line))
+    }
+}
+
+pub(crate) async fn one_broker(session: &Session, name: &str) -> Result<String> {
+    let mut names = resolve::broker_names(session, name).await?;
+    if names.len() > 1 {
+        bail!("-b names {} brokers; name one", names.len());
+    }
+    Ok(names.remove(0))
+}
+
+/// The topics that are writable on a broker: those also writable elsewhere, and the names of the
+/// rest. Retry and dead-letter topics are left out, because the messages that the broker still
+/// delivers may move there.
+pub(crate) async fn open_topics(
+    session: &Session,
+    broker: &str,
+) -> Result<(Vec<TopicInfo>, Vec<String>), Failure> {
+    let mut open = topic::topics(session).await?;
+    open.retain(|topic| {
+        let is_internal = topic::name(topic).parse::<Topic>().is_ok_and(|name| is_internal(&name));
+        queues(topic, broker) > Some(0) && !is_internal
+    });
+    let (elsewhere, alone): (Vec<_>, Vec<_>) = open.into_iter().partition(|topic| {
+        topic
+            .placement
+            .iter()
+            .any(|placement| placement.broker_name != broker && placement.queues > 0)
+    });
+    Ok((elsewhere, alone.iter().map(|topic| topic::name(topic).to_owned()).collect()))
+}
+
+pub(crate) fn only_writable(broker: &str, topics: &[String]) -> String {
+    format!(
+        "{broker} is the only writable broker of {}: add another one first with \
+         updateTopic -t TOPIC -b BROKER",
+        listed(topics)
+    )
+}
+
+/// The topic's write count on a broker; `None` if the broker does not host it.
+fn queues(topic: &TopicInfo, broker: &str) -> Option<u32> {
+    topic
+        .placement
+        .iter()
+        .find(|placement| placement.broker_name == broker)
+        .map(|placement| placement.queues)
+}
+
+/// Sets the topic's write count on a broker, and returns the topic's name.
+pub(crate) async fn put(
+    session: &Session,
+    topic: TopicInfo,
+    broker: &str,
+    queues: u32,
+    permission: Option<Permission>,
+) -> Result<String, Failure> {
+    let config = TopicConfig { queues, ..topic.config.unwrap_or_default() };
+    let (name, mut request) = (config.topic.clone(), UpdateTopicRequest::default());
+    (request.topic, request.broker_names) = (name.clone(), vec![broker.to_owned()]);
+    (request.write_queues, request.permission) = (Some(queues), permission.map(Into::into));
+    queue_counts::update(session, request, config).await?;
+    Ok(name)
+}
+
+pub(crate) fn listed(topics: &[String]) -> String {
+    match topics {
+        [one] => format!("topic {one}"),
+        all => format!("{} topics ({})", all.len(), all.join(", ")),
+    }
+}

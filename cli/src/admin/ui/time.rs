@@ -1,0 +1,162 @@
+//! Parses and formats times, in the syntax of RocketMQ's tools.
+
+use std::str::FromStr;
+
+use anyhow::{Context, Result, bail};
+use jiff::{civil::DateTime, tz::TimeZone};
+use proto::{Timestamp, clock::wall_now};
+
+use crate::terminal;
+
+tokio::task_local! {
+    /// The command's `--timeZone`.
+    pub(crate) static ZONE: Option<TimeZone>;
+}
+
+fn chosen_zone() -> Option<TimeZone> {
+    ZONE.try_with(Clone::clone).ok().flatten()
+}
+
+/// Parses `--timeZone`.
+pub(crate) fn parse_zone(text: &str) -> Result<TimeZone> {
+    match text.to_lowercase().as_str() {
+        "local" => TimeZone::try_system().context("this machine's time zone is unknown"),
+        "utc" => Ok(TimeZone::UTC),
+        _ => jiff::fmt::temporal::DateTimeParser::new().parse_time_zone(text).context(
+            "expected local, UTC, an offset such as +08:00 or a name such as Asia/Shanghai",
+        ),
+    }
+}
+
+/// A time: `now`, milliseconds since 1970, RFC 3339, or `yyyy-MM-dd#HH:mm:ss:SSS`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TimeArg {
+    Now,
+    At(Timestamp),
+    WithoutZone(DateTime),
+}
+
+impl TimeArg {
+    /// A time without a zone is read in `--timeZone`, or else in UTC.
+    pub(crate) fn timestamp(self) -> Timestamp {
+        match self {
+            Self::Now => wall_now(),
+            Self::At(time) => time,
+            Self::WithoutZone(time) => in_zone(time, &chosen_zone().unwrap_or(TimeZone::UTC)),
+        }
+    }
+
+    /// RocketMQ's interpretation, as local time, if it differs from ours and no zone was chosen.
+    fn as_local_time(self) -> Option<Timestamp> {
+        let (Self::WithoutZone(time), None) = (self, chosen_zone()) else { return None };
+        Some(in_zone(time, &TimeZone::system())).filter(|local| *local != self.timestamp())
+    }
+
+    pub(crate) fn warn_if_ambiguous(self) {
+        if let Some(local) = self.as_local_time() {
+            terminal::warn(&format!(
+                "the time is read as {} UTC; RocketMQ reads it as local time, which is {} UTC. Choose with --timeZone local or --timeZone UTC",
+                format_time(self.timestamp().0),
+                format_time(local.0)
+            ));
+        }
+    }
+
+    /// Refuses a reset that is meant as a rewind in local time but skips everything in UTC.
+    pub(crate) fn check_reset(self) -> Result<()> {
+        let now = wall_now();
+        if self.timestamp() > now && self.as_local_time().is_some_and(|local| local <= now) {
+            bail!(
+                "the time is in the future in UTC, so the reset would skip every unread message; add --timeZone local or --timeZone UTC"
+            );
+        }
+        Ok(())
+    }
+}
+
+impl FromStr for TimeArg {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        // In RocketMQ's tools, -1 means the latest.
+        if text == "now" || text == "-1" {
+            return Ok(Self::Now);
+        }
+        if let Ok(time) = text.parse().map(Timestamp).or_else(|_| text.parse().map(millis)) {
+            return Ok(Self::At(time));
+        }
+        date(text).map(Self::WithoutZone).with_context(|| {
+            format!(
+                "{text:?} is not a time: use now, milliseconds, yyyy-MM-dd#HH:mm:ss:SSS or \
+             2026-01-02T10:00:00+08:00"
+            )
+        })
+    }
+}
+
+fn date(text: &str) -> Option<DateTime> {
+    let (seconds, ms) = text.rsplit_once(':')?;
+    let time = DateTime::strptime("%Y-%m-%d#%H:%M:%S", seconds).ok()?;
+    time.with().millisecond(ms.parse().ok()?).build().ok().filter(|time| time.year() >= 1970)
+}
+
+fn in_zone(time: DateTime, zone: &TimeZone) -> Timestamp {
+    millis(zone.to_timestamp(time).unwrap_or(jiff::Timestamp::MAX))
+}
+
+fn millis(time: jiff::Timestamp) -> Timestamp {
+    Timestamp(time.as_millisecond().try_into().unwrap_or(0))
+}
+
+/// Formats a time in UTC, or in `--timeZone` with its offset.
+pub(crate) fn format_time(ms: u64) -> String {
+    if ms == 0 {
+        return "-".to_owned();
+    }
+    let time = i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    match (time, chosen_zone()) {
+        (None, _) => ms.to_string(),
+        (Some(time), None) => time.strftime("%F %T%.3f").to_string(),
+        (Some(time), Some(zone)) => {
+            time.to_zoned_datetime(zone).strftime("%F %T%.3f%:z").to_string()
+        }
+    }
+}
+
+/// The heading of a column of times. With `--timeZone` each time carries its own offset.
+pub(crate) fn heading(text: &'static str) -> &'static str {
+    if chosen_zone().is_some() { text.trim_end_matches(" (UTC)") } else { text }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(text: &str) -> Option<u64> {
+        match text.parse() {
+            Ok(TimeArg::Now) | Err(_) => None,
+            Ok(time) => Some(time.timestamp().0),
+        }
+    }
+
+    #[test]
+    fn a_time_is_now_a_number_or_a_date() {
+        assert_eq!("now".parse::<TimeArg>().unwrap(), TimeArg::Now);
+        assert_eq!("-1".parse::<TimeArg>().unwrap(), TimeArg::Now);
+        assert_eq!(at("1700000000123"), Some(1_700_000_000_123));
+        assert_eq!(at("2023-11-14#22:13:20:123"), Some(1_700_000_000_123));
+        assert_eq!(at("1970-01-01#00:00:00:000"), Some(0));
+        assert_eq!(at("2024-02-29#00:00:00:000"), Some(1_709_164_800_000));
+        for wrong in ["2023-02-29#00:00:00:000", "2023-11-14", "x", "2023-13-01#00:00:00:000"] {
+            assert_eq!(at(wrong), None, "{wrong}");
+            assert!(wrong.parse::<TimeArg>().is_err());
+        }
+    }
+
+    #[test]
+    fn what_is_shown_is_what_was_meant() {
+        assert_eq!(format_time(1_700_000_000_123), "2023-11-14 22:13:20.123");
+        assert_eq!(format_time(1_709_164_800_000), "2024-02-29 00:00:00.000");
+        assert_eq!(format_time(0), "-");
+    }
+}
