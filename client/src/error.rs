@@ -322,8 +322,8 @@ mod tests {
     fn a_connection_that_broke_leaves_the_outcome_open() {
         let broken = Error::transport("a:1", tonic::Status::unavailable("reset"));
         assert_eq!(broken.outcome(), Outcome::Unknown);
-        let told = Error::transport("a:1", hop::not_applied("not the leader", None));
-        assert_eq!(told.outcome(), Outcome::NotDone);
+        let reported = Error::transport("a:1", hop::not_applied("not the leader", None));
+        assert_eq!(reported.outcome(), Outcome::NotDone);
     }
 
     #[test]

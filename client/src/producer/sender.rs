@@ -86,8 +86,8 @@ impl BatchSender {
             // Only the broker group that may have stored it can deduplicate it: retry there once,
             // then at the others.
             let may_be_there = error.outcome() == Outcome::Unknown && attempts.made() == 0;
-            let asked = tried.last().filter(|_| may_be_there);
-            target = asked.map_or(chosen, |(at, _)| (*at, true));
+            let last = tried.last().filter(|_| may_be_there);
+            target = last.map_or(chosen, |(at, _)| (*at, true));
             let error = if self.client.is_closed() { closed(error) } else { error };
             let backoff = self.client.settings().backoff;
             match attempts.failed(error.clone(), &backoff) {

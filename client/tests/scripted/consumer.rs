@@ -100,7 +100,7 @@ async fn a_simple_consumer_receives_and_acknowledges() {
     assert_eq!(server.left(), Vec::<String>::new());
 }
 
-/// A subscription can be added and ended; a wrong filter is refused before anything is asked.
+/// A subscription can be added and ended; a wrong filter is refused before any call.
 #[tokio::test]
 async fn a_simple_consumer_changes_its_subscriptions() {
     let server = server(0);
@@ -248,7 +248,7 @@ async fn an_acknowledgement_is_repeated_until_it_is_known() {
     assert_eq!((seen.len(), server.left().len()), (1, 0));
 }
 
-/// Closing waits for listeners that run and for their acknowledgements; what had not begun is left
+/// Closing waits for listeners that run and for their acknowledgements; unstarted messages are left
 /// to others.
 #[tokio::test]
 async fn closing_loses_no_acknowledgement() {

@@ -57,7 +57,7 @@ async fn reading_goes_on_where_it_was_committed() {
     assert!(next.poll(SHORT).await.unwrap().is_empty());
 }
 
-/// With automatic commits a poll settles what was polled before it, and nothing else.
+/// With automatic commits a poll commits the messages polled before it, and nothing else.
 #[tokio::test]
 async fn a_poll_settles_the_one_before() {
     let server = server(40);
