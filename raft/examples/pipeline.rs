@@ -1,5 +1,5 @@
-//! How fast three replicas in one process agree, with 1, 16 and 256 proposers, and how long
-//! nothing can be written when the leader's process dies.
+//! Measures the throughput and latency of three replicas in one process, with 1, 16 and 256
+//! proposers, and the write downtime after the leader is killed.
 //!
 //! ```text
 //! cargo run -p raft --example pipeline -- [seconds per measurement, default 3]
@@ -22,7 +22,7 @@ use tokio::runtime::Runtime;
 const BODY: usize = 1024;
 const KILLS: usize = 10;
 
-/// Remembers only how far it came.
+/// Stores only its applied position.
 #[derive(Debug, Default)]
 struct Counter(Applied);
 
@@ -168,7 +168,7 @@ fn measure(nodes: &[Node], proposers: usize, duration: Duration) {
     );
 }
 
-/// Kills the leader again and again, and takes the time until something is written.
+/// Kills the leader repeatedly, and measures the time until the next write succeeds.
 fn gaps(nodes: &mut [Node]) {
     let mut gaps: Vec<Duration> = (0..KILLS)
         .map(|_| {

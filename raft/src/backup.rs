@@ -1,5 +1,5 @@
-//! A copy of a replica for safe-keeping, read piece by piece while the replica runs: a snapshot of
-//! the state, and the log up to it.
+//! Online backup of a replica: a snapshot of the state and the log up to it, read in chunks while
+//! the replica runs.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -15,17 +15,18 @@ use crate::snapshot::pace::Pace;
 use crate::snapshot::send::Goods;
 use crate::snapshot::{self};
 
-/// Why there is no copy. Nothing was changed.
+/// Why a backup failed. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     #[error("this node does not belong to a group yet")]
     NoGroup,
     #[error("another backup of this node is in progress")]
     Busy,
-    /// It gets a snapshot, and has let go of old messages that the snapshot does without.
+    /// The replica is receiving a snapshot, and has already removed old messages that the snapshot
+    /// does not need.
     #[error("this replica is recovering from a snapshot and is incomplete: back up another one")]
     NotWhole,
-    /// It is behind, and did not get there in time.
+    /// The replica did not apply the requested entry before the deadline.
     #[error("this node has applied entries up to {applied:?}, but {wanted} is required")]
     Behind { wanted: LogIndex, applied: Option<LogIndex> },
     #[error("make a snapshot")]
@@ -38,23 +39,23 @@ pub enum BackupError {
     NoSuchFile(usize),
 }
 
-/// What a copy consists of. Files are numbered through: those of the state, then the segments.
+/// The contents of a backup. Files are numbered consecutively: state files, then segments.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupContents {
     pub group: GroupId,
     /// The state is as of this entry. The log ends with it, or, in a copy of [`BackupTarget::Stored`], after
     /// it.
     pub last: LogId,
-    /// As a state machine keeps it.
+    /// The membership, encoded as the state machine stores it.
     pub membership: Bytes,
     /// Name, length and CRC-32 of each file of the state.
     pub state: Vec<(String, u64, u32)>,
     pub segment_size: u64,
-    /// The log, the oldest segment first.
+    /// The log segments, oldest first.
     pub segments: Vec<Extent>,
 }
 
-/// A copy that can be read. What it consists of stays as it is until this is dropped.
+/// An open backup. Its files are pinned until it is dropped.
 pub struct Backup {
     contents: BackupContents,
     goods: Arc<Goods>,
@@ -92,7 +93,7 @@ impl Backup {
         &self.contents
     }
 
-    /// Bytes of a file that count.
+    /// The number of valid bytes in a file.
     pub fn len(&self, file: usize) -> Option<u64> {
         let state = self.contents.state.len();
         match file.checked_sub(state) {
@@ -101,10 +102,10 @@ impl Backup {
         }
     }
 
-    /// `len` bytes of a file from `at` on, once their turn has come at the backup's rate.
+    /// Reads `len` bytes of a file from offset `at`, throttled to the backup's rate.
     ///
     /// # Errors
-    /// The file cannot be read, or is not that long.
+    /// The file cannot be read, or is too short.
     pub async fn read(&self, file: usize, at: u64, len: u64) -> Result<Bytes, BackupError> {
         let number = u32::try_from(file).map_err(|_large| BackupError::NoSuchFile(file))?;
         let data = self.goods.read(number, at, len).await?;
@@ -113,10 +114,10 @@ impl Backup {
         Ok(data)
     }
 
-    /// The CRC-32 of a whole file. Of a segment every frame and body is checked on the way.
+    /// The CRC-32 of an entire file. For a segment, every frame and body is verified too.
     ///
     /// # Errors
-    /// `Log` for a segment that is damaged here.
+    /// `Log` if the local segment is corrupt.
     pub async fn checksum(&self, file: usize) -> Result<u32, BackupError> {
         let state = self.contents.state.len();
         let Some(segment) = file.checked_sub(state) else { return Ok(self.contents.state[file].2) };
@@ -128,23 +129,24 @@ impl Backup {
     }
 }
 
-/// How far a copy has to reach.
+/// The log position that a backup must include.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BackupTarget {
-    /// At least up to this entry. Nothing is in it that is not committed.
+    /// At least this entry. The backup contains only committed entries.
     AtLeast(LogIndex),
-    /// Up to the end of this node's log, whatever it knows to be committed: for a group that has lost
-    /// its majority. A node hears later that an entry is committed than it stores it, and after an
-    /// unclean stop it knows it of few. So what the others had acknowledged may lie behind that.
+    /// The end of this node's log, regardless of its commit index: for a group that has lost its
+    /// majority. A node learns of a commit only after it has stored the entry, and its commit index
+    /// may be far behind after an unclean stop. So acknowledged entries may follow the commit
+    /// index.
     Stored,
 }
 
-/// What a backup is asked for.
+/// Options of a backup.
 #[derive(Debug, Clone, Copy)]
 pub struct BackupOptions {
     pub reach: BackupTarget,
-    /// Bytes per second; `None`: as snapshots are sent.
+    /// Bytes per second; `None` uses the snapshot rate.
     pub rate: Option<u64>,
-    /// For coming as far as is wished.
+    /// Deadline for applying the target entry.
     pub deadline: Instant,
 }

@@ -1,11 +1,4 @@
-//! The body of a batch entry: commands one after the other behind a table of their lengths.
-//!
-//! ```text
-//!  0        4           8                  4 + 4n
-//!  ┌────────┬───────────┬───┬─────────────┬───────────┬─────┬───────────┐
-//!  │ n: u32 │ len 1:u32 │ … │  len n: u32 │ command 1 │  …  │ command n │     little-endian
-//!  └────────┴───────────┴───┴─────────────┴───────────┴─────┴───────────┘
-//! ```
+//! The body of a batch entry: a table of command lengths, followed by the commands.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use commitlog::position::LogOffset;
@@ -24,11 +17,11 @@ pub(crate) struct Malformed {
     pub(crate) reason: &'static str,
 }
 
-/// Packs commands, each given in parts that are to follow each other. This is the only copy that
-/// the proposing side makes of them.
+/// Encodes commands, each given as parts to concatenate. This is the only copy made on the
+/// proposing side.
 ///
 /// # Panics
-/// A command or their number exceeds `u32`: the batcher's limits are far below.
+/// A command's length or the command count exceeds `u32`; the batcher's limits are far lower.
 pub(crate) fn encode<'a>(commands: impl ExactSizeIterator<Item = &'a [Bytes]> + Clone) -> Bytes {
     let total: usize = commands.clone().flatten().map(Bytes::len).sum();
     let mut body = BytesMut::with_capacity(table_len(commands.len()) + total);
@@ -43,7 +36,7 @@ pub(crate) fn encode<'a>(commands: impl ExactSizeIterator<Item = &'a [Bytes]> + 
     body.freeze()
 }
 
-/// The commands in a body whose first byte lies at `position`, without copying them.
+/// Decodes, without copying, a body that starts at log offset `position`.
 pub(crate) fn decode(body: &Bytes, position: LogOffset) -> Result<Vec<Command>, Malformed> {
     let malformed = |reason| Malformed { body: body.len(), reason };
     let count = read_u32(body, 0).ok_or(malformed("no count"))?;

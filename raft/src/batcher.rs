@@ -1,13 +1,12 @@
-//! Groups concurrent proposals so that one entry, one write and one fsync carry many of them.
+//! Batches concurrent proposals, so that many share one entry, one write and one fsync.
 //!
-//! Batching is by back-pressure: a few entries are in flight, and whatever arrives meanwhile is
-//! the next one. Nothing lingers. Fewer small entries are in flight than large ones: an entry costs
-//! every replica a write, an fsync and several wake-ups, whatever it holds.
+//! Batching is driven by back-pressure, with no linger time: a few entries are in flight, and the
+//! commands that arrive meanwhile form the next one. Fewer small entries are in flight than large
+//! ones, because an entry of any size costs every replica a write, an fsync and several wake-ups.
 //!
-//! Invariants: commands leave in the order in which they were accepted; the number of entries in
-//! flight, the bytes accepted and unanswered, and the bytes committed and unapplied are bounded;
-//! every command accepted is handed back exactly once, by [`Batcher::next`], [`Batcher::withdraw`]
-//! or [`Batcher::drain`].
+//! Invariants: commands are dequeued in the order in which they were accepted; entries in flight,
+//! unacknowledged bytes, and committed but unapplied bytes are bounded; every accepted command is
+//! returned exactly once, by [`Batcher::next`], [`Batcher::withdraw`] or [`Batcher::drain`].
 
 use std::collections::VecDeque;
 
@@ -15,18 +14,18 @@ use bytes::Bytes;
 
 use crate::Limits;
 
-/// With so many entries in flight, the next one leaves only if it is at least half full.
+/// With this many entries in flight, the next one is sent only if it is at least half full.
 const SMALL_IN_FLIGHT: usize = 2;
 
-/// Names an accepted command until it leaves.
+/// Identifies an accepted command while it is queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ticket(u64);
 
-/// A command that waits for its entry; `A` is how its proposer is answered.
+/// A queued command; `A` is the channel for its response.
 #[derive(Debug)]
 pub(crate) struct Waiting<A> {
     ticket: Ticket,
-    /// Concatenated they are the command.
+    /// The command, as parts to concatenate.
     pub(crate) parts: Vec<Bytes>,
     len: usize,
     pub(crate) ack: A,
@@ -39,7 +38,7 @@ pub(crate) struct Load<A> {
     pub(crate) size: Size,
 }
 
-/// What a load counts for; given back to the batcher as the load makes its way.
+/// The size of a batch, reported back to the batcher as the batch is committed and applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Size {
     bytes: usize,
@@ -60,7 +59,7 @@ pub(crate) struct Batcher<A> {
     queue: VecDeque<Waiting<A>>,
     queued_bytes: usize,
     next_ticket: u64,
-    /// Accepted and not answered: queued, in flight, or committed and unapplied.
+    /// Accepted but unacknowledged: queued, in flight, or committed and unapplied.
     unacked: Size,
     entries_in_flight: usize,
     unapplied_bytes: usize,
@@ -81,8 +80,8 @@ impl<A> Batcher<A> {
         }
     }
 
-    /// Accepts a command, or says why not. A command larger than the bound on unanswered bytes
-    /// leaves room for is accepted when nothing else is waiting, so that it cannot starve.
+    /// Accepts or declines a command. A command that exceeds the limit on unacknowledged bytes is
+    /// accepted when nothing else is pending, so that it cannot starve.
     pub(crate) fn offer(&mut self, parts: Vec<Bytes>, ack: A) -> Result<Ticket, Declined> {
         let len: usize = parts.iter().map(Bytes::len).sum();
         if self.closed {
@@ -105,7 +104,7 @@ impl<A> Batcher<A> {
         Ok(ticket)
     }
 
-    /// Takes a command back that has not left yet.
+    /// Removes a command that is still queued.
     pub(crate) fn withdraw(&mut self, ticket: Ticket) -> Option<Waiting<A>> {
         let at = self.queue.binary_search_by_key(&ticket, |waiting| waiting.ticket).ok()?;
         let waiting = self.queue.remove(at)?;
@@ -145,19 +144,19 @@ impl<A> Batcher<A> {
         self.queue.iter().take_while(fits).count().max(1)
     }
 
-    /// A load's entry was committed: the next entry may leave.
+    /// Records that a batch was committed, which frees an in-flight slot.
     pub(crate) fn committed(&mut self, size: Size) {
         self.entries_in_flight -= 1;
         self.unapplied_bytes += size.bytes;
     }
 
-    /// A committed load was applied and answered.
+    /// Records that a committed batch was applied and acknowledged.
     pub(crate) fn applied(&mut self, size: Size) {
         self.unapplied_bytes -= size.bytes;
         self.release(size);
     }
 
-    /// A load was given up before it was known to be committed.
+    /// Records that a batch was abandoned before it was known to be committed.
     pub(crate) fn lost(&mut self, size: Size) {
         self.entries_in_flight -= 1;
         self.release(size);
@@ -168,7 +167,7 @@ impl<A> Batcher<A> {
         self.unacked.commands -= size.commands;
     }
 
-    /// Hands back everything that has not left.
+    /// Removes and returns all queued commands.
     pub(crate) fn drain(&mut self) -> Vec<Waiting<A>> {
         let drained: Vec<_> = self.queue.drain(..).collect();
         self.queued_bytes = 0;
@@ -178,12 +177,12 @@ impl<A> Batcher<A> {
         drained
     }
 
-    /// Accepts nothing any more. What was accepted goes on.
+    /// Declines new commands. Accepted commands still proceed.
     pub(crate) fn close(&mut self) {
         self.closed = true;
     }
 
-    /// Nothing is waiting for an answer.
+    /// Whether no command is unacknowledged.
     pub(crate) fn is_idle(&self) -> bool {
         self.unacked.commands == 0
     }

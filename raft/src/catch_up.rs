@@ -15,7 +15,7 @@ use crate::network::server::RaftNode;
 /// The longest round after which a node counts as caught up.
 const MAX_ROUND: Duration = Duration::from_millis(500);
 
-/// Ends once the node has caught up, or consensus has stopped.
+/// Returns once the node has caught up, or Raft has stopped.
 pub(crate) async fn run(raft: RaftNode, local: Arc<Local>) {
     let mut metrics = raft.data_metrics();
     let mut round: Option<(u64, Instant)> = None;

@@ -78,7 +78,7 @@ impl ClockMonitor {
         }
     }
 
-    /// A voter with a correct clock that can take over; none unless this node leads.
+    /// A voter with a correct clock that can take over; `None` unless this node is the leader.
     fn successor(&self) -> Option<NodeId> {
         self.voters().into_iter().find(|node| {
             let time = self.transfer.presence.clock(*node, wall_now());

@@ -1,4 +1,4 @@
-//! What a broker group needs to know to start.
+//! Configuration of a replica.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +11,7 @@ use commitlog::{BootId, DiskFault};
 use crate::platform::System;
 use crate::{Error, NodeId, Platform, Startup};
 
-/// Slower than this, a snapshot would hardly ever arrive.
+/// Below this rate a snapshot transfer would hardly ever complete.
 pub(crate) const SNAPSHOT_RATE_MIN: u64 = 64 << 10;
 
 /// Settings of one replica.
@@ -20,56 +20,57 @@ pub struct Config {
     pub node_id: NodeId,
     /// Name of the broker group. Peers with another name are refused.
     pub broker_name: String,
-    /// The initial voters with their Raft addresses (`host:port`), this node included. The same on
-    /// all of them; once the group has formed the replicated membership counts instead.
+    /// The initial voters and their Raft addresses (`host:port`), including this node. Must be the
+    /// same on all of them. Once the group has formed, the replicated membership takes precedence.
     pub peers: BTreeMap<NodeId, String>,
-    /// Raft addresses (`host:port`) of members of a group that exists, any of them, in which this
-    /// node waits to be added as a new replica. `peers` is empty then. Once the node was added the
-    /// replicated membership counts instead.
+    /// Raft addresses (`host:port`) of any members of an existing group that this node joins as a
+    /// new replica. Requires `peers` to be empty. Once the node is added, the replicated membership
+    /// takes precedence.
     pub join: Vec<String>,
-    /// Where to listen for peers, if not at this node's address in `peers`. Needed with `join`.
+    /// Listen address for peers, if it differs from this node's address in `peers`. Required with
+    /// `join`.
     pub listen: Option<String>,
-    /// Where peers reach this node, if not where it listens. Only with `join`.
+    /// Advertised Raft address, if it differs from the listen address. Only with `join`.
     pub raft_addr: Option<String>,
-    /// Address that clients use for this node. Peers learn it.
+    /// This node's client address, advertised to its peers.
     pub client_addr: String,
-    /// The same for each of its listeners, `client_addr` being the first. Peers learn them.
+    /// The client address of each listener, starting with `client_addr`. Advertised to peers.
     pub client_addrs: Vec<String>,
     /// Holds `identity`, `log/` and `snapshot/`. Created when missing, locked while in use.
     pub data_dir: PathBuf,
     pub flush: Flush,
-    /// Names this run of the operating system: what was written without a sync survives the end of
-    /// a process, and not the end of that run. Default: the kernel's own id.
+    /// Identifies this boot of the operating system: unsynced writes survive a process exit, but
+    /// not a reboot. Default: the kernel's boot id.
     pub boot_id: Option<BootId>,
     /// Shared by all replicas. Without one only peers on loopback addresses are accepted.
     pub secret: Option<Secret>,
     /// Bytes per segment file; fixed for the life of the group. Default 256 MiB.
     pub segment_size: u64,
-    /// Bytes per second at which a snapshot is sent to another replica, so that it does not take
-    /// the disk and the network from everything else. Default 50 MiB.
+    /// Rate limit of a snapshot transfer in bytes per second, so that it does not saturate the disk
+    /// and the network. Default 50 MiB.
     pub snapshot_rate: u64,
-    /// Bytes per second at which what is on the disk is read again to find damage. Default 8 MiB;
-    /// 0 leaves it to who reads.
+    /// Bytes per second at which the scrubber reads stored data to detect corruption. Default 8
+    /// MiB; with 0, corruption is detected only by ordinary reads.
     pub scrub_rate: u64,
-    /// From the beginning of one such round to that of the next, at the least. Default a day.
+    /// Minimum time between the starts of two scrub rounds. Default one day.
     pub scrub_interval: Duration,
-    /// What the node stands on. Default: the operating system.
+    /// Network and disk access. Default: the operating system.
     pub platform: Arc<dyn Platform>,
-    /// A fault of the log's disk, for tests.
+    /// A fault injected into the log's disk, for tests.
     pub disk_fault: Option<DiskFault>,
-    /// Whether the others are to hand leadership to this node once it has caught up. Default no.
+    /// Whether leadership is transferred to this node once it has caught up. Default false.
     pub preferred_leader: bool,
-    /// The newest commands that this node's state machine understands; see
+    /// The highest feature level that this node's state machine supports; see
     /// [`Group::feature_level`](crate::Group::feature_level). Default 1.
     pub feature_level: u32,
-    /// Where the node says what it waits for before [`Group::start`](crate::Group::start) returns.
+    /// Reports why startup is blocked, until [`Group::start`](crate::Group::start) returns.
     pub startup: Startup,
     pub timing: Timing,
     pub limits: Limits,
 }
 
 impl Config {
-    /// Settings with every default in place.
+    /// A configuration with default settings.
     pub fn new(
         node_id: NodeId,
         broker_name: impl Into<String>,
@@ -104,10 +105,10 @@ impl Config {
         }
     }
 
-    /// Where this node listens for its peers.
+    /// Validates the settings, and returns the listen address for peers.
     ///
     /// # Errors
-    /// The peer list does not name this node, or settings contradict each other.
+    /// The peer list does not include this node, or settings contradict each other.
     pub fn validate(&self) -> Result<&str, Error> {
         let listen = match (self.join.is_empty(), self.peers.get(&self.node_id)) {
             (true, None) => return Err(Error::NotInPeers { node: self.node_id }),
@@ -128,7 +129,7 @@ impl Config {
         Ok(listen)
     }
 
-    /// Where peers reach this node.
+    /// This node's advertised Raft address.
     pub(crate) fn raft_addr(&self) -> &str {
         let listed = self.peers.get(&self.node_id).or(self.raft_addr.as_ref());
         listed.or(self.listen.as_ref()).map_or("", String::as_str)
@@ -141,7 +142,7 @@ pub enum Flush {
     /// After fdatasync (group commit).
     #[default]
     Sync,
-    /// After the write to the page cache: a power cut may take acknowledged entries. A node that
+    /// After the write to the page cache, so a power cut may lose acknowledged entries. A node that
     /// restarts after one does not vote until it has caught up.
     Async,
 }
@@ -173,22 +174,22 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Clocks of failure detection.
+/// Timeouts and intervals of failure detection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timing {
-    /// How often a leader is heard. Default 200 ms.
+    /// Interval between a leader's heartbeats. Default 200 ms.
     pub heartbeat: Duration,
-    /// A follower that hears nothing waits `election_max` plus a random time between
-    /// `election_min` and `election_max`. Default 600 ms and 1000 ms.
+    /// Without a heartbeat, a follower waits `election_max` plus a random time between
+    /// `election_min` and `election_max`. Defaults 600 ms and 1000 ms.
     pub election_min: Duration,
     pub election_max: Duration,
-    /// How long a replication stream may leave a request unanswered before it is given up and
-    /// opened again. Default 5 s.
+    /// Response timeout on a replication stream, after which the stream is reopened. Default 5 s.
     pub append_deadline: Duration,
-    /// How long a node that may have lost acknowledged entries (asynchronous flush and a power
-    /// cut) waits for a leader before it counts itself in again. Default 30 s.
+    /// How long a node that may have lost acknowledged entries (asynchronous flush and a power cut)
+    /// waits for a leader before it votes again. Default 30 s.
     pub suspect_for: Duration,
-    /// How long a stop may take to hand over and to answer what is in flight. Default 5 s.
+    /// How long a shutdown may take to transfer leadership and complete in-flight proposals.
+    /// Default 5 s.
     pub shutdown: Duration,
 }
 
@@ -219,20 +220,20 @@ impl Timing {
     }
 }
 
-/// Bounds on what a group holds in memory.
+/// Limits on a replica's memory use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// An entry takes further commands until it has this many bytes. Default 512 KiB.
+    /// Commands are batched into an entry up to this many bytes. Default 512 KiB.
     pub entry_bytes: usize,
-    /// The largest single command. It gets an entry of its own if need be. Default 8 MiB.
+    /// Maximum size of a command. A large command gets its own entry. Default 8 MiB.
     pub command_bytes: usize,
-    /// Entries proposed and not yet committed; of small ones two at most. Default 4.
+    /// Maximum number of proposed, uncommitted entries; at most two if they are small. Default 4.
     pub entries_in_flight: usize,
-    /// Bytes accepted from proposers and not answered yet; more is `Overloaded`. Default 64 MiB.
+    /// Maximum bytes of unacknowledged proposals; more fail with `Overloaded`. Default 64 MiB.
     pub unacked_bytes: usize,
-    /// Proposals accepted and not answered yet; more is `Overloaded`. Default 65,536.
+    /// Maximum number of unacknowledged proposals; more fail with `Overloaded`. Default 65,536.
     pub unacked_commands: usize,
-    /// Bytes committed and not applied yet at which no further entry is proposed. Default 16 MiB.
+    /// No entry is proposed while this many bytes are committed but unapplied. Default 16 MiB.
     pub apply_lag_bytes: usize,
 }
 
@@ -250,8 +251,8 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// What a segment file needs beside the largest entry: its header, the frame's header and the
-    /// batch's table.
+    /// Space that a segment needs besides the largest entry: the segment header, the frame header
+    /// and the batch's length table.
     const SEGMENT_OVERHEAD: usize = 64 << 10;
 
     fn validate(&self, segment_size: u64) -> Result<(), Error> {

@@ -1,4 +1,4 @@
-//! Connections to a port: a bound on their number, and who is at their other end.
+//! Incoming connections: a limit on their number, and the identity of the peer.
 
 use std::{
     io,
@@ -16,22 +16,22 @@ use tokio::{
 use tonic::transport::server::Connected;
 use tracing::debug;
 
-/// A connection that counts as long as it is open.
+/// A connection that counts against the limit while it is open.
 #[derive(Debug)]
 pub struct Counted<I> {
     io: I,
     _slot: OwnedSemaphorePermit,
 }
 
-/// The other end of a connection, as a [`Port`](crate::Port) has established it.
+/// The remote end of a connection, as identified by a [`Port`](crate::Port).
 #[derive(Debug, Clone, Copy)]
 pub struct Peer {
     pub address: Option<SocketAddr>,
-    /// It is a node of the cluster. Such a peer needs no secret of the group.
+    /// The peer is authenticated as a cluster node, and does not need the group's secret.
     pub authenticated: bool,
 }
 
-/// A connection whose calls carry its [`Peer`].
+/// A connection whose requests carry its [`Peer`].
 #[derive(Debug)]
 pub struct Identified<I> {
     io: I,
@@ -39,7 +39,7 @@ pub struct Identified<I> {
 }
 
 impl<I> Identified<I> {
-    /// `io` leads to `peer`.
+    /// Wraps `io`, a connection to `peer`.
     pub fn new(io: I, peer: Peer) -> Self {
         Self { io, peer }
     }
@@ -53,7 +53,7 @@ impl<I> Connected for Identified<I> {
     }
 }
 
-/// Lets at most `bound` connections be open at a time.
+/// Limits the number of open connections to `bound`.
 pub fn bounded<I: Send + 'static>(
     incoming: impl Stream<Item = io::Result<I>> + Send + 'static,
     bound: usize,

@@ -1,4 +1,4 @@
-//! Opens the log and starts openraft over it, then everything that runs beside it.
+//! Opens and recovers the log, and starts openraft on it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -51,10 +51,10 @@ use crate::{
     snapshot, vote,
 };
 
-/// How often it is looked whether the log has failed while nobody waited for it.
+/// Interval between checks for a log failure that no pending operation has observed.
 const LOG_LOOK: Duration = Duration::from_secs(1);
 
-/// A log with consensus over it.
+/// An open log, and the Raft node that runs on it.
 pub(crate) struct Opened {
     pub(crate) raft: RaftNode,
     log: Arc<LogView>,
@@ -64,8 +64,8 @@ pub(crate) struct Opened {
     suspect: Option<Suspect>,
 }
 
-/// Opens the log of `group`, repairs what is damaged, and replays what the state machine has not
-/// applied yet.
+/// Opens the log of `group`, repairs corruption, and replays the entries that the state machine has
+/// not applied.
 pub(crate) async fn open<S: StateMachine>(
     parts: &Parts,
     group: GroupId,
@@ -76,7 +76,8 @@ pub(crate) async fn open<S: StateMachine>(
     parts.remember_members(state_machine.applied().membership);
     parts.meet_seeds().await;
     parts.recall_contacts();
-    // Before the log, whose opening is noted on the disk: a newer snapshot changes nothing.
+    // Before the log, whose opening writes to the disk: a snapshot of a newer format must be
+    // refused before anything changes.
     let store = open_store(config, group)?;
     let LogFound { log, suspect, recovered } = open_log(parts, group).await?;
     let log = Arc::new(log);
@@ -129,7 +130,7 @@ pub(crate) async fn open<S: StateMachine>(
     Ok(Opened { raft, log: view, space, store, mender, suspect })
 }
 
-/// One line about how the node was found and what it took to go on.
+/// Logs a summary of the recovery.
 fn say_recovered(recovered: &Recovered, applied: Option<LogId>, view: &LogView, started: Instant) {
     let marks = view.watermarks.marks();
     let first = applied.map_or(0, |applied| applied.index.0 + 1);
@@ -150,15 +151,14 @@ fn say_recovered(recovered: &Recovered, applied: Option<LogId>, view: &LogView, 
     );
 }
 
-/// This node's snapshots.
+/// Opens this node's snapshot store.
 fn open_store(config: &Config, group: GroupId) -> Result<Store, Error> {
     let path = config.data_dir.join(snapshot::store::DIR);
     let opened = Store::open(&config.data_dir, group);
     opened.map_err(|source| Error::Snapshot { path, source: Box::new(source) })
 }
 
-/// Finishes an installation that was interrupted, and takes the state from the last snapshot if it
-/// was lost.
+/// Finishes an interrupted snapshot installation, and restores a lost state from the last snapshot.
 fn take_snapshot<S: StateMachine>(
     parts: &Parts,
     store: &Store,
@@ -173,11 +173,11 @@ fn take_snapshot<S: StateMachine>(
     let mut state = Restored(state_machine);
     let target = Target { store, log, state: &mut state };
     install::finish(target).map_err(failed)?;
-    // The state was lost, or is kept in memory only. The log has what is behind the snapshot.
+    // The state was lost, or is in memory only. The log has the entries after the snapshot.
     if let Some(stored) = store.current()
         && state_machine.applied().log_id < Some(stored.manifest.last)
     {
-        // Its files may be the very ones that were damaged in the state, under another name.
+        // Its files may be hard links to the state's corrupt files.
         if let Err(error) = stored.check() {
             parts.upkeep.damage_found();
             tracing::error!(error = %Chain(&error), "this node's snapshot is corrupt and removed");
@@ -204,12 +204,12 @@ impl<S: StateMachine> Installs for Restored<'_, S> {
 
 struct LogFound {
     log: CommitLog,
-    /// Why acknowledged entries may be missing from it.
+    /// Why the log may lack acknowledged entries.
     suspect: Option<Suspect>,
     recovered: Recovered,
 }
 
-/// The log, repaired with the help of peers if need be.
+/// Opens the log, repairing it from peers if necessary.
 async fn open_log(parts: &Parts, group: GroupId) -> Result<LogFound, Error> {
     let config = &parts.config;
     let path = config.data_dir.join(LOG_DIR);
@@ -218,8 +218,8 @@ async fn open_log(parts: &Parts, group: GroupId) -> Result<LogFound, Error> {
     let before = bootstrap::identity::Identity::load(config)?;
     let mut before = before.map_or(Synced::Always, |identity| identity.synced);
     if before == Synced::Lazily {
-        // Opening the log forgets how it was left: should this process die right after it, the
-        // next one must not trust it.
+        // Opening the log erases the record of how it was closed. If this process dies right
+        // afterwards, the next one must not trust the log.
         note_log(config, group, Synced::Doubtful)?;
     }
     let settings = log_config(config)?;
@@ -264,8 +264,8 @@ async fn open_log(parts: &Parts, group: GroupId) -> Result<LogFound, Error> {
     Ok(LogFound { log, suspect, recovered })
 }
 
-/// Ends the node when its log has failed, also if nobody is waiting for the log: one that cannot
-/// store anything must not go on answering heartbeats.
+/// Stops the node when its log has failed, even if no operation is waiting on the log: a node that
+/// cannot store entries must not keep acknowledging heartbeats.
 async fn watch_log(log: Arc<CommitLog>, failure: Failure) {
     let error = loop {
         match log.failure() {
@@ -276,7 +276,7 @@ async fn watch_log(log: Arc<CommitLog>, failure: Failure) {
     failure.report(error.into());
 }
 
-/// What will be true of what this run acknowledges.
+/// The sync status of the entries that this process will acknowledge.
 fn synced_by(config: &Config) -> Synced {
     match config.flush {
         Flush::Sync => Synced::Always,
@@ -284,7 +284,7 @@ fn synced_by(config: &Config) -> Synced {
     }
 }
 
-/// Remembers that there is a log and how far it can be trusted, before anything in it can matter.
+/// Records in the identity file that the log exists, and its sync status, before the log is used.
 fn note_log(config: &Config, group: GroupId, synced: Synced) -> Result<(), Error> {
     let (broker_name, node) = (config.broker_name.clone(), config.node_id);
     let found = bootstrap::identity::Identity::load(config)?;
@@ -313,18 +313,18 @@ pub(crate) fn log_config(config: &Config) -> Result<commitlog::Config, Error> {
     Ok(commitlog::Config { max_body: max_body.max(default.max_body), flush, ..default })
 }
 
-/// What the log held when it was opened.
+/// Builds the view of a log that was just opened.
 pub(crate) fn look_at(log: &CommitLog) -> Result<LogView, Error> {
     let state = log.state();
     let index = |id: Option<LogId>| id.map(|id| id.index);
-    // Written lazily, and before the entries it names may have reached the disk.
+    // The commit index is written lazily, possibly before its entries reach the disk.
     let committed = state.committed.min(index(state.last));
     let watermarks = Watermarks::opened(index(state.purged), committed, index(state.last));
     let saved = match state.vote {
         None => None,
         Some(bytes) => Some(vote::decode(&bytes).ok_or(Error::Vote)?),
     };
-    // The last entry may be purged and still be there.
+    // The last entry may still be readable although it is purged.
     let last_stamp = match state.last {
         None => 0,
         Some(last) => match log.reader().frames(last.index..last.index.next(), 0) {
@@ -336,10 +336,10 @@ pub(crate) fn look_at(log: &CommitLog) -> Result<LogView, Error> {
     Ok(LogView::new(Arc::new(watermarks), saved, state.last, last_stamp))
 }
 
-/// Settings of openraft.
+/// The openraft configuration.
 ///
-/// Entries are up to a batch each, so that everything counted in entries is kept small, and reads
-/// are capped by bytes besides.
+/// An entry holds up to a full batch, so limits counted in entries are kept small, and reads are
+/// also capped by bytes.
 fn raft_config(config: &Config, voters: usize, suspect: bool) -> Result<RaftConfig, Error> {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let timing = &config.timing;
@@ -358,10 +358,10 @@ fn raft_config(config: &Config, voters: usize, suspect: bool) -> Result<RaftConf
         replication_lag_threshold: u64::MAX,
         enable_pre_vote: Some(true),
         enable_elect: !suspect,
-        // A replica whose log was cut at damage comes back with less than it had acknowledged; it
-        // does not vote until that has been made up for.
+        // A replica whose log was truncated at corruption returns with fewer entries than it had
+        // acknowledged; it does not vote until it has caught up.
         allow_log_reversion: Some(true),
-        // A restarted leader is elected like everybody else: it may lag behind its own past.
+        // A restarted leader must win a new election: it may lack entries that it had before.
         enable_leader_restore: Some(false),
         quorum_loss_probe_interval: probe,
         backoff: "50ms 100ms 200ms ..500ms".to_owned(),
@@ -370,7 +370,7 @@ fn raft_config(config: &Config, voters: usize, suspect: bool) -> Result<RaftConf
     settings.validate().map_err(|error| Error::Consensus { reason: error.to_string() })
 }
 
-/// A peer list that differs from the membership has no effect, and should not surprise anybody.
+/// Warns if the configured peer list differs from the membership, because the list is then ignored.
 fn say_membership(config: &Config, raft: &RaftNode) {
     let membership = raft.server_metrics().borrow_watched().membership_config.clone();
     let members: BTreeMap<NodeId, String> =
@@ -420,7 +420,7 @@ fn changer(parts: &Parts, raft: &RaftNode) -> Changer {
     }
 }
 
-/// What runs beside openraft for as long as the node takes part. Ends when dropped.
+/// The background tasks of a running Raft node. They are aborted on drop.
 pub(crate) struct Services {
     tasks: JoinSet<()>,
 }
@@ -497,7 +497,7 @@ impl Services {
             tasks.spawn(async move {
                 rehabilitate(&raft, suspect, patience, config.flush).await;
                 let group = *local.group.get().expect("the log of a group was opened");
-                // A node that cannot keep this in mind goes on as a suspect.
+                // If this cannot be persisted, the node stays suspect.
                 match note_log(&config, group, synced_by(&config)) {
                     Ok(()) => suspicion.clear(&raft),
                     Err(error) => failure.report(error),
@@ -548,8 +548,8 @@ impl Services {
         Services { tasks }
     }
 
-    /// Never returns, unless one of them panics, which is reported: without any of them the node
-    /// would be half alive.
+    /// Returns only after a task has panicked, which is reported as fatal: the node cannot work
+    /// properly without any one of them.
     pub(crate) async fn watch(&mut self, failure: &Failure) {
         while let Some(ended) = self.tasks.join_next().await {
             if let Err(error) = ended

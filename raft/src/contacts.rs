@@ -1,8 +1,8 @@
-//! The file that says where the members of the group were last.
+//! The `members` file: the last known addresses of the group's members.
 //!
-//! A replica whose state is lost or old, and whose log cannot be read without help, would otherwise
-//! ask those whom it was configured with, who may have been replaced long ago. Those who answer have
-//! to prove that they belong to the group, so that a file that is wrong does no harm.
+//! Without it, a replica whose state is lost or stale and whose log needs repair would contact its
+//! configured peers, which may have been replaced long ago. Peers must prove that they belong to
+//! the group, so a wrong file does no harm.
 //! ```text
 //! raftmq members 1
 //! 1 10.0.0.1:40911
@@ -27,13 +27,13 @@ const HEADING: &str = "raftmq members 1";
 
 type Members = BTreeMap<NodeId, String>;
 
-/// Nobody if there is no file, or none that is whole.
+/// Empty if the file is missing or corrupt.
 pub(crate) fn load(data_dir: &Path) -> Members {
     let text = fs::read_to_string(data_dir.join(FILE)).unwrap_or_default();
     parse(&text).unwrap_or_default()
 }
 
-/// Writes the file anew whenever the members change.
+/// Rewrites the file whenever the membership changes.
 pub(crate) async fn keep(roster: Arc<Roster>, data_dir: PathBuf) {
     let mut changes = roster.changed();
     let mut kept = load(&data_dir);
@@ -45,7 +45,7 @@ pub(crate) async fn keep(roster: Arc<Roster>, data_dir: PathBuf) {
             let (text, dir) = (text(&members), data_dir.clone());
             match blocking(move || store(&dir, &text)).await {
                 Ok(()) => kept = members,
-                // The old one is better than none, and the next change tries again.
+                // The old file is better than none, and the next change retries.
                 Err(error) => {
                     tracing::warn!(error = %Chain(&error), "failed to save the member list");
                 }

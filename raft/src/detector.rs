@@ -1,13 +1,14 @@
-//! Notices at once that a leader's process is gone, and sees to it that it is replaced.
+//! Fast failover: detects that the leader's process has died, and starts an election.
 //!
-//! Timers find a silent death; this finds the common one, where the operating system closes the
-//! dead process's connections and refuses new ones. A node acts only if a quorum of voters, itself
-//! included, sees the same: one cut link never deposes a leader. Voters that see it grant the vote
-//! in spite of the lease that the dead leader had renewed, which is safe because reads never rely
-//! on a lease.
+//! Election timeouts detect a silent failure. This detects the common one, where the operating
+//! system closes the dead process's connections and refuses new ones. A node acts only if a quorum
+//! of voters, including itself, agrees, so one broken link never deposes a leader. Those voters
+//! grant their vote despite the dead leader's lease, which is safe because reads never rely on a
+//! lease.
 //!
-//! When a whole group was restarted nobody has heard the process that led. But each process tells
-//! the term in which it was born, and what its node led before, it does not lead.
+//! After a restart of the entire group, no node has heard from the process that led. But each
+//! process reports the term in which it started, and it cannot be the leader of that term or an
+//! earlier one.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -32,23 +33,23 @@ use crate::network::server::RaftNode;
 use crate::suspect::Suspicion;
 use crate::types::{RaftLogId, to_raft};
 
-/// How long another voter may take to say what it sees.
+/// Timeout for another voter's failure report.
 const WITNESS_TIMEOUT: Duration = Duration::from_millis(100);
-/// The witnesses are asked again at random intervals in this range, in ms, until there is a leader.
+/// Range of the random interval, in ms, at which the voters are polled until there is a leader.
 const REPEAT_MS: std::ops::Range<u64> = 30..60;
-/// How long a candidacy, another node's or this one's own, keeps this node from standing (again).
-/// Each further candidacy of its own gets twice as long as the one before, so that on disks that are
-/// slow to store a vote one of them is not outrun by the next.
+/// How long this node waits after a candidacy, its own or another node's, before it starts an
+/// election. The wait doubles with each candidacy of its own, so that on disks that are slow to
+/// store a vote one election is not overtaken by the next.
 const RESPECT: Duration = Duration::from_millis(150);
-/// No candidacy gets longer than this.
+/// Upper bound of the backoff.
 const RESPECT_MAX: Duration = Duration::from_secs(2);
 
-/// A leader, and the process it was heard from.
+/// A leader, and the process that sent its messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Leader {
     term: u64,
     node: NodeId,
-    /// `None` if it was never heard directly.
+    /// `None` if no message was received from it.
     boot_id: Option<u64>,
 }
 
@@ -58,7 +59,7 @@ pub(crate) struct Detector {
     presence: Arc<Presence>,
     log: Arc<LogView>,
     suspicion: Arc<Suspicion>,
-    /// The last leader heard.
+    /// The last leader from which a message was received.
     heard: Mutex<Option<Leader>>,
 }
 
@@ -72,7 +73,7 @@ impl Detector {
         Detector { node, presence, log, suspicion, heard: Mutex::new(None) }
     }
 
-    /// A message of a leader arrived.
+    /// Records a message from a leader.
     pub(crate) fn heard_leader(&self, from: NodeId, vote: Option<&rpc::Vote>, boot_id: u64) {
         let Some(vote) = vote.filter(|vote| vote.committed && vote.node_id == from.0) else {
             return;
@@ -85,8 +86,8 @@ impl Detector {
         }
     }
 
-    /// The leader that this node has accepted, with its process if it was heard. Of the term in which
-    /// this process was born it may only know for whom it voted; the witnesses know of others.
+    /// The leader that this node has accepted, with its process if known. For the term in which
+    /// this process started it may know only its own vote; the other voters know of other leaders.
     fn leader(&self) -> Option<Leader> {
         let vote = self.log.vote()?;
         let (term, node) = (vote.leader_id().term, NodeId(vote.leader_id().voted_for));
@@ -104,7 +105,7 @@ impl Detector {
         self.leader().filter(|leader| self.is_gone(*leader))
     }
 
-    /// Whether the process that led then is certainly gone, this node's own before this one too.
+    /// Whether that leader's process is certainly dead. It may be an earlier process of this node.
     fn is_gone(&self, Leader { term, node, boot_id }: Leader) -> bool {
         match node == self.node {
             true => (1..=self.log.born_in_term()).contains(&term),
@@ -112,17 +113,17 @@ impl Detector {
         }
     }
 
-    /// Whether the leader that this node follows is certainly gone.
+    /// Whether this node's leader is certainly dead.
     pub(crate) fn leader_is_gone(&self) -> bool {
         self.gone().is_some()
     }
 
-    /// What this node knows about a leader that another one misses.
+    /// This node's failure report on a leader that another node suspects to be dead.
     pub(crate) fn testify(&self, about: &rpc::WitnessRequest) -> rpc::WitnessResponse {
         let (term, node) = (about.term, NodeId(about.leader));
         let boot_id = Some(about.boot_id).filter(|&boot_id| boot_id != 0);
-        // A suspect node cannot vote, so that its agreement would be worth nothing. Nor must a leader
-        // be voted out that has taken the place of the one that is gone, and is not known everywhere.
+        // A suspect node cannot vote, so its agreement is worthless. Nor may a new leader be
+        // deposed that has replaced the dead one but is not yet known everywhere.
         let replaced = self.leader().is_some_and(|now| {
             let other = (now.term, now.node) != (term, node);
             (1..=now.term).contains(&term) && other && !self.is_gone(now)
@@ -135,7 +136,7 @@ impl Detector {
     }
 }
 
-/// The loop around a [`Detector`].
+/// The task that starts elections when the [`Detector`] finds the leader dead.
 pub(crate) struct Watch {
     pub(crate) detector: Arc<Detector>,
     pub(crate) raft: RaftNode,
@@ -174,11 +175,11 @@ impl Watch {
         }
     }
 
-    /// Calls elections until somebody else leads, or the lost leader turns out to live.
+    /// Starts elections until there is a new leader, or the old one turns out to be alive.
     ///
-    /// Of those that agree only the first in line stands: two candidates would split the votes, and
-    /// one with a shorter log could not win but would outrun the term of the one that can. Should
-    /// the first fail all the same, the timers are still there.
+    /// Of the voters that agree, only the best ranked becomes a candidate: two would split the
+    /// vote, and one with a shorter log could not win but would raise the term past that of one
+    /// that can. If it fails anyway, the election timeout still applies.
     async fn replace(&self, lost: Leader) {
         tracing::info!(leader = %lost.node, term = lost.term, "leader's process is gone");
         let mut ballot = Ballot::default();
@@ -198,7 +199,7 @@ impl Watch {
         }
     }
 
-    /// The candidate and term that this node's vote went to, unless it was itself.
+    /// The term and candidate of this node's vote, unless it voted for itself.
     fn voted_for(&self) -> Option<(u64, u64)> {
         let vote = self.detector.log.vote().filter(|vote| !vote.is_committed())?;
         let candidate = vote.leader_id();
@@ -210,7 +211,7 @@ impl Watch {
         let server = self.raft.server_metrics();
         let metrics = server.borrow_watched();
         let term = metrics.vote.leader_id().term;
-        // In the term of one that stood and died before it won, another may lead.
+        // If a candidate died before it won, another node may lead the same term.
         let is_other = |leader| (term, NodeId(leader)) != (lost.term, lost.node);
         let has_leader = term >= lost.term && metrics.current_leader.is_some_and(is_other);
         let lives = !self.detector.is_gone(lost);
@@ -218,12 +219,12 @@ impl Watch {
         has_leader || lives || !self.may_stand()
     }
 
-    /// Asks the other voters what they see.
+    /// Collects failure reports from the other voters.
     async fn ask(&self, lost: Leader) -> Testimony {
         let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
         let membership = membership.membership();
         let me = self.detector.node;
-        // Where the lost one was, another process may be by now, which counts like any other.
+        // The dead leader's node may run a new process by now, which counts like any other voter.
         let is_there = |node| node != lost.node || self.detector.presence.is_alive(node);
         let asked = voters(membership).filter(|(node, _)| *node != me && is_there(*node));
         let answers = join_all(asked.map(|(node, addr)| self.ask_one(node, addr, lost))).await;
@@ -233,7 +234,7 @@ impl Watch {
         weigh(membership, own, &agree)
     }
 
-    /// The node and the end of its log, if it agrees.
+    /// One voter's report, if it agrees that the leader is dead.
     async fn ask_one(&self, node: NodeId, addr: String, lost: Leader) -> Option<Witness> {
         let link = self.links.to(node, &addr);
         let boot_id = lost.boot_id.unwrap_or(0);
@@ -248,17 +249,17 @@ impl Watch {
     }
 }
 
-/// Keeps a node from standing against a candidate that it has just voted for, which may be itself:
-/// the new leader may be there already, and not have been heard.
+/// Keeps a node from competing with a candidate that it has just voted for, possibly itself: that
+/// candidate may have won already, with its first heartbeat still to arrive.
 #[derive(Debug, Default)]
 struct Ballot {
     given: Option<((u64, u64), Instant)>,
-    /// How long its last candidacy is respected, and until when.
+    /// The backoff after this node's last candidacy, and when it ends.
     own: Option<(Duration, Instant)>,
 }
 
 impl Ballot {
-    /// This node stands now.
+    /// Records that this node starts an election.
     fn stand(&mut self, now: Instant) {
         let respect = self.own.map_or(RESPECT, |(before, _)| (before * 2).min(RESPECT_MAX));
         self.own = Some((respect, now + respect));
@@ -279,24 +280,24 @@ impl Ballot {
     }
 }
 
-/// A voter that sees the leader's process gone.
+/// A voter's report that the leader's process is dead.
 #[derive(Debug, Clone, Copy)]
 struct Witness {
     node: NodeId,
     last_log_id: Option<RaftLogId>,
-    /// It is to lead only if nobody else can.
+    /// The voter should lead only if no other can.
     drained: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Testimony {
     is_quorum: bool,
-    /// No other voter that agrees has a longer log, nor, with as long a log, goes before this one: who
-    /// is not drained before who is, then the lower id.
+    /// This node ranks first among the voters that agree: by longest log, then undrained before
+    /// drained, then by lowest id.
     first_in_line: bool,
 }
 
-/// What this node's own view and those that agree with it amount to.
+/// Evaluates this node's report together with those that agree with it.
 fn weigh(membership: &Membership, own: Witness, others: &[Witness]) -> Testimony {
     let all = || others.iter().chain([&own]);
     let agree: BTreeSet<u64> = all().map(|witness| witness.node.0).collect();

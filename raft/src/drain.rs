@@ -1,10 +1,11 @@
-//! A node that is to be maintained: it hands leadership away and does not stand for election.
+//! Draining a node for maintenance: it transfers leadership away and starts no elections.
 //!
-//! The mark belongs to the running process: a restart ends it, which is what maintenance mostly
-//! ends with. Peers are told, so that nobody hands over to a drained node. It still votes, and
-//! stores what the group decides: draining costs no safety. Nor does it cost the group its leader:
-//! a drained node stands after all when the leader has died and nobody else has as long a log, or
-//! when it hears of no leader for a while, and hands over again as soon as somebody can take over.
+//! The flag belongs to the running process, so the restart that usually ends maintenance clears it.
+//! Peers learn of it, and do not transfer leadership to a drained node. The node still votes and
+//! replicates, so draining does not affect safety. Nor does it leave the group without a leader: a
+//! drained node does start an election if the leader has died and no other voter has as long a log,
+//! or if there has been no leader for a while. It transfers leadership again as soon as another
+//! node can take over.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,9 +18,9 @@ use crate::Role;
 use crate::suspect::Suspicion;
 use crate::transfer::{Transfer, TransferError};
 
-/// How often a drained node looks whether it leads, or nobody does.
+/// Interval at which a drained node checks whether it leads, or the group has no leader.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Without a leader for so long, a drained node stands.
+/// After this long without a leader, a drained node starts elections.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -35,7 +36,7 @@ impl Drain {
     }
 }
 
-/// Why a node that leads cannot be drained.
+/// Why a leader cannot be drained.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DrainError {
     #[error("this node does not belong to a group yet")]
@@ -44,7 +45,7 @@ pub enum DrainError {
     NotHandedOver(#[from] TransferError),
 }
 
-/// Sees to it that a drained node does not lead.
+/// Moves leadership away from this node while it is drained.
 pub(crate) struct Keeper {
     pub(crate) drain: Arc<Drain>,
     pub(crate) transfer: Transfer,
@@ -62,7 +63,7 @@ impl Keeper {
             looks.tick().await;
             let role = *self.role.borrow();
             let now = Instant::now();
-            // A dead leader is still the one that this node has voted for.
+            // The role keeps naming a dead leader, because this node's vote is still for it.
             let leads = |leader| role.is_leader() || self.transfer.presence.is_alive(leader);
             if role.leader.is_some_and(leads) {
                 led_at = now;
@@ -75,7 +76,7 @@ impl Keeper {
                 }
             }
             let may_stand = !drained || now >= led_at + LEADERLESS_MAX;
-            // A node that may have lost entries stands when it has caught up.
+            // A node that may have lost entries enables elections once it has caught up.
             if may_stand != stands && !self.suspicion.is_suspect() {
                 stands = may_stand;
                 self.transfer.raft.runtime_config().elect(may_stand);

@@ -1,4 +1,4 @@
-//! How things end: for a proposal, and for a node.
+//! Errors of proposals and of the node.
 
 use std::io;
 use std::path::PathBuf;
@@ -8,25 +8,25 @@ use commitlog::position::{LogId, LogIndex};
 
 use crate::{GroupId, Member, NodeId};
 
-/// Why a proposal has no outcome. Every variant says what became of it.
+/// Why a proposal failed. Each variant states whether the command may have been applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Not done: this node does not lead. `leader` is whom it follows, if anybody.
+    /// Not applied: this node is not the leader. `leader` is the current leader, if known.
     #[error("not the leader")]
     NotLeader { leader: Option<Member> },
-    /// Not done: too much is waiting already, or the deadline passed before its turn came.
+    /// Not applied: too many proposals are pending, or the deadline passed while it was queued.
     #[error("overloaded")]
     Overloaded,
-    /// Not done: the disk of the leader has no space for it.
+    /// Not applied: the leader's disk is full.
     #[error("disk full")]
     DiskFull,
-    /// Not done: the node is stopping.
+    /// Not applied: the node is stopping.
     #[error("stopped")]
     Stopped,
-    /// Rejected: it will never fit.
+    /// Rejected: the command exceeds the size limit.
     #[error("command of {bytes} bytes is larger than {max}")]
     TooLarge { bytes: usize, max: usize },
-    /// It was proposed, and may or may not take effect.
+    /// The command was proposed, and may or may not be applied.
     #[error("proposed, outcome unknown")]
     Unknown,
 }
@@ -42,7 +42,7 @@ impl ApplyError {
     }
 }
 
-/// A state machine could not write a copy of its state. Nothing else is affected.
+/// A state machine could not write a checkpoint. Nothing else is affected.
 #[derive(Debug, thiserror::Error)]
 #[error("write a copy of the state")]
 pub struct CheckpointError(#[source] Box<dyn std::error::Error + Send + Sync>);
@@ -81,29 +81,29 @@ pub enum Error {
     ShortSecret { bytes: usize, min: usize },
     #[error("{action} {path}")]
     Io { action: &'static str, path: PathBuf, source: io::Error },
-    /// The port is taken, or the address is not ours.
+    /// The port is in use, or the address is not local.
     #[error("listen on {addr}{}", holder(.source))]
     Listen { addr: String, source: io::Error },
-    /// The data directory or the peers say that this node must not take part.
+    /// The data directory or a peer shows that this node must not participate.
     #[error(transparent)]
     Refused(#[from] Refusal),
     #[error("replicated log")]
     Log(#[from] commitlog::Error),
-    /// What lies on the disk of the state is not what was written. The next start takes another
-    /// replica's, once this one is out of the way.
+    /// The stored state is corrupt. Once it is moved away, the next start fetches the state of
+    /// another replica.
     #[error("the state is corrupt")]
     StateDamaged { source: ApplyError },
-    /// Damage in the log that no peer could help with.
+    /// The log is corrupt, and no peer could repair it.
     #[error("the log is corrupt and was not repaired: {last}")]
     Unrepaired { source: commitlog::Error, last: String },
-    /// The state is newer than the log: a power cut took the end of a log that was flushed
-    /// asynchronously, and with it bodies that the state refers to.
+    /// The state is newer than the log: a power cut lost the end of an asynchronously flushed log,
+    /// including bodies that the state refers to.
     #[error(
         "the state machine has applied {applied:?}, but the log ends at {last:?}: its end was \
          lost, and this replica must be replaced"
     )]
     LogBehindState { applied: Option<LogId>, last: Option<LogId> },
-    /// The state was lost, and so was the snapshot of it.
+    /// Both the state and its snapshot were lost.
     #[error(
         "the state machine has applied {applied:?}, but the log begins behind {purged:?} and there \
          is no snapshot: this replica must be replaced"
@@ -116,15 +116,15 @@ pub enum Error {
     Vote,
     #[error(transparent)]
     Apply(#[from] ApplyError),
-    /// A part of the node that must run has panicked.
+    /// An essential background task panicked.
     #[error("a task has ended: {reason}")]
     Task { reason: String },
-    /// Consensus stopped by itself; `reason` is what it said.
+    /// Raft stopped unexpectedly; `reason` is its error message.
     #[error("consensus stopped: {reason}")]
     Consensus { reason: String },
 }
 
-/// Who may have a port that is taken: the port between replicas is one that Linux also gives away.
+/// A hint for a port that is in use: the Raft port is in the range of Linux's ephemeral ports.
 fn holder(source: &io::Error) -> &'static str {
     if source.kind() == io::ErrorKind::AddrInUse {
         ": another process listens there, or an outgoing connection has the port, which \
@@ -134,7 +134,7 @@ fn holder(source: &io::Error) -> &'static str {
     }
 }
 
-/// Why a node must not take part in a group.
+/// Why a node must not participate in a group.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("{path} belongs to broker {found}, not to {expected}")]

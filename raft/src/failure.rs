@@ -1,4 +1,4 @@
-//! The one reason why this node stops by itself.
+//! The fatal error that stops this node.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use crate::Error;
 
-/// Carries the first fatal error from where it happened to whoever ends the process.
+/// Passes the first fatal error to the task that ends the process.
 #[derive(Debug, Clone)]
 pub(crate) struct Failure(watch::Sender<Option<Arc<Error>>>);
 
@@ -30,7 +30,7 @@ impl Failure {
         });
     }
 
-    /// Resolves once something fatal happened; never otherwise.
+    /// Resolves once a fatal error has been reported.
     pub(crate) async fn wait(&self) -> Arc<Error> {
         let mut receiver = self.0.subscribe();
         match receiver.wait_for(Option::is_some).await {
@@ -40,7 +40,7 @@ impl Failure {
     }
 }
 
-/// What a panic said.
+/// The message of a panic.
 #[derive(Debug, thiserror::Error)]
 #[error("panicked: {0}")]
 pub(crate) struct Panicked(String);
@@ -53,7 +53,7 @@ impl From<&(dyn Any + Send)> for Panicked {
     }
 }
 
-/// An error with its sources.
+/// Displays an error with its sources.
 pub(crate) struct Chain<'a>(pub &'a (dyn std::error::Error + 'a));
 
 impl std::fmt::Display for Chain<'_> {

@@ -1,4 +1,4 @@
-//! One replica of a broker group: what the layers above hold.
+//! The public handle of one replica of a broker group.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -32,17 +32,17 @@ use crate::{
     ProposeError, Reader, Replication, Role, StateMachine, Status, contacts, membership,
 };
 
-/// Bytes of a segment that are read in one go.
+/// Bytes per read of a segment.
 const SEGMENT_PIECE: u64 = 1 << 20;
-/// How often a backup looks whether this node has come far enough.
+/// Interval at which a backup checks whether its target entry is applied.
 const APPLIED_POLL: Duration = Duration::from_millis(20);
-/// What a node said of its disk longer ago does not count: it says so every second.
+/// Older disk reports are ignored; a node reports every second.
 const DISK_WORD_AGE: Duration = Duration::from_secs(10);
-/// How long connections to peers may take to end.
+/// How long a shutdown waits for peer connections to close.
 const GOOD_BYE: Duration = Duration::from_millis(500);
 
-/// A running replica. Clones are handles of the same one, which ends with the last of them; call
-/// [`Group::shutdown`] to end it in good order. `O` is what proposers are told, see
+/// A running replica. Clones share it, and it stops when the last one is dropped; call
+/// [`Group::shutdown`] to stop it gracefully. `O` is the outcome of a proposal, see
 /// [`StateMachine::Outcome`].
 pub struct Group<O> {
     inner: Arc<Inner<O>>,
@@ -63,17 +63,17 @@ impl<O> std::fmt::Debug for Group<O> {
 struct Inner<O> {
     parts: Parts,
     proposals: Arc<Proposals<O>>,
-    /// Ends with this handle.
+    /// Aborted when this is dropped.
     tasks: Mutex<JoinSet<()>>,
 }
 
 impl<O: Send + 'static> Group<O> {
-    /// Starts a replica. Returns once what the node holds is replayed and its Raft port is open;
-    /// a node that holds nothing yet goes on to find its peers, which [`Group::status`] shows.
+    /// Starts a replica. Returns once the node has replayed its log and opened its Raft port. A
+    /// node without data then bootstraps in the background, as [`Group::status`] shows.
     ///
     /// # Errors
-    /// The configuration, the data directory or the port cannot be used. What is found out later
-    /// is told by [`Group::failed`].
+    /// The configuration, the data directory or the port cannot be used. Later failures are
+    /// reported by [`Group::failed`].
     pub async fn start<S: StateMachine<Outcome = O>>(
         config: Config,
         state_machine: S,
@@ -100,7 +100,7 @@ impl<O: Send + 'static> Group<O> {
             parts.config.data_dir.clone(),
             parts.failure.clone(),
         ));
-        // A node with data replays it before it says anything to anybody.
+        // A node with data replays it before it serves or contacts peers.
         let opened = match parts.local.group.get() {
             Some(&group) => Ok(open(&parts, group, state_machine).await?),
             None => Err(state_machine),
@@ -113,18 +113,19 @@ impl<O: Send + 'static> Group<O> {
         Ok(Group { inner })
     }
 
-    /// Replicates one command, given in parts that are concatenated, and returns its outcome.
+    /// Replicates one command, given as parts to concatenate, and returns its outcome.
     ///
     /// # Errors
-    /// See [`ProposeError`], whose variants say what became of the command. Past `deadline` it is
-    /// `Overloaded` if the command had not been proposed, else `Unknown`.
+    /// See [`ProposeError`], whose variants state whether the command may have been applied. After
+    /// `deadline` the error is `Overloaded` if the command was not yet proposed, otherwise
+    /// `Unknown`.
     pub async fn propose(&self, parts: Vec<Bytes>, deadline: Instant) -> Result<O, ProposeError> {
         self.inner.check_leader()?;
         self.inner.proposals.propose(parts, deadline.into()).await
     }
 
-    /// Returns once everything that was committed before the call is applied here, and a quorum
-    /// has confirmed that this node led meanwhile.
+    /// Returns once every entry committed before the call is applied here, and a quorum has
+    /// confirmed this node's leadership during the call.
     ///
     /// # Errors
     /// `NotLeader`: another node leads, or a quorum did not confirm before `deadline`. `Stopped`.
@@ -138,7 +139,7 @@ impl<O: Send + 'static> Group<O> {
         })
     }
 
-    /// This node's role. `Leader` appears once everything that was committed before is applied.
+    /// This node's role. It becomes `Leader` only once all entries of earlier terms are applied.
     pub fn role(&self) -> watch::Receiver<Role> {
         self.inner.parts.role.subscribe()
     }
@@ -152,18 +153,18 @@ impl<O: Send + 'static> Group<O> {
         self.inner.status()
     }
 
-    /// Where the log on this node begins and ends; `None` until the node belongs to a group.
+    /// The offset range of this node's log; `None` until the node belongs to a group.
     pub fn log_span(&self) -> Option<std::ops::Range<LogOffset>> {
         let log = self.inner.parts.log.get()?.state();
         Some(log.start..log.end)
     }
 
-    /// What this node's disk takes to keep the log, since the process started.
+    /// Statistics of this node's log fsyncs since the process started.
     pub fn log_syncs(&self) -> commitlog::Syncs {
         self.inner.parts.log.get().map_or_else(Default::default, |log| log.syncs())
     }
 
-    /// Reads commands by the position that [`crate::Command`] named.
+    /// A reader of commands by their [`crate::Command`] position.
     pub fn reader(&self) -> Reader {
         Reader::new(self.inner.parts.reader.clone(), self.inner.parts.mender.clone())
     }
@@ -173,16 +174,16 @@ impl<O: Send + 'static> Group<O> {
         self.inner.parts.clock.clone()
     }
 
-    /// Where the segments begin that are written to no more.
+    /// The base offsets of the sealed segments.
     pub fn sealed_segments(&self) -> Vec<LogOffset> {
         let reader = self.inner.parts.reader.get();
         reader.map(commitlog::Reader::sealed).unwrap_or_default()
     }
 
-    /// Reads a segment from the disk; `None` if it has gone.
+    /// Reads a segment from the disk and returns its checksum; `None` if it was removed.
     ///
     /// # Errors
-    /// It is damaged, or cannot be read.
+    /// The segment is corrupt, or cannot be read.
     pub async fn read_segment(
         &self,
         base: LogOffset,
@@ -199,13 +200,14 @@ impl<O: Send + 'static> Group<O> {
         crate::repair::off_thread(read).await
     }
 
-    /// What this node did to stay whole.
+    /// This node's snapshot, scrub and repair statistics.
     pub fn maintenance_stats(&self) -> MaintenanceStats {
         self.inner.parts.upkeep.read()
     }
 
-    /// The newest commands that all members understand: what may be proposed without stopping any
-    /// of them. `None` while a member has not said, in this process's time, what it understands.
+    /// The highest feature level that all members support: commands up to it can be proposed
+    /// without stopping any of them. `None` until every member has reported its level to this
+    /// process.
     pub fn feature_level(&self) -> Option<u32> {
         let parts = &self.inner.parts;
         let of = |member: &Member| match member.node_id == parts.local.node {
@@ -216,13 +218,13 @@ impl<O: Send + 'static> Group<O> {
         levels.into_iter().min()
     }
 
-    /// What is left of the disk under this node's log; the other replicas are told.
+    /// Sets the space of the log's disk, which is reported to the other replicas.
     pub fn set_disk(&self, space: DiskSpace) {
         self.inner.parts.local.set_disk(space);
     }
 
-    /// Sets up to `bytes` of the data directory's disk aside, for the snapshot that purging the log
-    /// needs when that disk is full. By default nothing is set aside.
+    /// Reserves up to `bytes` of the data directory's disk for the snapshot that purging the log
+    /// needs when that disk is full. By default nothing is reserved.
     pub fn set_snapshot_reserve(&self, bytes: u64) {
         self.inner.parts.reserve.set_size(bytes);
     }
@@ -232,13 +234,13 @@ impl<O: Send + 'static> Group<O> {
         self.inner.parts.local.has_caught_up()
     }
 
-    /// Whether this node can do a leader's work. While it cannot, nobody hands leadership to it for
-    /// being preferred; it may be elected all the same.
+    /// Sets whether this node can do a leader's work. While it cannot, it is not treated as a
+    /// preferred leader; it may still be elected.
     pub fn set_fit_to_lead(&self, fit: bool) {
         self.inner.parts.local.set_fit_to_lead(fit);
     }
 
-    /// What each member said of its disk in the last 10 s; this node is one of them.
+    /// The disk space that each member, including this node, reported in the last 10 s.
     pub fn disks(&self) -> Vec<(Member, Option<DiskSpace>)> {
         let parts = &self.inner.parts;
         let of = |member: Member| {
@@ -251,8 +253,8 @@ impl<O: Send + 'static> Group<O> {
         self.inner.members().into_iter().map(of).collect()
     }
 
-    /// A copy of this replica that reaches up to what was applied here when this was called, or
-    /// further. One at a time; entries are applied meanwhile.
+    /// Opens a backup that includes at least the entries applied here at the time of the call. Only
+    /// one backup can be open; entries are still applied meanwhile.
     ///
     /// # Errors
     /// See [`BackupError`].
@@ -260,25 +262,25 @@ impl<O: Send + 'static> Group<O> {
         self.inner.backup(options).await
     }
 
-    /// Makes a snapshot of what is applied here now, whatever the last one holds. Returns the last
-    /// entry that it holds.
+    /// Creates a snapshot of the applied state, however recent the last one is. Returns the index
+    /// of its last entry.
     ///
     /// # Errors
-    /// See [`BackupError`], of which a snapshot knows two: no group, and that it cannot be made.
+    /// [`BackupError::NoGroup`] or [`BackupError::Snapshot`].
     pub async fn make_snapshot(&self) -> Result<LogIndex, BackupError> {
         self.inner.make_snapshot().await
     }
 
-    /// Hands leadership to `to`, or to the voter that lags least. Returns who leads then.
+    /// Transfers leadership to `to`, or to the voter that lags least. Returns the new leader.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
         self.inner.transfer(to).await
     }
 
-    /// Changes who belongs to the group, where this node leads it. Past `deadline` the change goes
-    /// on by itself, and the answer is [`ChangeError::Unfinished`].
+    /// Changes the membership; this node must be the leader. After `deadline` the change continues
+    /// in the background, and the result is [`ChangeError::Unfinished`].
     ///
     /// # Errors
-    /// See [`ChangeError`], whose variants say what became of the change.
+    /// See [`ChangeError`], whose variants state whether the change may have been made.
     pub async fn change(
         &self,
         change: Change,
@@ -287,35 +289,35 @@ impl<O: Send + 'static> Group<O> {
         self.inner.change(change, deadline).await
     }
 
-    /// How far each replica has come; `None` unless this node leads.
+    /// The replication progress of each replica; `None` unless this node is the leader.
     pub fn replication(&self) -> Option<Replication> {
         self.inner.replication()
     }
 
-    /// Hands leadership away and keeps this node from standing for election, until it is told
-    /// otherwise or its process ends. If nobody else stands it does, see [`crate::drain`].
+    /// Transfers leadership away and disables elections on this node, until it is called with
+    /// `false` or the process ends. The node still starts an election if no other node does.
     ///
     /// # Errors
-    /// This node leads, and nobody can take over. Nothing has changed.
+    /// This node is the leader, and no other can take over. Nothing has changed.
     pub async fn drain(&self, on: bool) -> Result<(), DrainError> {
         self.inner.drain(on).await
     }
 
-    /// Resolves when the node cannot go on: a failed disk, a state machine that cannot apply,
-    /// peers that refuse it. The process should end, with this error.
+    /// Resolves on a fatal error: a failed disk, a state machine that cannot apply, or a refusal by
+    /// the peers. The process should exit with this error.
     pub async fn failed(&self) -> Arc<Error> {
         self.inner.parts.failure.wait().await
     }
 
-    /// Ends the replica in good order: accepts nothing more, answers what is in flight, hands
-    /// leadership over, and marks the log as cleanly closed. Takes at most `timing.shutdown` for
-    /// each of the two waits.
+    /// Stops the replica gracefully: declines new proposals, completes those in flight, transfers
+    /// leadership, and marks the log as cleanly closed. Each of the two waits takes at most
+    /// `timing.shutdown`.
     pub async fn shutdown(&self) {
         self.inner.shutdown().await;
     }
 }
 
-/// From a node that serves to a member of a group that runs.
+/// Bootstraps or joins the group if necessary, then runs the background tasks.
 async fn take_part<S: StateMachine>(
     parts: Parts,
     proposals: Arc<Proposals<S::Outcome>>,
@@ -334,7 +336,7 @@ async fn take_part<S: StateMachine>(
     };
     let raft = opened.raft.clone();
     let mut services = Services::start(&parts, proposals, opened);
-    // Either end is reported, and ends the services too.
+    // Either branch has reported a fatal error when it returns, which also stops the services.
     tokio::select! {
         () = arrival.settle(&raft) => {}
         () = services.watch(&parts.failure) => {}
@@ -541,7 +543,7 @@ impl<O: Send + 'static> Inner<O> {
             tracing::warn!(%error, "failed to stop Raft");
         }
         let mut tasks = std::mem::take(&mut *self.tasks.lock().expect("no holder panics"));
-        // The server ends by itself, once it has said good-bye; everything else is cut off.
+        // The server stops once it has closed its connections; all other tasks are aborted.
         let _ = tokio::time::timeout(GOOD_BYE, async { tasks.join_next().await }).await;
         tasks.shutdown().await;
         if let Some(log) = self.parts.log.get().cloned() {
@@ -554,15 +556,15 @@ impl<O: Send + 'static> Inner<O> {
 }
 
 impl<O> Drop for Inner<O> {
-    /// Without a [`Group::shutdown`] before, this is as abrupt as it can be: tasks are aborted
-    /// where they are, and consensus is told to end.
+    /// Without a prior [`Group::shutdown`] this is an abrupt stop: tasks are aborted, and Raft is
+    /// shut down in the background.
     fn drop(&mut self) {
         self.parts.stop.send_replace(true);
         let runtime = tokio::runtime::Handle::try_current();
         if let (Ok(runtime), Some(consensus)) = (runtime, self.parts.consensus.get()) {
             let raft = consensus.raft.clone();
             runtime.spawn(async move {
-                // It has ended already, or ends now; nobody is left to be told.
+                // Raft has stopped or is stopping, and there is no caller to report an error to.
                 let _ = raft.shutdown().await;
             });
         }

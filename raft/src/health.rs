@@ -38,7 +38,7 @@ pub(crate) struct HealthMonitor {
     pub(crate) presence: Arc<Presence>,
     pub(crate) role: watch::Receiver<Role>,
     pub(crate) health: watch::Sender<Health>,
-    /// How long a quorum's acknowledgement counts.
+    /// How long a quorum's acknowledgement stays valid.
     pub(crate) max_ack_age: Duration,
 }
 

@@ -1,5 +1,5 @@
-//! A replica's directory as it lies there: whose it is, its log and its snapshots. Nothing is
-//! written or repaired.
+//! Offline inspection of a replica's directory: identity, log and snapshots. Nothing is written or
+//! repaired.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -16,13 +16,13 @@ use crate::snapshot::store::{self, STATE};
 use crate::snapshot::{Error as SnapshotError, files};
 use crate::vote;
 
-/// Something in a directory.
+/// The report on one item of the directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Part {
-    /// The file, from the data directory on.
+    /// The path, relative to the data directory.
     pub name: String,
     pub facts: Vec<(&'static str, String)>,
-    /// What is wrong with it.
+    /// The problem found, if any.
     pub problem: Option<String>,
 }
 
@@ -48,8 +48,7 @@ fn shown<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// Everything that consensus keeps in `data_dir`; with `check`, all of it is compared with its
-/// checksums.
+/// Reports on all Raft data in `data_dir`; with `check`, also verifies every checksum.
 ///
 /// # Errors
 /// The log's directory cannot be listed.
@@ -168,7 +167,7 @@ fn segments(disk: &Arc<dyn Disk>, check: bool) -> Result<Vec<Part>, commitlog::E
                 shown(before.last)
             ));
         }
-        // Behind what was synced a torn end is no damage.
+        // A torn tail after the synced mark is not corruption.
         if let Some((at, problem)) = &found.problem
             && (!is_last || *at < synced)
         {
@@ -187,7 +186,7 @@ fn snapshots(data_dir: &Path, check: bool) -> Vec<Part> {
         let part = Part::new(format!("snapshot/{name}"));
         let manifest = match Manifest::load(&path) {
             Ok(manifest) => manifest,
-            // One that has not arrived yet has none.
+            // A snapshot that is still being received has no manifest.
             Err(SnapshotError::Io { source, .. })
                 if source.kind() == std::io::ErrorKind::NotFound =>
             {

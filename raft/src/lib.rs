@@ -1,22 +1,35 @@
-//! One broker group's consensus: a replicated log of commands over [`commitlog`], agreed on with
-//! Raft, applied in the same order on every replica.
+//! One broker group's consensus: a log of commands stored in [`commitlog`], replicated with Raft,
+//! and applied in the same order on every replica.
 //!
 //! ```text
 //!  propose ─ batcher ─ openraft ─ log store ─ commitlog          (leader: one entry, one fsync, many commands)
 //!                         │
 //!                      network ═══ server ─ openraft ─ log store  (followers)
 //!                         │
-//!            committed ─ machine ─ StateMachine::apply ─ outcome  (every replica; the leader answers)
+//!            committed ─ machine ─ StateMachine::apply ─ outcome  (every replica; the leader responds)
 //! ```
 //!
-//! This is the only crate that names openraft. What always holds:
+//! | module | subject |
+//! |---|---|
+//! | `replica` | [`Group`], startup, background tasks, status and health |
+//! | `consensus` | openraft's types, the state machine adapter, linearizable reads |
+//! | `proposal` | batching of commands into entries |
+//! | `log` | log storage, reads, disk space and purging |
+//! | `leadership` | role, failure detection, leadership transfer |
+//! | `bootstrap` | forming or joining a group |
+//! | `membership` | members, their addresses, membership changes |
+//! | `network` | the gRPC client and server between replicas |
+//! | `clock` | log time |
+//! | `snapshot`, `repair`, `backup` | snapshots, scrub and repair, backup and restore |
+//!
+//! This is the only crate that depends on openraft. Invariants:
 //!
 //! - `purged <= applied <= committed <= last`, asserted where any of them moves.
-//! - A proposal's outcome is sent after its entry was durable on a quorum and applied here.
-//! - Commands apply in the order in which they were accepted; stamps never go backwards.
-//! - What is removed lies below the floor of a committed state, and a snapshot reaches further.
-//! - A node votes only with its vote on disk, and with the log it ever acknowledged.
-//! - Every queue, buffer and wait has a bound ([`Limits`], [`Timing`]).
+//! - A proposal's outcome is sent after its entry is durable on a quorum and applied here.
+//! - Commands apply in the order in which they were accepted; stamps never decrease.
+//! - Removed data is below the floor of a committed state, and is covered by a snapshot.
+//! - A node votes only with its vote on disk, and with every entry that it ever acknowledged.
+//! - Every queue, buffer and wait is bounded ([`Limits`], [`Timing`]).
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
 mod backup;

@@ -1,4 +1,4 @@
-//! What this node tells others about itself.
+//! The state that this node advertises to its peers.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,34 +22,34 @@ pub(crate) struct Local {
     pub(crate) broker_name: String,
     pub(crate) client_addr: String,
     pub(crate) client_addrs: Vec<String>,
-    /// As configured.
+    /// The configured peer list.
     pub(crate) peers: BTreeMap<NodeId, String>,
-    /// Drawn when the process started: tells it from its successors.
+    /// Random per process; distinguishes restarts of the node.
     pub(crate) boot_id: u64,
     pub(crate) group: Arc<OnceLock<GroupId>>,
     pub(crate) feature_level: u32,
-    /// Of the disk under the log, as last told by the layer above.
+    /// Space of the log's disk, as last set by the application.
     disk: Mutex<DiskSpace>,
-    /// Once the log is open.
+    /// Set once the log is open.
     log: OnceLock<Arc<LogView>>,
-    /// Where this node's peers reach it; empty if it does not know.
+    /// The advertised Raft address; empty if unknown.
     pub(crate) raft_addr: String,
-    /// It waits, or waited, to be added to a group that exists.
+    /// The node was started to join an existing group.
     pub(crate) joins: bool,
     /// The replicated membership with Raft addresses, committed or not.
     members: watch::Sender<BTreeMap<NodeId, String>>,
-    /// The membership that was applied.
+    /// The applied membership.
     pub(crate) roster: Arc<Roster>,
     pub(crate) drain: Arc<Drain>,
-    /// It is to lead whenever it can, as configured.
+    /// The node is configured as a preferred leader.
     preferred: bool,
-    /// The layer above could do nothing as a leader now.
+    /// The application currently cannot do a leader's work.
     unfit: AtomicBool,
     /// This node leads, and a quorum acknowledged that recently.
     leads_quorum: AtomicBool,
-    /// Its wall clock disagrees with the quorum's.
+    /// The wall clock disagrees with the quorum's.
     clock_wrong: AtomicBool,
-    /// Its stall score; `None` while it is slow or has not caught up.
+    /// The stall score; `None` while the node is slow or has not caught up.
     stall: Mutex<Option<Duration>>,
     caught_up: AtomicBool,
 }
@@ -112,7 +112,7 @@ impl Local {
         self.stall.lock().expect("no holder panics").filter(|_| !unfit)
     }
 
-    /// Others should hand leadership to this node.
+    /// Whether leadership should be transferred to this node.
     pub(crate) fn is_preferred(&self) -> bool {
         self.preferred && self.stall_if_fit().is_some()
     }
@@ -155,13 +155,12 @@ impl Local {
         self.peers.contains_key(&node) || self.members.borrow().contains_key(&node)
     }
 
-    /// How far the log has come; nowhere before it is open.
+    /// The log's watermarks; all `None` before the log is open.
     pub(crate) fn marks(&self) -> Marks {
         self.log.get().map(|log| log.watermarks.marks()).unwrap_or_default()
     }
 
-    /// A node whose log is not open yet says that it holds no more than the identity; it then also
-    /// takes no part in anything.
+    /// Until its log is open a node reports only its identity, and does not participate in Raft.
     pub(crate) fn holding(&self) -> Holding {
         let formed = self.log.get().is_some_and(|log| log.formed());
         match self.group.get() {
@@ -201,7 +200,7 @@ impl Local {
     }
 }
 
-/// A peer's introduction, as the decision takes it. `None` if its group id is malformed.
+/// Converts a peer's introduction for the bootstrap decision. `None` if its group id is malformed.
 pub(crate) fn answer(from: &rpc::Introduction) -> Option<Answer> {
     let group = match from.group_id.len() {
         0 => None,

@@ -1,7 +1,7 @@
-//! Reads the log for replication and for the state machine.
+//! Reads log entries for replication and for the state machine.
 //!
-//! Reads are capped by bytes. What the log does not hold at the end of a range is left out; a hole
-//! anywhere else is an error, because what follows it would be taken for what comes next.
+//! Reads are capped by bytes. Entries past the end of the log are omitted; a gap anywhere else is
+//! an error, because the entry after it would be mistaken for the next one.
 
 use std::fmt::Debug;
 use std::io;
@@ -57,7 +57,7 @@ impl LogReader {
         frames.into_iter().next().ok_or_else(|| hole(index.0))
     }
 
-    /// What `read` gives, if need be after the segment was repaired that it finds damaged.
+    /// Runs `read`; if it finds a corrupt segment, repairs the segment and retries.
     async fn sound<T>(&self, read: impl Fn() -> Result<T, io::Error>) -> Result<T, io::Error> {
         let error = match read() {
             Err(error) => error,
@@ -85,7 +85,7 @@ impl LogReader {
             return Ok(Vec::new());
         }
         let read = self.reader.frames(LogIndex(from)..LogIndex(to), CHUNK_BYTES);
-        // The end may have moved while reading: a new leader's log replaces an old one's tail.
+        // The end may have moved during the read: a new leader can truncate the log's tail.
         let gone = from >= self.end();
         let frames = match read {
             Ok(frames) => frames,
@@ -109,12 +109,12 @@ impl LogReader {
         self.view.watermarks.marks().last.map_or(0, |last| last.0 + 1)
     }
 
-    /// One past what was purged.
+    /// One past the last purged entry.
     fn start(&self) -> u64 {
         self.view.watermarks.marks().purged.map_or(0, |purged| purged.0 + 1)
     }
 
-    /// `range` without what was purged.
+    /// `range` without the purged entries.
     fn present(&self, range: &impl RangeBounds<u64>) -> (u64, u64) {
         let from = match range.start_bound() {
             Bound::Included(&index) => index,
@@ -195,11 +195,12 @@ impl RaftLogReader<TypeConfig> for LogReader {
         end: u64,
     ) -> Result<Vec<LogEntry>, io::Error> {
         match self.sound_chunk(start, end).await {
-            // Asked by replication alone. Consensus may let go of what a replica lacks that refuses
-            // entries for a while, for want of space perhaps. Without entries it finds out where the
-            // replica stands, and sends a snapshot; an error would end this node, which leads.
-            // openraft's contract forbids an empty result, but purged entries leave no third choice,
-            // and the pinned version treats it as a heartbeat. Check that again when upgrading it.
+            // Only replication calls this. Raft may purge entries that a replica lacks while that
+            // replica rejects appends, for example for lack of space. Given no entries, openraft
+            // probes the replica's position and sends a snapshot; an error would stop this node,
+            // the leader. openraft's contract forbids an empty result, but purged entries leave no
+            // third choice, and the pinned version treats it as a heartbeat. Check that again when
+            // upgrading it.
             Err(error) if start < self.start() => {
                 tracing::debug!(%error, start, "a replica lacks what was purged");
                 Ok(Vec::new())
@@ -222,8 +223,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
     {
         let (from, to) = self.present(&range);
         let view = self.view.clone();
-        // The vote is looked at after a chunk was read and before it is given out: had it changed
-        // before the read, it would still be changed.
+        // The vote is checked after a chunk is read and before it is returned: a change before the
+        // read is still visible then.
         let still_leads = move || {
             let vote = view.vote();
             let leads = |vote: &RaftVote| *vote.leader_id() == leader && vote.is_committed();

@@ -1,8 +1,8 @@
 //! openraft's log storage over the commit log.
 //!
-//! Appends return at once: entries are readable from memory, and the flush is reported from the
-//! log's own thread. Votes take the same way, so that a vote and the entries around it reach the
-//! disk in the order in which they were given.
+//! Appends return immediately: entries are readable from memory, and the log's writer thread
+//! reports the flush. Votes use the same queue, so that votes and entries reach the disk in
+//! submission order.
 
 use std::io;
 use std::pin::pin;
@@ -22,7 +22,7 @@ use crate::repair::Mender;
 use crate::types::{EntryPayload, LogEntry, RaftLogId, RaftVote, TypeConfig, from_raft, to_raft};
 use crate::vote;
 
-/// The log as openraft's core writes it. There is one writer.
+/// The log storage of openraft's core, which is its only writer.
 pub(crate) struct LogStore {
     log: Arc<CommitLog>,
     view: Arc<LogView>,
@@ -34,7 +34,7 @@ impl LogStore {
         LogStore { log, view, mender: None }
     }
 
-    /// Damage that is met when reading is repaired, and what was wanted read again.
+    /// Enables repairing corruption found by a read, which is then retried.
     pub(crate) fn repaired_by(self, mender: Arc<Mender>) -> LogStore {
         LogStore { mender: Some(mender), ..self }
     }
@@ -43,9 +43,9 @@ impl LogStore {
         LogReader::new(self.log.reader(), self.view.clone(), self.mender.clone())
     }
 
-    /// The records of consecutive entries. Stamps never go back: a blank or a membership takes the
-    /// stamp before it, and a batch that was stamped before another leader had its say is lifted.
-    /// On a follower nothing changes, because its leader did the same.
+    /// Converts consecutive entries to records. Stamps never decrease: a blank or membership entry
+    /// takes the previous stamp, and a batch stamped before another leader's later entries is
+    /// raised to their stamp. On a follower this changes nothing, because its leader did the same.
     fn records(&self, entries: impl IntoIterator<Item = LogEntry>) -> (Vec<Record>, u64) {
         let mut last_stamp = self.view.last_stamp();
         let records = entries.into_iter().map(|entry| {
@@ -73,11 +73,11 @@ fn record(entry: LogEntry, stamp: u64) -> Record {
 type LogResult = Result<(), commitlog::Error>;
 type Done = Box<dyn FnOnce(LogResult) + Send>;
 
-/// Sends a result from the log's thread to whoever awaits it.
+/// A callback for the log's thread, and the receiver of its result.
 fn signal() -> (Done, oneshot::Receiver<LogResult>) {
     let (sender, receiver) = oneshot::channel();
     let done = Box::new(move |result| {
-        // The waiting side is gone only when the node stops.
+        // The receiver is dropped only when the node stops.
         let _ = sender.send(result);
     });
     (done, receiver)
@@ -118,7 +118,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    /// Only notes the mark: it is written along with something else, or when the log is closed.
+    /// Only records the index in memory; it is persisted with another write, or when the log is
+    /// closed.
     async fn save_committed(&mut self, committed: Option<RaftLogId>) -> Result<(), io::Error> {
         let Some(committed) = committed else { return Ok(()) };
         let index = LogIndex(committed.index());
@@ -127,8 +128,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    /// Written lazily, so that it can name entries which a crash took: those do not count. Nor do
-    /// purged ones, which the state machine has applied in any case.
+    /// The commit index is written lazily, so it may name entries lost in a crash; those are
+    /// ignored. So are purged entries, which the state machine has applied anyway.
     async fn read_committed(&mut self) -> Result<Option<RaftLogId>, io::Error> {
         let state = self.log.state();
         let committed = state.committed.min(state.last.map(|last| last.index));
@@ -170,12 +171,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if kept.map(|id| id.index) >= before.last.map(|id| id.index) {
             return Ok(());
         }
-        // Asserted before anything is lost.
+        // Asserts the watermarks before any entry is removed.
         self.view.truncated(kept);
         let (done, truncated) = signal();
         self.log.truncate_after(kept, done).map_err(io::Error::other)?;
         finished(truncated).await?;
-        // Flushes that were under way have been reported by now, of entries that are gone.
+        // In-flight flushes have completed by now, and may have reported truncated entries.
         self.view.forget_stored(kept);
         let last_stamp = match self.log.state().last {
             Some(last) if Some(last) != self.log.state().purged => {

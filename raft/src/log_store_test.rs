@@ -1,4 +1,4 @@
-//! openraft's own test suite for storages, on the simulated disk and on a real directory.
+//! openraft's storage test suite, on the simulated disk and on a real directory.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -13,8 +13,8 @@ use openraft::{OptionalSend, RaftSnapshotBuilder, Snapshot, StorageError};
 use super::*;
 use crate::types::Reply;
 
-/// A state machine that remembers no more than where it is. Unlike the real one it makes
-/// snapshots, because the suite asks for them.
+/// A state machine that stores only its applied position. Unlike the real one it builds snapshots,
+/// because the suite requires them.
 #[derive(Debug, Clone, Default)]
 struct Remembers(Arc<Mutex<Memory>>);
 
@@ -92,8 +92,8 @@ impl RaftStateMachine<TypeConfig> for Remembers {
     }
 }
 
-/// The suite leaves out the first entries of some logs, which Raft never does and the commit log
-/// does not allow. This puts blanks in their place.
+/// The suite omits the first entries of some logs, which Raft never does and the commit log does
+/// not allow. This fills the gap with blank entries.
 struct Backfilled(LogStore);
 
 impl RaftLogStorage<TypeConfig> for Backfilled {

@@ -1,4 +1,4 @@
-//! What the parts of a node share about its log, beside the log itself.
+//! In-memory log metadata shared by a node's tasks.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -17,12 +17,12 @@ pub(crate) const STALL: Duration = Duration::from_millis(250);
 pub(crate) struct LogView {
     pub(crate) watermarks: Arc<Watermarks>,
     vote: Mutex<Option<RaftVote>>,
-    /// The term of the vote as it was found; 0 without one.
+    /// The term of the vote at startup; 0 without one.
     born_in_term: u64,
     last: Mutex<Option<LogId>>,
     /// Stamp of the last entry in the log.
     last_stamp: AtomicU64,
-    /// What the state may still read begins here.
+    /// The lowest offset that the state may still read.
     floor: AtomicU64,
     /// The last entry that counts as stored on this node.
     stored: watch::Sender<Option<LogIndex>>,
@@ -33,7 +33,7 @@ pub(crate) struct LogView {
 }
 
 impl LogView {
-    /// `last` and `last_stamp` are of the last entry of the log as it was opened.
+    /// `last` and `last_stamp` describe the last entry at the time the log was opened.
     pub(crate) fn new(
         watermarks: Arc<Watermarks>,
         vote: Option<RaftVote>,
@@ -61,8 +61,8 @@ impl LogView {
         *self.vote.lock().expect("no holder panics")
     }
 
-    /// What this node led up to this term, an earlier process led: after a start it has to be elected
-    /// anew, in a later one.
+    /// The term at startup. If this node led this term or an earlier one, a previous process did:
+    /// after a restart it must be elected again, in a later term.
     pub(crate) fn born_in_term(&self) -> u64 {
         self.born_in_term
     }
@@ -100,20 +100,20 @@ impl LogView {
         self.stored.send_modify(|stored| *stored = (*stored).max(Some(last)));
     }
 
-    /// Entries after `last` are to go.
+    /// Records that the entries after `last` are being truncated.
     pub(crate) fn truncated(&self, last: Option<LogId>) {
         let index = last.map(|last| last.index);
         self.watermarks.truncated(index);
         *self.last.lock().expect("no holder panics") = last;
     }
 
-    /// Nothing after `last` counts as stored.
+    /// Lowers the stored index to at most `last`.
     pub(crate) fn forget_stored(&self, last: Option<LogId>) {
         let index = last.map(|last| last.index);
         self.stored.send_modify(|stored| *stored = (*stored).min(index));
     }
 
-    /// Everything up to `upto` is to go.
+    /// Records that the entries up to `upto` are being purged.
     pub(crate) fn purged(&self, upto: LogId) {
         self.watermarks.purged(upto.index);
         let mut last = self.last.lock().expect("no holder panics");
@@ -129,7 +129,7 @@ impl LogView {
         self.stored.send_replace(Some(log_last.index));
     }
 
-    /// Nothing that the state may still read lies below.
+    /// The lowest offset that the state may still read.
     pub(crate) fn floor(&self) -> LogOffset {
         LogOffset(self.floor.load(Ordering::Acquire))
     }
@@ -143,13 +143,13 @@ impl LogView {
         self.last_stamp.store(stamp, Ordering::Release);
     }
 
-    /// The node has a part in the group's history: it holds an entry, or has voted.
+    /// Whether the node has Raft state: an entry or a vote.
     pub(crate) fn formed(&self) -> bool {
         self.watermarks.marks().last.is_some() || self.vote().is_some()
     }
 
-    /// Resolves once the entry at `index` counts as stored here; never if the log has failed, which
-    /// ends the node.
+    /// Resolves once the entry at `index` is stored here; never if the log has failed, which stops
+    /// the node.
     pub(crate) async fn wait_stored(&self, index: LogIndex) {
         let mut stored = self.stored.subscribe();
         // The sender lives in `self`.

@@ -1,4 +1,4 @@
-//! Feeds committed entries to the state machine, and its outcomes to the proposers.
+//! The adapter that applies committed entries to the state machine, and returns their outcomes.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -27,12 +27,12 @@ use crate::types::{EntryPayload, LogEntry, RaftLogId, Reply, TypeConfig, from_ra
 use crate::upkeep::Counters;
 use crate::{ApplyError, Error, batch};
 
-/// Entries are applied together until they have this many bytes.
+/// Maximum bytes applied in one call.
 const CHUNK_BYTES: usize = 1 << 20;
-/// Or until there are this many.
+/// Maximum entries applied in one call.
 const CHUNK_ENTRIES: usize = 1024;
 
-/// A [`StateMachine`] with its type of outcome hidden, so that openraft is instantiated once.
+/// A [`StateMachine`] with its outcome type erased, so that openraft is instantiated once.
 trait Apply: Send + Sync + 'static {
     fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Reply>, ApplyError>;
     fn applied(&self) -> Applied;
@@ -83,7 +83,7 @@ fn command_count(entry: &Entry) -> usize {
 
 /// The adapter between openraft and a [`StateMachine`].
 pub(crate) struct Machine {
-    /// Away while a snapshot is installed.
+    /// `None` while a snapshot is being installed.
     state: Option<Box<dyn Apply>>,
     applied: Option<RaftLogId>,
     membership: StoredMembershipOf<TypeConfig>,
@@ -95,7 +95,7 @@ pub(crate) struct Machine {
     upkeep: Arc<Counters>,
 }
 
-/// What a machine needs beside its state.
+/// The dependencies of a [`Machine`].
 pub(crate) struct Surroundings {
     pub(crate) view: Arc<LogView>,
     pub(crate) roster: Arc<Roster>,
@@ -107,7 +107,7 @@ pub(crate) struct Surroundings {
 
 impl Machine {
     /// # Errors
-    /// What the state machine kept of the membership cannot be read.
+    /// The membership stored by the state machine cannot be decoded.
     pub(crate) fn new<S: StateMachine>(
         state: S,
         surroundings: Surroundings,
@@ -141,17 +141,17 @@ impl Machine {
         self.state.as_mut().expect("nothing is asked for while a snapshot is installed")
     }
 
-    /// How to write a copy of the state.
+    /// See [`StateMachine::checkpoint`].
     pub(crate) fn checkpoint(&mut self) -> Checkpoint {
         self.state().checkpoint()
     }
 
-    /// How far the state has come, as it keeps it.
+    /// See [`StateMachine::applied`].
     pub(crate) fn kept(&mut self) -> Applied {
         self.state().applied()
     }
 
-    /// How to read the state again.
+    /// See [`StateMachine::scrub`].
     pub(crate) fn scrub(&mut self) -> Option<Scrub> {
         self.state().scrub()
     }
@@ -167,7 +167,7 @@ impl Machine {
                     let target = Target { store: &store, log: &log, state: &mut state };
                     Some(install::install(target, &dir)?)
                 }
-                // A state that was lost, or lives in memory only; the log has the rest.
+                // The state was lost, or is in memory only; the log has the later entries.
                 Snapshot::Own(stored) => {
                     Apply::install(&mut *state, &stored.state())?;
                     None
@@ -207,8 +207,8 @@ impl Machine {
         let expected = self.applied.map_or(0, |applied| applied.index() + 1);
         let first = chunk.entries.first().map(|entry| entry.log_id.index.0);
         assert_eq!(first, Some(expected), "entries are applied without a gap");
-        // The state machine may make durable what it applied at any moment. It must not get ahead
-        // of the log, which a crash would otherwise leave with a hole.
+        // The state machine may persist applied entries at any moment. It must not get ahead of the
+        // stored log, or a crash would leave a gap in the log.
         self.log.wait_stored(last.index).await;
         let began = tokio::time::Instant::now();
         let replies = self.apply_or_fail(chunk.entries)?;
@@ -229,8 +229,8 @@ impl Machine {
         Ok(())
     }
 
-    /// A panic ends the node like an error: the task that it unwinds would otherwise be missed only
-    /// by the proposers, who would wait for ever.
+    /// Treats a panic as a fatal error. Otherwise the task would die unnoticed, and proposers would
+    /// wait forever.
     fn apply_or_fail(&mut self, entries: Vec<Entry>) -> Result<Vec<Reply>, ApplyError> {
         let applied = catch_unwind(AssertUnwindSafe(|| self.state().apply(entries)));
         applied.unwrap_or_else(|panic| Err(ApplyError::new(Panicked::from(&*panic))))
@@ -254,7 +254,7 @@ impl Machine {
     }
 }
 
-/// What a state machine kept of the membership, as openraft takes it; noted in the roster as well.
+/// Decodes the state machine's stored membership for openraft, and records it in `roster`.
 fn stored_membership(
     kept: Option<Bytes>,
     roster: &Roster,
@@ -274,8 +274,8 @@ fn read_failed(error: &io::Error) -> Error {
 struct Chunk {
     entries: Vec<Entry>,
     responders: Vec<Option<ApplyResponder<TypeConfig>>>,
-    /// The last of them, and the highest id that a member of any of them had: earlier ones may have
-    /// had higher ones.
+    /// The chunk's last membership, and the highest node id so far: earlier memberships may have
+    /// had higher ids.
     membership: Option<(StoredMembershipOf<TypeConfig>, u64)>,
     bytes: usize,
 }
@@ -315,8 +315,8 @@ impl Chunk {
     }
 }
 
-/// Shows openraft the snapshot that counts: [`crate::purge`] makes it. Makes one itself only where
-/// there is none, which is when what was purged asks for one at the start.
+/// Gives openraft the current snapshot, which [`crate::purge`] creates. Builds one only if there is
+/// none, which happens when a purged log requires one at startup.
 pub(crate) struct Builder {
     store: Arc<Store>,
     checkpoint: Option<Checkpoint>,
@@ -343,7 +343,7 @@ fn shown(stored: Arc<Stored>) -> Result<SnapshotOf<TypeConfig, Snapshot>, io::Er
     Ok(SnapshotOf::<TypeConfig, Snapshot> { meta, snapshot: Snapshot::Own(stored) })
 }
 
-/// A state machine during an installation.
+/// Lets a snapshot be installed into the type-erased state machine.
 impl Installs for Box<dyn Apply> {
     fn applied(&self) -> Applied {
         Apply::applied(&**self)

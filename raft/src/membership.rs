@@ -1,4 +1,4 @@
-//! Who belongs to the group, as it stands in the log.
+//! The group's membership, and its encoding in the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use proto::raft_rpc as rpc;
 
 use crate::{Member, NodeId};
 
-/// What the membership says about a node.
+/// A member's addresses.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Node {
     pub(crate) raft_addr: String,
@@ -26,13 +26,13 @@ pub(crate) enum DecodeError {
     Inconsistent,
 }
 
-/// The bytes of a membership in the log: the same for equal memberships.
+/// Encodes a membership for the log; equal memberships give equal bytes.
 pub(crate) fn encode(membership: &Membership) -> Bytes {
     message(membership).encode_to_vec().into()
 }
 
-/// The bytes that a state machine keeps of the membership in the entry `log_id`, given the highest
-/// id that any member had before.
+/// Encodes the membership in entry `log_id` for the state machine to store. `highest` is the
+/// highest node id used before.
 pub(crate) fn encode_kept(log_id: LogId, membership: &Membership, highest: u64) -> Bytes {
     let kept = rpc::Membership {
         log_id: Some(rpc::LogId { term: log_id.term.0, index: log_id.index.0 }),
@@ -42,7 +42,7 @@ pub(crate) fn encode_kept(log_id: LogId, membership: &Membership, highest: u64) 
     kept.encode_to_vec().into()
 }
 
-/// 0 when nobody belongs to it.
+/// The highest node id; 0 if there are no members.
 pub(crate) fn highest_of(membership: &Membership) -> u64 {
     membership.nodes().map(|(id, _)| *id).max().unwrap_or(0)
 }
@@ -66,13 +66,13 @@ fn message(membership: &Membership) -> rpc::Membership {
     }
 }
 
-/// A membership as it was encoded.
+/// A decoded membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Decoded {
-    /// The entry that holds it, where that was kept.
+    /// The entry that contains it, if that was encoded.
     pub(crate) log_id: Option<LogId>,
     pub(crate) membership: Membership,
-    /// No member ever had a higher id.
+    /// The highest node id ever used.
     pub(crate) highest: u64,
 }
 

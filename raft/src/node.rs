@@ -1,11 +1,11 @@
-//! Who is in a broker group, and in which role.
+//! Node ids, members and roles.
 
 use std::fmt;
 use std::str::FromStr;
 
 use commitlog::position::Term;
 
-/// Number of a replica within its broker group. Never reused for other data.
+/// Id of a replica within its broker group. Never reused with other data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct NodeId(pub u64);
 
@@ -23,34 +23,34 @@ impl FromStr for NodeId {
     }
 }
 
-/// A replica, as the replicated membership knows it.
+/// A replica in the replicated membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub node_id: NodeId,
-    /// Where its peers reach it.
+    /// Its address for peers.
     pub raft_addr: String,
-    /// Where clients reach it: what it last told its peers.
+    /// Its address for clients, as last advertised.
     pub client_addr: String,
-    /// The same for each of its listeners, the first being `client_addr`. Empty while this node has
-    /// not heard from it.
+    /// The client address of each listener, starting with `client_addr`. Empty until this node has
+    /// heard from it.
     pub client_addrs: Vec<String>,
-    /// Counts for quorums. A learner only follows.
+    /// Whether it counts towards quorums. A learner only replicates.
     pub voter: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RoleKind {
-    /// Won its term, and has applied everything that was committed before.
+    /// Has won the election, and applied all entries of earlier terms.
     Leader,
     Follower,
-    /// Replicates, does not vote. Also: a node whose group has not formed yet.
+    /// Replicates but does not vote. Also the role of a node whose group has not formed yet.
     Learner,
-    /// Standing for election.
+    /// Is requesting votes.
     Candidate,
 }
 
 impl RoleKind {
-    /// As the status page spells it.
+    /// The name used by the status endpoint.
     pub fn as_str(self) -> &'static str {
         match self {
             RoleKind::Leader => "leader",
@@ -67,13 +67,13 @@ impl fmt::Display for RoleKind {
     }
 }
 
-/// What this node is at the moment, and whom it follows.
+/// This node's current role, term and leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Role {
     pub kind: RoleKind,
     pub term: Term,
-    /// The leader of `term` as far as this node knows; itself when it leads. A node that won but
-    /// has not caught up yet names itself here while its `kind` is still `Follower`.
+    /// The leader of `term` as far as this node knows, possibly itself. A node that has won but not
+    /// yet caught up names itself here while its `kind` is still `Follower`.
     pub leader: Option<NodeId>,
 }
 
@@ -83,11 +83,11 @@ impl Role {
     }
 }
 
-/// Space of the file system under a node's log, in bytes; all 0 while nobody has looked.
+/// Space of the file system that holds a node's log, in bytes; all 0 until it is measured.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// What is in use, and what the node can still use.
+    /// Used plus available bytes.
     pub total: u64,
-    /// What the node can still use.
+    /// Bytes available to the node.
     pub free: u64,
 }

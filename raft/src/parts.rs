@@ -1,4 +1,4 @@
-//! What the parts of a node share.
+//! State shared by a replica's tasks.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -27,10 +27,10 @@ use crate::role::UNFORMED;
 use crate::upkeep::Counters;
 use crate::{Config, NodeId, Role, contacts, membership};
 
-/// How long a member may take to say who it is.
+/// Timeout of the `Hello` RPC to a seed.
 const SEED_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Cheap to clone: everything in it is shared.
+/// Cheap to clone: every field is shared.
 #[derive(Clone)]
 pub(crate) struct Parts {
     pub config: Arc<Config>,
@@ -46,7 +46,7 @@ pub(crate) struct Parts {
     pub clock: Arc<LogClock>,
     pub upkeep: Arc<Counters>,
     pub reserve: Arc<Reserve>,
-    /// The members of which the data directory told when it was opened.
+    /// The members known at startup, used until Raft reports a membership.
     pub known: Arc<Mutex<BTreeMap<NodeId, String>>>,
     pub waiting_for: Arc<WaitingFor>,
     pub reception: Arc<Reception>,
@@ -96,7 +96,7 @@ impl Parts {
         }
     }
 
-    /// Keeps in mind whom a state knew, for as long as consensus does not say it.
+    /// Records the membership stored in the state, for use until Raft reports one.
     pub(crate) fn remember_members(&self, membership: Option<Bytes>) {
         let Some(Ok(kept)) = membership.map(membership::decode) else { return };
         let nodes = kept.membership.nodes();
@@ -104,8 +104,8 @@ impl Parts {
         *self.known.lock().expect("no holder panics") = known;
     }
 
-    /// Adds those who were written down beside the state, which may be older. Comes last, because who
-    /// was written down may have left, and must not keep seeds from being asked.
+    /// Adds the members from the `members` file, because the state may be older. Call this last:
+    /// the listed nodes may have left, and must not prevent querying the seeds.
     pub(crate) fn recall_contacts(&self) {
         let mut known = self.known.lock().expect("no holder panics");
         for (id, addr) in contacts::load(&self.config.data_dir) {
@@ -113,8 +113,8 @@ impl Parts {
         }
     }
 
-    /// A node that joined its group and then lost its state knows nobody but those whom it was told
-    /// of; it asks them who they are.
+    /// Asks the seeds for their node ids if no peer is known. A node that joined its group and then
+    /// lost its state knows only the seeds' addresses.
     pub(crate) async fn meet_seeds(&self) {
         if !self.others().is_empty() {
             return;
@@ -129,7 +129,7 @@ impl Parts {
         *self.known.lock().expect("no holder panics") = met;
     }
 
-    /// Who belongs to the group, as far as this node knows; empty if it does not.
+    /// The members as far as this node knows; empty if unknown.
     pub(crate) fn members(&self) -> BTreeMap<NodeId, String> {
         let running = self.consensus.get().map(|consensus| {
             let metrics = consensus.raft.server_metrics();

@@ -1,7 +1,7 @@
-//! What a node stands on: the network to its peers, the disk of its log and who writes there.
+//! Abstracts a node's network, log disk and log writer.
 //!
-//! A node takes these from outside, so that whole groups run in a simulation, in which nothing
-//! happens by itself. Everything above is the same there: the calls, their authentication, the log.
+//! They are injected so that entire groups can run in a deterministic simulation. Everything above
+//! them is unchanged there: the RPCs, their authentication, and the log.
 
 use std::ffi::OsString;
 use std::fmt::Debug;
@@ -21,36 +21,37 @@ use tonic::transport::{Channel, Endpoint, Error as TransportError};
 /// The pause after a failed accept, which usually fails again at once.
 const ACCEPT_BACKOFF: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// The ground of one node. The operating system is one.
+/// Network and disk access of one node. The default is the operating system.
 pub trait Platform: Debug + Send + Sync + 'static {
-    /// Takes the address `addr` (`host:port`) for this node. Who calls there waits until it serves.
+    /// Binds `addr` (`host:port`). Incoming connections wait until the port is served.
     ///
     /// # Errors
-    /// What the network answers.
+    /// Any network error.
     fn listen<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Port>>>;
 
     /// A channel to a peer, which connects when it is first used and again after it broke.
     fn channel(&self, peer: &Endpoint) -> Channel;
 
-    /// Connects to `addr` and hangs up at once.
+    /// Connects to `addr` and disconnects immediately.
     ///
     /// # Errors
-    /// `ConnectionRefused` if it is certain that nobody listens there; else what the network answers.
+    /// `ConnectionRefused` if it is certain that no process listens there; otherwise any network
+    /// error.
     fn dial<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<()>>;
 
-    /// Names of what lies in the log's directory `dir`; none if there is no such directory.
+    /// The file names in the log directory `dir`; empty if it does not exist.
     ///
     /// # Errors
-    /// It cannot be listed.
+    /// The directory cannot be listed.
     fn log_files(&self, dir: &Path) -> io::Result<Vec<OsString>>;
 
-    /// The disk for the log that lies in the directory `dir`.
+    /// The disk for the log in the directory `dir`.
     ///
     /// # Errors
-    /// The directory cannot be made.
+    /// The directory cannot be created.
     fn log_disk(&self, dir: &Path) -> io::Result<Arc<dyn Disk>>;
 
-    /// Opens the log on such a disk, and sees to it that what it is to write gets written.
+    /// Opens the log on `disk`, and starts its writer.
     ///
     /// # Errors
     /// As [`CommitLog::open`].
@@ -62,9 +63,9 @@ pub trait Platform: Debug + Send + Sync + 'static {
     ) -> Result<(CommitLog, Recovered), commitlog::Error>;
 }
 
-/// An address that a node has taken.
+/// A bound listen address.
 pub trait Port: Send {
-    /// Answers `calls` until `stop` resolves, and lets connections end.
+    /// Serves `calls` until `stop` resolves, then lets the connections close.
     fn serve(
         self: Box<Self>,
         calls: Router,

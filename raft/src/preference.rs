@@ -1,7 +1,7 @@
-//! Hands leadership to a node that is to lead whenever it can.
+//! Transfers leadership to a preferred leader.
 //!
-//! Not at once: a preferred node that comes and goes would take the group's leader with it each
-//! time. It must be able to take over for a while, and leadership moves for it only now and then.
+//! The transfer is delayed, because a flapping preferred node would otherwise cost the group its
+//! leader each time. The node must stay eligible for a while, and attempts are rate-limited.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use crate::transfer::Transfer;
 use crate::{NodeId, Role};
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// A preferred node must be fit for so long.
+/// How long a preferred node must stay eligible.
 const FIT_FOR: Duration = Duration::from_secs(5);
-/// Between two attempts of one leader.
+/// Minimum time between two attempts by one leader.
 const PAUSE: Duration = Duration::from_secs(30);
 
-/// The loop on every node; only a leader that is not preferred itself does anything.
+/// Runs on every node, but acts only on a leader that is not preferred itself.
 pub(crate) struct Preference {
     pub(crate) transfer: Transfer,
     pub(crate) role: watch::Receiver<Role>,
@@ -58,7 +58,7 @@ impl Preference {
     }
 }
 
-/// How long a node has been fit, and when leadership moved last.
+/// Tracks how long a node has been eligible, and the last transfer attempt.
 #[derive(Debug, Default)]
 struct Patience {
     fit: Option<(NodeId, Instant)>,
@@ -66,7 +66,7 @@ struct Patience {
 }
 
 impl Patience {
-    /// The node to hand over to now, given the one that could take over.
+    /// The node to transfer leadership to now, given the currently eligible one.
     fn choose(&mut self, fit: Option<NodeId>, now: Instant) -> Option<NodeId> {
         let node = fit.or_else(|| {
             self.fit = None;

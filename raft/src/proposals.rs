@@ -1,7 +1,7 @@
-//! From a proposer's command to its outcome.
+//! The proposal pipeline, from a command to its outcome.
 //!
-//! The [`Batcher`] decides what goes into the next entry; a loop hands entries to openraft, and
-//! what openraft says of them goes back to the batcher and to the proposers.
+//! The [`Batcher`] forms the next entry, a task submits entries to openraft, and openraft's results
+//! go back to the batcher and the proposers.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -27,12 +27,12 @@ use crate::{Limits, Member, NodeId, ProposeError, batch};
 
 type Ack<O> = oneshot::Sender<Result<O, ProposeError>>;
 
-/// Commands on their way, of a state machine whose outcomes are `O`.
+/// Pending proposals for a state machine whose outcome type is `O`.
 #[derive(Debug)]
 pub(crate) struct Proposals<O> {
     batcher: Mutex<Batcher<Ack<O>>>,
     command_bytes: usize,
-    /// There may be something to send, or an answer has come.
+    /// Notified when a batch may be ready, or an entry has made progress.
     moved: Notify,
 }
 
@@ -47,7 +47,7 @@ impl<O: Send + 'static> Proposals<O> {
         self.batcher.lock().expect("no holder panics but on a broken invariant")
     }
 
-    /// Proposes one command and awaits what becomes of it.
+    /// Proposes one command and awaits its outcome.
     pub(crate) async fn propose(
         &self,
         parts: Vec<Bytes>,
@@ -85,20 +85,20 @@ impl<O: Send + 'static> Proposals<O> {
         }
     }
 
-    /// Answers everything that has not left with `error`, which must say that it was not done.
+    /// Fails all queued commands with `error`, which must mean "not applied".
     pub(crate) fn abort(&self, error: &ProposeError) {
         for waiting in self.batcher().drain() {
-            // A proposer that has gone needs no answer.
+            // The proposer may have stopped waiting.
             let _ = waiting.ack.send(Err(error.clone()));
         }
     }
 
-    /// Accepts nothing any more.
+    /// Declines new proposals.
     pub(crate) fn close(&self) {
         self.batcher().close();
     }
 
-    /// Waits until everything accepted was answered, or until `patience` is over.
+    /// Waits until all accepted proposals have completed, for at most `limit`.
     pub(crate) async fn drained(&self, patience: Duration) -> bool {
         const LOOK_EVERY: Duration = Duration::from_millis(2);
         let deadline = Instant::now() + patience;
@@ -112,7 +112,7 @@ impl<O: Send + 'static> Proposals<O> {
     }
 }
 
-/// Hands entries to openraft, in order.
+/// Submits entries to openraft, in order.
 pub(crate) struct Sender<O> {
     pub(crate) proposals: Arc<Proposals<O>>,
     pub(crate) raft: RaftNode,
@@ -139,7 +139,7 @@ impl<O: Send + 'static> Sender<O> {
             };
             let responder = self.responder(load, claim);
             if self.raft.client_write_ff(batch, Some(responder)).await.is_err() {
-                // Consensus has stopped; the responder was dropped and has answered.
+                // Raft has stopped; dropping the responder has notified the proposers.
                 return;
             }
         }
@@ -163,7 +163,7 @@ impl<O: Send + 'static> Sender<O> {
     fn turn_away(&self, load: Load<Ack<O>>) {
         self.proposals.batcher().lost(load.size);
         for command in load.commands {
-            // A proposer that has gone needs no answer.
+            // The proposer may have stopped waiting.
             let _ = command.ack.send(Err(ProposeError::DiskFull));
         }
     }
@@ -191,8 +191,8 @@ impl<O: Send + 'static> Sender<O> {
     }
 }
 
-/// An entry's claim on the batcher's bounds. Given back exactly once: when the entry was applied,
-/// or when openraft lets go of it without an answer.
+/// An entry's share of the batcher's limits. Released exactly once: when the entry is applied, or
+/// when openraft drops it without a response.
 struct Flight<O: Send + 'static> {
     proposals: Arc<Proposals<O>>,
     size: Size,
@@ -201,7 +201,7 @@ struct Flight<O: Send + 'static> {
 
 #[derive(Debug)]
 enum Stage {
-    /// It may be appended here yet.
+    /// The entry may still be appended here.
     Sent(#[expect(dead_code, reason = "held until the entry is committed")] Claim),
     Committed,
     Finished,
@@ -234,7 +234,7 @@ impl<O: Send + 'static> Drop for Flight<O> {
     }
 }
 
-/// Tells every proposer of an entry what became of its command.
+/// Sends each proposer of an entry the outcome of its command.
 fn resolve<O: Send + 'static>(
     acks: Vec<Ack<O>>,
     result: ClientWriteResult<TypeConfig>,
@@ -245,12 +245,12 @@ fn resolve<O: Send + 'static>(
             let outcomes = response.data.into_outcomes::<O>();
             assert_eq!(acks.len(), outcomes.len(), "one outcome per command");
             for (ack, outcome) in acks.into_iter().zip(outcomes) {
-                // A proposer whose deadline has passed was told that the outcome is unknown.
+                // A proposer whose deadline has passed already got `Unknown`.
                 let _ = ack.send(Ok(outcome));
             }
             return;
         }
-        // Only ever said before the entry was appended.
+        // Returned only before the entry is appended.
         Err(ClientWriteError::ForwardToLeader(forward)) => {
             ProposeError::NotLeader { leader: named(&forward, raft) }
         }

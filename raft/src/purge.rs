@@ -1,11 +1,11 @@
-//! Removes the part of the log that lies below the state's floor: on every node by itself, since
-//! equal states have equal floors.
+//! Purges the log below the state's floor. Each node does so independently, since equal states have
+//! equal floors.
 //!
-//! Consensus lets go of entries only up to a snapshot, because a replica that lacks them needs one.
-//! A new one is made only when the last does not reach as far as what is to go, which is rarely:
-//! each reaches to what was then the log's end.
+//! Raft purges entries only up to a snapshot, because a replica that lacks them needs one. A new
+//! snapshot is created only if the last does not cover the entries to purge. That is rare, since
+//! each one covers the log up to its end at the time.
 //!
-//! A replica that is offered a snapshot lets go of more, see [`Remover::remove_below`].
+//! A replica that is offered a snapshot may remove more, see [`Remover::remove_below`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,15 +30,15 @@ use crate::types::from_raft;
 use crate::upkeep::Counters;
 use crate::{Applied, ApplyError, Error};
 
-/// How often the floor is looked at.
+/// Interval between checks of the floor.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long consensus may take to let go of entries; then it is asked again at the next look.
+/// How long to wait for Raft to purge entries; the next check retries.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// After a snapshot that was not made, for want of space perhaps, before the next try.
+/// Pause after a failed snapshot, for example for lack of space.
 const RETRY: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);
-/// After so many segments a node that has a snapshot makes a newer one: who gets it has the rest of
-/// the log to apply.
+/// An existing snapshot is renewed after this many segments, because its receiver must apply the
+/// rest of the log.
 const RENEW_SEGMENTS: u64 = 16;
 
 pub(crate) struct Purger {
@@ -96,7 +96,7 @@ impl Purger {
         }
     }
 
-    /// Makes the snapshot anew in which somebody has found damage.
+    /// Rebuilds the current snapshot if it was marked corrupt.
     async fn replace_damaged(&self) {
         let Remover { raft, store, upkeep, .. } = &self.remover;
         let Some(damaged) = store.current().filter(|stored| stored.is_suspect()) else {
@@ -106,7 +106,7 @@ impl Purger {
         match make(raft, store, upkeep, Some(damaged)).await {
             Ok(stored) => match blocking(move || stored.check()).await {
                 Ok(()) => upkeep.damage_repaired(),
-                // It shares the file with the state.
+                // The state shares the corrupt file.
                 Err(error) => {
                     let source = ApplyError::new(error);
                     self.failure.report(Error::StateDamaged { source });
@@ -125,7 +125,7 @@ impl Purger {
     }
 }
 
-/// Removes segments in the order in which a crash is safe: the snapshot, consensus, the files.
+/// Removes segments in a crash-safe order: create a snapshot, purge in Raft, delete the files.
 #[derive(Clone)]
 pub(crate) struct Remover {
     pub(crate) raft: RaftNode,
@@ -137,17 +137,17 @@ pub(crate) struct Remover {
 }
 
 impl Remover {
-    /// Removes everything that lies wholly below `start`, where another replica's log begins, and
-    /// was applied here.
+    /// Removes the applied segments that are entirely below `start`, where another replica's log
+    /// begins.
     ///
-    /// It lies below the floor of a state that the group has committed, and nobody will read it
-    /// again: not even here, where that state has not arrived yet, since a replica leads only once it
-    /// has applied what was committed before. The newest segment stays, and with it the last entry,
-    /// by which this node judges who may get its vote. Should another leader bring it back by the
-    /// log instead, it is whole again once it has applied that floor.
+    /// They are below the floor of a committed state, so they will never be read again, even on
+    /// this node, which has not reached that state: a replica leads only after applying all
+    /// committed entries. The newest segment stays, and with it the last entry, which decides whom
+    /// this node may vote for. If another leader catches this node up from the log instead, it is
+    /// complete again once it has applied that floor.
     ///
     /// # Errors
-    /// No snapshot could be made of what is applied here, and nothing was removed.
+    /// No snapshot of the applied state could be created, and nothing was removed.
     pub(crate) async fn remove_below(&self, start: LogOffset) -> Result<(), snapshot::Error> {
         let Some(removable) = self.removable(start) else { return Ok(()) };
         let _loan = if self.covers(removable) { None } else { self.build().await? };
@@ -155,13 +155,13 @@ impl Remover {
         Ok(())
     }
 
-    /// Whether the log reaches back to everything that the state refers to. It does not between
-    /// [`Remover::remove_below`] and the state that it was made for.
+    /// Whether the log holds all data that the state refers to. It does not after
+    /// [`Remover::remove_below`], until the newer state arrives.
     pub(crate) fn is_whole(&self) -> bool {
         self.log.state().start <= self.view.floor()
     }
 
-    /// Whole segments below `floor` of which everything was applied here.
+    /// The fully applied segments that are entirely below `floor`.
     fn removable(&self, floor: LogOffset) -> Option<Removable> {
         let applied = self.view.watermarks.marks().applied;
         let mut removable = self.log.removable_below(floor)?;
@@ -171,12 +171,12 @@ impl Remover {
         Some(removable)
     }
 
-    /// Whether the snapshot that counts reaches as far as what is to go.
+    /// Whether the current snapshot covers the entries to purge.
     fn covers(&self, removable: Removable) -> bool {
         Some(removable.purge) <= self.store.last()
     }
 
-    /// Makes a snapshot of what is applied now, in the reserve's space if the disk is full. Keep the
+    /// Creates a snapshot of the applied state, using the reserve if the disk is full. Keep the
     /// loan until the segments are removed, so that the reserve is refilled from their space.
     async fn build(&self) -> Result<Option<Loan<'_>>, snapshot::Error> {
         let attempt = || make(&self.raft, &self.store, &self.upkeep, None);
@@ -185,7 +185,7 @@ impl Remover {
         attempt().await.map(|_made| Some(loan))
     }
 
-    /// Whether consensus has let go of everything up to `upto`.
+    /// Asks Raft to purge up to `upto`, and returns whether it did in time.
     async fn purged(&self, upto: LogId) -> bool {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -194,7 +194,7 @@ impl Remover {
             }
             let metrics = self.raft.data_metrics().borrow_watched().clone();
             let covered = metrics.snapshot.as_ref().map(from_raft) >= Some(upto);
-            // It may not have heard of the snapshot yet.
+            // Raft may not know of the snapshot yet.
             let asked = match covered {
                 true => self.raft.trigger().purge_log(upto.index.0).await,
                 false => self.raft.trigger().snapshot().await,
@@ -215,7 +215,7 @@ impl Remover {
         }
         let (sender, removed) = oneshot::channel();
         let done = Box::new(move |result| {
-            // This waits for it.
+            // The receiver is awaited below.
             let _ = sender.send(result);
         });
         let queued = self.log.remove_below(below, done);
@@ -232,7 +232,7 @@ impl Remover {
     }
 }
 
-/// Makes a snapshot of what is applied now; in the place of one that is damaged, if there is one.
+/// Creates a snapshot of the applied state, replacing `damaged` if given.
 pub(crate) async fn make(
     raft: &RaftNode,
     store: &Arc<Store>,
@@ -256,12 +256,12 @@ pub(crate) async fn make(
     let took = started.elapsed();
     upkeep.snapshot_made(took);
     tracing::info!(last = %stored.manifest.last, ?took, "snapshot made");
-    // Consensus learns of it by asking for one.
+    // Raft learns of the snapshot by requesting one.
     raft.trigger().snapshot().await.map_err(|_fatal| snapshot::Error::Stopped)?;
     Ok(stored)
 }
 
-/// Of [`Bug::B29`] alone: how far the state has come.
+/// The applied position; only for [`Bug::B29`].
 async fn applied(raft: &RaftNode) -> Result<Applied, snapshot::Error> {
     let applied = raft.with_state_machine(|machine: &mut Machine| {
         let applied = machine.kept();

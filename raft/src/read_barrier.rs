@@ -1,7 +1,7 @@
-//! Linearizable reads: the leader makes sure that it still leads, by a round of heartbeats sent
-//! after the read arrived, and waits until it has applied what was committed before.
+//! Linearizable reads (ReadIndex): the leader confirms its leadership with a round of heartbeats
+//! sent after the read arrived, then waits until it has applied the entries committed before.
 //!
-//! Reads that arrive while a round is under way share the next one.
+//! Reads that arrive during a round share the next one.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -15,10 +15,10 @@ use tokio::time::{Instant, timeout_at};
 use crate::network::server::RaftNode;
 use crate::types::TypeConfig;
 
-/// Reads that may wait for a round. More wait to be queued, within their deadline.
+/// Capacity of the read queue. Further reads wait for a slot, until their deadline.
 const QUEUE: usize = 4096;
 
-/// Of [`Bug::B28`] alone: until when, by the wall clock.
+/// The wall time at which the lease expires; only for [`Bug::B28`].
 static LEASE: AtomicU64 = AtomicU64::new(0);
 
 /// Whether this node leads, confirmed by a quorum.
@@ -27,7 +27,7 @@ type Confirmed = bool;
 #[derive(Debug, Clone)]
 pub(crate) struct ReadBarrier(mpsc::Sender<oneshot::Sender<Confirmed>>);
 
-/// Why a read must not go ahead. Nothing was done in either case.
+/// Why a read must not proceed. Neither case has any effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Failed {
     /// Another node leads, or a quorum did not confirm in time.
@@ -36,7 +36,7 @@ pub(crate) enum Failed {
 }
 
 impl ReadBarrier {
-    /// The handle, and the loop that must run for it.
+    /// Returns the handle, and the task that must run to serve it.
     pub(crate) fn new(raft: RaftNode) -> (ReadBarrier, impl Future<Output = ()>) {
         let (sender, receiver) = mpsc::channel(QUEUE);
         (ReadBarrier(sender), rounds(raft, receiver))
@@ -73,7 +73,7 @@ async fn rounds(raft: RaftNode, mut waiting: mpsc::Receiver<oneshot::Sender<Conf
             LEASE.store(wall_now().0 + 5_000, Ordering::Relaxed);
         }
         for reader in readers.drain(..) {
-            // A reader whose deadline has passed is gone.
+            // A reader whose deadline has passed has dropped its receiver.
             let _ = reader.send(result.is_ok());
         }
     }

@@ -1,4 +1,4 @@
-//! Reading commands back, by their position or one after the other.
+//! Reads commands from the log, by position or sequentially.
 
 use std::sync::{Arc, OnceLock};
 
@@ -11,7 +11,7 @@ use crate::{
     repair::{Mender, damaged},
 };
 
-/// Reads what was applied, on any replica. Cheap to clone.
+/// Reads applied commands, on any replica. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Reader {
     log: Arc<OnceLock<commitlog::Reader>>,
@@ -36,8 +36,8 @@ impl Reader {
         Reader { log, mender }
     }
 
-    /// `len` bytes from `position` on, within one committed entry. Not copied where the log is
-    /// mapped or still in memory. Damage is repaired first, for which this may wait some seconds.
+    /// Reads `len` bytes at `position`, within one committed entry. Does not copy if the data is
+    /// mapped or still in memory. Corruption is repaired first, which may block for some seconds.
     pub fn bytes(&self, position: LogOffset, len: u32) -> Result<Bytes, ReadError> {
         let log = self.log.get().ok_or(ReadError::NotFormed)?;
         let error = match log.bytes(position, len) {
@@ -49,9 +49,8 @@ impl Reader {
             _ => Err(error.into()),
         }
     }
-    /// Entries from `from` on, until their bodies have `max_bytes` bytes: at least one if the log
-    /// has one. Whether they are committed is for the caller to know. What holds no commands is
-    /// blank here.
+    /// Reads entries from `from` on, until their bodies total `max_bytes`; at least one if the log
+    /// has one. They may be uncommitted. Entries without commands are returned as blank.
     pub fn entries(&self, from: LogIndex, max_bytes: usize) -> Result<Vec<Entry>, ReadError> {
         let log = self.log.get().ok_or(ReadError::NotFormed)?;
         let frames = log.frames(from..LogIndex(u64::MAX), max_bytes)?;

@@ -1,7 +1,8 @@
-//! Disk space set aside for a snapshot. Purging the log needs one, so without this a full disk could
-//! never be freed.
+//! Disk space reserved for a snapshot. Purging the log needs one, so without the reserve a full
+//! disk could never be freed.
 //!
-//! The space is held by a file without a name, which no backup copies and which ends with the process.
+//! The space is held by an unnamed file, which no backup copies and which is deleted when the
+//! process exits.
 
 use std::fs::File;
 use std::io;
@@ -11,21 +12,21 @@ use std::sync::{Mutex, MutexGuard};
 
 use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, open, statvfs};
 
-/// The reserve takes at most one part in this many of its file system.
+/// The reserve takes at most 1/`MAX_SHARE` of its file system.
 const MAX_SHARE: u64 = 8;
-/// The reserve does not grow into the last bytes, which the state needs for its own writes.
+/// Free space that the reserve leaves for the state's own writes.
 const MIN_FREE: u64 = 24 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Reserve {
     dir: PathBuf,
-    /// 0: no reserve is kept.
+    /// The target size; 0 disables the reserve.
     wanted: AtomicU64,
     file: Mutex<Option<File>>,
     loans: AtomicUsize,
 }
 
-/// The reserve's space is free while this lives.
+/// Keeps the reserve's space free until it is dropped.
 pub(crate) struct Loan<'a>(&'a Reserve);
 
 impl Reserve {
@@ -41,7 +42,7 @@ impl Reserve {
         self.wanted.load(Ordering::Relaxed) > 0
     }
 
-    /// The log must not grow meanwhile, or it would take the space.
+    /// Whether the reserve is lent. The log must not grow meanwhile, or it would take the space.
     pub(crate) fn is_lent(&self) -> bool {
         self.loans.load(Ordering::Acquire) > 0
     }
@@ -114,7 +115,7 @@ impl Reserve {
 impl Drop for Loan<'_> {
     fn drop(&mut self) {
         let mut file = self.0.file();
-        // Before the log may grow again.
+        // Refill before the log may grow again.
         if self.0.loans.load(Ordering::Acquire) == 1 {
             self.0.grow(&mut file);
         }

@@ -1,17 +1,17 @@
-//! Makes a replica of a new group from a backup. Works on files alone: nothing runs meanwhile.
+//! Restores a backup as a replica of a new group. Works offline, on files only.
 //!
 //! ```text
 //!   check every file of the backup ─▶ copy, check frames ─▶ log of the new group ─▶ one more entry:
 //!   the new members ─▶ the state as a snapshot ─▶ identity
 //! ```
-//! The identity comes last, and a start refuses a directory without one, so half a restoration is
-//! never mistaken for a whole one.
+//! The identity is written last, and startup refuses a directory without one, so a partial restore
+//! is never mistaken for a complete one.
 //!
-//! Replicas that are restored from the same backup with the same peer list are equal, and belong to
-//! the same group: its id follows from both. From another backup, or for another peer list, comes
-//! another group, and the two refuse each other. A restored node lacks what its group decided since;
-//! so it does not vote before a leader has brought it up to date, or there is none for a while, which
-//! is what makes it harmless to restore a node of a group that has long gone on.
+//! Replicas restored from the same backup with the same peer list are identical and belong to the
+//! same group, whose id is derived from both. Another backup or peer list gives another group, and
+//! the two refuse each other. A restored node lacks the entries that its group has committed since.
+//! So it does not vote until a leader has caught it up, or there has been no leader for a while.
+//! That makes it safe to restore a node of a group that has long since moved on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -37,12 +37,12 @@ use crate::snapshot::store::Store;
 use crate::types::RaftVote;
 use crate::{Applied, CheckpointError, Config, Error, NodeId, snapshot, vote};
 
-/// Where segments are until they have been checked.
+/// Directory for segments that are not verified yet.
 const STAGING: &str = "restoring";
-/// Bytes read at once.
+/// Bytes per read.
 const CHUNK: usize = 1 << 20;
 
-/// Why a backup was not restored. The data directory is as it was, unless the error names it.
+/// Why a restore failed. The data directory is unchanged, unless the error names it.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     #[error("{path} is not empty (it contains {found}): restore into an empty directory")]
@@ -66,28 +66,28 @@ pub enum RestoreError {
     Replica(#[from] Error),
 }
 
-/// What is under way.
+/// The progress of a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreStep {
-    /// Checking the backup: bytes so far, of all.
+    /// Verifying the backup; progress in bytes.
     Checking { done: u64, total: u64 },
-    /// Copying it.
+    /// Copying the backup; progress in bytes.
     Copying { done: u64, total: u64 },
 }
 
-/// A new replica.
+/// A description of the restored replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoreSummary {
     pub group: GroupId,
     /// The last entry of the backup.
     pub last: LogId,
-    /// What the replica has to be started with.
+    /// The segment size that the replica must be started with.
     pub segment_size: u64,
     /// When the backup was taken, ms since the Unix epoch.
     pub taken_at_ms: u64,
 }
 
-/// Makes the replica that `config` describes from the backup in the directory `backup`. Blocks.
+/// Restores the backup in the directory `backup` as the replica that `config` describes. Blocks.
 ///
 /// # Errors
 /// See [`RestoreError`].
@@ -107,7 +107,7 @@ pub fn restore(
     source.check(tell)?;
     let made = Target { source: &source, config, group: source.new_group(config) }.make(tell);
     if made.is_err() {
-        // What was begun is of no use; the error that is told is the first one.
+        // Partial output is useless; the original error is the one returned.
         let _ = remove_begun(&config.data_dir);
     }
     made
@@ -142,11 +142,11 @@ fn remove_begun(data_dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A backup.
+/// The backup being restored.
 struct Source {
     dir: PathBuf,
     manifest: Manifest,
-    /// Of the manifest's bytes.
+    /// SHA-256 of the manifest.
     fingerprint: [u8; 32],
     group: GroupId,
 }
@@ -193,7 +193,7 @@ impl Source {
         Ok(())
     }
 
-    /// The same for all replicas that are made of this backup for these peers.
+    /// The new group's id: the same for all replicas restored from this backup with these peers.
     fn new_group(&self, config: &Config) -> GroupId {
         let mut hasher = Sha256::new();
         hasher.update(b"raftmq restored group 1");
@@ -208,7 +208,7 @@ impl Source {
     }
 }
 
-/// Shows the first `len` bytes of a file.
+/// Passes the first `len` bytes of a file to `visit`, in chunks.
 fn each_part(
     path: &Path,
     len: u64,
@@ -236,7 +236,7 @@ fn each_part(
     Ok(())
 }
 
-/// The replica that is made.
+/// The replica being created.
 struct Target<'a> {
     source: &'a Source,
     config: &'a Config,
@@ -279,8 +279,8 @@ impl Target<'_> {
         LogId { term: Term(manifest.term), index: LogIndex(manifest.index) }
     }
 
-    /// The last entry of the log. All of it counts as committed in the new group: there is nobody any
-    /// more who could know otherwise.
+    /// The last entry of the log. All entries count as committed in the new group, since no node is
+    /// left that could contradict that.
     fn log_last(&self) -> LogId {
         let (term, index) = layout::end(&self.source.manifest);
         LogId { term: Term(term), index: LogIndex(index) }
@@ -340,7 +340,7 @@ impl Target<'_> {
     ) -> Result<(), RestoreError> {
         copied.copy(from, to, segment.len)?;
         let name = segment_name(LogOffset(segment.base));
-        // It goes on being written, and must not run out of space in the middle.
+        // The segment will be appended to, and must not run out of space midway.
         let fill = || {
             let file = disk.open(&name)?;
             file.preallocate(self.source.manifest.segment_size)?;
@@ -349,7 +349,7 @@ impl Target<'_> {
         fill().map_err(failed("fill", to))
     }
 
-    /// The state, as a snapshot that the first start takes it from.
+    /// Stores the state as a snapshot, from which the first start loads it.
     fn bring_state(&self, copied: &mut Copied<'_>) -> Result<(), RestoreError> {
         let manifest = &self.source.manifest;
         let from = self.source.dir.join(layout::STATE);
@@ -386,7 +386,7 @@ impl Target<'_> {
         Ok(())
     }
 
-    /// What was kept of each of the manifest's files.
+    /// The stored length and checksum of each file, in the order of the backup's manifest.
     fn sorted<'a>(
         &'a self,
         kept: &[snapshot::manifest::StateFile],
@@ -396,8 +396,8 @@ impl Target<'_> {
         self.source.manifest.state.iter().map(move |file| kept.get(&file.name).copied())
     }
 
-    /// Ends the log with the entry that names the new members, the same on all of them, as if the
-    /// lowest had led a term of its own.
+    /// Appends the new membership entry, identical on all members, as if the lowest node had led a
+    /// new term.
     fn add_members(&self, log: &CommitLog) -> Result<(), RestoreError> {
         let last = self.log_last();
         let frames = log.reader().frames(last.index..last.index.next(), 0)?;
@@ -429,17 +429,17 @@ fn extent(segment: &Segment) -> Extent {
     Extent { base: LogOffset(segment.base), len: segment.len, last }
 }
 
-/// Does what the log's thread does, and waits for it.
+/// Queues an operation for the log's thread, and waits for it.
 fn wait(
     queue: impl FnOnce(commitlog::Done) -> Result<(), commitlog::Error>,
 ) -> Result<(), RestoreError> {
     let (sender, done) = mpsc::channel();
-    // The receiver waits below.
+    // The receiver is read below.
     queue(Box::new(move |result| drop(sender.send(result))))?;
     Ok(done.recv().unwrap_or(Err(commitlog::Error::Closed))?)
 }
 
-/// How far the copy has come.
+/// Copies files and reports progress.
 struct Copied<'a> {
     done: u64,
     total: u64,
@@ -447,7 +447,7 @@ struct Copied<'a> {
 }
 
 impl Copied<'_> {
-    /// Copies the first `len` bytes. Durable when this returns, but for the name.
+    /// Copies the first `len` bytes. Syncs the file, but not its directory entry.
     fn copy(&mut self, from: &Path, to: &Path, len: u64) -> Result<(), RestoreError> {
         let mut file = File::create_new(to).map_err(failed("create", to))?;
         each_part(from, len, &mut |part| {

@@ -1,4 +1,4 @@
-//! What this node is, as the layers above may rely on it.
+//! Derives the role that the application may rely on from openraft's metrics.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ impl<O: Send + 'static> RoleKeeper<O> {
         self.report_end();
     }
 
-    /// The role, and whether the node has won and still applies what was committed before.
+    /// The role, and whether the node has won but is still applying entries of earlier terms.
     fn look(&self) -> (Role, bool) {
         let server = self.raft.server_metrics();
         let server = server.borrow_watched();
@@ -57,7 +57,7 @@ impl<O: Send + 'static> RoleKeeper<O> {
         let members = members.map(|(id, node)| (NodeId(*id), node.raft_addr.clone()));
         self.local.set_members(members.collect());
         let term = server.vote.leader_id().term;
-        // The first entry of its own term comes after everything committed before.
+        // The first entry of its own term follows all entries committed before.
         let applied = self.raft.data_metrics().borrow_watched().last_applied;
         let ready = applied.is_some_and(|applied| **applied.committed_leader_id() == term);
         let won = server.state == ServerState::Leader;
@@ -93,7 +93,7 @@ impl<O: Send + 'static> RoleKeeper<O> {
         }
     }
 
-    /// Consensus has ended. Unless the node is stopping, that is why it stops.
+    /// Reports that Raft has stopped as a fatal error, unless the node is shutting down.
     fn report_end(&self) {
         if *self.stop.borrow() {
             return;

@@ -1,8 +1,8 @@
-//! Who belongs to the group, and who ever did, by what this node has applied.
+//! The applied membership, and the highest node id ever used.
 //!
-//! What is applied is committed, so that none of it is ever taken back: a node that is missing here
-//! although its id is not above the highest was removed, for good, because no id is used twice. An
-//! id that could be used twice would let a node vote that has forgotten for whom it voted before.
+//! Applied entries are committed and never reverted. So a node that is absent here, with an id at
+//! most the highest, was removed permanently, because ids are never reused. Reusing an id would let
+//! a node vote that has forgotten its earlier vote.
 
 use std::collections::BTreeMap;
 
@@ -11,16 +11,16 @@ use tokio::sync::watch;
 use crate::NodeId;
 use crate::membership::{Membership, Node, highest_of};
 
-/// The membership that was applied last.
+/// The last applied membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Listed {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
-    /// No member ever had a higher id; 0 while there never was a member.
+    /// The highest node id ever used; 0 before the first member.
     pub(crate) highest: u64,
 }
 
 impl Listed {
-    /// Whether the node was a member and is none any more.
+    /// Whether the node is a former member.
     pub(crate) fn has_removed(&self, node: NodeId) -> bool {
         node.0 <= self.highest && !self.nodes.contains_key(&node)
     }
@@ -30,7 +30,7 @@ impl Listed {
 pub(crate) struct Roster(watch::Sender<Listed>);
 
 impl Roster {
-    /// `membership` was applied; `highest` is what was kept with it.
+    /// Records an applied membership, and the highest node id stored with it.
     pub(crate) fn apply(&self, membership: &Membership, highest: u64) {
         let nodes = membership.nodes().map(|(id, node)| (NodeId(*id), node.clone())).collect();
         let highest = highest.max(highest_of(membership));

@@ -1,10 +1,10 @@
-//! Space on the disk for what may be appended.
+//! Reserves disk space for entries before they are appended.
 //!
-//! openraft takes a failed append for the end of the node, and rightly so, unless the disk is only
-//! full. So whoever hands entries to consensus, a leader's batcher or a follower's append stream,
-//! claims their space first, and turns them away when there is none: nothing was proposed, nothing
-//! tears, reads go on, and the next claim finds space that has come back. So it does when there is
-//! none for the state, which may be on another disk, and which has to hold what is committed.
+//! openraft treats a failed append as fatal, which is right unless the disk is merely full. So the
+//! leader's batcher and a follower's append stream claim space before they pass entries to Raft,
+//! and reject the entries if there is none: nothing is proposed, no write is torn, reads continue,
+//! and the next claim succeeds once space is freed. A claim also fails if the state has no space,
+//! since the state may be on another disk and must hold all committed entries.
 
 use std::sync::{Arc, Mutex};
 
@@ -12,11 +12,12 @@ use commitlog::{CommitLog, FRAME_HEADER};
 
 use crate::DiskSpaceCheck;
 
-/// Kept for what cannot be turned away: blanks of new leaders and changes of membership.
+/// Space kept for entries that cannot be rejected: a new leader's blank entry and membership
+/// changes.
 const KEPT: u64 = 64 << 10;
 
-/// A leader's entry must leave room for this many of its own size, up to [`MAX_HEADROOM`]. A log that
-/// sends have filled then still takes the small commands that free it.
+/// A leader's entry must leave room for this many of its own size, up to [`MAX_HEADROOM`]. A log
+/// filled by sends then still accepts the small commands that free it.
 const HEADROOM_ENTRIES: u64 = 64;
 const MAX_HEADROOM: u64 = 256 << 10;
 
@@ -26,7 +27,7 @@ pub(crate) struct Full;
 
 pub(crate) struct Space {
     log: Arc<CommitLog>,
-    /// For the state.
+    /// Checks the state's disk.
     room: DiskSpaceCheck,
     claimed: Mutex<Claimed>,
 }
@@ -35,11 +36,11 @@ pub(crate) struct Space {
 struct Claimed {
     bytes: u64,
     frames: u64,
-    /// The last claim was turned away, and it was said so.
+    /// The last claim was rejected, and that was logged.
     told: bool,
 }
 
-/// Space for entries that may be appended as long as this lives.
+/// Space reserved for entries until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Claim {
     space: Arc<Space>,
@@ -58,7 +59,7 @@ impl Space {
         Space { log, room, claimed: Mutex::default() }
     }
 
-    /// Claims space for `frames` entries with bodies of `bytes` bytes in all.
+    /// Claims space for `frames` entries whose bodies total `bytes`.
     pub(crate) fn claim(self: &Arc<Self>, bytes: usize, frames: usize) -> Result<Claim, Full> {
         self.claim_leaving(KEPT, bytes, frames)
     }
@@ -82,7 +83,7 @@ impl Space {
         let bytes = bytes as u64 + frames * 2 * FRAME_HEADER;
         let mut claimed = self.claimed.lock().expect("no holder panics");
         let (all, count) = (claimed.bytes + bytes + kept, claimed.frames + frames + 1);
-        // Anything else than a full disk ended the log: the append says so, and the node ends.
+        // Any other error has failed the log: the append reports it, and the node stops.
         let log_is_full = matches!(self.log.reserve(all, count), Err(commitlog::Error::DiskFull));
         if log_is_full || !self.state_has_room() {
             if !std::mem::replace(&mut claimed.told, true) {

@@ -35,7 +35,7 @@ const IDLE_DIVISOR: u32 = 10;
 /// made it slow.
 const HOLD_DOWN: Duration = Duration::from_secs(600);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
-/// Between two searches for a successor.
+/// Interval between searches for a successor.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct StallMonitor {
@@ -90,7 +90,7 @@ impl StallMonitor {
         }
     }
 
-    /// Whether a healthy voter was told to take over.
+    /// Asks a healthy voter to take over; returns whether there was one.
     async fn step_down(&self) -> bool {
         let membership =
             self.transfer.raft.server_metrics().borrow_watched().membership_config.clone();

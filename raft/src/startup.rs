@@ -1,18 +1,18 @@
-//! What a node that starts is waiting for, for who looks at it from outside.
+//! Reports why a node's startup is blocked.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// Shared by the node and whoever started it. Cheap to clone.
+/// Startup status, shared by the node and its owner. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Startup(Arc<Mutex<Option<String>>>);
 
 impl Startup {
-    /// What it waits for, in words; `None` while it goes on by itself.
+    /// A description of the blocking condition; `None` while startup is not blocked.
     pub fn waits_for(&self) -> Option<String> {
         self.lock().clone()
     }
 
-    /// It waits for this as long as what is returned lives.
+    /// Reports `what` as the blocking condition until the guard is dropped.
     pub(crate) fn wait_for(&self, what: impl Into<String>) -> Waiting<'_> {
         *self.lock() = Some(what.into());
         Waiting(self)
@@ -23,7 +23,7 @@ impl Startup {
     }
 }
 
-/// A wait.
+/// Clears the blocking condition on drop.
 pub(crate) struct Waiting<'a>(&'a Startup);
 
 impl Drop for Waiting<'_> {

@@ -1,4 +1,4 @@
-//! What a broker group replicates: the contract between consensus and the state above it.
+//! The contract between Raft and the replicated state machine.
 
 use std::path::Path;
 
@@ -10,68 +10,67 @@ use crate::{ApplyError, CheckpointError};
 /// The deterministic state of one broker group. Every replica applies the same entries in the same
 /// order, so that equal `applied` means equal state.
 pub trait StateMachine: Send + Sync + 'static {
-    /// What a proposer is told about its command once it was applied.
+    /// The result of an applied command, returned to its proposer.
     type Outcome: Send + 'static;
 
-    /// How far the state has come. Entries after it are replayed from the log when the group
-    /// starts; whether it is durable is the state machine's own matter, as long as it never claims
-    /// more than it would remember.
+    /// The last applied position. Later entries are replayed from the log at startup. Durability is
+    /// up to the state machine, as long as it never reports more than it would retain.
     fn applied(&self) -> Applied;
 
-    /// Applies `entries`, which follow each other and what was applied before without a gap.
+    /// Applies `entries`, which are consecutive and directly follow the last applied entry.
     ///
     /// Returns, for each entry, one outcome per command (none for entries without commands). The
-    /// membership bytes of [`Payload::Membership`] are to be kept and returned by
-    /// [`StateMachine::applied`].
+    /// bytes of [`Payload::Membership`] must be stored, and returned by [`StateMachine::applied`].
     ///
-    /// Called from one task at a time; may block for as long as a write to local storage takes.
-    /// An error is final: the node stops.
+    /// Called from one task at a time; may block for the duration of a write to local storage. An
+    /// error is fatal: the node stops.
     fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Vec<Self::Outcome>>, ApplyError>;
 
-    /// Nothing that this state may still read lies below this position. Never goes back; equal on
-    /// replicas that applied the same. What lies below is removed, a segment at a time.
+    /// The lowest log offset that this state may still read. Never decreases, and is equal on
+    /// replicas that applied the same entries. The log below it is removed, a segment at a time.
     fn floor(&self) -> LogOffset {
         LogOffset(0)
     }
 
-    /// How to write a copy of the state. Quick: the work is in calling what it returns, which
-    /// happens elsewhere while entries go on being applied.
+    /// Returns a function that writes a checkpoint. Must be fast: the work is done in that
+    /// function, which runs elsewhere while entries are still applied.
     fn checkpoint(&self) -> Checkpoint;
 
-    /// How to find out whether the state could be written out now. While it could not, this node puts
-    /// nothing into its log: what is committed has to be applied. Quick; asked for every entry.
+    /// Returns a check of whether the state could be written to disk now. While it fails, this node
+    /// appends nothing, because committed entries must be applied. The check must be fast: it runs
+    /// for every entry.
     fn room(&self) -> DiskSpaceCheck {
         Box::new(|| true)
     }
 
-    /// How to read the state on the disk again, piece by piece, in search of damage; `None` if none
-    /// of it is there. Entries go on being applied meanwhile.
+    /// Returns a function that reads the stored state in chunks to detect corruption; `None` if
+    /// nothing is on disk. Entries are still applied meanwhile.
     fn scrub(&self) -> Option<Scrub> {
         None
     }
 
-    /// Puts the copy in the directory `from` in the place of this state; `from` stays as it is.
-    /// Durable when this returns. If a crash interrupts it, it is called again at the next start,
-    /// whatever the state then looks like.
+    /// Replaces this state with the checkpoint in the directory `from`, which stays unchanged.
+    /// Durable on return. If a crash interrupts it, it is called again at the next start, whatever
+    /// the state's condition.
     ///
     /// # Errors
-    /// Final: the node stops.
+    /// Fatal: the node stops.
     fn install(&mut self, from: &Path) -> Result<(), ApplyError>;
 }
 
-/// Writes a self-contained durable copy of a state into a directory that does not exist yet, as
-/// plain files, by hard links where it can; returns what the copy is as of, which is no older than
-/// the state was when this was made.
+/// Writes a self-contained, durable copy of a state into a directory that does not exist yet, as
+/// plain files, using hard links where possible. Returns the copy's applied position, which is at
+/// least that of the state when this function was created.
 pub type Checkpoint = Box<dyn FnOnce(&Path) -> Result<Applied, CheckpointError> + Send + Sync>;
 
-/// Whether there is space on the disk for a state.
+/// Returns whether the state's disk has free space.
 pub type DiskSpaceCheck = Box<dyn Fn() -> bool + Send + Sync>;
 
-/// Reads about so many bytes; returns how many they were, 0 when everything has been read. An error
-/// is damage: the node stops.
+/// Reads about the given number of bytes, and returns the number read; 0 at the end. An error means
+/// corruption: the node stops.
 pub type Scrub = Box<dyn FnMut(u64) -> Result<u64, ApplyError> + Send>;
 
-/// How far a state machine has come.
+/// The applied position of a state machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Applied {
     /// The last entry applied; `None` before the first.
@@ -85,7 +84,7 @@ pub struct Applied {
 pub struct Entry {
     pub log_id: LogId,
     /// Log time in ms since the Unix epoch: never smaller than the stamp of an earlier entry. The
-    /// only clock that `apply` may look at.
+    /// only clock that `apply` may read.
     pub stamp: u64,
     pub payload: Payload,
 }
@@ -94,13 +93,13 @@ pub struct Entry {
 pub enum Payload {
     /// Marks the start of a leader's term. Changes nothing.
     Blank,
-    /// Who belongs to the group, in this crate's own encoding.
+    /// The group's membership, in this crate's encoding.
     Membership(Bytes),
     /// Commands of any kind, to be applied in order.
     Batch(Vec<Command>),
 }
 
-/// What was proposed, and where in the log it lies.
+/// A proposed command and its position in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Command {
     /// Position of `bytes[0]` in the log, the same on every replica.

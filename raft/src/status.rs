@@ -1,11 +1,11 @@
-//! What an operator sees of a replica.
+//! A replica's status, for operators.
 
 use commitlog::position::{LogIndex, Term};
 use proto::wire::Mismatch;
 
 use crate::{GroupId, Member, NodeId, Role};
 
-/// A replica at one moment. `purged <= applied <= committed <= last` holds in every one.
+/// A replica's status at one moment. `purged <= applied <= committed <= last` always holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
     pub node_id: NodeId,
@@ -15,12 +15,12 @@ pub struct Status {
     pub term: Term,
     /// The leader of `term` as far as this node knows.
     pub leader: Option<NodeId>,
-    /// Whether this process and that leader have met: a node that restarts takes the leader that it
-    /// had followed for the one of today, whether it is there or not.
+    /// Whether this process has had contact with that leader: a restarted node assumes that its
+    /// previous leader still leads, even if it is down.
     pub met_leader: bool,
-    /// Peers that this node cannot talk to, by ascending id: one of them is of a release too new.
+    /// Peers with an incompatible protocol version, by ascending id: one side's release is too new.
     pub mismatches: Vec<(NodeId, Mismatch)>,
-    /// Entries up to here are gone; `None` if none is. The others likewise: index of the last
+    /// Index of the last purged entry; `None` if there is none. The next fields likewise: the last
     /// entry applied here, known to be committed, and in the log.
     pub purged: Option<LogIndex>,
     pub applied: Option<LogIndex>,
@@ -28,12 +28,12 @@ pub struct Status {
     pub last: Option<LogIndex>,
     /// The replicated membership by ascending id; empty until the node knows it.
     pub members: Vec<Member>,
-    /// Whom a node waits for that cannot take part yet.
+    /// The peers that this node waits for during bootstrap.
     pub waiting_for: Vec<NodeId>,
-    /// It came with `join`, and is not a member yet.
+    /// The node was started with `join`, and is not a member yet.
     pub waits_to_be_added: bool,
-    /// It hands leadership away and does not stand for election.
+    /// The node transfers leadership away and starts no elections.
     pub drained: bool,
-    /// It may have lost acknowledged entries, and does not vote until it has caught up.
+    /// The node may have lost acknowledged entries, and does not vote until it has caught up.
     pub suspect: bool,
 }

@@ -1,14 +1,14 @@
-//! A node that may have lost entries which it had acknowledged.
+//! Withholds the vote of a node that may have lost acknowledged entries.
 //!
-//! With asynchronous flush a power cut can take the end of the log. A majority made up of such a
-//! node and of one that lags could then elect a leader without a committed entry. So after an
-//! unclean stop in another run of the operating system the node neither votes nor stands until a
-//! leader has brought it up to what was committed. If no leader turns up in time, the group would
-//! be stuck; then it counts itself in again, and says that entries may be lost. The identity file
-//! keeps the suspicion over further restarts.
+//! With asynchronous flush a power cut can lose the end of the log. A majority made up of such a
+//! node and a lagging one could then elect a leader that lacks a committed entry. So after an
+//! unclean stop and a reboot, the node neither votes nor starts elections until a leader has caught
+//! it up to the commit index. If no leader appears in time the group would be stuck, so the node
+//! then votes again, and logs that entries may be lost. The identity file keeps the node suspect
+//! across further restarts.
 //!
-//! The same goes for a node whose log had to be cut at damage, but for the last resort: the entries
-//! are on the disks of the others.
+//! The same applies to a node whose log was truncated at corruption, but without the timeout: the
+//! other replicas still have the entries.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -21,10 +21,10 @@ use crate::network::server::RaftNode;
 /// Why a node may have lost entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Suspect {
-    /// It had acknowledged what was not synced yet, and the operating system stopped.
+    /// It had acknowledged unsynced entries when the operating system stopped.
     Unsynced,
-    /// The disk did not keep what was synced. Everybody else has what they had, so there is no
-    /// reason ever to go on without being brought up to date.
+    /// The disk lost synced entries. The other replicas are unaffected, so the node never needs to
+    /// vote before it has caught up.
     Damaged,
 }
 
@@ -50,15 +50,15 @@ impl Suspicion {
         Ok(())
     }
 
-    /// The node takes part again.
+    /// Lets the node vote and start elections again.
     pub(crate) fn clear(&self, raft: &RaftNode) {
         self.0.store(false, Ordering::Release);
         raft.runtime_config().elect(true);
     }
 }
 
-/// Waits until the node has caught up with a leader; one that was not synced, for `patience` at the
-/// most.
+/// Waits until the node has caught up with a leader; for [`Suspect::Unsynced`], for at most
+/// `limit`.
 pub(crate) async fn rehabilitate(
     raft: &RaftNode,
     suspect: Suspect,

@@ -1,7 +1,7 @@
-//! Handing leadership over on purpose.
+//! Leadership transfer.
 //!
-//! From the order to hand over on the leader accepts nothing, until its successor leads or the
-//! others elect one; so only a replica that can take over at once is asked.
+//! Once a transfer starts the leader accepts no proposals, until its successor leads or another
+//! leader is elected. So the target must be able to take over immediately.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::network::presence::Presence;
 use crate::network::server::RaftNode;
 use crate::{NodeId, Role};
 
-/// Why leadership was not handed over. The group has a leader all the same, or elects one.
+/// Why a leadership transfer failed. The group still has a leader, or elects one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     #[error("this node is not the leader")]
@@ -36,7 +36,7 @@ pub enum TransferError {
     Stopped,
 }
 
-/// What a transfer needs.
+/// Transfers this node's leadership.
 #[derive(Clone)]
 pub(crate) struct Transfer {
     pub(crate) raft: RaftNode,
@@ -47,7 +47,7 @@ pub(crate) struct Transfer {
 }
 
 impl Transfer {
-    /// Hands over to `to`, or to the voter that lags least; returns who leads then.
+    /// Transfers leadership to `to`, or to the voter that lags least; returns the new leader.
     pub(crate) async fn hand_over(&self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
         let mut role = self.role.subscribe();
         let before = *role.borrow();
@@ -80,7 +80,7 @@ impl Transfer {
         able.min().map(|(_lag, node)| node)
     }
 
-    /// How many entries a node lags that could take over at once.
+    /// Checks that a node could take over immediately, and returns its lag in entries.
     pub(crate) fn check(&self, node: NodeId) -> Result<u64, TransferError> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();

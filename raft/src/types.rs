@@ -132,19 +132,19 @@ impl RaftPayload for EntryPayload {
     }
 }
 
-/// One log entry on its way through openraft.
+/// A log entry, as openraft handles it.
 #[derive(Debug, Clone)]
 pub(crate) struct LogEntry {
     pub(crate) log_id: RaftLogId,
     /// Log time in ms; 0 for an entry that has not been appended yet and carries no commands.
     pub(crate) stamp: u64,
     pub(crate) payload: EntryPayload,
-    /// Where the body lies, once it was read back from the log.
+    /// The body's offset, once the entry has been read back from the log.
     pub(crate) position: Option<LogOffset>,
 }
 
 impl LogEntry {
-    /// Bytes that reading or sending this entry moves.
+    /// The size of the entry's body.
     pub(crate) fn body_len(&self) -> usize {
         match &self.payload {
             EntryPayload::Blank => 0,
@@ -154,7 +154,7 @@ impl LogEntry {
     }
 }
 
-/// Equal content; where it lies does not matter.
+/// Compares content, ignoring the position.
 impl PartialEq for LogEntry {
     fn eq(&self, other: &Self) -> bool {
         self.log_id == other.log_id && self.payload == other.payload
@@ -192,10 +192,10 @@ impl RaftEntry for LogEntry {
     }
 }
 
-/// The outcomes of one entry's commands, on their way from the state machine to the proposers.
+/// The outcomes of one entry's commands, passed from the state machine to the proposers.
 ///
-/// openraft is instantiated once for all state machines, so the vector of outcomes is boxed as
-/// `dyn Any`: one box per entry. The mutex only provides `Sync`; it is never contended.
+/// openraft is instantiated once for all state machines, so the vector of outcomes is boxed as `dyn
+/// Any`: one box per entry. The mutex only provides `Sync`; it is never contended.
 pub(crate) struct Reply(Mutex<Option<Box<dyn Any + Send>>>);
 
 impl Reply {
@@ -218,8 +218,8 @@ impl fmt::Debug for Reply {
     }
 }
 
-/// Tells the proposer of one entry when it was committed, and what came of it. Dropping it
-/// unanswered means that the outcome is unknown.
+/// Notifies an entry's proposer of its commit and its result. Dropping it without a result means
+/// that the outcome is unknown.
 pub(crate) struct Responder<T> {
     pub(crate) on_commit: Option<Box<dyn FnOnce() + Send>>,
     pub(crate) on_complete: Box<dyn FnOnce(T) + Send>,

@@ -1,37 +1,36 @@
-//! What a replica did to stay whole, as numbers.
+//! Snapshot, scrub and repair statistics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::snapshot::under_way::Transfers;
 
-/// Sums since the process started.
+/// Snapshot, scrub and repair totals since the process started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MaintenanceStats {
-    /// Snapshots of the own state that were made, and the ms that the last one took.
+    /// Snapshots created here, and the duration of the last one in ms.
     pub snapshots_made: u64,
     pub snapshot_made_ms: u64,
-    /// Snapshots that other replicas got from here, and what went over the wire for them. What they
-    /// had already was not sent.
+    /// Snapshots sent to other replicas, the bytes sent, and the bytes skipped because the receiver
+    /// already had them.
     pub snapshots_sent: u64,
     pub snapshot_sent_bytes: u64,
     pub snapshot_spared_bytes: u64,
-    /// Snapshots of other replicas that were installed here, and the ms that the last one took.
+    /// Snapshots installed from other replicas, and the duration of the last installation in ms.
     pub snapshots_installed: u64,
     pub snapshot_installed_ms: u64,
-    /// Bytes that were compared with their checksums without anybody having asked for them, and how
-    /// often everything was gone through.
+    /// Bytes verified by the scrubber, and its completed rounds.
     pub scrubbed_bytes: u64,
     pub scrub_rounds: u64,
-    /// Places that were not what had been written, in segments, snapshots and other files.
+    /// Corruptions found in segments, snapshots and other files.
     pub damage_found: u64,
-    /// Segments, states, snapshots and files that are whole again.
+    /// Segments, states, snapshots and files repaired.
     pub damage_repaired: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
-    /// Snapshots that are being sent now.
+    /// Snapshot transfers in progress.
     pub(crate) transfers: Transfers,
     snapshots_made: AtomicU64,
     snapshot_made_ms: AtomicU64,
@@ -73,7 +72,7 @@ impl Counters {
         self.snapshot_made_ms.store(ms(took), Ordering::Relaxed);
     }
 
-    /// A snapshot is about to be sent, of which the receiver has so many bytes.
+    /// Counts the bytes of a snapshot that its receiver already has.
     pub(crate) fn snapshot_spared(&self, bytes: u64) {
         self.snapshot_spared_bytes.fetch_add(bytes, Ordering::Relaxed);
     }

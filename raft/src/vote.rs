@@ -20,7 +20,7 @@ pub(crate) fn encode(vote: &RaftVote) -> [u8; LEN] {
     bytes
 }
 
-/// `None` for bytes that [`encode`] never makes.
+/// `None` for bytes that [`encode`] never produces.
 pub(crate) fn decode(bytes: &[u8; LEN]) -> Option<RaftVote> {
     let number = |at: usize| {
         let mut field = [0; 8];

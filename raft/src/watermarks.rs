@@ -1,5 +1,5 @@
-//! How far the log was purged, applied, committed and written: `purged <= applied <= committed <=
-//! last`, asserted where any of them moves.
+//! The purged, applied, committed and last log indexes. `purged <= applied <= committed <= last` is
+//! asserted where any of them moves.
 
 use std::sync::Mutex;
 
@@ -21,7 +21,7 @@ pub(crate) struct Watermarks(Mutex<State>);
 struct State {
     marks: Marks,
     applied_term: u64,
-    /// A state machine reports what it applies; without one `applied` stands still.
+    /// Whether a state machine is attached; without one `applied` does not advance.
     has_machine: bool,
 }
 
@@ -49,8 +49,8 @@ impl Watermarks {
         Watermarks(Mutex::new(state))
     }
 
-    /// A state machine that has applied up to `applied` takes part from now on. What it applied
-    /// had been committed, even if the lazily written mark does not say so.
+    /// Attaches a state machine that has applied up to `applied`. Those entries are committed, even
+    /// if the lazily written commit index is lower.
     pub(crate) fn attach_machine(&self, applied: Option<LogIndex>) {
         self.update(|state| {
             state.has_machine = true;
@@ -66,13 +66,12 @@ impl Watermarks {
         });
     }
 
-    /// Entries after `last` are gone. They were not committed.
+    /// Records that the uncommitted entries after `last` were truncated.
     pub(crate) fn truncated(&self, last: Option<LogIndex>) {
         self.update(|state| state.marks.last = last);
     }
 
-    /// Everything up to `purged` is gone. In a log without entries beyond, the next entry follows
-    /// it.
+    /// Records a purge up to `purged`. If the log has no later entries, the next entry follows it.
     pub(crate) fn purged(&self, purged: LogIndex) {
         self.update(|state| {
             state.marks.purged = state.marks.purged.max(Some(purged));

@@ -1,5 +1,4 @@
-//! What a group costs when there is nothing to do. In a process of its own, because it counts what
-//! the whole process uses.
+//! CPU use of an idle group. A separate test binary, because it measures the entire process.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -10,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use support::Cluster;
 
-/// Processor time that this process has used, in ms.
+/// CPU time that this process has used, in ms.
 fn used() -> u64 {
     const MS_PER_TICK: u64 = 10;
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
@@ -19,7 +18,7 @@ fn used() -> u64 {
     (ticks(11) + ticks(12)) * MS_PER_TICK
 }
 
-/// Processor time used over a second.
+/// CPU time used over a second.
 fn used_in_a_second() -> u64 {
     let before = used();
     let until = Instant::now() + Duration::from_secs(1);
@@ -39,7 +38,7 @@ fn an_idle_group_and_a_dead_replica_cost_next_to_nothing() {
     assert!(healthy < 200, "three idle replicas use {healthy} ms a second");
     let follower = cluster.follower();
     cluster.node(follower).kill();
-    // The first seconds are eager on purpose.
+    // A dead peer is dialled more often for the first seconds, on purpose.
     used_in_a_second();
     let one_dead = used_in_a_second();
     assert!(one_dead < 200, "two replicas and a dead one use {one_dead} ms a second");

@@ -1,10 +1,10 @@
-//! What openraft asks of the library of this name, without the 20 MiB of tables that it fills when a
-//! node starts: openraft's statistics are switched off, and nobody reads them. Nothing is counted.
+//! A no-op stub of the `base2histogram` API that openraft uses. It avoids the 20 MiB of tables that
+//! the real library fills at startup; openraft's statistics are disabled and never read.
 
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Counts nothing.
+/// Records nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Histogram<T = ()>(PhantomData<T>);
 
@@ -25,7 +25,7 @@ impl<T> Histogram<T> {
     }
 }
 
-/// Those of no samples.
+/// The statistics of an empty histogram.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PercentileStats {
     pub samples: u64,
@@ -45,7 +45,7 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// Shows nothing.
+/// Renders nothing.
 #[derive(Debug, Clone, Default)]
 pub struct AsciiChart;
 

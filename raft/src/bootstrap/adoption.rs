@@ -1,4 +1,4 @@
-//! Taking on a group's identity, by founding the group or by invitation.
+//! Adopting a group id, by creating the group, by invitation or by joining.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -16,7 +16,7 @@ pub(crate) struct Adoption {
     local: Arc<Local>,
     data_dir: PathBuf,
     failure: Failure,
-    /// One at a time, so that two invitations cannot both be accepted.
+    /// Serializes adoption, so that two invitations cannot both be accepted.
     deciding: Mutex<()>,
     adopted: watch::Sender<bool>,
 }
@@ -27,19 +27,18 @@ impl Adoption {
         Adoption { local, data_dir, failure, deciding: Mutex::new(()), adopted }
     }
 
-    /// Turns true once the node belongs to a group.
+    /// Becomes true once the node belongs to a group.
     pub(crate) fn adopted(&self) -> watch::Receiver<bool> {
         self.adopted.subscribe()
     }
 
-    /// Stores `group` as this node's group, unless it already belongs to one. Durable when it
-    /// returns.
+    /// Stores `group` as this node's group, unless it already has one. Durable on return.
     pub(crate) fn adopt(&self, group: GroupId) -> Result<(), Error> {
         let _deciding = self.deciding.lock().expect("no holder panics");
         self.store(group, false)
     }
 
-    /// The same for a group that existed before this node came.
+    /// Like [`Adoption::adopt`], for an existing group that this node joins.
     pub(crate) fn join(&self, group: GroupId) -> Result<(), Error> {
         let _deciding = self.deciding.lock().expect("no holder panics");
         self.store(group, true)
@@ -57,8 +56,8 @@ impl Adoption {
         Ok(())
     }
 
-    /// Whether this node takes on the identity that `caller` offers: if it holds nothing and
-    /// `caller` is the founder of the group that both were configured for.
+    /// Handles an invitation. Accepts it if this node is empty and `caller` is the bootstrap
+    /// coordinator of the group that both are configured for.
     pub(crate) fn invited(
         &self,
         caller: NodeId,

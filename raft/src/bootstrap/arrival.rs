@@ -1,4 +1,4 @@
-//! How a node comes to its group: with the others that found it, or later.
+//! How a node enters its group: as an initial voter, or by joining later.
 
 use std::sync::Arc;
 
@@ -11,14 +11,14 @@ use crate::network::server::RaftNode;
 use crate::parts::Parts;
 
 pub(crate) enum Arrival {
-    /// With the others that found it.
+    /// The node forms the group with the other initial voters.
     Founds(Bootstrap),
-    /// Later. Once it is a member it is like any other.
+    /// The node joins an existing group, and then behaves like any other member.
     Joins(Joining, Bootstrap),
 }
 
 impl Arrival {
-    /// `joined`: this node came to a group that existed, when it was started before.
+    /// `joined`: in an earlier run this node joined an existing group.
     pub(crate) fn of(parts: &Parts, adoption: Arc<Adoption>, joined: bool) -> Arrival {
         let bootstrap = Bootstrap {
             local: parts.local.clone(),
@@ -45,8 +45,8 @@ impl Arrival {
         Arrival::Joins(joining, bootstrap)
     }
 
-    /// Returns once this node belongs to a group; `None` if it must not take part, which then was
-    /// reported.
+    /// Returns once this node belongs to a group; `None` if it was refused, which is reported as
+    /// fatal.
     pub(crate) async fn find_group(&self) -> Option<GroupId> {
         match self {
             Arrival::Founds(bootstrap) => bootstrap.find_group().await,
@@ -54,8 +54,8 @@ impl Arrival {
         }
     }
 
-    /// Sees the node through to where it is a member, and keeps watching for peers of another
-    /// group. Returns only if the node must stop, which then was reported.
+    /// Runs until the node is a member, then keeps watching for peers of another group. Returns
+    /// only after reporting a fatal error.
     pub(crate) async fn settle(&self, raft: &RaftNode) {
         match self {
             Arrival::Founds(bootstrap) => bootstrap.form(raft).await,

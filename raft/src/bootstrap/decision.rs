@@ -1,28 +1,29 @@
-//! What a starting node should do, given what it holds and what its peers say.
+//! Decides a starting node's next step, from its own data and its peers' reports.
 //!
 //! Pure: no clock, no network, no disk.
 //!
-//! A group forms once, in this order, so that a node without data can always be told from a node
-//! that lost it:
+//! A group forms once, in this order, so that a new node can always be distinguished from one that
+//! lost its data:
 //!
-//! 1. Every node asks every peer. While all hold nothing and have the same peer list, nothing is
-//!    written.
-//! 2. The lowest node draws a group id, stores it, and invites the others to store it too.
-//! 3. Once all have, the lowest node writes the first entry, and the group elects a leader.
+//! 1. Every node queries every peer. Nothing is written until all are known to be empty and to have
+//!    the same peer list.
+//! 2. The lowest node, the coordinator, generates a group id, stores it, and invites the others to
+//!    store it too.
+//! 3. Once all have, the coordinator writes the first entry, and the group elects a leader.
 //!
-//! From then on a node that holds nothing, but is known to its peers, has lost its data.
+//! From then on, an empty node that is known to its peers has lost its data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{GroupId, NodeId, Refusal};
 
-/// What a node's data directory says.
+/// The state of a node's data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Holding {
     Nothing,
-    /// A group's identity; no entry yet, and no vote was cast.
+    /// It has a group id, but no entry and no vote.
     Adopted(GroupId),
-    /// A part in the group's history.
+    /// It has an entry or a vote.
     Formed(GroupId),
 }
 
@@ -35,25 +36,25 @@ impl Holding {
     }
 }
 
-/// This node.
+/// This node's configuration and data state.
 #[derive(Debug, Clone)]
 pub(crate) struct Me {
     pub(crate) node: NodeId,
     pub(crate) broker_name: String,
-    /// Initial voters as configured, this node included; once the group has formed, its members.
+    /// The configured initial voters, including this node; once the group has formed, its members.
     pub(crate) peers: BTreeMap<NodeId, String>,
     pub(crate) holding: Holding,
 }
 
-/// The last word from a peer; absent for one that has not been heard.
+/// The latest response from a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Heard {
     Answer(Answer),
-    /// It refused the call, or could not prove that it knows the secret.
+    /// The peer refused the request, or sent no valid HMAC token.
     WrongSecret,
 }
 
-/// What a peer says about itself.
+/// A peer's description of itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) node: NodeId,
@@ -64,20 +65,20 @@ pub(crate) struct Answer {
     pub(crate) members: BTreeSet<NodeId>,
 }
 
-/// What to do next.
+/// The next bootstrap step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Ask again; these have yet to be heard or to act.
+    /// Wait for these peers to respond or to act.
     Wait(Vec<NodeId>),
-    /// Draw a group id and store it.
+    /// Generate a group id and store it.
     Found,
-    /// Ask these to store the group id.
+    /// Ask these peers to store the group id.
     Invite(Vec<NodeId>),
     /// Write the first entry.
     Initialise,
-    /// Nothing to decide any more: take part.
+    /// Bootstrap is complete: participate in Raft.
     Run,
-    /// Stop, and say why.
+    /// Stop for this reason.
     Refuse(Refusal),
 }
 
@@ -131,7 +132,7 @@ fn adopted(me: &Me, group: GroupId, heard: &BTreeMap<NodeId, Heard>) -> Step {
     if invited.is_empty() { Step::Initialise } else { Step::Invite(invited) }
 }
 
-/// A disagreement that keeps a group from forming.
+/// A conflict with a peer that prevents the group from forming.
 fn objection(me: &Me, peer: NodeId, word: &Heard) -> Option<Refusal> {
     let addr = me.peers.get(&peer).cloned().unwrap_or_default();
     let answer = match word {
@@ -153,17 +154,17 @@ fn objection(me: &Me, peer: NodeId, word: &Heard) -> Option<Refusal> {
     None
 }
 
-/// A peer that belongs to a group while this node holds nothing. Its group has this node as a
-/// member, whose data then is gone, or it is another group.
+/// Checks for a peer that belongs to a group while this node is empty. Either this node is a member
+/// of that group and has lost its data, or it is another group.
 fn knows_me(me: &Me, peer: NodeId, word: &Heard) -> Option<Refusal> {
     let Heard::Answer(answer) = word else { return None };
     let wiped = |group| Refusal::Wiped { node: me.node, peer, group };
     match answer.holding {
         Holding::Nothing => None,
-        // An invitation is on its way to this node, unless it is the one that sends them.
+        // This node is about to be invited, unless it is the coordinator.
         Holding::Adopted(group) => (me.node == lowest(me)).then(|| wiped(group)),
         Holding::Formed(group) if answer.members.contains(&me.node) => Some(wiped(group)),
-        // It has voted but does not know the membership: its list is all there is to go by.
+        // The peer has voted but does not know the membership, so only its peer list can decide.
         Holding::Formed(group) if answer.members.is_empty() && answer.peers == me.peers => {
             Some(wiped(group))
         }
@@ -178,8 +179,8 @@ fn foreign_group(ours: GroupId, word: &Heard) -> Option<GroupId> {
     answer.holding.group().filter(|&theirs| theirs != ours)
 }
 
-/// More than half of the peer list belongs to another group: it is this node that is astray. One
-/// stray peer is no reason to stop a node that holds data.
+/// Refuses this node if most of the peer list belongs to another group, since this node is then the
+/// misplaced one. A single foreign peer does not stop a node that has data.
 fn foreign_majority(me: &Me, ours: GroupId, heard: &BTreeMap<NodeId, Heard>) -> Option<Refusal> {
     let foreign: Vec<GroupId> =
         heard.values().filter_map(|word| foreign_group(ours, word)).collect();
@@ -208,7 +209,7 @@ fn lowest(me: &Me) -> NodeId {
     me.peers.keys().next().copied().unwrap_or(me.node)
 }
 
-/// A peer list as the command line takes it.
+/// Formats a peer list as on the command line.
 pub(crate) fn list(peers: &BTreeMap<NodeId, String>) -> String {
     let entries: Vec<String> = peers.iter().map(|(id, addr)| format!("{id}={addr}")).collect();
     entries.join(",")

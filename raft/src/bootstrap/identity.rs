@@ -1,8 +1,9 @@
-//! The file that says whose data a directory holds, kept twice: either copy will do.
+//! The identity file, which names the owner of a data directory. It has two copies; either
+//! suffices.
 //!
-//! Written when the node takes on a group, before anything else is stored, and once more when the
-//! log was created, so that a log which vanished later is missed. Whether everything that the node
-//! acknowledged was synced is kept up to date from then on:
+//! It is written when the node adopts a group, before anything else is stored, and again once the
+//! log exists, so that a deleted log is detected. From then on it tracks whether all acknowledged
+//! entries were synced:
 //! ```text
 //! raftmq identity 1
 //! broker broker-a
@@ -25,9 +26,9 @@ const FILE: &str = "identity";
 const FILES: [&str; 2] = [FILE, "identity.copy"];
 const HEADING: &str = "raftmq identity 1";
 const VERSION: u32 = 1;
-/// Where the replicated log lives within the data directory.
+/// The log's directory within the data directory.
 pub(crate) const LOG_DIR: &str = "log";
-/// What the log's directory may hold before it holds a log.
+/// The only file that the log's directory may hold before the log exists.
 const LOG_LOCK: &str = "LOCK";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,24 +36,23 @@ pub(crate) struct Identity {
     pub(crate) broker_name: String,
     pub(crate) group: GroupId,
     pub(crate) node: NodeId,
-    /// It came to a group that existed, and must not help to form one.
+    /// The node joined an existing group, and must not help to bootstrap one.
     pub(crate) joined: bool,
-    /// The log was created: its directory is not empty any more.
+    /// The log was created, so its directory must not be empty.
     pub(crate) has_log: bool,
     pub(crate) synced: Synced,
 }
 
-/// Whether the log holds everything that the node acknowledged.
+/// Whether the log holds every entry that the node acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Synced {
-    /// It was synced before it was acknowledged.
+    /// Entries were synced before they were acknowledged.
     Always,
-    /// It was synced some time later: after an unclean stop and a new run of the operating system
-    /// its end may be missing.
+    /// Entries were synced later: after an unclean stop and a reboot, the log's end may be missing.
     Lazily,
-    /// Its end may be missing, and no leader has brought the node up to date since.
+    /// The log's end may be missing, and no leader has caught the node up since.
     Doubtful,
-    /// The same, because the disk did not keep it.
+    /// Like `Doubtful`, but caused by corruption.
     Damaged,
 }
 
@@ -70,10 +70,10 @@ impl Synced {
 }
 
 impl Identity {
-    /// What the data directory says; `None` when it holds nothing.
+    /// Loads the identity; `None` if the data directory is empty.
     ///
     /// # Errors
-    /// The directory belongs to another broker or node, is damaged, or cannot be read.
+    /// The directory belongs to another broker or node, is corrupt, or cannot be read.
     pub(crate) fn load(config: &Config) -> Result<Option<Identity>, Error> {
         let path = config.data_dir.join(FILE);
         let Some(identity) = read_either(&config.data_dir)? else {
@@ -98,7 +98,7 @@ impl Identity {
         Ok(Some(identity))
     }
 
-    /// Durable in both copies when it returns; the first counts where they differ.
+    /// Writes both copies durably. If they differ, the first takes precedence.
     pub(crate) fn store(&self, data_dir: &Path) -> Result<(), Error> {
         FILES.iter().try_for_each(|name| self.write(data_dir, name))
     }
@@ -162,7 +162,7 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error 
     move |source| Error::Io { action, path, source }
 }
 
-/// What one copy is.
+/// The result of reading one copy.
 enum Copied {
     Sound(Identity),
     Missing,
@@ -173,7 +173,7 @@ fn read(path: &Path) -> Result<Copied, Error> {
     match fs::read(path) {
         Ok(bytes) => {
             let text = std::str::from_utf8(&bytes).map_err(|_| "not text");
-            // A flipped bit makes another version, too; all versions end with their checksum.
+            // A flipped bit can also change the version; files of all versions end with a checksum.
             let whole = text.ok().filter(|text| is_sealed(text));
             if let Some(found) = whole.and_then(version_of).filter(|found| *found > VERSION) {
                 let (path, supported) = (path.to_owned(), VERSION);
@@ -186,7 +186,7 @@ fn read(path: &Path) -> Result<Copied, Error> {
     }
 }
 
-/// Both copies, for who looks at them.
+/// Reads both copies, for inspection.
 pub(crate) fn copies(data_dir: &Path) -> [(&'static str, Result<Identity, String>); 2] {
     FILES.map(|name| {
         let copy = match read(&data_dir.join(name)) {
@@ -199,10 +199,10 @@ pub(crate) fn copies(data_dir: &Path) -> [(&'static str, Result<Identity, String
     })
 }
 
-/// The first copy that is sound. One that is not is written anew.
+/// Returns the first intact copy, and rewrites a missing or corrupt one.
 ///
 /// # Errors
-/// Neither is sound, and there is one; or they cannot be read or written.
+/// A copy exists but neither is intact, or they cannot be read or written.
 pub(crate) fn read_either(data_dir: &Path) -> Result<Option<Identity>, Error> {
     let mut sound = None;
     let mut damage = None;
@@ -230,7 +230,7 @@ pub(crate) fn read_either(data_dir: &Path) -> Result<Option<Identity>, Error> {
     }
 }
 
-/// The text with its checksum as the last line.
+/// Appends the checksum line.
 fn sealed(text: &str) -> String {
     format!("{text}checksum {:08x}\n", crc32fast::hash(text.as_bytes()))
 }
@@ -239,7 +239,7 @@ fn is_sealed(text: &str) -> bool {
     text.rfind("checksum ").is_some_and(|at| sealed(&text[..at]) == text)
 }
 
-/// The version in a heading that looks like ours.
+/// The format version in an identity file's heading.
 fn version_of(text: &str) -> Option<u32> {
     text.lines().next()?.strip_prefix("raftmq identity ")?.parse().ok()
 }
@@ -323,7 +323,7 @@ mod tests {
         for name in FILES {
             let path = dir.path().join(name);
             for at in 0..good.len() {
-                // With the third bit, version 1 becomes 5.
+                // Flipping the third bit turns version 1 into 5.
                 for bit in [0x80, 0x04] {
                     let mut bytes = good.clone().into_bytes();
                     bytes[at] ^= bit;

@@ -1,8 +1,8 @@
-//! How a new replica comes to a group that exists: it asks any member until the leader lets it
-//! wait, stores whose group it waits in, and goes on asking until it is added.
+//! Joining an existing group: the node queries members until the leader admits it, stores the group
+//! id, and repeats its request until it is added.
 //!
-//! Only a leader that a quorum has just confirmed says yes: a member that lags might not know that
-//! this very id has a vote, which a node without its data must not cast.
+//! Only a leader just confirmed by a quorum admits a node. A lagging member might not know that
+//! this id belongs to a voter, and a node that lost its data must not vote.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -20,14 +20,14 @@ use crate::network::auth::{self, Credentials, Method};
 use crate::network::links::Links;
 use crate::{GroupId, NodeId, Refusal};
 
-/// Pause between two rounds of questions.
+/// Pause between rounds of join requests.
 const RETRY: Duration = Duration::from_millis(500);
-/// How long one member may take: the leader asks a quorum meanwhile.
+/// Timeout of one join request, during which the leader contacts a quorum.
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often a waiting node says what it waits for.
+/// Interval between log lines of a waiting node.
 const SAY_EVERY: Duration = Duration::from_secs(10);
 
-/// Brings this node to the group of those that it was told of.
+/// Joins this node to the group of its seeds.
 pub(crate) struct Joining {
     pub(crate) local: Arc<Local>,
     pub(crate) links: Arc<Links>,
@@ -39,24 +39,25 @@ pub(crate) struct Joining {
     pub(crate) segment_size: u64,
 }
 
-/// What a round of questions has brought.
+/// The result of one round of join requests.
 enum Asked {
     Welcome(GroupId),
     Refused(Refusal),
-    /// Nobody could tell; why not, of the last one asked.
+    /// No member could decide; holds the reason for the last one tried.
     Nobody(String),
 }
 
-/// What one member said.
+/// One member's response.
 enum Answer {
     Welcome(GroupId),
     Refused(Refusal),
-    /// These may know.
+    /// Try these members instead.
     Others(Vec<String>),
 }
 
 impl Joining {
-    /// Returns once this node may wait in a group; `None` if it must not, which then was reported.
+    /// Returns once this node is admitted to a group; `None` if it was refused, which is reported
+    /// as fatal.
     pub(crate) async fn find_group(&self) -> Option<GroupId> {
         let mut said = None;
         loop {
@@ -85,8 +86,8 @@ impl Joining {
         }
     }
 
-    /// Returns once this node was added, or must not be, which then was reported. Meanwhile the
-    /// leader hears that it is there.
+    /// Returns once this node was added, or was refused, which is reported as fatal. Meanwhile its
+    /// requests keep it on the leader's list of waiting nodes.
     pub(crate) async fn wait(&self) {
         let mut said = None;
         while !matches!(self.local.holding(), Holding::Formed(_)) {
@@ -102,7 +103,7 @@ impl Joining {
         tracing::info!(node = %self.local.node, "added to the group");
     }
 
-    /// Asks every member that is known or named on the way, until one can tell.
+    /// Tries the seeds and the members that they redirect to, until one decides.
     async fn ask(&self) -> Asked {
         let mut to_ask: VecDeque<String> = self.seeds.iter().cloned().collect();
         let mut asked = BTreeSet::new();
@@ -116,7 +117,7 @@ impl Joining {
                 Ok(Ok(Answer::Refused(refusal))) => return Asked::Refused(refusal),
                 Ok(Ok(Answer::Others(others))) => {
                     reason = format!("{addr} is not the leader");
-                    // The leader is the first of them.
+                    // The leader is listed first.
                     others.into_iter().rev().for_each(|addr| to_ask.push_front(addr));
                 }
                 Ok(Err(status)) => {
@@ -163,7 +164,7 @@ fn is_secret(code: Code) -> bool {
     matches!(code, Code::Unauthenticated | Code::PermissionDenied)
 }
 
-/// Says something now and then.
+/// Calls `what` at most once per log interval.
 fn say(said: &mut Option<Instant>, what: impl FnOnce()) {
     let now = Instant::now();
     if said.is_none_or(|at| now >= at + SAY_EVERY) {

@@ -1,6 +1,6 @@
-//! How a group comes into being, and how a node finds out that it must not take part.
+//! Bootstraps a group, and detects a node that must not participate.
 //!
-//! [`decision`] decides; this asks the peers and does what was decided.
+//! [`decision`] chooses each step; this module executes it.
 
 pub(crate) mod adoption;
 pub(crate) mod arrival;
@@ -30,13 +30,13 @@ use crate::{Error, GroupId, NodeId, Refusal};
 /// Pause between attempts to invite or to initialise.
 const RETRY: Duration = Duration::from_millis(100);
 const INVITE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a waiting node says whom it waits for.
+/// Interval at which a waiting node logs the peers that it waits for.
 const SAY_EVERY: Duration = Duration::from_secs(5);
-/// A node that refuses to start goes on answering for this long, so that the peers it disagrees
-/// with hear why.
+/// A node that refuses to start keeps serving for this long, so that the conflicting peers detect
+/// the conflict too.
 const LINGER: Duration = Duration::from_millis(1500);
 
-/// Brings this node into its group.
+/// Bootstraps this node as an initial voter.
 pub(crate) struct Bootstrap {
     pub(crate) local: Arc<Local>,
     pub(crate) presence: Arc<Presence>,
@@ -46,7 +46,7 @@ pub(crate) struct Bootstrap {
     pub(crate) failure: Failure,
 }
 
-/// Whom this node waits for, for the status page.
+/// The peers that this node waits for, for the status endpoint.
 #[derive(Debug, Default)]
 pub(crate) struct WaitingFor(Mutex<Vec<NodeId>>);
 
@@ -61,8 +61,8 @@ impl WaitingFor {
 }
 
 impl Bootstrap {
-    /// Returns once this node belongs to a group; `None` if it must not take part, which then was
-    /// reported.
+    /// Returns once this node belongs to a group; `None` if it was refused, which is reported as
+    /// fatal.
     pub(crate) async fn find_group(&self) -> Option<GroupId> {
         let mut changed = self.presence.changed();
         let mut adopted = self.adoption.adopted();
@@ -92,7 +92,7 @@ impl Bootstrap {
                 // These need a group, which ends this loop.
                 Step::Invite(_) | Step::Initialise | Step::Run => {}
             }
-            // Whatever changes, it is looked at again; the pause bounds how late a log line is.
+            // Any change triggers a new decision; the pause bounds the delay of a log line.
             tokio::select! {
                 _ = changed.changed() => {}
                 _ = adopted.changed() => {}
@@ -101,7 +101,7 @@ impl Bootstrap {
         }
     }
 
-    /// Sees the group through its forming, then keeps watching for peers of another group.
+    /// Runs until the group has formed, then keeps watching for peers of another group.
     pub(crate) async fn form(&self, raft: &RaftNode) {
         let mut changed = self.presence.changed();
         let mut speaker = Speaker::default();
@@ -122,7 +122,7 @@ impl Bootstrap {
                     self.refuse(refusal).await;
                     return;
                 }
-                // Only without a group.
+                // Occurs only without a group id.
                 Step::Found => {}
             }
             if !matches!(self.local.holding(), Holding::Formed(_)) {
@@ -136,10 +136,10 @@ impl Bootstrap {
     }
 
     fn step(&self) -> Step {
-        // The holding is read last: an invitation that is accepted meanwhile explains answers
-        // that would otherwise look as if this node had lost its data.
+        // The data state is read last: an invitation accepted meanwhile explains reports that would
+        // otherwise suggest that this node had lost its data.
         let heard = self.presence.heard();
-        // Once there is one, the replicated membership counts.
+        // The replicated membership takes precedence once it exists.
         let members = self.local.members().borrow().clone();
         let me = Me {
             node: self.local.node,
@@ -150,7 +150,7 @@ impl Bootstrap {
         decide(&me, &heard)
     }
 
-    /// An invited node waits for its founder.
+    /// An invited node waits for the coordinator.
     fn until_formed(&self) -> Vec<NodeId> {
         match self.local.holding() {
             Holding::Formed(_) => Vec::new(),
@@ -192,7 +192,7 @@ impl Bootstrap {
         }
     }
 
-    /// Writes the first entry: who belongs to the group.
+    /// Writes the first entry: the initial membership.
     async fn initialise(&self, raft: &RaftNode) {
         let members: BTreeMap<u64, Node> = self
             .local
@@ -210,8 +210,8 @@ impl Bootstrap {
         match raft.initialize(members).await {
             Ok(()) => tracing::info!("group has formed"),
             Err(error) => {
-                // Either it was initialised before, which the next look at it will show, or
-                // consensus has stopped, which is reported elsewhere.
+                // Either Raft is already initialised, which the next step will show, or it has
+                // stopped, which is reported elsewhere.
                 tracing::info!(%error, "failed to initialise the group");
             }
         }
@@ -224,7 +224,7 @@ impl Bootstrap {
     }
 }
 
-/// Says whom the node waits for when that changes, and now and then.
+/// Logs the peers that the node waits for, on each change and periodically.
 #[derive(Debug, Default)]
 struct Speaker {
     last: Option<(Vec<NodeId>, Instant)>,
@@ -251,7 +251,7 @@ impl Speaker {
     }
 }
 
-/// Whether `stop` was asked for; also when nobody is left to ask.
+/// Resolves when `stop` is set, or its sender is dropped.
 pub(crate) async fn stopped(mut stop: watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }

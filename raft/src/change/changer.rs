@@ -1,4 +1,4 @@
-//! Makes changes of the membership, at the leader.
+//! Executes membership changes on the leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,15 +25,15 @@ use crate::network::server::RaftNode;
 use crate::transfer::Transfer;
 use crate::{GroupId, NodeId};
 
-/// How long a node that is to be a member, or to have a new address, may take to say who it is.
+/// Timeout of the `Hello` RPC to a node that is being added or has a new address.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long it may take to hear of every member.
+/// How long to wait for the status of every member.
 const HEARING: Duration = Duration::from_millis(1500);
-/// How long a member may take to answer whether it is there.
+/// Timeout of a member's liveness probe.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 const LOOK_AGAIN: Duration = Duration::from_millis(25);
 
-/// Makes changes at the leader.
+/// Executes membership changes on the leader.
 #[derive(Clone)]
 pub(crate) struct Changer {
     pub(crate) raft: RaftNode,
@@ -47,7 +47,7 @@ pub(crate) struct Changer {
 }
 
 impl Changer {
-    /// Makes a change. Past `deadline` it goes on by itself.
+    /// Executes a change. After `deadline` it continues in the background.
     pub(crate) async fn make(
         self,
         change: Change,
@@ -62,7 +62,7 @@ impl Changer {
         });
         match timeout_at(deadline, making).await {
             Ok(Ok(made)) => made,
-            // It panicked or was aborted: the node stops.
+            // The task panicked or was aborted: the node is stopping.
             Ok(Err(_)) => Err(ChangeError::Stopped),
             Err(_elapsed) => Err(ChangeError::Unfinished(text)),
         }
@@ -85,14 +85,14 @@ impl Changer {
         Ok(ChangeOutcome { members, survives })
     }
 
-    /// How many more failures these voters tolerate, as of the tracker's last look.
+    /// How many more failures these voters tolerate, as of the tracker's last refresh.
     pub(super) fn tolerance(&self, voters: impl Iterator<Item = u64>) -> String {
         let standing = self.tracker.tracks.standing(&self.presence);
         let others = voters.map(NodeId).filter(|node| *node != self.local.node);
         survives(&others.map(|node| (node, standing.get(&node).copied())).collect::<Vec<_>>())
     }
 
-    /// A leader that was just elected has not heard of everybody: what it misses may come at once.
+    /// Retries briefly, because a newly elected leader may not have heard from every member yet.
     async fn allowed_steps(&self, change: &Change) -> Result<Vec<Step>, ChangeError> {
         let patience = Instant::now() + HEARING;
         loop {
@@ -114,12 +114,12 @@ impl Changer {
         }
     }
 
-    /// The steps of a change, if it is allowed as things are at this very moment.
+    /// The steps of a change, if it is allowed right now.
     async fn look(&self, change: &Change) -> Result<Vec<Step>, ChangeError> {
         let scene = self.scene()?;
         let first = steps(&scene, change)?;
-        // Someone who fell silent a second ago still looks connected, and once the change is begun
-        // there is no way back: who is to count is asked.
+        // A node that failed a second ago still looks connected, and a started change cannot be
+        // undone. So the members are probed first.
         if first.iter().any(|step| matches!(step, Step::Voters(_))) {
             let standing = self.heard_now(&scene).await;
             return Ok(steps(&Scene { standing, ..scene }, change)?);
@@ -127,8 +127,8 @@ impl Changer {
         Ok(first)
     }
 
-    /// The standing of the other members. Who does not answer now, or has come back without its data,
-    /// is not connected.
+    /// Probes the other members. One that does not respond, or has restarted without its data,
+    /// counts as not connected.
     async fn heard_now(&self, scene: &Scene) -> BTreeMap<NodeId, Standing> {
         let ask = scene.standing.iter().map(async |(node, standing)| {
             let addr = scene.membership.get_node(&node.0).map(|known| known.raft_addr.as_str());
@@ -139,7 +139,8 @@ impl Changer {
         join_all(ask).await.into_iter().collect()
     }
 
-    /// The group as this node sees it, if it leads it and nobody else is changing it.
+    /// The leader's view of the group; an error if this node is not the leader or a change is
+    /// pending.
     fn scene(&self) -> Result<Scene, ChangeError> {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let stored = &metrics.membership_config;
@@ -163,7 +164,7 @@ impl Changer {
             Step::HandOver => {
                 let handed_over = self.transfer.hand_over(None).await;
                 handed_over.map_err(ChangeError::NotHandedOver)?;
-                // The new leader takes the rest.
+                // The new leader executes the remaining steps.
                 Err(ChangeError::NotLeader)
             }
             Step::AddLearner(node, raft_addr) => {
@@ -190,12 +191,12 @@ impl Changer {
         members: ChangeMembers<u64, Node>,
         change: &Change,
     ) -> Result<(), ChangeError> {
-        // Who loses its vote stays as a learner, so that an interruption loses nobody.
+        // A removed voter stays as a learner, so that an interruption loses no member.
         match self.raft.change_membership(members, true).await {
             Ok(_) => Ok(()),
             Err(RaftError::Fatal(_)) => Err(ChangeError::Stopped),
             Err(RaftError::APIError(error)) => Err(match error {
-                // Perhaps between the two halves of a change.
+                // Possibly between the two phases of joint consensus.
                 ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_) => {
                     ChangeError::Unfinished(change.to_string())
                 }
@@ -207,7 +208,7 @@ impl Changer {
         }
     }
 
-    /// Asks the node at `addr` who it is; returns its client address.
+    /// Verifies the identity of the node at `addr`, and returns its client address.
     async fn greet(
         &self,
         node: NodeId,
@@ -242,23 +243,23 @@ impl Changer {
     }
 }
 
-/// As what a node is greeted.
+/// The role that a probed node is expected to have.
 #[derive(Debug, Clone, Copy)]
 enum Greeted {
-    /// It is to be added.
+    /// A node to be added.
     Waits,
-    /// It is a member.
+    /// An existing member.
     IsMember,
-    /// It is one of those whose logs make a majority.
+    /// A member whose log counts towards the majority.
     Counts,
 }
 
 impl Greeted {
-    /// Whether a node of the group `ours` that is greeted so may have this in its data directory.
+    /// Whether a node with this role in the group `ours` may have this data state.
     fn may_hold(self, holding: Holding, ours: Option<GroupId>) -> bool {
         match (self, holding) {
             (Self::Counts, Holding::Adopted(_)) | (_, Holding::Nothing) => false,
-            // Who waits may have data: the entry that made it a member was lost with its leader.
+            // A joining node may have data: the entry that added it was lost with its leader.
             (_, Holding::Adopted(group) | Holding::Formed(group)) => Some(group) == ours,
         }
     }

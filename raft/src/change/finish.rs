@@ -1,7 +1,7 @@
-//! Finishes the change of the membership that a leader before left half done.
+//! Completes a membership change that a previous leader left in joint consensus.
 //!
-//! Between two sets of voters a majority of each is needed for everything, so that the group would
-//! be more fragile than either. It goes on to the new set; who loses its vote stays as a learner.
+//! A joint configuration needs a majority of both voter sets, so it is more fragile than either.
+//! The group moves on to the new set; removed voters stay as learners.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::turn::Turn;
 use crate::network::server::RaftNode;
 
-/// How often a leader looks whether there is something to finish.
+/// Interval at which a leader checks for an incomplete change.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// Never returns, unless consensus has ended.
+/// Runs for as long as Raft does.
 pub(crate) async fn finish_changes(raft: RaftNode, turn: Turn) {
     let mut looks = interval(LOOK_EVERY);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -27,7 +27,7 @@ pub(crate) async fn finish_changes(raft: RaftNode, turn: Turn) {
         let Ok(_turn) = turn.take("completing a change that a previous leader began") else {
             continue;
         };
-        // It may have been finished before the turn came.
+        // It may have completed before the lock was acquired.
         if is_left_over(&raft) {
             let nobody = ChangeMembers::AddVoterIds([].into());
             match raft.change_membership(nobody, true).await {

@@ -1,9 +1,9 @@
-//! Changes of the membership while the group works: by its leader, one at a time.
+//! Online membership changes, made by the leader, one at a time.
 //!
-//! [`rules`] decides what is allowed, [`changer`] does it. A node becomes a voter only after it has caught
-//! up as a learner, and a voter that goes becomes a learner first, so that a change that a crash
-//! interrupts leaves a group that works, and can simply be made again. What a dead leader left half
-//! done, two sets of voters at once, its successor finishes ([`finish`]).
+//! [`rules`] validates a change and [`changer`] executes it. A node becomes a voter only after it
+//! has caught up as a learner, and a voter is demoted to a learner before it is removed. So a
+//! change interrupted by a crash leaves a working group, and can be retried. If a leader dies in
+//! joint consensus, its successor completes the change ([`finish`]).
 
 pub(crate) mod changer;
 pub(crate) mod finish;
@@ -21,20 +21,20 @@ pub use self::rules::Lag;
 use crate::transfer::TransferError;
 use crate::{Member, NodeId};
 
-/// A change of the membership.
+/// A membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// Adds a node that waits at this address (`--join`). It follows, and has no vote.
+    /// Adds the node that waits at this address (`--join`) as a learner.
     AddLearner { node: NodeId, raft_addr: String },
-    /// Gives a learner that has caught up a vote.
+    /// Makes a caught-up learner a voter.
     Promote { node: NodeId },
-    /// Takes a voter's vote; it goes on following.
+    /// Makes a voter a learner.
     Demote { node: NodeId },
-    /// Takes a node out for good.
+    /// Removes a node permanently.
     Remove { node: NodeId },
-    /// Gives `old`'s vote to the learner `with`, and takes `old` out for good.
+    /// Gives `old`'s vote to the learner `with`, and removes `old` permanently.
     Replace { old: NodeId, with: NodeId },
-    /// A member that is the same node with the same data is reached at another address.
+    /// Changes the address of a member that keeps its id and data.
     UpdateAddress { node: NodeId, raft_addr: String },
 }
 
@@ -55,37 +55,38 @@ impl fmt::Display for Change {
     }
 }
 
-/// How a change that was made, or had been made before, has left the group.
+/// The group after a change that succeeded, or had already been made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeOutcome {
     pub members: Vec<Member>,
-    /// What the group survives now.
+    /// A description of the failures that the group now tolerates.
     pub survives: String,
 }
 
 /// Why a change was not made, or may not have been.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// Not done: another node leads, or is about to because this one has handed over for the change.
+    /// Not applied: another node is the leader, or this one has transferred leadership for the
+    /// change.
     #[error("this node is not the leader")]
     NotLeader,
-    /// Not done: another change is being made.
+    /// Not applied: another change is in progress.
     #[error("another membership change is in progress: {0}")]
     Busy(String),
-    /// Not done, and not to be done as things are.
+    /// Not applied, and not allowed in the group's current state.
     #[error(transparent)]
     Refused(#[from] ChangeRefusal),
-    /// Not done: the leader is to go, and nobody took over.
+    /// Not applied: the change removes or demotes the leader, and the leadership transfer failed.
     #[error("transfer leadership first")]
     NotHandedOver(#[source] TransferError),
-    /// It was begun and may still be made. The next try goes on where it stopped.
+    /// The change was started and may still complete. A retry resumes it.
     #[error("{0}: started, outcome unknown")]
     Unfinished(String),
     #[error("the node is stopping")]
     Stopped,
 }
 
-/// Why a change must not be made as things are.
+/// Why a change is not allowed in the group's current state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeRefusal {
     #[error("node {node} is not a member; the members are {}", list(members))]

@@ -1,4 +1,4 @@
-//! How far each replica has come, as its leader sees it, and how fast it comes.
+//! Tracks the replication progress and rate of each replica, on the leader.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -14,9 +14,9 @@ use crate::network::presence::Presence;
 use crate::network::server::RaftNode;
 use crate::{Member, NodeId, SnapshotProgress};
 
-/// How often positions are noted.
+/// Interval between position samples.
 const NOTE_EVERY: Duration = Duration::from_millis(500);
-/// The rate is over so many notes: five seconds.
+/// Samples over which the rate is computed: five seconds.
 const NOTES: usize = 10;
 
 /// A group's replication, as its leader sees it.
@@ -30,29 +30,29 @@ pub struct Replication {
     pub members: Vec<MemberProgress>,
     /// Nodes that wait to be added, by ascending id.
     pub waiting: Vec<WaitingNode>,
-    /// The change of the membership that is being made, if one is.
+    /// The membership change in progress, if any.
     pub change: Option<String>,
     /// How many more failures the group tolerates now.
     pub survives: String,
 }
 
-/// How far a replica has come.
+/// A replica's replication progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberProgress {
     pub member: Member,
-    /// Stored there and equal to the leader's; `None` while nothing is known to be.
+    /// The last index known to match the leader's log; `None` if there is none yet.
     pub matched: Option<LogIndex>,
     pub lag: Option<Lag>,
-    /// Of the log, over the last seconds.
+    /// The replication rate over the last few seconds.
     pub bytes_per_second: u64,
-    /// When it will have caught up if the rates stay; `None` if it does not come nearer.
+    /// Estimated time to catch up at the current rates; `None` if the lag is not shrinking.
     pub eta: Option<Duration>,
-    /// Since it last answered; `None` if it never did, and zero for the leader itself.
+    /// Time since its last response; `None` if it never responded, and zero for the leader itself.
     pub last_contact: Option<Duration>,
     pub connected: bool,
-    /// It does not stand for election, and nobody hands over to it.
+    /// It starts no elections, and leadership is not transferred to it.
     pub drained: bool,
-    /// The snapshot that is on its way to it, if one is.
+    /// The snapshot transfer to it, if one is in progress.
     pub snapshot: Option<SnapshotProgress>,
 }
 
@@ -64,7 +64,7 @@ pub struct WaitingNode {
     pub client_addr: String,
 }
 
-/// A replica's position over the last seconds.
+/// A replica's recent positions.
 #[derive(Debug, Default, Clone)]
 struct Track {
     notes: VecDeque<(Instant, LogOffset)>,
@@ -91,14 +91,14 @@ impl Track {
     }
 }
 
-/// The tracks of all members, while this node leads.
+/// The recent positions of all members, while this node is the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Tracks {
     members: Mutex<BTreeMap<NodeId, Track>>,
 }
 
 impl Tracks {
-    /// How the members stand now, but for this node itself.
+    /// The current status of each member except this node.
     pub(crate) fn standing(&self, presence: &Presence) -> BTreeMap<NodeId, Standing> {
         let members = self.members.lock().expect("no holder panics");
         let standing = |(node, track): (&NodeId, &Track)| {
@@ -107,7 +107,7 @@ impl Tracks {
         members.iter().map(standing).collect()
     }
 
-    /// A member's position, its lag, its rate and when it will have caught up.
+    /// A member's position, lag, rate and estimated time to catch up.
     pub(crate) fn of(&self, node: NodeId, leader: NodeId) -> Tracked {
         let members = self.members.lock().expect("no holder panics");
         let Some(track) = members.get(&node) else { return Tracked::default() };
@@ -132,7 +132,7 @@ pub(crate) struct Tracked {
     pub(crate) eta: Option<Duration>,
 }
 
-/// Keeps the [`Tracks`] for as long as the node takes part.
+/// Keeps the [`Tracks`] up to date.
 #[derive(Clone)]
 pub(crate) struct Tracker {
     pub(crate) raft: RaftNode,
@@ -151,7 +151,7 @@ impl Tracker {
         }
     }
 
-    /// Brings the tracks up to date; `note` where it is time for that.
+    /// Refreshes each member's position and lag; with `sample`, also records a rate sample.
     pub(crate) fn look(&self, note: bool) {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let mut members = self.tracks.members.lock().expect("no holder panics");
@@ -181,7 +181,7 @@ impl Tracker {
         }
     }
 
-    /// Where the entry lies; the start of the log for one that is not there any more.
+    /// The end offset of an entry; the start of the log if the entry was purged.
     fn end_of(&self, index: Option<LogIndex>, start: LogOffset) -> LogOffset {
         let Some(index) = index else { return start };
         let frames = self.log.reader().frames(index..index.next(), 0);

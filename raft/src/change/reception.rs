@@ -1,4 +1,4 @@
-//! Who may wait to be added: answers of members to a node that comes with `--join`.
+//! Handles join requests from nodes started with `--join`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -17,12 +17,12 @@ use crate::read_barrier::ReadBarrier;
 use crate::roster::Listed;
 use crate::{GroupId, NodeId, Role};
 
-/// How long a quorum may take to confirm that this node leads.
+/// Timeout for a quorum to confirm this node's leadership.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
-/// A node that waits asks again sooner than this.
+/// A pending node expires after this long; a live one repeats its request sooner.
 const WAITS_FOR: Duration = Duration::from_secs(5);
 
-/// Those who asked to be added, and when they asked last.
+/// Admits joining nodes, and tracks them until they are added.
 pub(crate) struct Reception {
     pub(crate) local: Arc<Local>,
     pub(crate) role: watch::Receiver<Role>,
@@ -31,12 +31,12 @@ pub(crate) struct Reception {
     guests: Mutex<BTreeMap<NodeId, Guest>>,
 }
 
-/// Somebody who asked to be added and was not refused.
+/// A node whose join request was accepted.
 struct Guest {
     who: WaitingNode,
     asked: Instant,
-    /// It has noted down whose group it waits in. Before that it could not be added, and its id is
-    /// only kept for it.
+    /// The node has stored the group id. Until then it cannot be added, and its id is only
+    /// reserved.
     ready: bool,
 }
 
@@ -50,7 +50,7 @@ impl Reception {
         Reception { local, role, barrier, segment_size, guests: Mutex::default() }
     }
 
-    /// Who can be added now, by ascending id.
+    /// The nodes that can be added now, by ascending id.
     pub(crate) fn waiting(&self) -> Vec<WaitingNode> {
         self.guests(|guest| guest.ready)
     }
@@ -118,7 +118,7 @@ impl Reception {
         Ok(rpc::JoinResponse { group_id, ..Default::default() })
     }
 
-    /// Everybody else who may know.
+    /// A redirect to the other members, the leader first.
     fn others(&self) -> rpc::JoinResponse {
         let leader = self.role.borrow().leader;
         let members = self.local.members().borrow().clone();
@@ -136,25 +136,25 @@ fn refused(reason: String) -> rpc::JoinResponse {
     rpc::JoinResponse { refused: reason, ..Default::default() }
 }
 
-/// Who asks to be let in.
+/// The node that requests to join.
 struct Asking<'a> {
     answer: &'a Answer,
-    /// Where its peers are to reach it.
+    /// Its advertised Raft address.
     addr: &'a str,
-    /// Which group it asks.
+    /// The group that it wants to join.
     group: GroupId,
 }
 
-/// What a confirmed leader knows.
+/// The members and pending nodes known to a confirmed leader.
 struct Known<'a> {
     members: &'a BTreeMap<NodeId, String>,
-    /// The highest id that a member ever had.
+    /// The highest node id ever used.
     highest: u64,
     waiting: &'a [WaitingNode],
 }
 
-/// The members, with those that were applied a moment ago and are not among them yet: to a node that
-/// was just added its own id must not look like one that was removed.
+/// Adds the members that were just applied but are not in `members` yet, so that the id of a node
+/// that was just added does not look removed.
 fn with_listed(mut members: BTreeMap<NodeId, String>, listed: &Listed) -> BTreeMap<NodeId, String> {
     for (node, known) in &listed.nodes {
         members.entry(*node).or_insert_with(|| known.raft_addr.clone());
@@ -162,7 +162,7 @@ fn with_listed(mut members: BTreeMap<NodeId, String>, listed: &Listed) -> BTreeM
     members
 }
 
-/// Why the node must not wait in this group, or wait any longer.
+/// Checks that the node may wait to be added; the error is the reason for refusing it.
 fn may_wait(known: &Known<'_>, asking: &Asking<'_>) -> Result<(), String> {
     let Asking { answer, addr, group } = asking;
     let node = answer.node;
@@ -170,7 +170,7 @@ fn may_wait(known: &Known<'_>, asking: &Asking<'_>) -> Result<(), String> {
         return Err(format!("this is group {group}, and the data directory belongs to {theirs}"));
     }
     match (known.members.get(&node), answer.holding) {
-        // It was just added, and may have heard of it while it went on asking.
+        // The node was just added, and may have learned that while it repeated its request.
         (Some(at), Holding::Adopted(_) | Holding::Formed(_)) if at == addr => return Ok(()),
         (Some(at), Holding::Nothing) => {
             return Err(format!(
@@ -214,7 +214,7 @@ mod tests {
         Answer { node: NodeId(node), broker_name, peers, holding, members: [].into() }
     }
 
-    /// What members 1 to 3 say, node 5 having been removed, and node 6 waiting.
+    /// Checks a join request against members 1 to 3, with node 5 removed and node 6 pending.
     fn asks(node: u64, holding: Holding, addr: &str) -> Result<(), String> {
         let members = (1..=3).map(|id| (NodeId(id), format!("r{id}"))).collect();
         let (raft_addr, client_addr) = ("r6".into(), String::new());

@@ -1,4 +1,4 @@
-//! The leader's report on how far its replicas have come.
+//! The leader's replication report.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use super::progress::{MemberProgress, Replication, Tracked};
 use crate::{Member, Role};
 
 impl Changer {
-    /// `None` unless this node leads. Who waits to be added, and what is on its way to whom, is for
-    /// the caller to fill in.
+    /// `None` unless this node is the leader. The caller fills in the waiting nodes and the
+    /// snapshot transfers.
     pub(crate) fn replication(&self, role: Role, members: Vec<Member>) -> Option<Replication> {
         self.tracker.look(false);
         let metrics = self.raft.metrics().borrow_watched().clone();

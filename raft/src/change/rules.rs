@@ -1,7 +1,7 @@
-//! Which changes of the membership are allowed. Pure: no clock, no network.
+//! Validates membership changes. Pure: no clock, no network.
 //!
-//! A change must leave a majority that can go on at once: voters that are connected and lag so
-//! little that they can store the next entry in the time of a heartbeat or two.
+//! A change must leave a majority that can commit immediately: voters that are connected, and lag
+//! so little that they can store the next entry within a heartbeat or two.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use super::{Change, ChangeRefusal};
 use crate::NodeId;
 use crate::membership::Membership;
 
-/// A voter must not lag by more, or the group would stand still until it has caught up.
+/// Maximum lag of a voter; with more, the group would stall until the voter has caught up.
 pub(crate) const LAG_BYTES_MAX: u64 = 16 << 20;
 pub(crate) const LAG_ENTRIES_MAX: u64 = 1_000;
 
@@ -17,53 +17,53 @@ pub(crate) const LAG_ENTRIES_MAX: u64 = 1_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Lag {
     pub entries: u64,
-    /// Of the log.
+    /// The lag in log bytes.
     pub bytes: u64,
 }
 
 impl Lag {
-    /// Whether a replica with this lag can vote without holding the group up.
+    /// Whether a replica with this lag can vote without stalling the group.
     pub fn is_small(&self) -> bool {
         self.bytes <= LAG_BYTES_MAX && self.entries <= LAG_ENTRIES_MAX
     }
 }
 
-/// How the leader sees another member.
+/// The leader's view of another member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Standing {
     pub(crate) connected: bool,
-    /// `None`: it has not answered yet.
+    /// `None` until the member has responded.
     pub(crate) lag: Option<Lag>,
 }
 
-/// The group, as its leader sees it.
+/// The leader's view of the group.
 #[derive(Debug, Clone)]
 pub(crate) struct Scene {
     pub(crate) leader: NodeId,
-    /// The last one in the log, with one set of voters.
+    /// The last membership in the log; never joint.
     pub(crate) membership: Membership,
-    /// No member ever had a higher id.
+    /// The highest node id ever used.
     pub(crate) highest: u64,
     pub(crate) standing: BTreeMap<NodeId, Standing>,
 }
 
-/// What is to be done, once it is allowed.
+/// One step of a validated change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Step {
     AddLearner(NodeId, String),
-    /// The voters are to be these; who stops being one stays as a learner.
+    /// Replaces the voter set; removed voters stay as learners.
     Voters(BTreeSet<u64>),
-    /// Of a learner.
+    /// Removes a learner.
     Forget(NodeId),
     Readdress(NodeId, String),
-    /// Another node must lead first.
+    /// Leadership must be transferred first.
     HandOver,
 }
 
-/// The steps of `change`, in order; none if it was made before.
+/// The steps of `change`, in order; none if it was already made.
 ///
 /// # Errors
-/// Why it must not be made now. Nothing has happened.
+/// The change is not allowed now. Nothing was changed.
 pub(crate) fn steps(scene: &Scene, change: &Change) -> Result<Vec<Step>, ChangeRefusal> {
     match change {
         Change::AddLearner { node, raft_addr } => scene.add_learner(*node, raft_addr),
@@ -136,7 +136,7 @@ impl Scene {
         self.known(with)?;
         let before = self.voters();
         if self.is_gone(old) {
-            // What may be left to do is what the first attempt did not come to.
+            // An earlier attempt may have stopped before the promotion.
             return self.promote(with);
         }
         self.known(old)?;
@@ -175,7 +175,7 @@ impl Scene {
         self.membership.voter_ids().collect()
     }
 
-    /// It was a member, and is none any more.
+    /// Whether the node is a former member.
     fn is_gone(&self, node: NodeId) -> bool {
         node.0 <= self.highest && self.membership.get_node(&node.0).is_none()
     }
@@ -199,7 +199,7 @@ impl Scene {
         }
     }
 
-    /// Whether a learner is ready to vote.
+    /// Checks that a learner is ready to vote.
     fn can_vote(&self, node: NodeId) -> Result<(), ChangeRefusal> {
         match self.standing.get(&node) {
             Some(Standing { connected: true, lag: Some(lag) }) if lag.is_small() => Ok(()),
@@ -210,7 +210,7 @@ impl Scene {
         }
     }
 
-    /// Whether a majority of `voters` can go on at once.
+    /// Checks that a majority of `voters` can commit immediately.
     fn keeps_quorum(&self, voters: &BTreeSet<u64>) -> Result<(), ChangeRefusal> {
         let fit = |id: &u64| NodeId(*id) == self.leader || self.can_vote(NodeId(*id)).is_ok();
         let (fit, unfit): (Vec<u64>, Vec<u64>) = voters.iter().copied().partition(fit);
@@ -223,8 +223,8 @@ impl Scene {
     }
 }
 
-/// How many more failures the group tolerates now. `others` are its voters but for the leader, each
-/// with its standing if it has one.
+/// Describes how many more failures the group tolerates. `others` are the voters except the leader,
+/// each with its status if known.
 pub(crate) fn survives(others: &[(NodeId, Option<Standing>)]) -> String {
     let voters = others.len() + 1;
     let unavailable = others.iter().filter_map(|(node, standing)| match standing {

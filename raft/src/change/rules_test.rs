@@ -6,7 +6,7 @@ const DEAD: Standing = Standing { connected: false, lag: Some(Lag { entries: 3, 
 const SLOW: Standing =
     Standing { connected: true, lag: Some(Lag { entries: 3, bytes: LAG_BYTES_MAX + 1 }) };
 
-/// Led by node 1; all others are fine.
+/// A group led by node 1, in which all others are healthy.
 fn scene(voters: &[u64], learners: &[u64]) -> Scene {
     let node = |id: &u64| (*id, Node { raft_addr: format!("r{id}"), client_addr: String::new() });
     let nodes: BTreeMap<u64, Node> = voters.iter().chain(learners).map(node).collect();

@@ -1,4 +1,4 @@
-//! Whose turn it is to change the membership: one change at a time.
+//! The lock that allows one membership change at a time.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::ChangeError;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Turn {
     lock: Arc<Mutex<()>>,
-    /// What holds the lock.
+    /// A description of the change that holds the lock.
     what: Arc<std::sync::Mutex<String>>,
 }
 
@@ -26,7 +26,7 @@ impl Turn {
         }
     }
 
-    /// What is being done.
+    /// The change in progress, if any.
     pub(crate) fn holder(&self) -> Option<String> {
         let free = self.lock.try_lock().is_ok();
         (!free).then(|| self.what.lock().expect("no holder panics").clone())

@@ -1,7 +1,7 @@
-//! Log time: the stamps that the leader gives to entries, and how it goes on between them.
+//! Log time: the clock from which the leader stamps entries.
 //!
 //! It follows group time (see [`quorum`]) and never goes back. While group time is behind it, log
-//! time runs at half speed, so that timers slow down instead of standing still.
+//! time runs at half speed, so that timers slow down instead of stopping.
 
 pub(crate) mod quorum;
 
@@ -15,22 +15,22 @@ use tokio::time::Instant;
 
 use self::quorum::{GroupTime, Readings, TOLERANCE, distance};
 
-/// By how much the wall clock may be behind log time before an operator is told.
+/// How far the wall clock may be behind log time before a warning is logged.
 const LARGE_SKEW: Duration = Duration::from_millis(500);
 
-/// What a node takes for log time. The leader's decides stamps.
+/// A node's estimate of log time. The leader's clock determines the stamps.
 #[derive(Debug)]
 pub struct LogClock {
     seen: Mutex<Seen>,
     group: watch::Sender<Option<GroupTime>>,
 }
 
-/// It was at least so late at that moment.
+/// A lower bound of log time at a monotonic instant.
 #[derive(Debug, Clone, Copy)]
 struct Seen {
     time: Timestamp,
     at: Instant,
-    /// In which this is counted.
+    /// The term in which it was taken.
     term: u64,
 }
 
@@ -61,7 +61,7 @@ impl LogClock {
         self.group.borrow().map_or(Timestamp(0), |group| group.retention())
     }
 
-    /// Takes the voters' clocks into account. `last` is the last stamp in the log.
+    /// Updates group time from the voters' clocks. `last` is the last stamp in the log.
     pub(crate) fn update(&self, readings: &Readings, last: Timestamp) {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         self.group.send_modify(|group| {
@@ -79,14 +79,14 @@ impl LogClock {
         let _ = self.group.subscribe().wait_for(Option::is_some).await;
     }
 
-    /// Log time now. `last` is a stamp that is known from the log, the later the better. What is
-    /// due by this time is due for the next entry, if this node leads and knows the last stamp.
+    /// The current log time. `last` is a stamp from the log, ideally the latest. If this node is
+    /// the leader and knows the last stamp, the next entry's stamp is at least this time.
     pub fn now(&self, last: Timestamp) -> Timestamp {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         seen.go_on(self.wall(), last, Instant::now())
     }
 
-    /// The same for an entry to be written in this term, behind one that is stamped `last`.
+    /// The stamp for an entry of this term that follows one stamped `last`.
     pub(crate) fn stamp(&self, term: u64, last: Timestamp) -> Timestamp {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         seen.begin(term, last, Instant::now());
@@ -95,9 +95,9 @@ impl LogClock {
 }
 
 impl Seen {
-    /// Log time goes on where the leader before left it. It stood still while nobody led, so that
-    /// what this node counted since an earlier term of its own would be a leap, and leases would
-    /// end early.
+    /// Resumes log time from the previous leader's last stamp. Log time stopped while there was no
+    /// leader, so counting from this node's earlier term would make it jump, and leases would
+    /// expire early.
     fn begin(&mut self, term: u64, last: Timestamp, at: Instant) {
         if self.term != term {
             *self = Seen { time: last, at, term };
@@ -108,7 +108,7 @@ impl Seen {
         let elapsed = at.saturating_duration_since(self.at);
         let slowly = Timestamp(self.time.0 + millis(elapsed) / 2);
         let time = wall.max(last);
-        // Counted from one moment for as long as it is slow: halves of milliseconds add up.
+        // The anchor stays fixed while time runs at half speed, so that half milliseconds add up.
         if time <= slowly {
             return slowly;
         }
@@ -117,14 +117,14 @@ impl Seen {
     }
 }
 
-/// Tells of large skew, once until the wall clock has caught up.
+/// Limits the skew warning to one, until the wall clock has caught up.
 #[derive(Debug, Default)]
 pub(crate) struct SkewAlarm {
     told: bool,
 }
 
 impl SkewAlarm {
-    /// Whether to tell that the wall clock is so far behind.
+    /// Whether to warn about this skew.
     pub(crate) fn rings(&mut self, skew: Duration) -> bool {
         let rings = skew > LARGE_SKEW && !self.told;
         self.told = (self.told || rings) && !skew.is_zero();

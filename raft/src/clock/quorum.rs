@@ -22,9 +22,9 @@ pub(crate) fn distance(one: Timestamp, other: Timestamp) -> Duration {
 /// The wall clocks of the voters at one instant.
 #[derive(Debug)]
 pub(crate) struct Readings {
-    /// This node's, if it votes.
+    /// This node's clock, if it is a voter.
     pub(crate) own: Option<Timestamp>,
-    /// Of the other voters that reported recently.
+    /// The clocks of the other voters that reported recently.
     pub(crate) peers: Vec<Timestamp>,
     pub(crate) voters: usize,
 }
@@ -58,7 +58,7 @@ impl Readings {
 pub(super) struct GroupTime {
     time: Timestamp,
     at: Instant,
-    /// The furthest that retention has come.
+    /// The highest retention time so far.
     retention: Timestamp,
 }
 

@@ -1,10 +1,10 @@
-//! Who may call: every call names its sender, its addressee and its group in metadata, and with a
-//! shared secret proves it. It also tells which wire versions its sender speaks: a call of a release
-//! that has none in common with this one is refused, whatever it asks.
+//! Authentication of Raft RPCs. Every request names its sender, recipient and group in metadata,
+//! and is signed if there is a shared secret. It also lists the sender's wire versions: any request
+//! from a release with no version in common with this one is refused.
 //!
-//! The code is `HMAC-SHA256(secret, method, from, to, broker, group, nonce)`, each field preceded
-//! by its length. It keeps strangers and misconfigured nodes out. It can be replayed; the broker's
-//! port prevents that with a handshake on each connection, and adds TLS.
+//! The signature is `HMAC-SHA256(secret, method, from, to, broker, group, nonce)`, each field
+//! preceded by its length. It keeps unknown and misconfigured nodes out. It can be replayed; the
+//! broker's port prevents that with a handshake on each connection, and adds TLS.
 
 use std::fmt::Write as _;
 use std::sync::{Arc, OnceLock};
@@ -24,14 +24,14 @@ const BROKER: &str = "raftmq-broker";
 const GROUP: &str = "raftmq-group";
 const NONCE: &str = "raftmq-nonce";
 const CODE: &str = "raftmq-code";
-/// `OLDEST-NEWEST`, in calls and in the refusal of one. No part of the code, which releases before it
-/// would compute without; nobody gains anything by changing it but a refusal.
+/// `OLDEST-NEWEST`, in requests and in version refusals. It is not signed, because older releases
+/// compute the signature without it; tampering can only cause a refusal.
 const WIRE: &str = "raftmq-wire";
 
 /// Bytes of randomness in a nonce.
 pub(crate) const NONCE_LEN: usize = 16;
 
-/// The calls of the Raft service.
+/// The RPCs of the Raft service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Method {
     Hello,
@@ -68,7 +68,8 @@ impl Method {
         }
     }
 
-    /// Nodes that do not share a group yet use these to find out; they judge by the content.
+    /// Whether nodes use this RPC before they share a group; its handler then validates the
+    /// content.
     fn before_group(self) -> bool {
         match self {
             Method::Hello | Method::Invite | Method::Join => true,
@@ -86,7 +87,7 @@ impl Method {
     }
 }
 
-/// Signs calls of this node, and judges calls to it.
+/// Signs this node's requests, and verifies incoming ones.
 #[derive(Debug, Clone)]
 pub(crate) struct Credentials {
     node: NodeId,
@@ -106,7 +107,7 @@ impl Credentials {
         Credentials { node, broker_name: broker_name.into(), secret, group }
     }
 
-    /// Adds the metadata of a call to `to`.
+    /// Adds the authentication metadata to a request for `to`.
     pub(crate) fn sign<T>(&self, request: &mut Request<T>, to: NodeId, method: Method) {
         let claim = Claim {
             method,
@@ -129,19 +130,19 @@ impl Credentials {
             (WIRE, wire),
         ];
         for (name, value) in fields {
-            // A broker name that is no ASCII cannot be put here; the peer then refuses the call.
+            // A non-ASCII broker name is not valid metadata; the peer then refuses the request.
             if let Some(Ok(value)) = value.map(|value| value.parse()) {
                 metadata.insert(name, value);
             }
         }
     }
 
-    /// The sender of a call, if it may make it.
+    /// Authenticates a request, and returns its sender.
     ///
     /// # Errors
-    /// `UNAUTHENTICATED`: another secret, or one side has none. `PERMISSION_DENIED`: no secret,
-    /// and not a loopback address. `FAILED_PRECONDITION`: meant for another node or group, or of a
-    /// release that this one cannot talk to, see [`mismatch`].
+    /// `UNAUTHENTICATED`: the secrets differ, or one side has none. `PERMISSION_DENIED`: no secret,
+    /// and not a loopback address. `FAILED_PRECONDITION`: meant for another node or group, or sent
+    /// by an incompatible release, see [`mismatch`].
     pub(crate) fn admit<T>(&self, request: &Request<T>, method: Method) -> Result<NodeId, Status> {
         let plain = || Peer { address: request.remote_addr(), authenticated: false };
         let peer = request.extensions().get().copied().unwrap_or_else(plain);
@@ -191,13 +192,13 @@ impl Credentials {
         }
     }
 
-    /// Proves to the sender of `nonce` that this node knows the secret; empty without one.
+    /// The HMAC token for `nonce`, which proves that this node knows the secret; empty without one.
     pub(crate) fn proof(&self, nonce: &[u8]) -> Vec<u8> {
         let Some(secret) = &self.secret else { return Vec::new() };
         self.proof_code(secret, self.node, nonce).finalize().into_bytes().to_vec()
     }
 
-    /// Whether `proof` is what `peer` had to answer to `nonce`.
+    /// Whether `proof` is `peer`'s valid HMAC token for `nonce`.
     pub(crate) fn is_proof(&self, peer: NodeId, nonce: &[u8], proof: &[u8]) -> bool {
         match &self.secret {
             Some(secret) => self.proof_code(secret, peer, nonce).verify_slice(proof).is_ok(),
@@ -214,7 +215,7 @@ fn versions_text(versions: Versions) -> String {
     format!("{}-{}", versions.oldest(), versions.newest())
 }
 
-/// A release that does not tell speaks the first version alone.
+/// A release that sends no versions supports only version 1.
 #[allow(clippy::result_large_err, reason = "tonic's own error type")]
 fn versions_in(metadata: &MetadataMap) -> Result<Versions, Status> {
     let Some(told) = metadata.get(WIRE) else { return Ok(Versions::told(1, 1)) };
@@ -225,7 +226,7 @@ fn versions_in(metadata: &MetadataMap) -> Result<Versions, Status> {
     read.ok_or_else(|| Status::invalid_argument(WIRE))
 }
 
-/// What a caller is told with whom this node cannot talk.
+/// The error for a caller with incompatible wire versions.
 fn refused(mismatch: Mismatch) -> Status {
     let text = format!("the caller has an incompatible protocol version: {mismatch}");
     let mut refusal = Status::failed_precondition(text);
@@ -234,13 +235,13 @@ fn refused(mismatch: Mismatch) -> Status {
     refusal
 }
 
-/// Why a peer refused a call, if that is because of the wire versions: as seen from here.
+/// The version mismatch, from this node's side, if that is why a peer refused a request.
 pub(crate) fn mismatch(refusal: &Status) -> Option<Mismatch> {
     refusal.metadata().get(WIRE)?;
     wire::ours().meet(versions_in(refusal.metadata()).ok()?).err()
 }
 
-/// What a call says about itself.
+/// The signed metadata of a request.
 #[derive(Debug)]
 struct Claim {
     method: Method,

@@ -1,4 +1,4 @@
-//! Calls to other replicas, as openraft makes them.
+//! The RPC client through which openraft calls other replicas.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -43,16 +43,16 @@ use crate::upkeep::Counters;
 type RpcError = RPCError<TypeConfig>;
 type AppendStream<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>;
 
-/// Makes the clients that openraft asks for.
+/// Creates clients for openraft.
 pub(crate) struct Factory {
     pub(crate) links: Arc<Links>,
     pub(crate) node: NodeId,
     pub(crate) boot_id: u64,
-    /// How long a request on a stream may stay unanswered.
+    /// Response timeout on a replication stream.
     pub(crate) append_deadline: Duration,
     pub(crate) log: Arc<CommitLog>,
     pub(crate) segment_size: u64,
-    /// Bytes per second of a snapshot.
+    /// Snapshot transfer rate in bytes per second.
     pub(crate) snapshot_rate: u64,
     pub(crate) upkeep: Arc<Counters>,
 }
@@ -87,7 +87,7 @@ impl RaftNetworkFactory<TypeConfig> for Factory {
     }
 }
 
-/// What a client's appends are.
+/// The kind of append requests that a client sends.
 #[derive(Debug, Clone, Copy)]
 enum Lane {
     /// Entries, as a stream.
@@ -100,7 +100,7 @@ enum Lane {
 pub(crate) struct Client {
     links: Arc<Links>,
     target: NodeId,
-    /// Where it was when this client was made.
+    /// The peer's address when this client was created.
     addr: String,
     node: NodeId,
     boot_id: u64,
@@ -113,14 +113,14 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// The way to the peer. It may have moved since this client was made.
+    /// The link to the peer, whose address may have changed since this client was created.
     fn link(&self) -> Link {
         self.links.latest(self.target).unwrap_or_else(|| self.links.to(self.target, &self.addr))
     }
 
     fn failed(&self, status: &Status) -> RpcError {
         match status.code() {
-            // Nobody is there: give it time.
+            // The peer is unreachable: back off.
             Code::Unavailable => RPCError::Unreachable(Unreachable::new(status)),
             _ => RPCError::Network(NetworkError::new(status)),
         }
@@ -131,12 +131,12 @@ impl Client {
         RPCError::Timeout(Timeout { action, id, target, timeout: after })
     }
 
-    /// How long an answer may take.
+    /// The response timeout.
     fn patience(&self) -> Duration {
         if Bug::B01.is_sown() { Duration::from_millis(100) } else { self.append_deadline }
     }
 
-    /// Sends one message and awaits its answer for as long as openraft does.
+    /// Sends one request and awaits its response, with openraft's timeout.
     async fn call<T>(
         &self,
         action: RPCTypes,
@@ -183,10 +183,10 @@ impl Client {
         results.boxed()
     }
 
-    /// Opens a stream once there is something to send; `None` if there is nothing any more.
+    /// Opens a stream once there is a request to send; `None` if the input has ended.
     ///
-    /// The first request is taken before the connection is tried: openraft paces its attempts to
-    /// reach a dead replica by holding that request back.
+    /// The first request is awaited before connecting: openraft paces its attempts to reach a dead
+    /// replica by delaying that request.
     async fn open_stream<S>(&self, mut input: S) -> Result<Option<Answers>, RpcError>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -212,8 +212,8 @@ impl Client {
         }
     }
 
-    /// The next answer. Waits as long as nothing is outstanding, but not for an answer that is
-    /// overdue: a connection whose other end vanished would stall this replica for good.
+    /// The next response. Waits indefinitely while no request is outstanding, but times out on an
+    /// overdue response: a half-open connection would stall this replica forever.
     async fn next_answer(
         &self,
         answers: &mut Answers,
@@ -246,27 +246,27 @@ fn malformed(error: &convert::Malformed) -> RpcError {
     RPCError::Network(NetworkError::new(error))
 }
 
-/// Answers to the requests of one stream, in order.
+/// The responses of one stream, in request order.
 struct Answers {
     stream: Streaming<rpc::AppendResponse>,
     sent: Sent,
     _listens: Listens,
 }
 
-/// Held by whoever still listens for answers.
+/// Held by the reader of the responses; dropping it ends the request stream.
 type Listens = oneshot::Sender<Infallible>;
 
-/// The requests, which end as soon as nobody listens for answers any more.
+/// Wraps `requests` so that they end as soon as the returned guard is dropped.
 ///
-/// In HTTP/2 a request may go on after its response has ended, which a node that stops does first.
-/// openraft's next stream shares its state with this one: what this one still took would never be
-/// sent again, and waited for without end.
+/// In HTTP/2 a request stream can outlive its response stream, which a stopping node ends first.
+/// openraft's next stream shares its state with this one, so entries that this one still consumed
+/// would never be resent, and would be awaited forever.
 fn while_held<S: Stream>(requests: S) -> (Listens, impl Stream<Item = S::Item>) {
     let (listens, gone) = oneshot::channel();
     (listens, requests.take_until(gone))
 }
 
-/// When the requests that are not answered yet were sent, and their last entries.
+/// The send time and last entry of each outstanding request.
 #[derive(Debug, Clone, Default)]
 struct Sent(Arc<Mutex<VecDeque<Unanswered>>>);
 
@@ -356,13 +356,13 @@ impl NetTransferLeader<TypeConfig> for Client {
         if response.refused.is_empty() {
             return Ok(Ok(()));
         }
-        // The error that a replica answers with cannot be made outside of openraft.
+        // The replica's error type cannot be constructed outside openraft.
         Err(RPCError::Network(NetworkError::from_string(response.refused)))
     }
 }
 
 impl NetBackoff<TypeConfig> for Client {
-    /// The policy of the configuration.
+    /// Uses the configured backoff policy.
     fn backoff(&self) -> Option<Backoff> {
         None
     }
@@ -371,8 +371,8 @@ impl NetBackoff<TypeConfig> for Client {
 impl NetSnapshot<TypeConfig> for Client {
     type SnapshotData = Snapshot;
 
-    /// Takes as long as it takes: it goes on while the receiver says that it is at work, and ends
-    /// when openraft wants it to.
+    /// Has no overall timeout: it continues while the receiver sends keep-alives, until openraft
+    /// cancels it.
     async fn full_snapshot(
         &mut self,
         vote: VoteOf<TypeConfig>,
@@ -403,7 +403,7 @@ impl NetSnapshot<TypeConfig> for Client {
             Err(error) => {
                 tracing::warn!(peer = %self.target, error = %Chain(&error), "failed to send a snapshot");
                 Err(match &error {
-                    // In its own time: what has arrived is kept.
+                    // Retry after a backoff; the receiver keeps the data that has arrived.
                     ShipError::Refused(_) | ShipError::Silent | ShipError::Here(_) => {
                         StreamingError::Unreachable(Unreachable::new(&error))
                     }

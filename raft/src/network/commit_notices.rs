@@ -1,7 +1,7 @@
-//! Lets the commit index ride on the next entries.
+//! Piggybacks the commit index on the next entries.
 //!
 //! openraft follows each commit with an append request that has no entries. On a busy group that
-//! doubles the messages, although the next entries carry the same news a moment later.
+//! doubles the messages, although the next entries carry the commit index a moment later.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Between what travels and what openraft takes.
+//! Conversions between wire messages and openraft's types.
 
 use commitlog::position::{LogId, LogIndex, LogOffset, Term};
 use commitlog::{Bug, Kind};
@@ -160,7 +160,7 @@ pub(crate) fn to_extent(segment: &rpc::SnapshotSegment) -> Result<commitlog::Ext
     })
 }
 
-/// What a replica answered to an append: how far it matches, or why not.
+/// A replica's response to an append: its matched entry, or the reason for rejecting it.
 pub(crate) type AppendResult = Result<Option<RaftLogId>, StreamAppendError<TypeConfig>>;
 
 pub(crate) fn append_response(result: &AppendResult) -> rpc::AppendResponse {

@@ -1,4 +1,4 @@
-//! Asks a node who it is. Its answer must prove that it knows the secret.
+//! The `Hello` RPC, which identifies a node. The response must carry a valid HMAC token.
 
 use std::time::Duration;
 
@@ -13,11 +13,11 @@ use crate::local::Local;
 /// Response metadata: the node's stall score in milliseconds.
 pub(super) const STALL_MS: &str = "raftmq-stall-ms";
 
-/// What a node says of itself, and of the caller.
+/// A node's response to `Hello`.
 #[derive(Debug, Clone)]
 pub(crate) struct Greeting {
     pub(crate) from: rpc::Introduction,
-    /// The caller was a member and is none any more.
+    /// The caller was removed from the group.
     pub(crate) removed: bool,
     /// Its stall score; `None` if it avoids leadership, or its release reports none.
     pub(crate) stall: Option<Duration>,

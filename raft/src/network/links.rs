@@ -1,7 +1,7 @@
 //! Connections to the other replicas.
 //!
-//! Each has three: one for entries, one for snapshots, which are slow on purpose, and one for
-//! everything that must not wait behind either.
+//! Each peer has three: one for entries, one for throttled snapshots, and one for control messages,
+//! which must not wait behind either.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -19,7 +19,7 @@ use crate::{NodeId, Platform};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The way to one peer. Connects when first used, and again after a connection broke.
+/// The channels to one peer. Each connects on first use, and reconnects after a failure.
 #[derive(Debug, Clone)]
 pub(crate) struct Link {
     pub(crate) node: NodeId,
@@ -57,7 +57,7 @@ impl Link {
         client(self.snapshot.clone())
     }
 
-    /// A call to this peer, signed.
+    /// A signed request to this peer.
     pub(crate) fn request<T>(&self, method: Method, message: T) -> Request<T> {
         let mut request = Request::new(message);
         self.credentials.sign(&mut request, self.node, method);
@@ -71,8 +71,8 @@ fn client(channel: Channel) -> RaftClient<Channel> {
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// An address that cannot be parsed becomes one that nobody can connect to, which is how an address
-/// that does not resolve behaves as well.
+/// An unparsable address is replaced by an unreachable one, so that it behaves like an address that
+/// does not resolve.
 fn endpoint(addr: &str) -> Endpoint {
     let endpoint = Endpoint::from_shared(format!("http://{addr}"))
         .unwrap_or_else(|_invalid| Endpoint::from_static("http://invalid.invalid:1"));
@@ -99,7 +99,7 @@ impl Links {
         Links { credentials, platform, open: Mutex::new(BTreeMap::new()) }
     }
 
-    /// A link to whoever is at `addr`, for calls that do not name an addressee.
+    /// A link to the unidentified node at `addr`, for RPCs that name no recipient.
     pub(crate) fn anybody(&self, addr: &str) -> Link {
         Link::open(NodeId(0), addr, self.credentials.clone(), &*self.platform)
     }
@@ -113,7 +113,7 @@ impl Links {
         self.open.lock().expect("no holder panics").remove(&node);
     }
 
-    /// The link to `node`, opened anew when its address has changed.
+    /// The link to `node`, reopened if its address has changed.
     pub(crate) fn to(&self, node: NodeId, addr: &str) -> Link {
         let mut open = self.open.lock().expect("no holder panics");
         match open.get(&node) {

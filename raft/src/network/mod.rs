@@ -1,4 +1,4 @@
-//! What the replicas say to each other, over gRPC on the Raft port.
+//! Communication between replicas, over gRPC on the Raft port.
 
 pub(crate) mod auth;
 pub(crate) mod client;
@@ -10,7 +10,8 @@ pub(crate) mod presence;
 pub(crate) mod server;
 pub(crate) mod watchers;
 
-/// The largest message, far above the largest entry (`Limits::command_bytes`) with its company.
+/// Maximum message size, far above the largest entry (`Limits::command_bytes`) plus the rest of its
+/// request.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 128 << 20;
 
 /// HTTP/2 flow-control windows: the defaults of 64 KiB would stop the pipeline at every entry.
@@ -19,6 +20,6 @@ pub(crate) const CONNECTION_WINDOW: u32 = 16 << 20;
 /// Bytes of one HTTP/2 frame, each of which costs a system call; the default is 16 KiB.
 pub(crate) const FRAME_BYTES: u32 = 256 << 10;
 
-/// How soon a connection whose other end fell silent is given up.
+/// Keep-alive settings, which bound how soon an unresponsive connection is closed.
 pub(crate) const KEEP_ALIVE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
 pub(crate) const KEEP_ALIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);

@@ -1,8 +1,8 @@
-//! Who is there: what each peer last said about itself, and whether its process lives.
+//! Peer presence: each peer's latest report, and whether its process is alive.
 //!
-//! To each peer a call is held open whose end shows at once that a connection broke. What that
-//! means is found out by dialling again: refused means that nobody listens there any more, another
-//! boot id means another process, anything else may be the network.
+//! A `Watch` stream to each peer stays open, so a broken connection is noticed immediately.
+//! Redialling finds the cause: a refused connection means that no process listens, a new boot id
+//! means a restart, and anything else may be the network.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,26 +24,26 @@ use crate::failure::Failure;
 use crate::local::{self, Local};
 use crate::{DiskSpace, NodeId, Platform, Refusal};
 
-/// How long a peer may take to answer who it is.
+/// Timeout of the `Hello` RPC.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
 /// Pause between attempts while a group forms, and before a lost peer is dialled again.
 const POLL: Duration = Duration::from_millis(100);
-/// A peer that was there a moment ago is dialled at this pace, for this long: whether its process
-/// is gone decides how soon a new leader is elected.
+/// A peer that has just disconnected is dialled at this interval, for this long: detecting its
+/// death determines how soon a new leader is elected.
 const EAGER_POLL: Duration = Duration::from_millis(15);
 const EAGER_FOR: Duration = Duration::from_secs(2);
 /// Peers report every second; an older report is not used.
 const MAX_REPORT_AGE: Duration = Duration::from_secs(3);
 
-/// What is known of a peer's process.
+/// The state of a peer's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Process {
-    /// Not heard of, or the connection broke and dialling gives no clear answer.
+    /// No contact yet, or the connection broke and redialling was inconclusive.
     Unknown,
     /// Connected to the process with this boot id.
     Alive { boot_id: u64 },
-    /// Nobody listens at its address.
+    /// Its address refuses connections.
     Refused,
 }
 
@@ -53,15 +53,15 @@ struct Peer {
     heard: Option<Heard>,
     client_addr: Option<String>,
     client_addrs: Vec<String>,
-    /// It must not be handed leadership.
+    /// Leadership must not be transferred to it.
     drained: bool,
-    /// It is to lead whenever it can.
+    /// It is a preferred leader.
     preferred: bool,
-    /// Of the process that introduced itself last.
+    /// The feature level in its latest introduction.
     feature_level: Option<u32>,
     /// The term that the node had reached when that process started.
     born_in_term: u64,
-    /// Of its disk, and when it said so.
+    /// Its disk space, and when that was reported.
     disk: Option<(DiskSpace, Instant)>,
     /// Its wall clock, if its release reports one, and when that report arrived.
     clock: Option<(Option<Timestamp>, Instant)>,
@@ -69,7 +69,7 @@ struct Peer {
     led_quorum: Option<Instant>,
     /// Why the last attempt to connect failed, as it was logged.
     dial_error: Option<io::ErrorKind>,
-    /// Why it cannot be talked to.
+    /// Set if its wire versions are incompatible.
     mismatch: Option<Mismatch>,
 }
 
@@ -89,7 +89,7 @@ const UNKNOWN: Peer = Peer {
     mismatch: None,
 };
 
-/// The latest about every peer.
+/// The latest known state of every peer.
 #[derive(Debug)]
 pub(crate) struct Presence {
     peers: Mutex<BTreeMap<NodeId, Peer>>,
@@ -103,34 +103,34 @@ impl Default for Presence {
 }
 
 impl Presence {
-    /// Counts up whenever something about a peer has changed.
+    /// A counter that increases whenever a peer's state changes.
     pub(crate) fn changed(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }
 
-    /// The last word from every peer that was heard.
+    /// The latest report of every peer that has sent one.
     pub(crate) fn heard(&self) -> BTreeMap<NodeId, Heard> {
         let peers = self.peers.lock().expect("no holder panics");
         peers.iter().filter_map(|(id, peer)| Some((*id, peer.heard.clone()?))).collect()
     }
 
-    /// Where clients reach a peer, if it said so.
+    /// A peer's client address, if it has advertised one.
     pub(crate) fn client_addr(&self, node: NodeId) -> Option<String> {
         self.peers.lock().expect("no holder panics").get(&node)?.client_addr.clone()
     }
 
-    /// Where clients reach each listener of a peer, if it said so.
+    /// The advertised client address of each of a peer's listeners.
     pub(crate) fn client_addrs(&self, node: NodeId) -> Vec<String> {
         let peers = self.peers.lock().expect("no holder panics");
         peers.get(&node).map(|peer| peer.client_addrs.clone()).unwrap_or_default()
     }
 
-    /// Whether the process of a peer that led in `term` is certainly gone. `boot_id` is `None` if it
-    /// was never heard, `term` 0 if it is not known.
+    /// Whether the process of a peer that led in `term` is certainly dead. `boot_id` is `None` and
+    /// `term` is 0 if unknown.
     pub(crate) fn is_gone(&self, node: NodeId, boot_id: Option<u64>, term: u64) -> bool {
         let peers = self.peers.lock().expect("no holder panics");
         let Some(peer) = peers.get(&node) else { return false };
-        // Today's process was born later.
+        // The current process started after that term began.
         let outlived = (1..=peer.born_in_term).contains(&term);
         match (peer.process, boot_id) {
             (Process::Refused, _) => true,
@@ -149,7 +149,7 @@ impl Presence {
         peers.get(&node).is_some_and(|peer| peer.drained)
     }
 
-    /// The peers that are to lead whenever they can, by ascending id.
+    /// The preferred leaders among the peers, by ascending id.
     pub(crate) fn preferred(&self) -> Vec<NodeId> {
         let peers = self.peers.lock().expect("no holder panics");
         peers.iter().filter(|(_, peer)| peer.preferred).map(|(node, _)| *node).collect()
@@ -161,7 +161,7 @@ impl Presence {
         (peer.drained, peer.preferred) = (drained, preferred);
     }
 
-    /// A peer introduced itself, by calling or by answering.
+    /// Records a peer's introduction, from a request or a response.
     pub(crate) fn introduced(&self, peer: NodeId, from: &rpc::Introduction) {
         self.set_clock(peer, from.wall_clock_ms);
         let heard = local::answer(from).map(Heard::Answer);
@@ -176,30 +176,30 @@ impl Presence {
         });
     }
 
-    /// Whether a peer has introduced itself to this process, and can be talked to.
+    /// Whether a peer has introduced itself to this process, with compatible wire versions.
     pub(crate) fn is_met(&self, node: NodeId) -> bool {
         let peers = self.peers.lock().expect("no holder panics");
         peers.get(&node).is_some_and(|peer| peer.feature_level.is_some() && peer.mismatch.is_none())
     }
 
-    /// The peers that speak no wire version of ours, by ascending id.
+    /// The peers with incompatible wire versions, by ascending id.
     pub(crate) fn mismatches(&self) -> Vec<(NodeId, Mismatch)> {
         let peers = self.peers.lock().expect("no holder panics");
         peers.iter().filter_map(|(node, peer)| Some((*node, peer.mismatch?))).collect()
     }
 
-    /// The newest commands that a peer understands, if it said so.
+    /// A peer's feature level, if it has reported one.
     pub(crate) fn feature_level(&self, node: NodeId) -> Option<u32> {
         self.peers.lock().expect("no holder panics").get(&node)?.feature_level
     }
 
-    /// What a peer said of its disk, if that is no older than `age`.
+    /// A peer's reported disk space, if the report is no older than `age`.
     pub(crate) fn disk(&self, node: NodeId, age: Duration) -> Option<DiskSpace> {
         let (space, at) = self.peers.lock().expect("no holder panics").get(&node)?.disk?;
         (at.elapsed() <= age).then_some(space)
     }
 
-    /// A peer cannot be talked to, which is said once.
+    /// Records a peer's version mismatch, and logs it once.
     fn mismatched(&self, node: NodeId, mismatch: Mismatch) {
         let mut peers = self.peers.lock().expect("no holder panics");
         let state = peers.entry(node).or_insert(UNKNOWN);
@@ -238,7 +238,7 @@ impl Presence {
         peers.entry(peer).or_insert(UNKNOWN).disk = Some((space, Instant::now()));
     }
 
-    /// A peer's process said something. It was not there when it was dialled last, but it is now.
+    /// Marks a peer's process as alive after a message from it, even if the last dial failed.
     pub(crate) fn heard_from(&self, peer: NodeId, boot_id: u64) {
         let mut peers = self.peers.lock().expect("no holder panics");
         let state = peers.entry(peer).or_insert(UNKNOWN);
@@ -250,7 +250,7 @@ impl Presence {
         self.changed.send_modify(|count| *count += 1);
     }
 
-    /// A node that is no peer any more.
+    /// Removes a former peer.
     pub(crate) fn forget(&self, peer: NodeId) {
         if self.peers.lock().expect("no holder panics").remove(&peer).is_some() {
             self.changed.send_modify(|count| *count += 1);
@@ -281,7 +281,7 @@ impl Presence {
     }
 }
 
-/// Keeps an eye on one peer for as long as the node runs.
+/// Monitors one peer for as long as the node runs.
 pub(crate) struct Watcher {
     pub(crate) platform: Arc<dyn Platform>,
     pub(crate) link: Link,
@@ -291,14 +291,14 @@ pub(crate) struct Watcher {
     pub(crate) failure: Failure,
 }
 
-/// How a look at a peer ended.
+/// The result of probing a peer.
 enum Look {
     Refused,
     WrongSecret,
     Unclear,
-    /// It answered, but there is no group yet to watch it in.
+    /// The peer responded, but cannot be watched until the group has formed.
     Forming,
-    /// It was there, until the connection ended.
+    /// The peer was connected until the connection ended.
     Lost,
 }
 
@@ -356,7 +356,7 @@ impl Watcher {
         Ok(greeting.from.boot_id)
     }
 
-    /// Ends when the connection does. An error means that the peer would not be watched.
+    /// Runs until the connection ends. An error means that the peer rejected the `Watch` RPC.
     async fn watch(&self) -> Result<(), tonic::Status> {
         let request = self.link.request(Method::Watch, rpc::WatchRequest {});
         let mut stream = self.link.control().watch(request).await?.into_inner();
@@ -375,7 +375,7 @@ impl Watcher {
         Ok(())
     }
 
-    /// A peer that has proven the secret says whether this node was removed.
+    /// Stops this node if an authenticated peer reports that it was removed.
     fn note_removed(&self, removed: bool) {
         if removed {
             self.failure.report(Refusal::Removed { node: self.local.node }.into());

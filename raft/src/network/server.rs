@@ -1,4 +1,4 @@
-//! Calls from other replicas.
+//! The RPC server for other replicas.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -39,14 +39,14 @@ use crate::types::TypeConfig;
 use crate::upkeep::Counters;
 use crate::{Config, DiskSpace, NodeId, Port};
 
-/// Answers about a snapshot that wait to be sent: there are few, and signs of life.
+/// Capacity of a snapshot stream's response queue, which carries few responses and keep-alives.
 const SNAPSHOT_ANSWERS: usize = 4;
-/// How often a watched connection carries a sign of life.
+/// Interval between reports on a `Watch` stream.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) type RaftNode = openraft::Raft<TypeConfig, Machine>;
 
-/// What takes part in consensus, once the node has a group and its log is open.
+/// Handles of the running Raft node, available once the node has a group and its log is open.
 pub(crate) struct Consensus {
     pub(crate) raft: RaftNode,
     pub(crate) detector: Arc<Detector>,
@@ -73,7 +73,7 @@ pub(crate) struct Server {
 type Boxed<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Server {
-    /// Serves until the node stops, then lets its peers' connections end.
+    /// Serves until the node stops, then lets its peers' connections close.
     pub(crate) async fn run(self, port: Box<dyn Port>) {
         let stop = self.stop.clone();
         let service = RaftServer::new(self)
@@ -91,14 +91,15 @@ impl Server {
         }
     }
 
-    /// Whether a caller of this very group was a member and is none any more.
+    /// Whether the caller is a removed member of this same group.
     fn has_removed(&self, caller: NodeId, from: Option<&rpc::Introduction>) -> bool {
         let ours = self.local.group.get();
         let theirs = from.and_then(|from| group_id(&from.group_id));
         ours.is_some() && ours == theirs.as_ref() && self.local.roster.has_removed(caller)
     }
 
-    /// A node that was removed and does not know it yet must not hold elections up.
+    /// Rejects a candidate that was removed but does not know it yet, so that it cannot disrupt
+    /// elections.
     #[allow(clippy::result_large_err, reason = "tonic's own error type")]
     fn may_stand(&self, caller: NodeId) -> Result<(), Status> {
         if self.local.roster.has_removed(caller) {
@@ -111,8 +112,9 @@ impl Server {
         self.consensus.get().ok_or_else(|| Status::unavailable("the group has not formed yet"))
     }
 
-    /// The same once the log is open. A founder asks for votes as soon as its peers have the group's
-    /// identity, and would not ask again before its next timeout.
+    /// Like `consensus`, but waits briefly for the log to open. The bootstrap coordinator requests
+    /// votes as soon as its peers have the group id, and would not retry before its next election
+    /// timeout.
     async fn consensus_soon(&self) -> Result<&Consensus, Status> {
         match timeout(self.config.timing.election_min, self.consensus.wait()).await {
             Ok(consensus) => Ok(consensus),
@@ -120,13 +122,13 @@ impl Server {
         }
     }
 
-    /// A peer's introduction, if it is a peer of ours.
+    /// Validates the caller's introduction, and records it if the caller is a known peer.
     fn introduced(&self, caller: NodeId, from: Option<&rpc::Introduction>) -> Result<(), Status> {
         let from = from.ok_or_else(|| Status::invalid_argument("no introduction"))?;
         if from.node_id != caller.0 {
             return Err(Status::invalid_argument("introduced as another node than it signed as"));
         }
-        // A node's own id can come from an address that is on the list twice.
+        // A node can receive its own id if its address is listed twice.
         if self.local.knows(caller) && caller != self.local.node {
             self.presence.introduced(caller, from);
             self.presence.heard_from(caller, from.boot_id);
@@ -143,7 +145,7 @@ fn fatal(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("consensus has stopped: {error}"))
 }
 
-/// Space for what a leader wants to have appended here.
+/// Claims disk space for the entries of an append request.
 fn claim(space: &Arc<Space>, message: &rpc::AppendRequest) -> Result<Claim, Status> {
     let bytes = message.records.iter().map(|record| record.body.len()).sum();
     space
@@ -235,10 +237,10 @@ impl Raft for Server {
         let space = consensus.space.clone();
         let problem = Arc::new(OnceLock::new());
         let noted = problem.clone();
-        // Each request is answered once, in order, and may be appended until then.
+        // Each request gets one response, in order, and may be appended until then.
         let claims: Arc<Mutex<VecDeque<Claim>>> = Arc::default();
         let made = claims.clone();
-        // A request that cannot be taken ends the stream: nothing after it may be taken either.
+        // A rejected request ends the stream, because no later request may be accepted.
         let requests = request.into_inner().scan((), move |(), message| {
             let taken = message.and_then(|message| {
                 detector.heard_leader(caller, message.vote.as_ref(), message.boot_id);
@@ -254,7 +256,7 @@ impl Raft for Server {
                 }
                 Err(status) => {
                     tracing::debug!(%status, peer = %caller, "append stream ends");
-                    // There is only one: the stream ends here.
+                    // Set only once: the stream ends here.
                     let _ = noted.set(status);
                     None
                 }
@@ -299,7 +301,7 @@ impl Raft for Server {
         consensus.suspicion.may_vote()?;
         let mut message =
             convert::to_vote_request(request.into_inner()).map_err(|error| malformed(&error))?;
-        // A leader whose process is gone needs no protection by the lease it once renewed.
+        // The lease of a leader whose process is dead need not be honoured.
         if consensus.detector.leader_is_gone() {
             message.leadership_transfer = true;
         }

@@ -1,5 +1,5 @@
-//! Which peers are watched: the configured ones until the group has formed, then its members,
-//! whoever they are at the moment.
+//! Selects the peers to watch: the configured ones until the group has formed, then its current
+//! members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::local::Local;
 use crate::{NodeId, Platform, Refusal};
 
-/// What is not announced is looked at this often.
+/// Poll interval for changes that send no notification.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Keeps one [`Watcher`] for each peer.
@@ -57,7 +57,7 @@ impl Watchers {
         }
     }
 
-    /// Lets go of those that are gone, or are somewhere else now.
+    /// Stops watching peers that were removed or have a new address.
     fn unwatch(
         &self,
         watched: &mut BTreeMap<NodeId, (String, JoinSet<()>)>,

@@ -1,4 +1,5 @@
-//! Opens a log that damage keeps from opening: what is damaged is fetched from peers first.
+//! Opens a log that fails to open because of corruption, by first fetching the corrupt segments
+//! from peers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,25 +13,26 @@ use crate::Error;
 use crate::failure::Chain;
 use crate::parts::Parts;
 
-/// How long peers may take to be there.
+/// How long to wait for peers to become available.
 const PATIENCE: Duration = Duration::from_secs(600);
 const PAUSE: Duration = Duration::from_millis(500);
-/// Copies that do not reach the damage, at least, until it counts as behind all that peers have.
+/// Minimum number of fetched copies that must end before the corruption, before it counts as beyond
+/// every peer's committed entries.
 const COPIES: usize = 2;
 
-/// What opening came to.
+/// The result of opening the log.
 pub(crate) enum Opening {
     Open(CommitLog, Recovered),
-    /// The end of the log is damaged where no peer has anything committed. What this node
-    /// acknowledged there may be lost here.
+    /// The log's end is corrupt, beyond every peer's committed entries. This node may have lost
+    /// entries that it acknowledged there.
     EndDamaged(commitlog::Error),
 }
 
-/// The same damage, found again and again.
+/// A corruption that persists across attempts to open the log.
 struct Damage {
     base: LogOffset,
     what: String,
-    /// How often a peer's copy has been put in its place since it was found.
+    /// How many copies were fetched from peers since it was found.
     copies: usize,
 }
 
@@ -42,10 +44,10 @@ impl Damage {
     }
 }
 
-/// Opens the log with `open`, repairing what it refuses as often as that helps.
+/// Opens the log with `open`, repairing corrupt segments for as long as that helps.
 ///
 /// # Errors
-/// What cannot be repaired; [`Error::Unrepaired`] if nobody could help in time.
+/// An error that repair cannot fix; [`Error::Unrepaired`] if no peer could help in time.
 pub(crate) async fn open(
     parts: &Parts,
     group: GroupId,
@@ -74,11 +76,12 @@ pub(crate) async fn open(
         }
         let _waiting = wait_for_segment(parts, base);
         if damage.copies >= enough {
-            // Each of them was asked, and it lies behind all that is committed, as far as they know.
+            // Every peer was tried, and the corruption is beyond their commit indexes.
             if inspect::bases(&*disk)?.into_iter().max() == Some(base) {
                 return Ok(Opening::EndDamaged(error));
             }
-            // More was written after it, so they will know better once somebody leads.
+            // Later segments exist, so the peers' commit indexes will advance once there is a
+            // leader.
             let last = "no peer knows yet that the corrupt entries are committed";
             if Instant::now() >= deadline {
                 return unrepaired(error, last.into());
@@ -87,7 +90,7 @@ pub(crate) async fn open(
             if times == 0 {
                 tracing::warn!(%base, "{last}");
             }
-            // Later and later: each time a large part of a segment comes again.
+            // Back off, because each attempt fetches much of a segment again.
             sleep(PAUSE * u32::try_from(times + 1).unwrap_or(u32::MAX)).await;
         }
         let started = Instant::now();
@@ -115,8 +118,8 @@ pub(crate) async fn open(
     }
 }
 
-/// Fetches a segment from the first peer that has it, each time beginning with another one; how much of
-/// it that was.
+/// Fetches a segment from the first peer that has it, starting with a different peer on each
+/// attempt. Returns the bytes fetched and the peer's id.
 async fn fetch_any(
     parts: &Parts,
     group: GroupId,

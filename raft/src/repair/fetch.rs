@@ -1,4 +1,4 @@
-//! One segment of the log on its way from one replica to another.
+//! The `Fetch` RPC, which copies one log segment from another replica.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,12 +22,12 @@ use crate::snapshot::pace::Pace;
 
 /// Bytes per message.
 const CHUNK: u64 = 1 << 20;
-/// Messages on their way from the disk to the network.
+/// Messages buffered between the disk and the network.
 const AHEAD: usize = 4;
-/// A sender that is silent for so long is given up.
+/// Timeout for each message from the sender.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Why a segment did not arrive.
+/// Why fetching a segment failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FetchError {
     #[error("{0}")]
@@ -40,8 +40,8 @@ pub(crate) enum FetchError {
     Log(#[from] commitlog::Error),
 }
 
-/// Fetches the segment `base` with entries up to `upto`, into what `begin` makes for it. Whole and
-/// checked when this returns.
+/// Fetches the segment `base`, with entries up to `upto`, into the file that `begin` creates. The
+/// copy is complete and verified on return.
 pub(crate) async fn fetch(
     link: &Link,
     base: LogOffset,
@@ -89,7 +89,7 @@ async fn next(messages: &mut Streaming<rpc::FetchResponse>) -> Result<Option<Ste
     }
 }
 
-/// Sends what this log has of a segment that others know to be committed.
+/// Streams the committed part of a segment.
 pub(crate) async fn serve(
     log: Arc<CommitLog>,
     request: rpc::FetchRequest,
@@ -104,7 +104,7 @@ pub(crate) async fn serve(
     };
     let (sender, messages) = mpsc::channel(AHEAD);
     tokio::spawn(async move {
-        // Until all of it is read.
+        // Pinned until the segment has been read.
         let _pinned = pinned;
         let segment = convert::segment(&found);
         let mut pace = Pace::new(rate, Instant::now());
@@ -131,7 +131,7 @@ pub(crate) async fn serve(
     Ok(ReceiverStream::new(messages))
 }
 
-/// What of the segment `base` lies before the end of the entry `upto`.
+/// The part of the segment `base` up to the end of the entry `upto`.
 fn extent(log: &CommitLog, base: LogOffset, upto: LogIndex) -> Result<Extent, commitlog::Error> {
     let reader = log.reader();
     let missing = || commitlog::Error::Missing { file: commitlog::segment_name(base) };

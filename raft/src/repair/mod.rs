@@ -1,15 +1,15 @@
-//! Makes a replica whole again whose disk did not keep what was written to it.
+//! Repairs a replica's corrupt or lost data from its peers.
 //!
 //! ```text
 //!   read, apply, replicate ─┐
-//!   scrub ──────────────────┼─▶ Mender: fetch the segment ─▶ check ─▶ commitlog::mend
+//!   scrub ──────────────────┼─▶ Repairer: fetch the segment ─▶ verify ─▶ replace it in the log
 //!   open ───────────────────┘
-//!   state lost or damaged ───▶ refill: a peer's snapshot, and the log after it
+//!   state lost or corrupt ───▶ refill: a peer's snapshot, and the log after it
 //! ```
 //!
-//! Segments are the same on all replicas, so that any peer can help that has the segment; who leads
-//! does not matter. What arrives is checked before it takes the place of anything. While there is
-//! damage that nobody can repair, what it hit is not handed out, and what needs it waits or fails.
+//! Segments are identical on all replicas, so any peer that has the segment can help, leader or
+//! not. Fetched data is verified before it replaces anything. Corrupt data that cannot be repaired
+//! is never returned: operations that need it wait or fail.
 
 pub(crate) mod closed;
 pub(crate) mod fetch;
@@ -36,17 +36,17 @@ use crate::startup::Waiting;
 
 use self::fetch::FetchError;
 
-/// How often all peers are asked for a segment before it is given up for now.
+/// Rounds over all peers before a repair attempt fails.
 const ROUNDS: usize = 5;
-/// The same for a node that starts, which cannot go on without: for ten minutes.
+/// The same during startup, which cannot continue without the segment: about ten minutes.
 const ROUNDS_AT_START: usize = 2_000;
 const PAUSE: Duration = Duration::from_millis(300);
-/// How long somebody who wants to read waits for a repair.
+/// How long a read waits for a repair.
 const READ_PATIENCE: Duration = Duration::from_secs(5);
-/// Bytes read at once to see whether a segment is whole.
+/// Bytes per read when verifying a segment.
 const LOOK: u64 = 1 << 20;
 
-/// Why a segment is still damaged.
+/// Why a segment was not repaired.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MendError {
     #[error("there is no other replica")]
@@ -57,11 +57,11 @@ pub(crate) enum MendError {
     Log(#[from] commitlog::Error),
 }
 
-/// The segment that an error is about, if it is one that a copy from elsewhere can mend.
+/// The segment that an error concerns, if a peer's copy can fix the error.
 pub(crate) fn damaged(error: &commitlog::Error) -> Option<LogOffset> {
     match error {
         commitlog::Error::Corrupt { segment, .. } => Some(*segment),
-        // The disk cannot read it any more; a new file lies elsewhere.
+        // The disk can no longer read it; a new file is stored elsewhere on the disk.
         commitlog::Error::Io { action: "read" | "map" | "open", file, .. }
         | commitlog::Error::Missing { file } => {
             file.strip_suffix(".seg")?.parse().ok().map(LogOffset)
@@ -70,11 +70,11 @@ pub(crate) fn damaged(error: &commitlog::Error) -> Option<LogOffset> {
     }
 }
 
-/// Repairs segments of a log that is open, one at a time.
+/// Repairs segments of an open log, one at a time.
 pub(crate) struct Mender {
     parts: Parts,
     log: Arc<CommitLog>,
-    /// The node does not take part yet.
+    /// Raft has not started yet.
     is_starting: AtomicBool,
     one: tokio::sync::Mutex<()>,
 }
@@ -94,12 +94,13 @@ impl Mender {
         Mender { parts, log, is_starting, one: tokio::sync::Mutex::default() }
     }
 
-    /// The node takes part from now on.
+    /// Records that Raft has started.
     pub(crate) fn started(&self) {
         self.is_starting.store(false, Ordering::Relaxed);
     }
 
-    /// Returns once the segment `base` is whole: repaired now, or by somebody else meanwhile.
+    /// Returns once the segment `base` is intact, whether this call or a concurrent one repaired
+    /// it.
     pub(crate) async fn mend(&self, base: LogOffset) -> Result<(), MendError> {
         let _one = self.one.lock().await;
         let Err(damage) = self.look(base).await else {
@@ -122,7 +123,7 @@ impl Mender {
                 sleep(PAUSE).await;
             }
             for (peer, link) in &peers {
-                // Rare and large: not a part of every read.
+                // Boxed, so that this large, rare future does not enlarge every read.
                 match Box::pin(self.mend_from(link, base)).await {
                     Ok(extent) => {
                         self.parts.upkeep.damage_repaired();
@@ -146,7 +147,7 @@ impl Mender {
         Err(MendError::Nobody { last })
     }
 
-    /// Reads all of a segment.
+    /// Reads and verifies an entire segment.
     async fn look(&self, base: LogOffset) -> Result<(), commitlog::Error> {
         let reader = self.log.reader();
         let look = move || {
@@ -161,7 +162,7 @@ impl Mender {
         let state = self.log.state();
         let last = state.last.map_or(LogIndex(0), |last| last.index);
         match self.mend_upto(link, base, last).await {
-            // The peer has other entries at the end, behind what is committed here.
+            // The peer's log diverges after this node's commit index.
             Err(FetchError::Log(commitlog::Error::UnknownEntry { .. })) => {
                 self.mend_upto(link, base, state.committed.unwrap_or(LogIndex(0))).await
             }
@@ -181,7 +182,7 @@ impl Mender {
         let (extent, mended) = fetch::fetch(link, base, upto, begin).await?;
         let (sender, done) = oneshot::channel();
         let done_with = Box::new(move |result| {
-            // This waits for it.
+            // The receiver is awaited below.
             let _ = sender.send(result);
         });
         self.log.mend(mended, done_with)?;
@@ -189,7 +190,7 @@ impl Mender {
         Ok(extent)
     }
 
-    /// Waits for a repair on a thread that is not meant to wait; true if it is worth another read.
+    /// Blocks a runtime thread for a repair; returns whether the read should be retried.
     pub(crate) fn mended(&self, base: LogOffset) -> bool {
         let Ok(runtime) = Handle::try_current() else { return false };
         if runtime.runtime_flavor() != RuntimeFlavor::MultiThread {
@@ -200,7 +201,7 @@ impl Mender {
     }
 }
 
-/// A node that starts says that it waits for others to repair this segment.
+/// Reports that startup is blocked on the repair of this segment.
 fn wait_for_segment(parts: &Parts, base: LogOffset) -> Waiting<'_> {
     parts
         .config
@@ -209,7 +210,7 @@ fn wait_for_segment(parts: &Parts, base: LogOffset) -> Waiting<'_> {
 }
 
 impl Parts {
-    /// The other replicas, and the way to them.
+    /// The other replicas, and the links to them.
     pub(crate) fn others(&self) -> Vec<(NodeId, Link)> {
         let mut members = self.members();
         if members.is_empty() {
@@ -221,7 +222,7 @@ impl Parts {
     }
 }
 
-/// Runs something of the log where nobody else waits for the disk.
+/// [`blocking`] for an operation of the log.
 pub(crate) async fn off_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, commitlog::Error> + Send + 'static,
 ) -> Result<T, commitlog::Error> {

@@ -1,7 +1,7 @@
-//! Brings back a state that was lost, or that is ahead of or behind what the log can explain: a
-//! snapshot of a peer's, installed before consensus starts.
+//! Recovers a state that is lost, or is ahead of or behind the local log, by installing a peer's
+//! snapshot before Raft starts.
 //!
-//! What the log has it keeps: only what is not there, or differs, is fetched.
+//! The local log is reused: only missing or differing data is fetched.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,16 +31,15 @@ use crate::types::RaftVote;
 use crate::upkeep::Counters;
 use crate::{Config, Error, NodeId, snapshot};
 
-/// How long peers may take to be there and to have what is needed.
+/// How long to wait for a peer that has the required data.
 const PATIENCE: Duration = Duration::from_secs(600);
 const PAUSE: Duration = Duration::from_millis(500);
-/// The other side of a transfer that is silent for so long is given up. Making a snapshot first is
-/// part of it.
+/// Timeout for each message of a transfer, including the time to create a snapshot first.
 const SILENCE: Duration = Duration::from_secs(60);
-/// Messages on their way.
+/// Capacity of the request queue.
 const AHEAD: usize = 4;
 
-/// Why a state cannot go on from where it is.
+/// A mismatch between the applied position and the log's range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Lack {
     applied: Option<LogId>,
@@ -49,7 +48,7 @@ pub(crate) struct Lack {
 }
 
 impl Lack {
-    /// `None` if the log has everything that a state needs which has applied `applied`.
+    /// `None` if the log can continue a state that has applied up to `applied`.
     pub(crate) fn of(log: &CommitLog, applied: Option<LogId>) -> Option<Lack> {
         let state = log.state();
         let purged = state.purged.map(|id| id.index);
@@ -57,7 +56,7 @@ impl Lack {
         short.then_some(Lack { applied, last: state.last, purged })
     }
 
-    /// What a snapshot must include.
+    /// The entry that a snapshot must include.
     fn at_least(&self) -> LogIndex {
         self.purged.max(self.applied.map(|id| id.index)).unwrap_or_default()
     }
@@ -71,7 +70,7 @@ impl Lack {
     }
 }
 
-/// Why a peer did not help.
+/// Why a refill from one peer failed.
 #[derive(Debug, thiserror::Error)]
 enum RefillError {
     #[error("{0}")]
@@ -84,10 +83,10 @@ enum RefillError {
     Here(#[from] snapshot::Error),
 }
 
-/// Fetches and installs a snapshot of a peer's.
+/// Fetches and installs a peer's snapshot.
 ///
 /// # Errors
-/// There is no other replica, or none could help in time: what is lacking.
+/// The mismatch, if there is no other replica or none could help in time.
 pub(crate) async fn refill(parts: &Parts, lack: Lack, target: Target<'_>) -> Result<(), Error> {
     let peers = parts.others();
     if peers.is_empty() {
@@ -136,7 +135,7 @@ async fn refill_from(
 ) -> Result<Installed, RefillError> {
     let (asks, outbound) = mpsc::channel(AHEAD);
     let ask = |step| rpc::RefillRequest { step: Some(step) };
-    // There is room for the first.
+    // The new channel has capacity for the first message.
     let _ = asks.try_send(ask(Ask::AtLeast(at_least.0)));
     let request = link.request(Method::Refill, ReceiverStream::new(outbound));
     let mut client = link.snapshot();
@@ -149,7 +148,7 @@ async fn refill_from(
     if offer.manifest.last.index < at_least {
         return Err(RefillError::Malformed("the snapshot is too old"));
     }
-    // Nothing else runs yet: what blocks here holds up nobody.
+    // Nothing else runs yet, so blocking here is harmless.
     let segment_size = parts.config.segment_size;
     let (mut stage, wants) = Stage::begin(target.store, target.log, segment_size, offer)?;
     let wants = rpc::SnapshotWants { parts: wants.iter().map(wanted).collect() };
@@ -181,7 +180,7 @@ async fn next(messages: &mut Streaming<rpc::SnapshotRequest>) -> Result<Step, Re
     message.step.ok_or(RefillError::Malformed("no step"))
 }
 
-/// Gives a snapshot to a replica that asks for one.
+/// Serves a snapshot to a replica that requests one.
 pub(crate) struct Giver {
     pub(crate) peer: NodeId,
     pub(crate) raft: RaftNode,
@@ -198,7 +197,7 @@ impl Giver {
     pub(crate) async fn run(self, asks: Streaming<rpc::RefillRequest>, answers: Answers) {
         if let Err(status) = self.give(asks, &answers).await {
             tracing::info!(peer = %self.peer, %status, "failed to send a snapshot to a recovering peer");
-            // One that has gone needs no answer.
+            // The peer may have disconnected.
             let _ = answers.send(Err(status)).await;
         }
     }

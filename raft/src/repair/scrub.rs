@@ -1,5 +1,5 @@
-//! Reads everything that lies on the disk again, slowly, and has what is damaged repaired: the
-//! sealed segments, the snapshot, and the state.
+//! The scrubber: slowly reads the sealed segments, the snapshot and the state, and triggers the
+//! repair of any corruption.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::state_machine::Scrub;
 use crate::upkeep::Counters;
 use crate::{ApplyError, Error};
 
-/// Bytes that are read in one go.
+/// Bytes per read.
 const PIECE: u64 = 256 << 10;
 
 pub(crate) struct Scrubber {
@@ -30,7 +30,7 @@ pub(crate) struct Scrubber {
     pub(crate) mender: Arc<Mender>,
     pub(crate) upkeep: Arc<Counters>,
     pub(crate) failure: Failure,
-    /// Bytes per second; 0 for never.
+    /// Bytes per second; 0 disables scrubbing.
     pub(crate) rate: u64,
     pub(crate) interval: Duration,
 }
@@ -57,7 +57,7 @@ impl Scrubber {
     async fn read(&self, bytes: u64, pace: &mut Pace) {
         self.upkeep.scrubbed(bytes);
         let bytes = usize::try_from(bytes).expect("a piece fits memory");
-        // Pauses before the next piece, rather than before this one.
+        // Pauses before the next chunk, rather than before this one.
         pace.book(bytes, Instant::now());
         sleep_until(pace.book(0, Instant::now())).await;
     }
@@ -66,7 +66,7 @@ impl Scrubber {
         let reader = self.log.reader();
         let mut scrub = match off_thread(move || reader.scrub(base)).await {
             Ok(scrub) => scrub,
-            // It has gone meanwhile.
+            // The segment was removed meanwhile.
             Err(commitlog::Error::Missing { .. }) => return,
             Err(error) => return self.found(&error).await,
         };
@@ -87,7 +87,7 @@ impl Scrubber {
         let Some(base) = damaged(error) else {
             return tracing::warn!(error = %Chain(error), "failed to scrub a segment");
         };
-        // It tells what became of it; the next round tries again.
+        // The repairer logs the outcome; the next round retries.
         let _ = self.mender.mend(base).await;
     }
 
@@ -96,7 +96,7 @@ impl Scrubber {
             let scrub = machine.scrub();
             async move { scrub }.boxed()
         });
-        // Consensus has stopped, or there is nothing on a disk.
+        // Raft has stopped, or the state is not on disk.
         let Ok(Some(mut scrub)) = scrub.await else { return };
         loop {
             let step = move || -> (Scrub, Result<u64, ApplyError>) {
@@ -116,7 +116,7 @@ impl Scrubber {
         }
     }
 
-    /// A snapshot that is damaged is made anew by who makes them, [`crate::purge`].
+    /// Marks a corrupt snapshot, which [`crate::purge`] then rebuilds.
     async fn snapshot(&self, pace: &mut Pace) {
         let Some(stored) = self.store.current() else { return };
         for file in 0..stored.manifest.files.len() {
@@ -124,7 +124,7 @@ impl Scrubber {
             let checked = stored.clone();
             let check = move || checked.check_file(&checked.manifest.files[file]);
             if let Err(error) = blocking(check).await {
-                // A newer one may have taken its place.
+                // A newer snapshot may have replaced it.
                 let current = self.store.current();
                 if current.is_some_and(|current| Arc::ptr_eq(&current, &stored)) {
                     tracing::error!(error = %Chain(&error), "this node's snapshot is corrupt");

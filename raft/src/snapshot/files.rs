@@ -1,4 +1,4 @@
-//! Files and directories, made durable.
+//! Durable file and directory operations.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::{Error, failed};
 
-/// Bytes read at once.
+/// Bytes per read.
 const CHUNK: usize = 1 << 20;
 
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), Error> {
@@ -18,7 +18,7 @@ pub(crate) fn create_dir(dir: &Path) -> Result<(), Error> {
     fs::create_dir_all(dir).map_err(failed("create", dir))
 }
 
-/// Removes a directory with everything in it, if it is there.
+/// Removes a directory recursively, if it exists.
 pub(crate) fn remove_dir(dir: &Path) -> Result<(), Error> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -26,7 +26,7 @@ pub(crate) fn remove_dir(dir: &Path) -> Result<(), Error> {
     }
 }
 
-/// Removes a file, if it is there.
+/// Removes a file, if it exists.
 pub(crate) fn remove_file(path: &Path) -> Result<(), Error> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -40,7 +40,7 @@ pub(crate) fn rename(from: &Path, to: &Path) -> Result<(), Error> {
     sync_dir(to.parent().expect("what is renamed lies in a directory"))
 }
 
-/// The plain files in `dir` by name; none if it is not there.
+/// The plain files in `dir`, sorted by name; empty if it does not exist.
 pub(crate) fn list(dir: &Path) -> Result<Vec<(String, PathBuf)>, Error> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
@@ -61,7 +61,7 @@ pub(crate) fn len(path: &Path) -> Result<u64, Error> {
     Ok(fs::metadata(path).map_err(failed("look at", path))?.len())
 }
 
-/// CRC-32 of a whole file.
+/// CRC-32 of an entire file.
 pub(crate) fn crc(path: &Path) -> Result<u32, Error> {
     let mut file = File::open(path).map_err(failed("open", path))?;
     let mut hasher = crc32fast::Hasher::new();

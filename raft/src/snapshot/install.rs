@@ -1,10 +1,10 @@
-//! Replaces the log and the state of this node by those of a snapshot that has arrived whole.
+//! Replaces this node's log and state with those of a completely received snapshot.
 //!
 //! ```text
 //!   assembled/ ─rename─▶ installing/ : log replaced : state replaced ─rename─▶ <index>-<term>/
 //! ```
-//! A crash before the first rename leaves the node as it was. After it, the next start does what is
-//! left: each step can be done again.
+//! A crash before the first rename leaves the node unchanged. After it, the next start completes
+//! the installation: every step is idempotent.
 
 use std::path::Path;
 use std::sync::mpsc;
@@ -17,7 +17,7 @@ use super::store::{LOG, STATE, Store};
 use super::{Error, failed, files};
 use crate::{Applied, ApplyError};
 
-/// What an installation changes.
+/// The components that an installation modifies.
 pub(crate) struct Target<'a> {
     pub(crate) store: &'a Store,
     pub(crate) log: &'a CommitLog,
@@ -30,17 +30,17 @@ pub(crate) trait Installs: Send {
     fn install(&mut self, from: &Path) -> Result<(), ApplyError>;
 }
 
-/// How node and log stand afterwards.
+/// The positions of the state and the log after an installation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Installed {
     /// The state is as of this entry.
     pub(crate) last: LogId,
-    /// Where the log ends, and the stamp there.
+    /// The log's last entry, and its stamp.
     pub(crate) log_last: LogId,
     pub(crate) log_stamp: u64,
 }
 
-/// Done up to here, durably. Tests stop at each of them.
+/// A durably completed step of an installation. Tests simulate a crash after each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     Noted,
@@ -80,7 +80,7 @@ fn install_in_steps(
     finish_in_steps(target, step)
 }
 
-/// Finishes an installation that a stop interrupted; `None` if there is none. Blocks.
+/// Finishes an interrupted installation; `None` if there is none. Blocks.
 pub(crate) fn finish(target: Target<'_>) -> Result<Option<Installed>, Error> {
     if !target.store.installing().exists() {
         return Ok(None);
@@ -95,7 +95,8 @@ fn finish_in_steps(target: Target<'_>, step: Steps<'_>) -> Result<Installed, Err
     let manifest = Manifest::load(&dir)?;
     let last = manifest.last;
     if holds(log, last)? {
-        // Everything from the floor on is here, since the log reaches back to this node's floor.
+        // The log reaches back to this node's floor, so it holds all data from the snapshot's floor
+        // on.
         log.set_committed(last.index);
     } else {
         let end = manifest.log_end.ok_or(Error::Malformed("no end of the log"))?;
@@ -122,12 +123,12 @@ fn finish_in_steps(target: Target<'_>, step: Steps<'_>) -> Result<Installed, Err
     Ok(Installed { last, log_last, log_stamp })
 }
 
-/// Whether the log holds this very entry, and with it everything before that is not purged.
+/// Whether the log holds exactly this entry, and thus all unpurged entries before it.
 pub(crate) fn holds(log: &CommitLog, id: LogId) -> Result<bool, Error> {
     match log.reader().frames(id.index..id.index.next(), 0) {
         Ok(frames) => Ok(frames.first().is_some_and(|frame| frame.record.log_id == id)),
         Err(commitlog::Error::Purged { .. }) => Ok(false),
-        // What a snapshot brings is what makes it good.
+        // The snapshot will replace the corrupt entry.
         Err(error @ commitlog::Error::Corrupt { .. }) => {
             tracing::warn!(%error, "ignoring a corrupt entry");
             Ok(false)
@@ -136,7 +137,7 @@ pub(crate) fn holds(log: &CommitLog, id: LogId) -> Result<bool, Error> {
     }
 }
 
-/// Puts the segments in `from` beside the log's own; returns the lowest base.
+/// Links the segments in `from` into the log's directory; returns the lowest base.
 fn link_segments(disk: &dyn Disk, from: &Path) -> Result<LogOffset, Error> {
     let mut first = None;
     for (name, path) in files::list(from)? {
@@ -153,7 +154,7 @@ fn link_segments(disk: &dyn Disk, from: &Path) -> Result<LogOffset, Error> {
 fn replace_log(log: &CommitLog, with: Replacement) -> Result<(), Error> {
     let (sender, done) = mpsc::channel();
     let replaced = Box::new(move |result| {
-        // The receiver waits below.
+        // The receiver is read below.
         let _ = sender.send(result);
     });
     log.replace(with, replaced)?;

@@ -1,4 +1,4 @@
-//! One directory sends to another, without a network in between.
+//! Snapshot transfer and installation between two directories, without a network.
 
 use std::fs;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ const GROUP: GroupId = GroupId(7);
 const SEGMENT: u64 = 64 << 10;
 const LOG_DIR: &str = "log";
 
-/// A replica at rest: its log, its snapshots, and a state that is a number in a file.
+/// An offline replica: its log, its snapshots, and a state that is a number in a file.
 struct Replica {
     dir: TempDir,
     log: Option<CommitLog>,
@@ -25,7 +25,7 @@ struct Replica {
     state: Number,
 }
 
-/// A state that has applied so many entries.
+/// A state that consists of its applied index.
 #[derive(Debug)]
 struct Number {
     path: PathBuf,
@@ -73,7 +73,7 @@ fn wait(queue: impl FnOnce(commitlog::Done) -> Result<(), commitlog::Error>) {
 }
 
 impl Replica {
-    /// Of the group's entries up to `last`.
+    /// A replica with the group's entries up to `last`.
     fn with(last: u64) -> Replica {
         let dir = tempfile::tempdir().unwrap();
         let log = open_log(dir.path());
@@ -93,7 +93,7 @@ impl Replica {
         self.dir.path().join(LOG_DIR)
     }
 
-    /// Its oldest segments go.
+    /// Removes the oldest segments.
     fn forget(&self, below: u64) {
         let removable = self.log().removable_below(LogOffset(below)).unwrap();
         wait(|done| self.log().purge_to(removable.purge, done));
@@ -119,7 +119,7 @@ impl Replica {
         Stage::begin(&self.store, self.log(), SEGMENT, offer).unwrap()
     }
 
-    /// Starts over, as after a kill.
+    /// Reopens the replica, as after a kill.
     fn restart(&mut self) {
         self.log = None;
         self.log = Some(open_log(self.dir.path()));
@@ -131,7 +131,8 @@ impl Replica {
         Target { store: &self.store, log, state: &mut self.state }
     }
 
-    /// It has the log from `first` to `last`, and the state to it, and goes on.
+    /// Asserts that it has the log from `first` to `last` and the matching state, and accepts
+    /// appends.
     fn check(&self, first: u64, last: u64, case: &str) {
         assert_eq!(self.state.get(), Some(last), "{case}");
         assert_eq!(self.log().state().last, Some(LogId::new(1, last)), "{case}");
@@ -145,7 +146,7 @@ impl Replica {
     }
 }
 
-/// The bytes of `part` that `from` sends, up to `most`.
+/// Sends at most `most` bytes of `part` from `from`.
 fn send(from: &Replica, stored: &Stored, offer: &Offer, part: Part, stage: &mut Stage, most: u64) {
     let end = offer.len_of(part.file).unwrap().min(part.from.saturating_add(most));
     let mut at = part.from;
@@ -169,7 +170,7 @@ fn send(from: &Replica, stored: &Stored, offer: &Offer, part: Part, stage: &mut 
     }
 }
 
-/// Everything arrives.
+/// Transfers a complete snapshot.
 fn transfer(from: &Replica, to: &Replica) -> (PathBuf, Offer, u64) {
     let stored = from.snapshot();
     let offer = from.offer(&stored);
@@ -239,7 +240,7 @@ fn segments_that_are_here_already_are_not_sent_again() {
     let whole = offer.segments.iter().filter(|extent| extent.last.index.0 < 50).count();
     assert!(whole >= 2);
     assert_eq!(parts.len(), 1 + offer.segments.len() - whole, "{parts:?}");
-    // One of them has gone bad: it is fetched.
+    // A corrupt local segment is fetched.
     let name = commitlog::segment_name(offer.segments[0].base);
     let mut bytes = fs::read(to.log_dir().join(&name)).unwrap();
     bytes[9000] ^= 4;
@@ -262,7 +263,7 @@ fn a_transfer_goes_on_where_it_was_cut() {
         (0..=offer.segments.len()).map(|file| offer.len_of(file).unwrap()).sum::<u64>()
     };
     let mut sent = 0;
-    // Cut again and again, at other places each time, and by restarts.
+    // Interrupt repeatedly, at different offsets, with restarts.
     for round in 1_u64.. {
         let stored = from.snapshot();
         let offer = from.offer(&stored);
@@ -279,7 +280,7 @@ fn a_transfer_goes_on_where_it_was_cut() {
         assert!(round < 200, "it never ends");
     }
     assert_eq!(sent, whole, "no byte is sent twice");
-    // The log has grown meanwhile: what is missing of the last segment is all that is sent.
+    // The log has grown meanwhile: only the rest of the last segment is sent.
     wait(|done| from.log().append(vec![record(100)], done));
     from.log().set_committed(LogId::new(1, 100).index);
     from.state.set(100);
@@ -300,7 +301,7 @@ fn what_arrives_damaged_does_not_count() {
     let (mut stage, parts) = to.begin(offer.clone());
     let error = stage.write(0, 0, b"77", crc32fast::hash(b"78")).unwrap_err();
     assert!(matches!(error, Error::Checksum { .. }), "{error}");
-    // Sound on the way, but not what the manifest says.
+    // The chunk's checksum is valid, but the file does not match the manifest.
     let error = stage.write(0, 0, b"77", crc32fast::hash(b"77")).unwrap_err();
     assert!(matches!(error, Error::Checksum { .. }), "{error}");
     let error = stage.write(1, 8, b"x", crc32fast::hash(b"x")).unwrap_err();

@@ -1,5 +1,5 @@
-//! The file that says what a snapshot's directory holds. `docs/protocol/snapshot-format.md` has the
-//! picture.
+//! The manifest, which lists the contents of a snapshot's directory. See
+//! `docs/protocol/snapshot-format.md`.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -20,16 +20,16 @@ use crate::types::{TypeConfig, to_raft};
 pub(crate) const FILE: &str = "MANIFEST";
 const KIND: Kind = Kind { magic: *b"RMQM", version: 1 };
 
-/// What a snapshot is of.
+/// The metadata and file list of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Manifest {
     pub(crate) group: GroupId,
     /// The state is as of this entry.
     pub(crate) last: LogId,
-    /// As a state machine keeps it.
+    /// The membership, encoded as the state machine stores it.
     pub(crate) membership: Bytes,
     pub(crate) files: Vec<StateFile>,
-    /// Where the log ends that came along; none does with a snapshot of this node's own.
+    /// The end of the log that was received with the snapshot; `None` for a locally created one.
     pub(crate) log_end: Option<LogOffset>,
 }
 
@@ -60,7 +60,7 @@ impl Manifest {
     }
 
     /// # Errors
-    /// `Malformed`: something is missing, or a file's name could lead elsewhere.
+    /// `Malformed`: a field is missing, or a file name could escape the directory.
     pub(crate) fn from_message(message: rpc::SnapshotManifest) -> Result<Manifest, Error> {
         let group = group_id(&message.group_id).ok_or(Error::Malformed("no group id"))?;
         let last = message.last_log_id.ok_or(Error::Malformed("no entry"))?;
@@ -85,7 +85,7 @@ impl Manifest {
         })
     }
 
-    /// As openraft takes it.
+    /// The snapshot metadata for openraft.
     pub(crate) fn meta(&self) -> Result<SnapshotMetaOf<TypeConfig>, Error> {
         let kept = membership::decode(self.membership.clone())
             .map_err(|_| Error::Malformed("membership"))?;
@@ -104,7 +104,7 @@ impl Manifest {
         Manifest::from_message(KIND.decode(bytes)?)
     }
 
-    /// Durable when it returns, the name in `dir` included.
+    /// Writes the manifest durably, including its entry in `dir`.
     pub(crate) fn store(&self, dir: &Path) -> Result<(), Error> {
         let path = dir.join(FILE);
         let mut file = File::create(&path).map_err(failed("create", &path))?;
@@ -114,7 +114,7 @@ impl Manifest {
     }
 
     /// # Errors
-    /// `Malformed` or `NewerVersion` for what this release cannot take; `Io`.
+    /// `Malformed` or `NewerVersion` for a manifest that this release cannot read; `Io`.
     pub(crate) fn load(dir: &Path) -> Result<Manifest, Error> {
         let path = dir.join(FILE);
         Manifest::decode(&fs::read(&path).map_err(failed("read", &path))?)

@@ -1,5 +1,5 @@
-//! Snapshots: a copy of the state as of some entry, which with the log up to that entry is all that
-//! a replica needs that is behind everything the log still reaches back to.
+//! Snapshots: a copy of the state as of one entry. Together with the log up to that entry, a
+//! snapshot catches up a replica that needs purged entries.
 //!
 //! ```text
 //!   checkpoint ─▶ building/ ─▶ <index>-<term>/ ══ send ══▶ incoming/ ─▶ assembled/ ─▶ installing/
@@ -7,9 +7,8 @@
 //!                                   └──────────── log and state replaced ────────────────┘
 //! ```
 //!
-//! A directory gets the name in which it counts only when everything in it is durable, by a rename.
-//! `installing/` is at the same time the note that an installation is under way: a start that finds
-//! it finishes it before anything else.
+//! A directory is renamed to its final name only once its contents are durable. `installing/` also
+//! marks an installation in progress, which the next start finishes before anything else.
 
 pub(crate) mod files;
 pub(crate) mod install;
@@ -32,7 +31,7 @@ use crate::CheckpointError;
 
 use self::store::Stored;
 
-/// Why a snapshot cannot be made, sent, received or installed.
+/// Why a snapshot cannot be created, sent, received or installed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{action} {path}")]
@@ -77,7 +76,7 @@ impl From<Unreadable> for Error {
 }
 
 impl Error {
-    /// The disk is full: nothing is wrong with what is there.
+    /// Whether the disk is full, which leaves the existing data intact.
     pub(crate) fn is_disk_full(&self) -> bool {
         match self {
             Error::Io { source, .. } => {
@@ -88,11 +87,11 @@ impl Error {
     }
 }
 
-/// What openraft hands around as a snapshot's data.
+/// The snapshot data that openraft passes around.
 #[derive(Debug, Clone)]
 pub(crate) enum Snapshot {
-    /// One of this node's own.
+    /// A snapshot in this node's store.
     Own(Arc<Stored>),
-    /// One that has arrived whole, to be installed from this directory.
+    /// A completely received snapshot, to be installed from this directory.
     Arrived(PathBuf),
 }

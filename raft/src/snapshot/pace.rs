@@ -1,10 +1,10 @@
-//! Holds a sender to so many bytes per second.
+//! Limits a sender's rate in bytes per second.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Each send is followed by the pause that makes up for it; what was not used is not saved up.
+/// Follows each send with a proportional pause. Idle time earns no burst.
 #[derive(Debug)]
 pub(crate) struct Pace {
     rate: u64,
@@ -12,12 +12,12 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// `rate` bytes per second, more than 0.
+    /// `rate` is in bytes per second, and must be positive.
     pub(crate) fn new(rate: u64, now: Instant) -> Pace {
         Pace { rate, free_at: now }
     }
 
-    /// When `bytes` may leave.
+    /// Reserves `bytes`, and returns when they may be sent.
     pub(crate) fn book(&mut self, bytes: usize, now: Instant) -> Instant {
         let starts = self.free_at.max(now);
         let nanos = u128::from(bytes as u64) * 1_000_000_000 / u128::from(self.rate);

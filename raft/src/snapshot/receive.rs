@@ -1,4 +1,4 @@
-//! Receives a snapshot, and has it installed.
+//! Receives a snapshot, and passes it to Raft for installation.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,14 +26,14 @@ use crate::network::server::RaftNode;
 use crate::purge::Remover;
 use crate::types::{RaftVote, TypeConfig};
 
-/// A sender that is silent for so long is given up. What has arrived is kept.
+/// Timeout for each message from the sender. Data already received is kept.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// How often a receiver says that it is at work.
+/// Interval between the receiver's keep-alives.
 const BUSY_EVERY: Duration = Duration::from_secs(1);
 
 type Answers = mpsc::Sender<Result<rpc::SnapshotResponse, Status>>;
 
-/// Takes snapshots, one at a time.
+/// Receives snapshots, one at a time.
 pub(crate) struct Receiver {
     pub(crate) local: Arc<Local>,
     pub(crate) raft: RaftNode,
@@ -45,7 +45,7 @@ pub(crate) struct Receiver {
 }
 
 impl Receiver {
-    /// Answers everything that `messages` ask for, and ends with them.
+    /// Handles one snapshot stream until it ends.
     pub(crate) async fn run(
         self: Arc<Self>,
         messages: Streaming<rpc::SnapshotRequest>,
@@ -56,9 +56,10 @@ impl Receiver {
             let mut ticks = interval(BUSY_EVERY);
             loop {
                 ticks.tick().await;
-                // While nobody reads there is no need to say it again.
+                // A keep-alive can be dropped if the queue is full.
                 let busy = Answer::Busy(rpc::SnapshotBusy {});
-                // Nor when it has gone: the messages end then, and what is being installed goes on.
+                // Or if the sender has disconnected: its stream then ends, and a running
+                // installation continues.
                 let _ = ticking.try_send(answer(busy));
             }
         };
@@ -76,7 +77,7 @@ impl Receiver {
                 Err(status)
             }
         };
-        // A sender that has gone needs no answer.
+        // The sender may have disconnected.
         let _ = answers.send(last).await;
     }
 
@@ -102,10 +103,10 @@ impl Receiver {
         let manifest = offer.manifest.clone();
         tracing::info!(last = %manifest.last, segments = offer.segments.len(), "a snapshot is offered");
         self.make_room(&offer).await;
-        // What is re-used of this node's own log must not be removed or written over meanwhile.
+        // Reused local segments must not be removed or overwritten meanwhile.
         let (mut stage, parts, _pin) = self.begin(offer).await.map_err(|error| status(&error))?;
         let wants = rpc::SnapshotWants { parts: parts.iter().map(wanted).collect() };
-        // A sender that has gone ends the messages too.
+        // If the sender has disconnected, its stream ends too.
         let _ = answers.send(answer(Answer::Wants(wants))).await;
         loop {
             match next(&mut messages).await? {
@@ -125,12 +126,11 @@ impl Receiver {
         self.install(vote, dir, &manifest).await
     }
 
-    /// Where the disk has no space for what comes, the segments of this node's own that nobody needs
-    /// any more go first. Elsewhere they stay until the snapshot is whole: should its sender die, they
-    /// may be the last copy.
+    /// Removes obsolete local segments first if the disk has no space for the snapshot. Otherwise
+    /// they stay until the snapshot is complete: if its sender dies, they may be the last copy.
     async fn make_room(&self, offer: &Offer) {
         let coming: u64 = (0..).map_while(|file| offer.len_of(file)).sum();
-        // Other files grow meanwhile. Space that was not measured counts as none.
+        // Other files grow meanwhile. Unmeasured space counts as none.
         if self.local.disk().free / 2 >= coming {
             return;
         }
@@ -139,7 +139,7 @@ impl Receiver {
         if matches!(error, Error::Stopped) {
             return;
         }
-        // What has arrived earlier may have taken the last space that it needs.
+        // An earlier partial transfer may have taken the space that the removal needs.
         tracing::info!(error = %Chain(&error), "discarding a partly received snapshot to free disk space");
         let incoming = self.store.incoming();
         let removed = blocking(move || files::remove_dir(&incoming)).await;
@@ -148,7 +148,7 @@ impl Receiver {
             Err(error) => Err(error),
         };
         if let Err(error) = again {
-            // There may be space enough for both.
+            // There may still be enough space for both.
             tracing::warn!(error = %Chain(&error), "failed to remove old segments while receiving a snapshot");
         }
     }
@@ -179,7 +179,7 @@ impl Receiver {
             SnapshotOf::<TypeConfig, Snapshot> { meta, snapshot: Snapshot::Arrived(dir.clone()) };
         let answer = self.raft.install_full_snapshot(vote, snapshot).await;
         let answer = answer.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
-        // It is still there if it was not needed or not wanted.
+        // The directory still exists if Raft ignored or rejected the snapshot.
         blocking(move || files::remove_dir(&dir)).await.map_err(|error| status(&error))?;
         Ok(answer.vote)
     }

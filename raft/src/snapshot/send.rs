@@ -1,6 +1,6 @@
-//! Sends a snapshot, and the log up to it, to a replica that can be fed from neither log any more.
+//! Sends a snapshot, and the log up to it, to a replica that can no longer catch up from the log.
 //!
-//! What the receiver has already is not sent: it says which files it wants, and from where on.
+//! Data that the receiver already has is skipped: it requests each file from an offset.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -32,24 +32,24 @@ use crate::network::links::Link;
 use crate::types::RaftVote;
 use crate::upkeep::Counters;
 
-/// Bytes per message, at the most and at the least.
+/// Minimum and maximum bytes per message.
 const CHUNK: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 20;
-/// Messages per second, if they are slow: a receiver must not take the pause for silence.
+/// Messages per second at a low rate, so that the receiver does not time out between them.
 const PER_SECOND: u64 = 4;
-/// Messages on their way from the disk to the network.
+/// Messages buffered between the disk and the network.
 const AHEAD: usize = 4;
-/// A receiver says something every second; one that is silent for so long is given up.
+/// Timeout for each message from the receiver, which sends a keep-alive every second.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// How often the progress is told.
+/// Interval between progress log lines.
 const TELL_EVERY: Duration = Duration::from_secs(5);
 
-/// A snapshot on its way to a replica that the leader found to need it.
+/// A snapshot transfer that the leader starts.
 pub(crate) struct Shipment {
     pub(crate) link: Link,
     pub(crate) source: Source,
 }
 
-/// What is sent of a snapshot, however the receiver came to want it.
+/// The sending side of a snapshot transfer, whichever side started it.
 pub(crate) struct Source {
     pub(crate) peer: NodeId,
     pub(crate) vote: RaftVote,
@@ -62,7 +62,7 @@ pub(crate) struct Source {
     pub(crate) upkeep: Arc<Counters>,
 }
 
-/// Why a snapshot did not arrive. What did arrive is kept by the receiver.
+/// Why a snapshot transfer failed. The receiver keeps the data that has arrived.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ShipError {
     #[error("the receiver: {0}")]
@@ -75,7 +75,7 @@ pub(crate) enum ShipError {
     Malformed(&'static str),
 }
 
-/// What is offered, and kept from being removed until it is sent.
+/// The offered state files and segments, protected from removal until they are sent.
 pub(crate) struct Goods {
     stored: Arc<Stored>,
     log: Arc<CommitLog>,
@@ -83,7 +83,7 @@ pub(crate) struct Goods {
     _pin: Pin,
 }
 
-/// A file, or a segment.
+/// A state file or a segment.
 enum Item {
     File { path: PathBuf, len: u64 },
     Segment(Extent),
@@ -96,7 +96,7 @@ impl Shipment {
         let sent = self.send_goods().await;
         match &sent {
             Ok(_) => self.source.upkeep.snapshot_sent(),
-            // It did not arrive as its manifest promises: here or on the way.
+            // The data does not match its manifest: it was corrupted here or in transit.
             Err(ShipError::Refused(status)) if status.code() == Code::DataLoss => {
                 self.source.look_again().await;
             }
@@ -111,7 +111,7 @@ impl Shipment {
         let (requests, outbound) = mpsc::channel(AHEAD);
         let request = self.link.request(Method::Snapshot, ReceiverStream::new(outbound));
         let mut client = self.link.snapshot();
-        // There is room for the first.
+        // The new channel has capacity for the first message.
         let _ = requests.try_send(source.offer(&goods));
         let call = timeout(PATIENCE, client.snapshot(request)).await;
         let mut answers = call.map_err(|_elapsed| ShipError::Silent)??.into_inner();
@@ -124,7 +124,7 @@ impl Shipment {
         let feeding = source.feed(&goods, wants.parts, requests);
         let answering = next(&mut answers);
         tokio::pin!(feeding, answering);
-        // The channel to the receiver stays open until it has answered.
+        // The request stream stays open until the receiver has responded.
         let mut fed = None;
         let last = loop {
             tokio::select! {
@@ -139,14 +139,14 @@ impl Shipment {
     }
 }
 
-/// Where the messages of a transfer go: into a call of this node's, or the answer to another's.
+/// The outgoing stream of a transfer: this node's requests, or its responses to a peer's RPC.
 pub(crate) enum Feed {
     Requests(mpsc::Sender<rpc::SnapshotRequest>),
     Answers(mpsc::Sender<Result<rpc::SnapshotRequest, Status>>),
 }
 
 impl Feed {
-    /// False when nobody takes it any more.
+    /// Returns false if the stream is closed.
     pub(crate) async fn put(&self, message: rpc::SnapshotRequest) -> bool {
         match self {
             Feed::Requests(requests) => requests.send(message).await.is_ok(),
@@ -170,8 +170,8 @@ impl Source {
         )))
     }
 
-    /// Sends what is wanted, and then the wish to have it installed. Returns the sender, which must
-    /// be kept until there is an answer.
+    /// Sends the requested parts, then the install request. Returns the stream, which must stay
+    /// open until the response arrives.
     pub(crate) async fn feed(
         &self,
         goods: &Arc<Goods>,
@@ -200,18 +200,18 @@ impl Source {
                 self.upkeep.snapshot_bytes(data.len() as u64);
                 let chunk = rpc::SnapshotChunk { file, at, crc, data };
                 if !to.put(request_of(Step::Chunk(chunk))).await {
-                    // The receiver has ended the stream, and says why.
+                    // The receiver has ended the stream; its response has the reason.
                     return Ok(to);
                 }
                 at += len;
             }
         }
-        // As above.
+        // A closed stream is handled as above.
         to.put(request_of(Step::Install(rpc::SnapshotInstall {}))).await;
         Ok(to)
     }
 
-    /// Notes the damage in what was sent, if that is where it came from: the scrubber replaces it.
+    /// Verifies the local snapshot, and marks it to be rebuilt if it is corrupt.
     async fn look_again(&self) {
         let stored = self.stored.clone();
         let looked = blocking(move || {
@@ -235,7 +235,7 @@ fn vote_of(installed: rpc::SnapshotInstalled) -> Result<RaftVote, ShipError> {
     convert::to_vote(installed.vote).map_err(|_malformed| ShipError::Malformed("no vote"))
 }
 
-/// The next answer that says something.
+/// The next response that is not a keep-alive.
 async fn next(answers: &mut Streaming<rpc::SnapshotResponse>) -> Result<Answer, ShipError> {
     loop {
         let message = timeout(PATIENCE, answers.message()).await;
@@ -258,14 +258,14 @@ impl Item {
 }
 
 impl Goods {
-    /// The snapshot `stored`, and the log up to the entry `upto`.
+    /// Pins the snapshot `stored`, and the log up to the entry `upto`.
     pub(crate) async fn collect(
         stored: Arc<Stored>,
         log: Arc<CommitLog>,
         upto: LogId,
     ) -> Result<Goods, Error> {
         blocking(move || {
-            // Pinned first: what the extents name must still be there when its turn comes.
+            // Pin first, so that the listed segments still exist when they are read.
             let pin = log.pin();
             let segments = log.reader().extents(upto)?;
             Ok(Goods { stored, log, segments, _pin: pin })
@@ -326,8 +326,8 @@ fn read_file(path: &std::path::Path, at: u64, len: u64) -> Result<Bytes, Error> 
     Ok(buf.into())
 }
 
-/// Runs what waits for a disk where nobody else waits for it. On a runtime of one thread that is
-/// here: in a simulation nothing may run by itself.
+/// Runs disk I/O on the blocking pool. On a current-thread runtime it runs inline, because the
+/// simulation allows no other threads.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
@@ -338,13 +338,13 @@ pub(crate) async fn blocking<T: Send + 'static>(
         Ok(result) => result,
         Err(ended) => match ended.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            // The runtime is ending.
+            // The runtime is shutting down.
             Err(_) => Err(Error::Stopped),
         },
     }
 }
 
-/// Tells how a transfer goes.
+/// Logs the progress of a transfer.
 struct Progress {
     peer: u64,
     total: u64,

@@ -1,13 +1,13 @@
-//! What of a snapshot has arrived so far. It is kept when the stream breaks or the node stops, so
-//! that the next attempt, by whichever leader, goes on where this one ended.
+//! The staging area of a partly received snapshot. It survives a broken stream or a restart, so
+//! that the next attempt, by any leader, resumes the transfer.
 //!
 //! ```text
-//!   incoming/state/<crc>-<len>-<name>[.part]   files of the state, named by their content
-//!   incoming/log/<base>.seg | <base>.part      segments: whole and checked, or the beginning
-//!   incoming/linked/<base>.seg                 this node's own segments that are the same
+//!   incoming/state/<crc>-<len>-<name>[.part]   state files, named by their content
+//!   incoming/log/<base>.seg | <base>.part      segments: complete and verified, or a prefix
+//!   incoming/linked/<base>.seg                 identical segments of this node's own log
 //! ```
-//! Of a segment that is not whole any beginning can be continued: committed bytes are the same in
-//! every log of the group.
+//! Any prefix of a segment can be resumed, because committed bytes are identical in every log of
+//! the group.
 
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::FileExt as _;
@@ -23,10 +23,10 @@ use super::{Error, failed, files};
 
 const LINKED: &str = "linked";
 const PART: &str = ".part";
-/// Bytes written before they are synced: a single sync of a whole segment would hold up the disk.
+/// Bytes written between syncs: syncing an entire segment at once would stall the disk.
 const SYNC_EVERY: u64 = 8 << 20;
 
-/// What a leader offers.
+/// A snapshot offered by a leader.
 #[derive(Debug, Clone)]
 pub(crate) struct Offer {
     pub(crate) manifest: Manifest,
@@ -36,7 +36,7 @@ pub(crate) struct Offer {
 }
 
 impl Offer {
-    /// Files are numbered through: those of the state, then the segments.
+    /// A file's length. Files are numbered consecutively: state files, then segments.
     pub(crate) fn len_of(&self, file: usize) -> Option<u64> {
         let state = self.manifest.files.len();
         match file.checked_sub(state) {
@@ -46,7 +46,7 @@ impl Offer {
     }
 
     /// # Errors
-    /// `Malformed`: it belongs to another group, or has segments that cannot be a log.
+    /// `Malformed`: the offer belongs to another group, or its segments do not form a log.
     pub(crate) fn check(&self, group: GroupId, segment_size: u64) -> Result<(), Error> {
         if self.manifest.group != group {
             return Err(Error::Malformed("it belongs to another group"));
@@ -70,7 +70,7 @@ impl Offer {
     }
 }
 
-/// Where to go on with a file.
+/// The offset from which to resume a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Part {
     pub(crate) file: usize,
@@ -83,7 +83,7 @@ pub(crate) struct Stage {
     assembled: PathBuf,
     group: GroupId,
     offer: Offer,
-    /// Per segment: how it joins those around it, once it is whole and checked.
+    /// For each segment that is complete and verified, its links to the adjacent segments.
     checked: Vec<Option<Checked>>,
     open: Option<Open>,
 }
@@ -99,11 +99,11 @@ struct Open {
 }
 
 impl Stage {
-    /// Looks at what is here already, parts of this node's `own` log included, and says what is wanted. Blocks for as long as reading it
-    /// takes.
+    /// Determines the missing parts, reusing staged data and segments of this node's `own` log.
+    /// Blocks while it reads them.
     ///
     /// # Errors
-    /// `Malformed` for an offer that cannot be taken; `Io`.
+    /// `Malformed` for an invalid offer; `Io`.
     pub(crate) fn begin(
         store: &Store,
         own: &CommitLog,
@@ -140,7 +140,7 @@ impl Stage {
         self.incoming.join(name)
     }
 
-    /// Removes what is not part of the offer.
+    /// Removes staged files that are not part of the offer.
     fn forget_others(&self) -> Result<(), Error> {
         let keys: Vec<String> = self.offer.manifest.files.iter().map(key).collect();
         for (name, path) in files::list(&self.dir(STATE))? {
@@ -203,7 +203,7 @@ impl Stage {
         self.offer.segments[segment].len == self.offer.segment_size
     }
 
-    /// `None` if it is not there.
+    /// Verifies a staged segment; `None` if it does not exist.
     fn check(&self, dir: &str, extent: Extent) -> Result<Option<Checked>, Error> {
         let dir = self.dir(dir);
         if !dir.join(segment_name(extent.base)).exists() {
@@ -212,7 +212,7 @@ impl Stage {
         check(&dir, self.group, self.offer.segment_size, extent).map(Some)
     }
 
-    /// Writes a part of a file, which must follow what is there. Blocks.
+    /// Appends a chunk to a file; `at` must be the file's current length. Blocks.
     pub(crate) fn write(
         &mut self,
         file: usize,
@@ -249,7 +249,7 @@ impl Stage {
         Ok(())
     }
 
-    /// The file being written.
+    /// The path of a partly received file.
     fn path_of(&self, file: usize) -> PathBuf {
         match file.checked_sub(self.offer.manifest.files.len()) {
             None => part(&self.dir(STATE).join(key(&self.offer.manifest.files[file]))),
@@ -260,7 +260,7 @@ impl Stage {
         }
     }
 
-    /// A file has all its bytes: they count if they are what was promised.
+    /// Verifies a completely received file, and renames it to its final name.
     fn arrived(&mut self, file: usize) -> Result<(), Error> {
         let path = self.path_of(file);
         let Some(segment) = file.checked_sub(self.offer.manifest.files.len()) else {
@@ -273,7 +273,7 @@ impl Stage {
             }
             return files::rename(&path, &self.dir(STATE).join(key(wanted)));
         };
-        // The last segment may grow yet, should this attempt fail.
+        // The last segment may still grow, if this attempt fails.
         if !self.is_whole(segment) {
             return Ok(());
         }
@@ -290,11 +290,11 @@ impl Stage {
         Ok(())
     }
 
-    /// Puts everything together, checked and durable, ready to be installed. Blocks.
+    /// Assembles the verified, durable snapshot for installation. Blocks.
     ///
     /// # Errors
-    /// `Malformed` if something has not arrived; `Checksum`, `Gap`, `Log` if it is not what was
-    /// offered; `Io`.
+    /// `Malformed` if a part is missing; `Checksum`, `Gap` or `Log` if it differs from the offer;
+    /// `Io`.
     pub(crate) fn assemble(mut self) -> Result<PathBuf, Error> {
         self.open = None;
         let to = self.assembled.clone();
@@ -303,7 +303,7 @@ impl Stage {
         }
         for file in &self.offer.manifest.files {
             let arrived = self.dir(STATE).join(key(file));
-            // Nobody sends an empty file.
+            // Empty files are not sent.
             if file.len == 0 {
                 File::create(&arrived).map_err(failed("create", &arrived))?;
             }
@@ -336,7 +336,7 @@ impl Stage {
             return Err(Error::Malformed("the transfer is incomplete"));
         }
         fs::rename(&from, &at).map_err(failed("rename", &from))?;
-        // It goes on being written, and must not run out of space in the middle.
+        // The segment will be appended to, and must not run out of space midway.
         let disk = disk(to)?;
         let fill = || {
             let file = disk.open(&name)?;
@@ -371,11 +371,12 @@ impl Open {
     }
 }
 
-/// Whether this node's log has the whole segment, byte for byte, and for good.
+/// Whether this node's log has an identical, complete copy of the segment that can no longer
+/// change.
 fn has(own: &CommitLog, extent: Extent) -> Result<bool, Error> {
     let state = own.state();
     let synced = state.synced >= extent.base + extent.len;
-    // What follows must be committed too: cutting it would touch the filling.
+    // The next entry must be committed too: truncating it would modify the segment's padding.
     let fixed = state.committed > Some(extent.last.index) && state.start <= extent.base;
     Ok(synced && fixed && holds(own, extent.last)?)
 }
@@ -388,7 +389,7 @@ fn check(dir: &Path, group: GroupId, size: u64, extent: Extent) -> Result<Checke
     Ok(check_segment(&disk(dir)?, group, size, extent)?)
 }
 
-/// Names a file by what is in it: other nodes use the same names for other content.
+/// Names a file by its content, because other nodes use the same names for other content.
 fn key(file: &StateFile) -> String {
     format!("{:08x}-{}-{}", file.crc, file.len, file.name)
 }
@@ -403,8 +404,8 @@ fn part_of_segment(path: &Path) -> PathBuf {
     path.with_extension("part")
 }
 
-/// How much of a file is there. One that has grown too long is dropped; so is one that has all its
-/// bytes but was not checked before the node stopped, unless it `may_grow`.
+/// The length of a partly received file. It is discarded if it is too long, or if it is complete
+/// but was not verified before the node stopped, unless it `may_grow`.
 fn begun(path: &Path, whole: u64, may_grow: bool) -> Result<u64, Error> {
     if !path.exists() {
         return Ok(0);

@@ -1,4 +1,4 @@
-//! The snapshots of this node: at most one that counts, and one that is still being sent.
+//! This node's snapshots: at most one current, and an older one that is still being sent.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,11 +14,11 @@ use super::manifest::{Manifest, StateFile};
 use super::{Error, failed, files};
 use crate::{Applied, Checkpoint};
 
-/// Where snapshots live within the data directory.
+/// The snapshot directory within the data directory.
 pub(crate) const DIR: &str = "snapshot";
 /// The copy of the state within a snapshot's directory.
 pub(crate) const STATE: &str = "state";
-/// The segments that came along, until they are part of the log.
+/// The received segments, until they become part of the log.
 pub(crate) const LOG: &str = "log";
 const BUILDING: &str = "building";
 const INCOMING: &str = "incoming";
@@ -30,12 +30,12 @@ pub(crate) struct Store {
     dir: PathBuf,
     group: GroupId,
     current: Mutex<Option<Arc<Stored>>>,
-    /// Held by the one that builds.
+    /// Held while a snapshot is built.
     building: Mutex<()>,
 }
 
-/// A snapshot in a directory of its own, which goes once a newer one counts and nobody sends this
-/// one any more.
+/// A snapshot in its own directory, which is removed once the snapshot is superseded and no longer
+/// being sent.
 #[derive(Debug)]
 pub(crate) struct Stored {
     pub(crate) dir: PathBuf,
@@ -50,7 +50,7 @@ impl Stored {
         Arc::new(Stored { dir, manifest, obsolete, suspect })
     }
 
-    /// Somebody has found it damaged.
+    /// Marks the snapshot as corrupt.
     pub(crate) fn suspect(&self) {
         self.suspect.store(true, Ordering::Release);
     }
@@ -63,10 +63,10 @@ impl Stored {
         self.dir.join(STATE)
     }
 
-    /// Reads every file, and compares it with its checksum. Blocks.
+    /// Verifies every file against its checksum. Blocks.
     ///
     /// # Errors
-    /// `Checksum` for what is not what it was, `Io` for what cannot be read.
+    /// `Checksum` for a corrupt file, `Io` for an unreadable one.
     pub(crate) fn check(&self) -> Result<(), Error> {
         self.manifest.files.iter().try_for_each(|file| self.check_file(file))
     }
@@ -93,11 +93,11 @@ impl Drop for Stored {
 }
 
 impl Store {
-    /// Finds the newest snapshot in `data_dir`, and removes what an earlier run left unfinished. An
-    /// installation that was begun stays to be finished.
+    /// Finds the newest snapshot in `data_dir`, and removes the unfinished ones of an earlier run.
+    /// A started installation is kept, to be finished.
     ///
     /// # Errors
-    /// `NewerVersion`, or `Io`. A snapshot that is damaged is removed: it can be made anew.
+    /// `NewerVersion`, or `Io`. A corrupt snapshot is removed, since it can be rebuilt.
     pub(crate) fn open(data_dir: &Path, group: GroupId) -> Result<Store, Error> {
         let dir = data_dir.join(DIR);
         files::create_dir(&dir)?;
@@ -141,7 +141,7 @@ impl Store {
         self.current.lock().expect("no holder panics").clone()
     }
 
-    /// The last entry in the snapshot that counts.
+    /// The last entry in the current snapshot.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.current().map(|stored| stored.manifest.last)
     }
@@ -150,22 +150,22 @@ impl Store {
         self.group
     }
 
-    /// Where files arrive.
+    /// The directory of partly received files.
     pub(crate) fn incoming(&self) -> PathBuf {
         self.dir.join(INCOMING)
     }
 
-    /// Where what has arrived is put together.
+    /// The directory in which a received snapshot is assembled.
     pub(crate) fn assembled(&self) -> PathBuf {
         self.dir.join(ASSEMBLED)
     }
 
-    /// What is being installed.
+    /// The directory of the snapshot being installed.
     pub(crate) fn installing(&self) -> PathBuf {
         self.dir.join(INSTALLING)
     }
 
-    /// Forgets a snapshot that is damaged, if it is the one that counts.
+    /// Discards a corrupt snapshot, which may be the current one.
     pub(crate) fn discard(&self, damaged: &Arc<Stored>) {
         let mut current = self.current.lock().expect("no holder panics");
         if current.as_ref().is_some_and(|current| Arc::ptr_eq(current, damaged)) {
@@ -174,13 +174,13 @@ impl Store {
         damaged.obsolete.store(true, Ordering::Release);
     }
 
-    /// Makes a snapshot, which counts when this returns. Blocks.
+    /// Builds a snapshot, which is current on return. Blocks.
     pub(crate) fn build(&self, checkpoint: Checkpoint) -> Result<Arc<Stored>, Error> {
         self.build_beside(checkpoint, None)
     }
 
-    /// The same in the place of one that is damaged. Files that both have keep their checksums, so
-    /// that damage which the state shares with it shows.
+    /// Builds a replacement for a corrupt snapshot. Files that both have keep their checksums, so
+    /// that corruption shared with the state is detected.
     pub(crate) fn rebuild(
         &self,
         checkpoint: Checkpoint,
@@ -218,7 +218,7 @@ impl Store {
         self.adopt(&dir, manifest)
     }
 
-    /// Of [`commitlog::Bug::B29`] alone: a snapshot counts of which nothing is on the disk.
+    /// Makes a snapshot current without writing it; only for [`commitlog::Bug::B29`].
     pub(crate) fn promise(&self, applied: Applied) -> Result<Arc<Stored>, Error> {
         let last = applied.log_id.ok_or(Error::Malformed("an empty state"))?;
         let membership = applied.membership.ok_or(Error::Malformed("a state of nobody"))?;
@@ -229,10 +229,10 @@ impl Store {
         Ok(stored)
     }
 
-    /// Makes the snapshot in `dir`, a sibling of the one that counts, the one that counts.
+    /// Makes the snapshot in `dir`, a sibling of the current one, current.
     pub(crate) fn adopt(&self, dir: &Path, manifest: Manifest) -> Result<Arc<Stored>, Error> {
         let path = self.dir.join(name(manifest.last));
-        // One that was damaged.
+        // A corrupt snapshot may have the same name.
         files::remove_dir(&path)?;
         files::rename(dir, &path)?;
         let stored = Stored::new(path, manifest);
@@ -246,12 +246,12 @@ impl Store {
     }
 }
 
-/// Sorts like the entries.
+/// A directory name that sorts in log order.
 fn name(last: LogId) -> String {
     format!("{:020}-{}", last.index.0, last.term.0)
 }
 
-/// The manifest of a directory in which every file is as long as it should be.
+/// Loads a directory's manifest, and checks its group and file lengths.
 fn look_at(dir: &Path, group: GroupId) -> Result<Manifest, Error> {
     let manifest = Manifest::load(dir)?;
     if manifest.group != group {
@@ -265,8 +265,8 @@ fn look_at(dir: &Path, group: GroupId) -> Result<Manifest, Error> {
     Ok(manifest)
 }
 
-/// What lies in `dir`. A file that the snapshot before has too, being the same file under another
-/// name, is not read again: such files never change.
+/// Lists the files in `dir` with their checksums. A file that is hard-linked with the previous
+/// snapshot is not read again, because such files never change.
 fn state_files(dir: &Path, before: Option<&Stored>) -> Result<Vec<StateFile>, Error> {
     let mut known: BTreeMap<(u64, u64), u32> = BTreeMap::new();
     if let Some(before) = before {

@@ -1,4 +1,4 @@
-//! Snapshots on their way to other replicas, for who wants to know how far they are.
+//! Progress of the snapshot transfers to other replicas.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,17 +10,17 @@ use tokio::time::Instant;
 use crate::NodeId;
 use crate::upkeep::Counters;
 
-/// How far a snapshot on its way to a replica is.
+/// The progress of a snapshot transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotProgress {
-    /// Bytes that were sent, and that are to be sent in all.
+    /// Bytes sent so far, and to send in total.
     pub sent: u64,
     pub total: u64,
     /// Bytes that the replica had already.
     pub spared: u64,
-    /// Of what was sent, since it began.
+    /// The average rate since the transfer began.
     pub bytes_per_second: u64,
-    /// Until everything is sent, if it goes on like that; `None` while nothing is.
+    /// Estimated time remaining at this rate; `None` while the rate is 0.
     pub eta: Option<Duration>,
 }
 
@@ -42,7 +42,7 @@ struct Transfer {
     started: Instant,
 }
 
-/// The transfers that are under way, one to each replica.
+/// The transfers in progress, at most one per replica.
 #[derive(Debug, Default)]
 pub(crate) struct Transfers(Mutex<BTreeMap<NodeId, Arc<Transfer>>>);
 
@@ -51,7 +51,7 @@ impl Transfers {
         self.0.lock().expect("no holder panics")
     }
 
-    /// How far the one to this replica is, if there is one.
+    /// The progress of the transfer to `peer`, if any.
     pub(crate) fn to(&self, peer: NodeId) -> Option<SnapshotProgress> {
         let transfer = self.map().get(&peer).cloned()?;
         let Transfer { total, spared, ref sent, started } = *transfer;
@@ -60,7 +60,7 @@ impl Transfers {
     }
 }
 
-/// A transfer for as long as this lives.
+/// Registers a transfer until it is dropped.
 pub(crate) struct UnderWay {
     peer: NodeId,
     transfer: Arc<Transfer>,
@@ -76,7 +76,7 @@ impl UnderWay {
         UnderWay { peer, transfer, upkeep: upkeep.clone() }
     }
 
-    /// So many more bytes are on the network. Returns how many are in all.
+    /// Counts `bytes` as sent, and returns the total.
     pub(crate) fn sent(&self, bytes: u64) -> u64 {
         self.transfer.sent.fetch_add(bytes, Ordering::Relaxed) + bytes
     }
@@ -89,7 +89,7 @@ impl UnderWay {
 impl Drop for UnderWay {
     fn drop(&mut self) {
         let mut transfers = self.upkeep.transfers.map();
-        // A later one to the same replica goes on.
+        // A later transfer to the same replica stays registered.
         if transfers.get(&self.peer).is_some_and(|at| Arc::ptr_eq(at, &self.transfer)) {
             transfers.remove(&self.peer);
         }

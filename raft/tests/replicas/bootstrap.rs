@@ -1,4 +1,4 @@
-//! How a group forms, and who must not take part in one.
+//! Bootstrap, and the refusal of nodes that must not participate.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -224,7 +224,7 @@ fn a_founder_killed_while_the_group_forms_carries_on() {
     let mut cluster = Cluster::new(3);
     cluster.node(2).start();
     cluster.node(3).start();
-    // Killed as soon as it has founded the group, wherever the invitations are by then.
+    // Killed as soon as it has created the group, whatever the state of the invitations.
     cluster.node(1).start();
     eventually("the founder has a group", || cluster.nodes[&1].status().group_id);
     cluster.node(1).kill();

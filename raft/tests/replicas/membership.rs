@@ -1,5 +1,4 @@
-//! Members come and go while the group works: nothing that was committed is lost, and what must not
-//! be done is refused.
+//! Online membership changes: no committed entry is lost, and unsafe changes are refused.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +21,7 @@ fn replace(old: u64, with: u64) -> Change {
     Change::Replace { old: NodeId(old), with: NodeId(with) }
 }
 
-/// A node that was removed says so, and ends.
+/// Asserts that a removed node stops with that reason.
 fn ends_as_removed(cluster: &mut Cluster, id: u64) {
     let refusal = cluster.nodes[&id].refusal();
     assert_eq!(refusal, Refusal::Removed { node: NodeId(id) });
@@ -41,7 +40,7 @@ fn a_group_grows_from_one_to_three_to_five_and_back() {
     }
     assert_eq!(cluster.membership(), (vec![1, 2, 3, 4, 5], vec![]));
     assert_eq!(cluster.converged().commands.len(), 5);
-    // The first one goes too, and it may lead.
+    // The first node is removed too, and it may be the leader.
     for id in [1, 5, 3, 2] {
         cluster.change(&remove_peer(id)).unwrap();
         ends_as_removed(&mut cluster, id);
@@ -95,7 +94,7 @@ fn a_newcomer_waits_is_seen_and_follows_without_a_vote() {
     assert_eq!(cluster.membership(), (vec![1, 2, 3], vec![4]));
 }
 
-/// Who is shown as waiting has noted down whose group it waits in, without which it is refused.
+/// A node listed as waiting has stored the group id, without which adding it is refused.
 #[test]
 fn who_is_seen_waiting_can_be_added_at_the_first_try() {
     let mut cluster = Cluster::running(1);
@@ -134,7 +133,7 @@ fn what_would_harm_the_group_is_refused_and_changes_nothing() {
     assert_eq!(cluster.membership(), (vec![1, 2, 3], vec![]));
     let follower = cluster.nodes[&alive].change(&remove_peer(dead)).unwrap_err();
     assert_eq!(follower, ChangeError::NotLeader);
-    // The dead one may go: then the two that live are all.
+    // The dead node may be removed, which leaves the two live ones.
     let two = cluster.change(&remove_peer(dead)).unwrap();
     assert!(two.survives.contains("either"), "{}", two.survives);
     cluster.propose("two work");
@@ -160,10 +159,10 @@ fn a_dead_node_is_replaced_and_what_is_left_of_it_must_not_come_back() {
     let (voters, learners) = cluster.membership();
     assert!(voters.contains(&4) && !voters.contains(&dead) && voters.len() == 3, "{voters:?}");
     assert_eq!(learners, [] as [u64; 0]);
-    // Its directory, with the flags that it always had.
+    // With its old directory and flags.
     cluster.node(dead).start();
     ends_as_removed(&mut cluster, dead);
-    // Its id, with an empty directory.
+    // With its old id and an empty directory.
     cluster.wipe(dead);
     cluster.newcomer(dead).start();
     let refusal = cluster.nodes[&dead].refusal();
@@ -173,7 +172,7 @@ fn a_dead_node_is_replaced_and_what_is_left_of_it_must_not_come_back() {
     assert_eq!(cluster.converged().commands.len(), 3);
 }
 
-/// What was applied once is applied again, the foundation and the removal in one go.
+/// The replay applies the initial membership and the removal in one chunk.
 #[test]
 fn an_id_stays_used_for_those_who_replay_its_removal() {
     support::logging();
@@ -219,7 +218,7 @@ fn a_leader_that_lost_its_disk_comes_back_under_a_new_id() {
     assert_eq!(cluster.converged().commands.len(), 22);
 }
 
-/// A change that is begun cannot be taken back: with this one the group would wait for ever.
+/// A started change cannot be undone, and this one would block the group forever.
 #[test]
 fn who_came_back_without_its_data_counts_for_no_quorum() {
     support::logging();
@@ -284,7 +283,7 @@ fn a_leader_killed_at_any_moment_of_a_change_loses_nothing() {
         proposed += 1;
         cluster.add_learner(newcomer);
         let leader = cluster.leader();
-        // One of the first three goes in each round, and the leader dies in the middle of it.
+        // Each round removes one of the first three nodes, and kills the leader during the change.
         let gone = if old == leader { cluster.follower_but(newcomer) } else { old };
         let change = replace(gone, newcomer);
         std::thread::scope(|scope| {
@@ -321,8 +320,8 @@ fn a_leader_killed_at_any_moment_of_a_change_loses_nothing() {
     assert_eq!(state.commands.len(), proposed);
 }
 
-/// The leader dies when a majority has stored that there are two sets of voters, and before it could
-/// go on to the second.
+/// The leader dies after a majority has stored the joint configuration, before it proposes the
+/// final one.
 #[test]
 fn a_change_that_a_leader_left_between_two_sets_of_voters_is_finished_by_the_next() {
     support::logging();
@@ -337,7 +336,7 @@ fn a_change_that_a_leader_left_between_two_sets_of_voters_is_finished_by_the_nex
     let voters = |id: u64, cluster: &Cluster| {
         cluster.nodes[&id].status().members.iter().filter(|member| member.voter).count()
     };
-    // It goes on only when it has applied the first half.
+    // The leader continues only once it has applied the joint configuration.
     let gate = cluster.nodes[&leader].toy.gate.clone();
     gate.close();
     std::thread::scope(|scope| {
@@ -350,7 +349,7 @@ fn a_change_that_a_leader_left_between_two_sets_of_voters_is_finished_by_the_nex
     });
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            // Whatever still waits at the gate is let go once its runtime is ending.
+            // Release any apply that still waits at the gate, once its runtime is shutting down.
             std::thread::park_timeout(Duration::from_millis(300));
             gate.open();
         });
@@ -384,14 +383,14 @@ fn leadership_goes_only_to_who_can_take_it_and_a_drained_node_gives_it_away() {
     let drain = |node: &Node, on: bool| node.runtime().block_on(node.group().drain(on));
     drain(&cluster.nodes[&leader], true).unwrap();
     assert!(cluster.nodes[&leader].status().drained);
-    // Until they know, they may hand over to it, and it hands over again.
+    // Until the others know, they may transfer leadership to it, and it transfers it away again.
     let second = eventually("the others know that it is drained", || {
         let second = cluster.leader();
         let refused = transfer(&cluster, second, Some(leader));
         (refused == Err(raft::TransferError::Drained(NodeId(leader)))).then_some(second)
     });
     assert_ne!(second, leader);
-    // It does not stand even when the leader dies, as somebody else has as long a log.
+    // It starts no election even when the leader dies, because another voter has as long a log.
     cluster.converged();
     cluster.node(second).kill();
     let third = cluster.leader();
@@ -421,7 +420,7 @@ fn the_preferred_node_leads_once_it_can() {
     assert_eq!(cluster.converged().commands.len(), 2);
 }
 
-/// The log of the group begins after what the newcomer needs first.
+/// The group has purged the first entries that the new node needs.
 #[test]
 fn a_newcomer_that_the_log_does_not_reach_gets_a_snapshot_and_a_vote() {
     support::logging();
@@ -462,7 +461,7 @@ fn a_newcomer_that_the_log_does_not_reach_gets_a_snapshot_and_a_vote() {
     eventually("all three hold the same", || same(&cluster, 62));
     assert!(cluster.nodes[&3].toy.state().installed > 0);
 
-    // Without its state it knows nobody but those whom it was told of when it came.
+    // Without its state it knows only its seeds.
     cluster.node(3).kill();
     support::remove(&cluster.data_dir(3).join("snapshot"));
     cluster.node(3).start();

@@ -1,4 +1,4 @@
-//! More than a group can take, and stopping in the middle of it.
+//! Overload, and stopping under load.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use raft::{Limits, ProposeError};
 use tokio::task::JoinHandle;
 
-/// A running group with narrow bounds.
+/// A running group with low limits.
 fn narrow(size: u64) -> Cluster {
     let mut cluster = Cluster::new(size);
     for node in cluster.nodes.values_mut() {
@@ -83,7 +83,7 @@ fn past_the_deadline_what_was_proposed_is_unknown_and_what_was_not_is_not_done()
     assert_eq!(unknown + not_done, 200, "{outcomes:?}");
     assert!(unknown > 0 && not_done > 0, "{unknown} unknown, {not_done} not done");
     leader.toy.gate.open();
-    // What was not done is not there; what was unknown happens to have been done.
+    // The declined commands are absent; those with an unknown outcome happen to have been applied.
     assert_eq!(cluster.converged().commands.len(), unknown);
 }
 

@@ -1,5 +1,5 @@
-//! What is below the floor goes, and replicas that were away come back: by the log where it still
-//! reaches back far enough, else by a snapshot.
+//! The log is purged below the floor, and returning replicas catch up: from the log if it still has
+//! their next entry, otherwise from a snapshot.
 
 use std::path::Path;
 use std::time::Duration;
@@ -31,7 +31,7 @@ fn group_with(change: impl Fn(&mut Config)) -> Cluster {
     cluster
 }
 
-/// Proposes `count` commands of 10 kB at whoever leads.
+/// Proposes `count` commands of 10 kB on the current leader.
 fn write(cluster: &Cluster, name: &str, count: usize) {
     for number in 0..count {
         cluster.propose(&format!("{name} {number} {}", "x".repeat(10_000)));
@@ -60,7 +60,7 @@ fn files_of(dir: &Path) -> Vec<std::path::PathBuf> {
     files
 }
 
-/// All running nodes have applied the same, and their logs start where it may.
+/// Waits until all running nodes have the same state, and have purged their logs up to `floor`.
 fn agree(cluster: &Cluster, floor: LogOffset) {
     let start = floor.0 / SEGMENT * SEGMENT;
     let state = |toy: &Toy| {
@@ -122,7 +122,7 @@ fn a_follower_that_lags_but_not_behind_the_floor_is_fed_from_the_log() {
     write(&cluster, "meanwhile", 60);
     cluster.node(away).start();
     agree(&cluster, floor);
-    // Its own snapshot gave it back what was before the log; none was sent.
+    // It restored the purged part from its own snapshot; none was sent.
     assert_eq!(cluster.nodes[&away].toy.state().installed, 1);
     readable(&cluster, floor);
 }
@@ -142,12 +142,12 @@ fn a_follower_behind_the_floor_gets_a_snapshot_and_everything_that_may_still_be_
     assert_eq!(cluster.nodes[&away].toy.state().installed, 1);
     readable(&cluster, floor);
 
-    // It is a full member: with it alone beside the leader the group goes on.
+    // It is a full member: it forms a quorum with the leader.
     let leader = cluster.leader();
     let other = (1..=3).find(|id| *id != leader && *id != away).unwrap();
     cluster.node(other).kill();
     write(&cluster, "with it", 5);
-    // And it can bring others back, as a leader that itself was brought back.
+    // As the leader, it can send snapshots although it was itself restored from one.
     let floor = forget(&cluster);
     write(&cluster, "more", 60);
     let floor = floor.max(forget(&cluster));
@@ -180,7 +180,7 @@ fn a_snapshot_that_was_cut_short_goes_on_after_a_restart() {
         let files = files_of(&incoming);
         files.iter().filter_map(|path| Some(std::fs::metadata(path).ok()?.len())).sum()
     };
-    // Killed on the way, twice, the second time the leader.
+    // Interrupt the transfer twice: kill the receiver, then the leader.
     eventually("something has arrived", || (sizes() > SEGMENT).then_some(()));
     cluster.node(away).kill();
     let kept = sizes();
@@ -196,15 +196,16 @@ fn a_snapshot_that_was_cut_short_goes_on_after_a_restart() {
     write(&cluster, "after", 3);
 }
 
-/// The disk may have no space for both. What goes is below the floor of the group, and the node keeps
-/// what it needs to vote: the group goes on with it when the sender dies in the middle.
+/// The disk may have no space for both. The removed segments are below the group's floor, and the
+/// node keeps the entries that it needs to vote, so the group continues if the sender dies during
+/// the transfer.
 #[test]
 fn what_a_snapshot_does_without_goes_before_it_arrives_and_the_node_votes_all_the_same() {
     let mut cluster = group_with(|config| config.snapshot_rate = 1 << 20);
     let away = cluster.follower();
     write(&cluster, "old", 60);
     cluster.converged();
-    // In good order, so that it knows afterwards how much of what it has is committed.
+    // Gracefully, so that it persists its commit index.
     cluster.node(away).shutdown();
     write(&cluster, "gone", 60);
     let floor = forget(&cluster);
@@ -217,7 +218,7 @@ fn what_a_snapshot_does_without_goes_before_it_arrives_and_the_node_votes_all_th
         assert!(!installing.exists(), "they went with the installation");
         (start_of_log(&cluster, away) == 2 * SEGMENT).then_some(())
     });
-    // Whoever restarts now has less of the log than its state refers to.
+    // After a restart now, its state refers to data that its log no longer has.
     cluster.node(away).kill();
     cluster.node(away).start();
     let leader = cluster.leader();

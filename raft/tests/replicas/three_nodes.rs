@@ -132,14 +132,14 @@ fn all_killed_at_once_come_back_with_everything_acknowledged() {
     assert_eq!(cluster.converged().commands.len(), 51);
 }
 
-/// No node has heard the leader of before in this life. Timers would take longer than this test waits.
+/// No new process has heard from the previous leader. The election timeouts exceed the test's wait.
 #[test]
 fn a_group_that_was_killed_as_a_whole_has_a_leader_without_waiting_for_timers() {
     support::logging();
     let mut cluster = Cluster::running(3);
     cluster.propose("before");
     cluster.converged();
-    // A founder may have to ask twice for the first votes, and does so by its timer.
+    // The bootstrap coordinator may need its election timeout to request the first votes again.
     for node in cluster.nodes.values_mut() {
         node.config.timing.election_min = 2 * support::PATIENCE;
         node.config.timing.election_max = 3 * support::PATIENCE;
@@ -161,7 +161,7 @@ fn a_tail_that_was_never_committed_is_cut_off() {
     for id in &others {
         cluster.node(*id).kill();
     }
-    // The leader appends what it can no longer commit.
+    // The leader appends an entry that it can no longer commit.
     let old = &cluster.nodes[&leader];
     let before = old.status().last;
     let parts = vec![bytes::Bytes::from_static(b"never committed")];
@@ -193,7 +193,7 @@ fn leadership_is_handed_over_on_request() {
     assert_eq!(cluster.leader(), target);
     cluster.propose("after");
     assert_eq!(cluster.converged().commands.len(), 2);
-    // And to nobody in particular.
+    // And without a target.
     let node = cluster.node(target);
     let taken = node.runtime().block_on(node.group().transfer_leader(None)).unwrap();
     assert_ne!(taken, NodeId(target));
@@ -285,9 +285,9 @@ fn a_state_machine_that_cannot_apply_stops_its_node() {
     }
 }
 
-/// Of three machines, one loses its power while nobody waits for disks: what it had acknowledged
-/// may be gone, so its vote must not help to elect anybody until a leader has filled it up again,
-/// however often its process restarts meanwhile.
+/// One of three machines loses power under asynchronous flush. It may have lost acknowledged
+/// entries, so it must not vote until a leader has caught it up, however often its process restarts
+/// meanwhile.
 #[test]
 fn after_a_power_cut_with_asynchronous_flush_a_node_has_no_vote_until_it_has_caught_up() {
     support::logging();

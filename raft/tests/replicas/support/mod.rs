@@ -27,7 +27,7 @@ use tokio::runtime::Runtime;
 /// Longer than anything here should take on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Waits until `condition` gives something.
+/// Waits until `condition` returns a value.
 pub fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -46,7 +46,7 @@ pub struct Toy {
     pub gate: Gate,
     /// How long each apply takes.
     pub delay: Arc<Mutex<Duration>>,
-    /// It has no room until the next checkpoint.
+    /// The disk space check fails until the next checkpoint.
     pub unflushed: Arc<AtomicBool>,
 }
 
@@ -59,7 +59,7 @@ pub struct ToyState {
     pub digest: u32,
     /// Applying this command fails.
     pub poison: Option<Bytes>,
-    /// Where the last command stands that told to forget what was before it.
+    /// The position of the last [`FORGET`] command.
     pub floor: LogOffset,
     /// How often the state was replaced.
     pub installed: usize,
@@ -68,7 +68,7 @@ pub struct ToyState {
 /// A command that moves the floor to itself.
 pub const FORGET: &str = "forget";
 
-/// Holds up a state machine while it is closed.
+/// Blocks a state machine while it is closed.
 #[derive(Debug, Clone, Default)]
 pub struct Gate(Arc<(Mutex<bool>, Condvar)>);
 
@@ -291,10 +291,10 @@ impl Node {
         self.group().status()
     }
 
-    /// As if the process had been killed: nothing is finished, nothing is said.
+    /// Stops the node as if its process had been killed, without a graceful shutdown.
     pub fn kill(&mut self) {
         let (runtime, group) = self.running.take().expect("running");
-        // Connections and the listener go with the tasks that hold them.
+        // Connections and the listener close with the tasks that own them.
         runtime.shutdown_timeout(PATIENCE);
         drop(group);
     }
@@ -322,7 +322,7 @@ impl Node {
         self.runtime().block_on(self.group().read_barrier(deadline))
     }
 
-    /// The reason for which the node stopped by itself.
+    /// The fatal error that stopped the node.
     pub fn failure(&self) -> Arc<Error> {
         let failed = async { tokio::time::timeout(PATIENCE, self.group().failed()).await };
         self.runtime().block_on(failed).expect("the node fails")
@@ -390,7 +390,7 @@ impl Cluster {
         config
     }
 
-    /// A node that waits to be added, told of every running one; it is not running yet.
+    /// A node configured to join, with every running node as a seed; it is not started yet.
     pub fn newcomer(&mut self, id: u64) -> &mut Node {
         let mut config = self.config(id);
         config.peers = BTreeMap::new();
@@ -400,13 +400,13 @@ impl Cluster {
         self.node(id)
     }
 
-    /// Where its peers reach a node.
+    /// A node's Raft address.
     pub fn raft_addr(&self, id: u64) -> String {
         let config = &self.nodes[&id].config;
         config.listen.clone().unwrap_or_else(|| config.peers[&NodeId(id)].clone())
     }
 
-    /// A change made by whoever leads, tried again as long as it is not done or not known to be.
+    /// Makes a change on the current leader, retrying until it succeeds or is refused.
     pub fn change(&self, change: &Change) -> Result<ChangeOutcome, ChangeRefusal> {
         eventually(&format!("{change} ends"), || match self.nodes[&self.leader()].change(change) {
             Ok(changed) => Some(Ok(changed)),
@@ -415,7 +415,7 @@ impl Cluster {
         })
     }
 
-    /// Starts a newcomer, has it added, and gives it a vote once it has caught up.
+    /// Starts a new node, adds it, and promotes it once it has caught up.
     pub fn grow(&mut self, id: u64) {
         self.add_learner(id);
         self.promote(id);
@@ -434,7 +434,7 @@ impl Cluster {
         eventually("it has caught up and is promoted", || self.change(&change).ok());
     }
 
-    /// The voters and the learners, as the leader has them.
+    /// The voters and the learners, according to the leader.
     pub fn membership(&self) -> (Vec<u64>, Vec<u64>) {
         let members = self.nodes[&self.leader()].status().members;
         let (voters, learners): (Vec<_>, Vec<_>) = members.into_iter().partition(|m| m.voter);
@@ -485,7 +485,7 @@ impl Cluster {
         self.running_members(leader).all(followed).then_some(leader.id().0)
     }
 
-    /// Of the nodes that run, those that are members by the word of one of them.
+    /// The running nodes that are members according to `by`.
     fn running_members(&self, by: &Node) -> impl Iterator<Item = &Node> {
         let members = by.status().members;
         self.running_nodes()
@@ -502,7 +502,8 @@ impl Cluster {
         ids.find(|id| *id != leader && *id != but).unwrap()
     }
 
-    /// Proposes on whoever leads, until it is done. Panics if the outcome is unknown.
+    /// Proposes on the current leader until the command is applied. Panics if the outcome is
+    /// unknown.
     pub fn propose(&self, command: &str) -> Number {
         eventually("a proposal is accepted", || {
             self.try_propose(command)
@@ -510,8 +511,7 @@ impl Cluster {
         })
     }
 
-    /// Like [`Cluster::propose`] while leadership may still change hands, which may leave an outcome
-    /// unknown: then it is proposed again.
+    /// Like [`Cluster::propose`], but proposes again if a leader change leaves the outcome unknown.
     pub fn propose_at_last(&self, command: &str) -> Number {
         eventually("a proposal is accepted", || match self.try_propose(command) {
             Ok(done) => done,
@@ -549,15 +549,16 @@ impl Cluster {
     }
 }
 
-/// An address on which nobody listens. Below the range that the system hands out to connections,
-/// which could otherwise take it while a node is down.
+/// An unused address. The port is below the ephemeral range, so that no outgoing connection can
+/// take it while a node is down.
 pub fn free_addr() -> String {
     const PORTS: std::ops::Range<u16> = 10_000..32_000;
     static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     loop {
         let port = rand::random_range(PORTS);
         let addr = format!("127.0.0.1:{port}");
-        // By nobody else in this process, which may not have started its node yet, and by no other.
+        // Unused both in this process, where its node may not have started yet, and by other
+        // processes.
         if TAKEN.lock().unwrap().insert(port) && TcpListener::bind(&addr).is_ok() {
             return addr;
         }
@@ -572,7 +573,7 @@ pub fn secret(text: &str) -> Option<Secret> {
     Some(Secret::new(text.as_bytes()).unwrap())
 }
 
-/// Shows what nodes say when `RUST_LOG` asks for it.
+/// Enables node logs as `RUST_LOG` specifies.
 pub fn logging() {
     let filter = tracing_subscriber::EnvFilter::from_default_env();
     // The first test of a process sets it up.
