@@ -155,10 +155,10 @@ impl Secret {
     /// # Errors
     /// `bytes` is shorter than 16 bytes, which could be guessed.
     pub fn new(bytes: impl Into<Vec<u8>>) -> Result<Secret, Error> {
-        const SHORTEST: usize = 16;
+        const MIN_LEN: usize = 16;
         let bytes = bytes.into();
-        if bytes.len() < SHORTEST {
-            return Err(Error::ShortSecret { bytes: bytes.len(), min: SHORTEST });
+        if bytes.len() < MIN_LEN {
+            return Err(Error::ShortSecret { bytes: bytes.len(), min: MIN_LEN });
         }
         Ok(Secret(bytes))
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use commitlog::position::{LogId, LogIndex};
 
-use crate::{GroupId, Member, NodeId};
+use crate::{ApplyError, GroupId, Member, NodeId};
 
 /// Why a proposal failed. Each variant states whether the command may have been applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -29,28 +29,6 @@ pub enum ProposeError {
     /// The command was proposed, and may or may not be applied.
     #[error("proposed, outcome unknown")]
     Unknown,
-}
-
-/// A state machine could not apply an entry. The node stops.
-#[derive(Debug, thiserror::Error)]
-#[error("apply committed entries")]
-pub struct ApplyError(#[source] Box<dyn std::error::Error + Send + Sync>);
-
-impl ApplyError {
-    pub fn new(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> ApplyError {
-        ApplyError(source.into())
-    }
-}
-
-/// A state machine could not write a checkpoint. Nothing else is affected.
-#[derive(Debug, thiserror::Error)]
-#[error("write a copy of the state")]
-pub struct CheckpointError(#[source] Box<dyn std::error::Error + Send + Sync>);
-
-impl CheckpointError {
-    pub fn new(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> CheckpointError {
-        CheckpointError(source.into())
-    }
 }
 
 /// Why a node does not start, or has stopped.
@@ -82,7 +60,7 @@ pub enum Error {
     #[error("{action} {path}")]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     /// The port is in use, or the address is not local.
-    #[error("listen on {addr}{}", holder(.source))]
+    #[error("listen on {addr}{}", port_hint(.source))]
     Listen { addr: String, source: io::Error },
     /// The data directory or a peer shows that this node must not participate.
     #[error(transparent)]
@@ -125,7 +103,7 @@ pub enum Error {
 }
 
 /// A hint for a port that is in use: the Raft port is in the range of Linux's ephemeral ports.
-fn holder(source: &io::Error) -> &'static str {
+fn port_hint(source: &io::Error) -> &'static str {
     if source.kind() == io::ErrorKind::AddrInUse {
         ": another process listens there, or an outgoing connection has the port, which \
          net.ipv4.ip_local_reserved_ports prevents"

@@ -5,16 +5,16 @@ use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 
-use commitlog::inspect::{self, Listed};
+use commitlog::inspect::{self, EntryInfo};
 use commitlog::position::LogIndex;
 use commitlog::{Disk, FileDisk};
 
 use crate::bootstrap::identity::{self, LOG_DIR};
-use crate::failure::Chain;
+use crate::log::vote;
+use crate::replica::fatal::ErrorChain;
 use crate::snapshot::manifest::Manifest;
 use crate::snapshot::store::{self, STATE};
 use crate::snapshot::{Error as SnapshotError, files};
-use crate::vote;
 
 /// The report on one item of the directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Part {
     }
 }
 
-fn shown<T: ToString>(value: Option<T>) -> String {
+fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
@@ -69,7 +69,7 @@ pub fn list(
     data_dir: &Path,
     from: LogIndex,
     limit: usize,
-) -> Result<Vec<Listed>, commitlog::Error> {
+) -> Result<Vec<EntryInfo>, commitlog::Error> {
     let disk = log_disk(data_dir)?;
     let mut found = Vec::new();
     for base in inspect::bases(&*disk)? {
@@ -106,7 +106,7 @@ fn identities(data_dir: &Path) -> Vec<Part> {
             .fact("broker", &identity.broker_name)
             .fact("node", identity.node)
             .fact("group", identity.group)
-            .fact("synced", identity.synced.word()),
+            .fact("synced", identity.synced.as_str()),
         Err(problem) => Part::new(name).with_problem(problem),
     };
     copies.map(part).collect()
@@ -115,7 +115,7 @@ fn identities(data_dir: &Path) -> Vec<Part> {
 fn hard_states(disk: &dyn Disk) -> Vec<Part> {
     let slots = match inspect::hard_state(disk) {
         Ok(slots) => slots,
-        Err(error) => return vec![Part::new("log/hardstate").with_problem(Chain(&error))],
+        Err(error) => return vec![Part::new("log/hardstate").with_problem(ErrorChain(&error))],
     };
     let part = |(number, slot): (usize, &Option<inspect::Slot>)| {
         let part = Part::new(format!("log/hardstate, slot {number}"));
@@ -123,9 +123,9 @@ fn hard_states(disk: &dyn Disk) -> Vec<Part> {
         let voted = slot.vote.and_then(|bytes| vote::decode(&bytes));
         part.fact("seq", slot.seq)
             .fact("node", slot.node_id)
-            .fact("vote", shown(voted))
-            .fact("purged", shown(slot.purged))
-            .fact("committed", shown(slot.committed))
+            .fact("vote", or_dash(voted))
+            .fact("purged", or_dash(slot.purged))
+            .fact("committed", or_dash(slot.committed))
             .fact("synced", slot.synced)
             .fact("clean", slot.clean)
             .fact("unfinished", slot.unfinished)
@@ -138,20 +138,20 @@ fn segments(disk: &Arc<dyn Disk>, check: bool) -> Result<Vec<Part>, commitlog::E
     let synced = slots.iter().flatten().map(|slot| slot.synced).max().unwrap_or_default();
     let bases = inspect::bases(&**disk)?;
     let mut parts = Vec::new();
-    let mut before: Option<inspect::Found> = None;
+    let mut before: Option<inspect::SegmentInfo> = None;
     for (number, &base) in bases.iter().enumerate() {
         let part = Part::new(format!("log/{}", commitlog::segment_name(base)));
         let found = match inspect::segment(disk, base, check, &mut |_| true) {
             Ok(found) => found,
             Err(error) => {
-                parts.push(part.with_problem(Chain(&error)));
+                parts.push(part.with_problem(ErrorChain(&error)));
                 before = None;
                 continue;
             }
         };
         let mut part = part
             .fact("first", found.first)
-            .fact("last", shown(found.last))
+            .fact("last", or_dash(found.last))
             .fact("entries", found.entries)
             .fact("end", found.end);
         let is_last = number + 1 == bases.len();
@@ -163,15 +163,15 @@ fn segments(disk: &Arc<dyn Disk>, check: bool) -> Result<Vec<Part>, commitlog::E
         {
             part = part.with_problem(format!(
                 "follows {}, not {}",
-                shown(found.prev),
-                shown(before.last)
+                or_dash(found.prev),
+                or_dash(before.last)
             ));
         }
         // A torn tail after the synced mark is not corruption.
         if let Some((at, problem)) = &found.problem
             && (!is_last || *at < synced)
         {
-            part = part.with_problem(Chain(problem));
+            part = part.with_problem(ErrorChain(problem));
         }
         parts.push(part);
         before = Some(found);
@@ -192,25 +192,25 @@ fn snapshots(data_dir: &Path, check: bool) -> Vec<Part> {
             {
                 return part.fact("state", "unfinished");
             }
-            Err(error) => return part.with_problem(Chain(&error)),
+            Err(error) => return part.with_problem(ErrorChain(&error)),
         };
         let bytes: u64 = manifest.files.iter().map(|file| file.len).sum();
         let part = part
             .fact("last", manifest.last)
             .fact("files", manifest.files.len())
             .fact("bytes", bytes);
-        let damaged = manifest.files.iter().filter(|_| check).find_map(|file| {
+        let corrupt = manifest.files.iter().filter(|_| check).find_map(|file| {
             match files::crc(&path.join(STATE).join(&file.name)) {
                 Ok(crc) if crc == file.crc => None,
                 Ok(crc) => {
                     Some(format!("{} has checksum {crc:08x}, not {:08x}", file.name, file.crc))
                 }
-                Err(error) => Some(Chain(&error).to_string()),
+                Err(error) => Some(ErrorChain(&error).to_string()),
             }
         });
-        match damaged {
+        match corrupt {
             None => part,
-            Some(damage) => part.with_problem(damage),
+            Some(corruption) => part.with_problem(corruption),
         }
     };
     found.into_iter().map(part).collect()

@@ -33,83 +33,52 @@
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
 mod backup;
-mod batch;
-mod batcher;
+mod blocking;
 mod bootstrap;
-mod catch_up;
-mod change;
 mod clock;
-mod clock_monitor;
 mod compat;
 mod config;
 pub mod connections;
 mod consensus;
-mod contacts;
-mod detector;
-mod drain;
 mod error;
-mod failure;
-mod group;
-mod health;
 pub mod inspect;
-mod local;
-mod log_reader;
-mod log_store;
-mod log_view;
-mod machine;
+mod leadership;
+mod log;
 mod membership;
 mod network;
-mod node;
-mod parts;
 mod platform;
-mod preference;
-mod proposals;
-mod purge;
-mod read_barrier;
-mod reader;
+mod proposal;
 mod repair;
-mod reserve;
-mod restore;
-mod role;
-mod roster;
+mod replica;
 mod snapshot;
-mod space;
-mod stall_monitor;
-mod startup;
 mod state_machine;
-mod status;
-mod suspect;
-mod transfer;
-mod types;
-mod upkeep;
-mod vote;
-mod watermarks;
 
 pub use commitlog::position::{LogId, LogIndex, LogOffset, Term};
 pub use commitlog::{BootId, DiskFault, GroupId};
 
+pub use backup::restore::{RestoreError, RestoreStep, RestoreSummary, restore};
 pub use backup::{Backup, BackupContents, BackupError, BackupOptions, BackupTarget};
-pub use change::{
-    Change, ChangeError, ChangeOutcome, ChangeRefusal, Lag, MemberProgress, Replication,
-    WaitingNode,
-};
 pub use clock::LogClock;
 pub use compat::*;
 pub use config::{Config, Flush, Limits, Secret, Timing};
-pub use drain::DrainError;
-pub use error::{ApplyError, CheckpointError, Error, ProposeError, Refusal};
-pub use group::Group;
-pub use health::Health;
-pub use node::{DiskSpace, Member, NodeId, Role, RoleKind};
-pub use platform::{Platform, Port};
-pub use reader::{ReadError, Reader};
-pub use restore::{RestoreError, RestoreStep, RestoreSummary, restore};
-pub use snapshot::Error as SnapshotError;
-pub use snapshot::under_way::SnapshotProgress;
-pub use startup::Startup;
-pub use state_machine::{
-    Applied, Checkpoint, Command, DiskSpaceCheck, Entry, Payload, Scrub, StateMachine,
+pub use error::{Error, ProposeError, Refusal};
+pub use leadership::drain::DrainError;
+pub use leadership::transfer::TransferError;
+pub use log::reader::{ReadError, Reader};
+pub use membership::change::{
+    Change, ChangeError, ChangeOutcome, ChangeRefusal, Lag, MemberProgress, Replication,
+    WaitingNode,
 };
-pub use status::Status;
-pub use transfer::TransferError;
-pub use upkeep::MaintenanceStats;
+pub use membership::node::{DiskSpace, Member, NodeId, Role, RoleKind};
+pub use platform::{Platform, Port};
+pub use replica::group::Group;
+pub use replica::health::Health;
+pub use replica::startup::Startup;
+pub use replica::stats::MaintenanceStats;
+pub use replica::status::Status;
+pub use snapshot::Error as SnapshotError;
+pub use snapshot::progress::SnapshotProgress;
+pub use state_machine::{
+    Applied, ApplyError, Checkpoint, CheckpointError, Command, DiskSpaceCheck, Entry, Payload,
+    Scrub, StateMachine,
+};

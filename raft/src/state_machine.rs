@@ -5,8 +5,6 @@ use std::path::Path;
 use bytes::Bytes;
 use commitlog::position::{LogId, LogOffset};
 
-use crate::{ApplyError, CheckpointError};
-
 /// The deterministic state of one broker group. Every replica applies the same entries in the same
 /// order, so that equal `applied` means equal state.
 pub trait StateMachine: Send + Sync + 'static {
@@ -106,4 +104,26 @@ pub struct Command {
     pub position: LogOffset,
     /// A slice of the entry; keeping it keeps the whole entry in memory or mapped.
     pub bytes: Bytes,
+}
+
+/// A state machine could not apply an entry. The node stops.
+#[derive(Debug, thiserror::Error)]
+#[error("apply committed entries")]
+pub struct ApplyError(#[source] Box<dyn std::error::Error + Send + Sync>);
+
+impl ApplyError {
+    pub fn new(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> ApplyError {
+        ApplyError(source.into())
+    }
+}
+
+/// A state machine could not write a checkpoint. Nothing else is affected.
+#[derive(Debug, thiserror::Error)]
+#[error("write a copy of the state")]
+pub struct CheckpointError(#[source] Box<dyn std::error::Error + Send + Sync>);
+
+impl CheckpointError {
+    pub fn new(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> CheckpointError {
+        CheckpointError(source.into())
+    }
 }

@@ -6,23 +6,23 @@ use std::sync::{Arc, Mutex};
 use proto::raft_rpc as rpc;
 use tokio::sync::watch;
 
-use super::decision::Holding;
-use super::identity::{Identity, Synced};
-use crate::failure::Failure;
-use crate::local::{self, Local};
+use super::decision::DataState;
+use super::identity::{Identity, SyncStatus};
+use crate::replica::fatal::FatalError;
+use crate::replica::local::{self, LocalNode};
 use crate::{Error, GroupId, NodeId};
 
 pub(crate) struct Adoption {
-    local: Arc<Local>,
+    local: Arc<LocalNode>,
     data_dir: PathBuf,
-    failure: Failure,
+    failure: FatalError,
     /// Serializes adoption, so that two invitations cannot both be accepted.
     deciding: Mutex<()>,
     adopted: watch::Sender<bool>,
 }
 
 impl Adoption {
-    pub(crate) fn new(local: Arc<Local>, data_dir: PathBuf, failure: Failure) -> Adoption {
+    pub(crate) fn new(local: Arc<LocalNode>, data_dir: PathBuf, failure: FatalError) -> Adoption {
         let adopted = watch::Sender::new(local.group.get().is_some());
         Adoption { local, data_dir, failure, deciding: Mutex::new(()), adopted }
     }
@@ -49,7 +49,7 @@ impl Adoption {
             return Ok(());
         }
         let (broker_name, node) = (self.local.broker_name.clone(), self.local.node);
-        Identity { broker_name, group, node, joined, has_log: false, synced: Synced::Always }
+        Identity { broker_name, group, node, joined, has_log: false, synced: SyncStatus::Always }
             .store(&self.data_dir)?;
         self.local.group.set(group).expect("only set under the lock");
         self.adopted.send_replace(true);
@@ -65,15 +65,15 @@ impl Adoption {
         group: GroupId,
     ) -> bool {
         let _deciding = self.deciding.lock().expect("no holder panics");
-        match self.local.holding() {
-            Holding::Adopted(ours) | Holding::Formed(ours) => return ours == group,
-            Holding::Nothing => {}
+        match self.local.data_state() {
+            DataState::Adopted(ours) | DataState::Formed(ours) => return ours == group,
+            DataState::Empty => {}
         }
-        let founder = self.local.peers.keys().next() == Some(&caller);
-        let same = from.and_then(local::answer).is_some_and(|answer| {
-            answer.peers == self.local.peers && answer.broker_name == self.local.broker_name
+        let is_coordinator = self.local.peers.keys().next() == Some(&caller);
+        let same = from.and_then(local::peer_info).is_some_and(|info| {
+            info.peers == self.local.peers && info.broker_name == self.local.broker_name
         });
-        if !founder || !same {
+        if !is_coordinator || !same {
             return false;
         }
         match self.store(group, false) {

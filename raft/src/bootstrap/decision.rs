@@ -19,48 +19,48 @@ use crate::{GroupId, NodeId, Refusal};
 
 /// The state of a node's data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Holding {
-    Nothing,
+pub(crate) enum DataState {
+    Empty,
     /// It has a group id, but no entry and no vote.
     Adopted(GroupId),
     /// It has an entry or a vote.
     Formed(GroupId),
 }
 
-impl Holding {
+impl DataState {
     pub(crate) fn group(self) -> Option<GroupId> {
         match self {
-            Holding::Nothing => None,
-            Holding::Adopted(group) | Holding::Formed(group) => Some(group),
+            DataState::Empty => None,
+            DataState::Adopted(group) | DataState::Formed(group) => Some(group),
         }
     }
 }
 
 /// This node's configuration and data state.
 #[derive(Debug, Clone)]
-pub(crate) struct Me {
+pub(crate) struct LocalInfo {
     pub(crate) node: NodeId,
     pub(crate) broker_name: String,
     /// The configured initial voters, including this node; once the group has formed, its members.
     pub(crate) peers: BTreeMap<NodeId, String>,
-    pub(crate) holding: Holding,
+    pub(crate) data_state: DataState,
 }
 
 /// The latest response from a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Heard {
-    Answer(Answer),
+pub(crate) enum PeerReport {
+    Info(PeerInfo),
     /// The peer refused the request, or sent no valid HMAC token.
     WrongSecret,
 }
 
 /// A peer's description of itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Answer {
+pub(crate) struct PeerInfo {
     pub(crate) node: NodeId,
     pub(crate) broker_name: String,
     pub(crate) peers: BTreeMap<NodeId, String>,
-    pub(crate) holding: Holding,
+    pub(crate) data_state: DataState,
     /// The replicated membership as far as the peer knows it.
     pub(crate) members: BTreeSet<NodeId>,
 }
@@ -71,7 +71,7 @@ pub(crate) enum Step {
     /// Wait for these peers to respond or to act.
     Wait(Vec<NodeId>),
     /// Generate a group id and store it.
-    Found,
+    CreateGroup,
     /// Ask these peers to store the group id.
     Invite(Vec<NodeId>),
     /// Write the first entry.
@@ -82,73 +82,74 @@ pub(crate) enum Step {
     Refuse(Refusal),
 }
 
-pub(crate) fn decide(me: &Me, heard: &BTreeMap<NodeId, Heard>) -> Step {
-    match me.holding {
-        Holding::Nothing => without_data(me, heard),
-        Holding::Adopted(group) => adopted(me, group, heard),
-        Holding::Formed(group) => match foreign_majority(me, group, heard) {
+pub(crate) fn decide(local: &LocalInfo, reports: &BTreeMap<NodeId, PeerReport>) -> Step {
+    match local.data_state {
+        DataState::Empty => without_data(local, reports),
+        DataState::Adopted(group) => adopted(local, group, reports),
+        DataState::Formed(group) => match foreign_majority(local, group, reports) {
             Some(refusal) => Step::Refuse(refusal),
             None => Step::Run,
         },
     }
 }
 
-fn without_data(me: &Me, heard: &BTreeMap<NodeId, Heard>) -> Step {
-    for (&peer, word) in heard {
-        if let Some(refusal) = objection(me, peer, word).or_else(|| knows_me(me, peer, word)) {
+fn without_data(local: &LocalInfo, reports: &BTreeMap<NodeId, PeerReport>) -> Step {
+    for (&peer, report) in reports {
+        if let Some(refusal) =
+            conflict(local, peer, report).or_else(|| existing_group(local, peer, report))
+        {
             return Step::Refuse(refusal);
         }
     }
-    let missing = missing(me, heard);
+    let missing = missing(local, reports);
     if !missing.is_empty() {
         return Step::Wait(missing);
     }
-    match lowest(me) {
-        lowest if lowest == me.node => Step::Found,
+    match lowest(local) {
+        lowest if lowest == local.node => Step::CreateGroup,
         lowest => Step::Wait(vec![lowest]),
     }
 }
 
-fn adopted(me: &Me, group: GroupId, heard: &BTreeMap<NodeId, Heard>) -> Step {
-    for (&peer, word) in heard {
+fn adopted(local: &LocalInfo, group: GroupId, reports: &BTreeMap<NodeId, PeerReport>) -> Step {
+    for (&peer, report) in reports {
         let other =
-            foreign_group(group, word).map(|theirs| Refusal::OtherGroup { ours: group, theirs });
-        if let Some(refusal) = objection(me, peer, word).or(other) {
+            foreign_group(group, report).map(|theirs| Refusal::OtherGroup { ours: group, theirs });
+        if let Some(refusal) = conflict(local, peer, report).or(other) {
             return Step::Refuse(refusal);
         }
     }
-    let formed = |word: &Heard| matches!(word, Heard::Answer(answer) if matches!(answer.holding, Holding::Formed(_)));
-    if heard.values().any(formed) || me.node != lowest(me) {
+    let formed = |report: &PeerReport| matches!(report, PeerReport::Info(info) if matches!(info.data_state, DataState::Formed(_)));
+    if reports.values().any(formed) || local.node != lowest(local) {
         return Step::Run;
     }
-    let missing = missing(me, heard);
+    let missing = missing(local, reports);
     if !missing.is_empty() {
         return Step::Wait(missing);
     }
-    let empty =
-        |word: &Heard| matches!(word, Heard::Answer(answer) if answer.holding == Holding::Nothing);
+    let empty = |report: &PeerReport| matches!(report, PeerReport::Info(info) if info.data_state == DataState::Empty);
     let invited: Vec<NodeId> =
-        heard.iter().filter(|(_, word)| empty(word)).map(|(&peer, _)| peer).collect();
+        reports.iter().filter(|(_, report)| empty(report)).map(|(&peer, _)| peer).collect();
     if invited.is_empty() { Step::Initialise } else { Step::Invite(invited) }
 }
 
 /// A conflict with a peer that prevents the group from forming.
-fn objection(me: &Me, peer: NodeId, word: &Heard) -> Option<Refusal> {
-    let addr = me.peers.get(&peer).cloned().unwrap_or_default();
-    let answer = match word {
-        Heard::WrongSecret => return Some(Refusal::WrongSecret { peer, addr }),
-        Heard::Answer(answer) => answer,
+fn conflict(local: &LocalInfo, peer: NodeId, report: &PeerReport) -> Option<Refusal> {
+    let addr = local.peers.get(&peer).cloned().unwrap_or_default();
+    let info = match report {
+        PeerReport::WrongSecret => return Some(Refusal::WrongSecret { peer, addr }),
+        PeerReport::Info(info) => info,
     };
-    if answer.broker_name != me.broker_name {
-        let (expected, found) = (me.broker_name.clone(), answer.broker_name.clone());
+    if info.broker_name != local.broker_name {
+        let (expected, found) = (local.broker_name.clone(), info.broker_name.clone());
         return Some(Refusal::WrongBroker { addr, expected, found });
     }
-    if answer.node != peer {
-        return Some(Refusal::WrongAddress { addr, expected: peer, found: answer.node });
+    if info.node != peer {
+        return Some(Refusal::WrongAddress { addr, expected: peer, found: info.node });
     }
-    let formed = matches!(answer.holding, Holding::Formed(_));
-    if !formed && answer.peers != me.peers {
-        let (ours, theirs) = (list(&me.peers), list(&answer.peers));
+    let formed = matches!(info.data_state, DataState::Formed(_));
+    if !formed && info.peers != local.peers {
+        let (ours, theirs) = (format_peers(&local.peers), format_peers(&info.peers));
         return Some(Refusal::PeerListsDiffer { peer, ours, theirs });
     }
     None
@@ -156,61 +157,65 @@ fn objection(me: &Me, peer: NodeId, word: &Heard) -> Option<Refusal> {
 
 /// Checks for a peer that belongs to a group while this node is empty. Either this node is a member
 /// of that group and has lost its data, or it is another group.
-fn knows_me(me: &Me, peer: NodeId, word: &Heard) -> Option<Refusal> {
-    let Heard::Answer(answer) = word else { return None };
-    let wiped = |group| Refusal::Wiped { node: me.node, peer, group };
-    match answer.holding {
-        Holding::Nothing => None,
+fn existing_group(local: &LocalInfo, peer: NodeId, report: &PeerReport) -> Option<Refusal> {
+    let PeerReport::Info(info) = report else { return None };
+    let wiped = |group| Refusal::Wiped { node: local.node, peer, group };
+    match info.data_state {
+        DataState::Empty => None,
         // This node is about to be invited, unless it is the coordinator.
-        Holding::Adopted(group) => (me.node == lowest(me)).then(|| wiped(group)),
-        Holding::Formed(group) if answer.members.contains(&me.node) => Some(wiped(group)),
+        DataState::Adopted(group) => (local.node == lowest(local)).then(|| wiped(group)),
+        DataState::Formed(group) if info.members.contains(&local.node) => Some(wiped(group)),
         // The peer has voted but does not know the membership, so only its peer list can decide.
-        Holding::Formed(group) if answer.members.is_empty() && answer.peers == me.peers => {
+        DataState::Formed(group) if info.members.is_empty() && info.peers == local.peers => {
             Some(wiped(group))
         }
-        Holding::Formed(group) => {
-            Some(Refusal::SecondGroup { peer, group, broker_name: me.broker_name.clone() })
+        DataState::Formed(group) => {
+            Some(Refusal::SecondGroup { peer, group, broker_name: local.broker_name.clone() })
         }
     }
 }
 
-fn foreign_group(ours: GroupId, word: &Heard) -> Option<GroupId> {
-    let Heard::Answer(answer) = word else { return None };
-    answer.holding.group().filter(|&theirs| theirs != ours)
+fn foreign_group(ours: GroupId, report: &PeerReport) -> Option<GroupId> {
+    let PeerReport::Info(info) = report else { return None };
+    info.data_state.group().filter(|&theirs| theirs != ours)
 }
 
 /// Refuses this node if most of the peer list belongs to another group, since this node is then the
 /// misplaced one. A single foreign peer does not stop a node that has data.
-fn foreign_majority(me: &Me, ours: GroupId, heard: &BTreeMap<NodeId, Heard>) -> Option<Refusal> {
+fn foreign_majority(
+    local: &LocalInfo,
+    ours: GroupId,
+    reports: &BTreeMap<NodeId, PeerReport>,
+) -> Option<Refusal> {
     let foreign: Vec<GroupId> =
-        heard.values().filter_map(|word| foreign_group(ours, word)).collect();
+        reports.values().filter_map(|report| foreign_group(ours, report)).collect();
     let other = foreign.first().map(|&theirs| Refusal::OtherGroup { ours, theirs });
-    let strangers = heard.iter().filter(|(_, word)| **word == Heard::WrongSecret);
-    let stranger = strangers.clone().next().map(|(&peer, _)| Refusal::WrongSecret {
+    let wrong_secrets = reports.iter().filter(|(_, report)| **report == PeerReport::WrongSecret);
+    let stranger = wrong_secrets.clone().next().map(|(&peer, _)| Refusal::WrongSecret {
         peer,
-        addr: me.peers.get(&peer).cloned().unwrap_or_default(),
+        addr: local.peers.get(&peer).cloned().unwrap_or_default(),
     });
-    let outvoted = |count: usize| count > me.peers.len() / 2;
+    let outvoted = |count: usize| count > local.peers.len() / 2;
     if outvoted(foreign.len()) {
         other
-    } else if outvoted(strangers.count()) {
+    } else if outvoted(wrong_secrets.count()) {
         stranger
     } else {
         None
     }
 }
 
-fn missing(me: &Me, heard: &BTreeMap<NodeId, Heard>) -> Vec<NodeId> {
-    let known = |node: &NodeId| *node == me.node || heard.contains_key(node);
-    me.peers.keys().filter(|node| !known(node)).copied().collect()
+fn missing(local: &LocalInfo, reports: &BTreeMap<NodeId, PeerReport>) -> Vec<NodeId> {
+    let known = |node: &NodeId| *node == local.node || reports.contains_key(node);
+    local.peers.keys().filter(|node| !known(node)).copied().collect()
 }
 
-fn lowest(me: &Me) -> NodeId {
-    me.peers.keys().next().copied().unwrap_or(me.node)
+fn lowest(local: &LocalInfo) -> NodeId {
+    local.peers.keys().next().copied().unwrap_or(local.node)
 }
 
 /// Formats a peer list as on the command line.
-pub(crate) fn list(peers: &BTreeMap<NodeId, String>) -> String {
+pub(crate) fn format_peers(peers: &BTreeMap<NodeId, String>) -> String {
     let entries: Vec<String> = peers.iter().map(|(id, addr)| format!("{id}={addr}")).collect();
     entries.join(",")
 }

@@ -40,31 +40,32 @@ pub(crate) struct Identity {
     pub(crate) joined: bool,
     /// The log was created, so its directory must not be empty.
     pub(crate) has_log: bool,
-    pub(crate) synced: Synced,
+    pub(crate) synced: SyncStatus,
 }
 
 /// Whether the log holds every entry that the node acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Synced {
+pub(crate) enum SyncStatus {
     /// Entries were synced before they were acknowledged.
     Always,
     /// Entries were synced later: after an unclean stop and a reboot, the log's end may be missing.
     Lazily,
     /// The log's end may be missing, and no leader has caught the node up since.
-    Doubtful,
-    /// Like `Doubtful`, but caused by corruption.
-    Damaged,
+    Unconfirmed,
+    /// Like `Unconfirmed`, but caused by corruption.
+    Corrupt,
 }
 
-impl Synced {
-    const ALL: [Synced; 4] = [Synced::Always, Synced::Lazily, Synced::Doubtful, Synced::Damaged];
+impl SyncStatus {
+    const ALL: [SyncStatus; 4] =
+        [SyncStatus::Always, SyncStatus::Lazily, SyncStatus::Unconfirmed, SyncStatus::Corrupt];
 
-    pub(crate) fn word(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
-            Synced::Always => "always",
-            Synced::Lazily => "lazily",
-            Synced::Doubtful => "doubtful",
-            Synced::Damaged => "damaged",
+            SyncStatus::Always => "always",
+            SyncStatus::Lazily => "lazily",
+            SyncStatus::Unconfirmed => "doubtful",
+            SyncStatus::Corrupt => "damaged",
         }
     }
 }
@@ -119,8 +120,8 @@ impl Identity {
         let Identity { broker_name, group, node, joined, has_log, synced } = self;
         let origin = if *joined { "joined" } else { "founded" };
         let log = if *has_log { "yes" } else { "no" };
-        let synced = synced.word();
-        sealed(&format!(
+        let synced = synced.as_str();
+        with_checksum(&format!(
             "{HEADING}\nbroker {broker_name}\ngroup {group}\nnode {node}\n\
              origin {origin}\nlog {log}\nsynced {synced}\n"
         ))
@@ -147,7 +148,7 @@ impl Identity {
             Some(_) | None => return Err("no log status"),
         };
         let synced = field("synced").ok_or("no sync mode")?;
-        let synced = Synced::ALL.into_iter().find(|known| known.word() == synced);
+        let synced = SyncStatus::ALL.into_iter().find(|known| known.as_str() == synced);
         let synced = synced.ok_or("unreadable sync mode")?;
         let group = u128::from_str_radix(&group, 16).map_err(|_invalid| "unreadable group id")?;
         let node = node.parse().map_err(|_invalid| "unreadable node id")?;
@@ -163,25 +164,25 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error 
 }
 
 /// The result of reading one copy.
-enum Copied {
-    Sound(Identity),
+enum StoredCopy {
+    Intact(Identity),
     Missing,
-    Damaged(&'static str),
+    Corrupt(&'static str),
 }
 
-fn read(path: &Path) -> Result<Copied, Error> {
+fn read(path: &Path) -> Result<StoredCopy, Error> {
     match fs::read(path) {
         Ok(bytes) => {
             let text = std::str::from_utf8(&bytes).map_err(|_| "not text");
             // A flipped bit can also change the version; files of all versions end with a checksum.
-            let whole = text.ok().filter(|text| is_sealed(text));
-            if let Some(found) = whole.and_then(version_of).filter(|found| *found > VERSION) {
+            let intact = text.ok().filter(|text| has_valid_checksum(text));
+            if let Some(found) = intact.and_then(version_of).filter(|found| *found > VERSION) {
                 let (path, supported) = (path.to_owned(), VERSION);
                 return Err(Refusal::NewerIdentity { path, found, supported }.into());
             }
-            Ok(text.and_then(Identity::parse).map_or_else(Copied::Damaged, Copied::Sound))
+            Ok(text.and_then(Identity::parse).map_or_else(StoredCopy::Corrupt, StoredCopy::Intact))
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Copied::Missing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(StoredCopy::Missing),
         Err(source) => Err(failed("read", path)(source)),
     }
 }
@@ -190,9 +191,9 @@ fn read(path: &Path) -> Result<Copied, Error> {
 pub(crate) fn copies(data_dir: &Path) -> [(&'static str, Result<Identity, String>); 2] {
     FILES.map(|name| {
         let copy = match read(&data_dir.join(name)) {
-            Ok(Copied::Sound(identity)) => Ok(identity),
-            Ok(Copied::Missing) => Err("it is missing".to_owned()),
-            Ok(Copied::Damaged(reason)) => Err(reason.to_owned()),
+            Ok(StoredCopy::Intact(identity)) => Ok(identity),
+            Ok(StoredCopy::Missing) => Err("it is missing".to_owned()),
+            Ok(StoredCopy::Corrupt(reason)) => Err(reason.to_owned()),
             Err(error) => Err(error.to_string()),
         };
         (name, copy)
@@ -204,23 +205,23 @@ pub(crate) fn copies(data_dir: &Path) -> [(&'static str, Result<Identity, String
 /// # Errors
 /// A copy exists but neither is intact, or they cannot be read or written.
 pub(crate) fn read_either(data_dir: &Path) -> Result<Option<Identity>, Error> {
-    let mut sound = None;
-    let mut damage = None;
+    let mut intact = None;
+    let mut corruption = None;
     for name in FILES {
         let path = data_dir.join(name);
         match read(&path)? {
-            Copied::Sound(identity) => sound = sound.or(Some(identity)),
-            Copied::Missing => damage = damage.or(Some((name, path, "it is missing"))),
-            Copied::Damaged(reason) => damage = Some((name, path, reason)),
+            StoredCopy::Intact(identity) => intact = intact.or(Some(identity)),
+            StoredCopy::Missing => corruption = corruption.or(Some((name, path, "it is missing"))),
+            StoredCopy::Corrupt(reason) => corruption = Some((name, path, reason)),
         }
     }
-    match (sound, damage) {
-        (Some(sound), Some((name, path, reason))) => {
+    match (intact, corruption) {
+        (Some(intact), Some((name, path, reason))) => {
             tracing::warn!(path = %path.display(), reason, "identity file restored from its copy");
-            sound.write(data_dir, name)?;
-            Ok(Some(sound))
+            intact.write(data_dir, name)?;
+            Ok(Some(intact))
         }
-        (Some(sound), None) => Ok(Some(sound)),
+        (Some(intact), None) => Ok(Some(intact)),
         (None, Some((_, path, reason)))
             if FILES.iter().any(|name| data_dir.join(name).exists()) =>
         {
@@ -231,12 +232,12 @@ pub(crate) fn read_either(data_dir: &Path) -> Result<Option<Identity>, Error> {
 }
 
 /// Appends the checksum line.
-fn sealed(text: &str) -> String {
+fn with_checksum(text: &str) -> String {
     format!("{text}checksum {:08x}\n", crc32fast::hash(text.as_bytes()))
 }
 
-fn is_sealed(text: &str) -> bool {
-    text.rfind("checksum ").is_some_and(|at| sealed(&text[..at]) == text)
+fn has_valid_checksum(text: &str) -> bool {
+    text.rfind("checksum ").is_some_and(|at| with_checksum(&text[..at]) == text)
 }
 
 /// The format version in an identity file's heading.
@@ -269,7 +270,7 @@ mod tests {
             node: NodeId(1),
             joined: false,
             has_log: false,
-            synced: Synced::Always,
+            synced: SyncStatus::Always,
         }
     }
 
@@ -343,7 +344,7 @@ mod tests {
     fn a_newer_identity_is_refused_by_name_and_left_alone() {
         let dir = tempfile::tempdir().unwrap();
         let text = identity().text().replace("identity 1", "identity 7");
-        let newer = sealed(&text[..text.rfind("checksum").unwrap()]);
+        let newer = with_checksum(&text[..text.rfind("checksum").unwrap()]);
         identity().store(dir.path()).unwrap();
         fs::write(dir.path().join(FILE), &newer).unwrap();
         let refusal = refusal(Identity::load(&config(dir.path())));

@@ -13,74 +13,75 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
 use super::adoption::Adoption;
-use super::decision::Holding;
-use crate::failure::Failure;
-use crate::local::{self, Local};
+use super::decision::DataState;
 use crate::network::auth::{self, Credentials, Method};
+use crate::network::convert::to_group_id;
 use crate::network::links::Links;
+use crate::replica::fatal::FatalError;
+use crate::replica::local::LocalNode;
 use crate::{GroupId, NodeId, Refusal};
 
 /// Pause between rounds of join requests.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout of one join request, during which the leader contacts a quorum.
-const ASK_TIMEOUT: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between log lines of a waiting node.
-const SAY_EVERY: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Joins this node to the group of its seeds.
-pub(crate) struct Joining {
-    pub(crate) local: Arc<Local>,
+pub(crate) struct Joiner {
+    pub(crate) local: Arc<LocalNode>,
     pub(crate) links: Arc<Links>,
     pub(crate) credentials: Credentials,
     pub(crate) adoption: Arc<Adoption>,
-    pub(crate) failure: Failure,
+    pub(crate) failure: FatalError,
     /// Raft addresses of members.
     pub(crate) seeds: Vec<String>,
     pub(crate) segment_size: u64,
 }
 
 /// The result of one round of join requests.
-enum Asked {
-    Welcome(GroupId),
+enum JoinOutcome {
+    Admitted(GroupId),
     Refused(Refusal),
     /// No member could decide; holds the reason for the last one tried.
-    Nobody(String),
+    Undecided(String),
 }
 
 /// One member's response.
-enum Answer {
-    Welcome(GroupId),
+enum JoinReply {
+    Admitted(GroupId),
     Refused(Refusal),
     /// Try these members instead.
-    Others(Vec<String>),
+    Redirect(Vec<String>),
 }
 
-impl Joining {
+impl Joiner {
     /// Returns once this node is admitted to a group; `None` if it was refused, which is reported
     /// as fatal.
     pub(crate) async fn find_group(&self) -> Option<GroupId> {
-        let mut said = None;
+        let mut last_logged = None;
         loop {
             if let Some(group) = self.local.group.get() {
                 return Some(*group);
             }
-            match self.ask().await {
-                Asked::Welcome(group) => match self.adoption.join(group) {
+            match self.try_members().await {
+                JoinOutcome::Admitted(group) => match self.adoption.join(group) {
                     Ok(()) => tracing::info!(%group, "found the group to join"),
                     Err(error) => {
                         self.failure.report(error);
                         return None;
                     }
                 },
-                Asked::Refused(refusal) => {
+                JoinOutcome::Refused(refusal) => {
                     self.failure.report(refusal.into());
                     return None;
                 }
-                Asked::Nobody(reason) => {
-                    say(&mut said, || {
+                JoinOutcome::Undecided(reason) => {
+                    log_periodically(&mut last_logged, || {
                         tracing::info!(join = self.seeds.join(","), %reason, "looking for the group's leader");
                     });
-                    sleep(RETRY).await;
+                    sleep(RETRY_INTERVAL).await;
                 }
             }
         }
@@ -89,36 +90,36 @@ impl Joining {
     /// Returns once this node was added, or was refused, which is reported as fatal. Meanwhile its
     /// requests keep it on the leader's list of waiting nodes.
     pub(crate) async fn wait(&self) {
-        let mut said = None;
-        while !matches!(self.local.holding(), Holding::Formed(_)) {
-            if let Asked::Refused(refusal) = self.ask().await {
+        let mut last_logged = None;
+        while !matches!(self.local.data_state(), DataState::Formed(_)) {
+            if let JoinOutcome::Refused(refusal) = self.try_members().await {
                 return self.failure.report(refusal.into());
             }
-            say(&mut said, || {
-                let Local { node, broker_name, raft_addr, .. } = &*self.local;
+            log_periodically(&mut last_logged, || {
+                let LocalNode { node, broker_name, raft_addr, .. } = &*self.local;
                 tracing::info!(%node, %raft_addr, "waiting to be added: mqadmin addLearner -b {broker_name} -i {node}");
             });
-            sleep(RETRY).await;
+            sleep(RETRY_INTERVAL).await;
         }
         tracing::info!(node = %self.local.node, "added to the group");
     }
 
     /// Tries the seeds and the members that they redirect to, until one decides.
-    async fn ask(&self) -> Asked {
-        let mut to_ask: VecDeque<String> = self.seeds.iter().cloned().collect();
-        let mut asked = BTreeSet::new();
+    async fn try_members(&self) -> JoinOutcome {
+        let mut queue: VecDeque<String> = self.seeds.iter().cloned().collect();
+        let mut tried = BTreeSet::new();
         let mut reason = "no member to ask".to_owned();
-        while let Some(addr) = to_ask.pop_front() {
-            if !asked.insert(addr.clone()) {
+        while let Some(addr) = queue.pop_front() {
+            if !tried.insert(addr.clone()) {
                 continue;
             }
-            match timeout(ASK_TIMEOUT, self.ask_one(&addr)).await {
-                Ok(Ok(Answer::Welcome(group))) => return Asked::Welcome(group),
-                Ok(Ok(Answer::Refused(refusal))) => return Asked::Refused(refusal),
-                Ok(Ok(Answer::Others(others))) => {
+            match timeout(REQUEST_TIMEOUT, self.try_member(&addr)).await {
+                Ok(Ok(JoinReply::Admitted(group))) => return JoinOutcome::Admitted(group),
+                Ok(Ok(JoinReply::Refused(refusal))) => return JoinOutcome::Refused(refusal),
+                Ok(Ok(JoinReply::Redirect(others))) => {
                     reason = format!("{addr} is not the leader");
                     // The leader is listed first.
-                    others.into_iter().rev().for_each(|addr| to_ask.push_front(addr));
+                    others.into_iter().rev().for_each(|addr| queue.push_front(addr));
                 }
                 Ok(Err(status)) => {
                     let mismatch = auth::mismatch(&status).map(|mismatch| mismatch.to_string());
@@ -128,11 +129,11 @@ impl Joining {
                 Err(_) => reason = format!("{addr} does not respond"),
             }
         }
-        Asked::Nobody(reason)
+        JoinOutcome::Undecided(reason)
     }
 
-    async fn ask_one(&self, addr: &str) -> Result<Answer, tonic::Status> {
-        let link = self.links.anybody(addr);
+    async fn try_member(&self, addr: &str) -> Result<JoinReply, tonic::Status> {
+        let link = self.links.to_address(addr);
         let nonce = auth::nonce();
         let message = rpc::JoinRequest {
             from: Some(self.local.introduction()),
@@ -141,34 +142,36 @@ impl Joining {
         };
         let wrong_secret = || Refusal::WrongSecretToJoin { addr: addr.to_owned() };
         let request = link.request(Method::Join, message);
-        let answer = match link.control().join(request).await {
-            Ok(answer) => answer.into_inner(),
-            Err(status) if is_secret(status.code()) => return Ok(Answer::Refused(wrong_secret())),
+        let response = match link.control().join(request).await {
+            Ok(response) => response.into_inner(),
+            Err(status) if is_auth_error(status.code()) => {
+                return Ok(JoinReply::Refused(wrong_secret()));
+            }
             Err(status) => return Err(status),
         };
-        if !self.credentials.is_proof(NodeId(answer.node_id), &nonce, &answer.proof) {
-            return Ok(Answer::Refused(wrong_secret()));
+        if !self.credentials.is_valid_token(NodeId(response.node_id), &nonce, &response.proof) {
+            return Ok(JoinReply::Refused(wrong_secret()));
         }
-        if !answer.refused.is_empty() {
-            let (addr, reason) = (addr.to_owned(), answer.refused);
-            return Ok(Answer::Refused(Refusal::MustNotJoin { addr, reason }));
+        if !response.refused.is_empty() {
+            let (addr, reason) = (addr.to_owned(), response.refused);
+            return Ok(JoinReply::Refused(Refusal::MustNotJoin { addr, reason }));
         }
-        if let Some(group) = local::group_id(&answer.group_id) {
-            return Ok(Answer::Welcome(group));
+        if let Some(group) = to_group_id(&response.group_id) {
+            return Ok(JoinReply::Admitted(group));
         }
-        Ok(Answer::Others(answer.members.into_iter().map(|peer| peer.raft_addr).collect()))
+        Ok(JoinReply::Redirect(response.members.into_iter().map(|peer| peer.raft_addr).collect()))
     }
 }
 
-fn is_secret(code: Code) -> bool {
+fn is_auth_error(code: Code) -> bool {
     matches!(code, Code::Unauthenticated | Code::PermissionDenied)
 }
 
-/// Calls `what` at most once per log interval.
-fn say(said: &mut Option<Instant>, what: impl FnOnce()) {
+/// Calls `log` at most once per log interval.
+fn log_periodically(last_logged: &mut Option<Instant>, log: impl FnOnce()) {
     let now = Instant::now();
-    if said.is_none_or(|at| now >= at + SAY_EVERY) {
-        *said = Some(now);
-        what();
+    if last_logged.is_none_or(|at| now >= at + LOG_INTERVAL) {
+        *last_logged = Some(now);
+        log();
     }
 }

@@ -3,47 +3,46 @@
 //! [`decision`] chooses each step; this module executes it.
 
 pub(crate) mod adoption;
-pub(crate) mod arrival;
 pub(crate) mod decision;
 pub(crate) mod identity;
 pub(crate) mod join;
+pub(crate) mod mode;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use proto::raft_rpc as rpc;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::adoption::Adoption;
-use self::decision::{Holding, Me, Step, decide};
-use crate::failure::Failure;
-use crate::local::Local;
+use self::decision::{DataState, LocalInfo, Step, decide};
+use crate::consensus::machine::RaftNode;
 use crate::membership::Node;
 use crate::network::auth::Method;
 use crate::network::links::Links;
 use crate::network::presence::Presence;
-use crate::network::server::RaftNode;
+use crate::replica::fatal::FatalError;
+use crate::replica::local::LocalNode;
 use crate::{Error, GroupId, NodeId, Refusal};
 
 /// Pause between attempts to invite or to initialise.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const INVITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval at which a waiting node logs the peers that it waits for.
-const SAY_EVERY: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// A node that refuses to start keeps serving for this long, so that the conflicting peers detect
 /// the conflict too.
 const LINGER: Duration = Duration::from_millis(1500);
 
 /// Bootstraps this node as an initial voter.
 pub(crate) struct Bootstrap {
-    pub(crate) local: Arc<Local>,
+    pub(crate) local: Arc<LocalNode>,
     pub(crate) presence: Arc<Presence>,
     pub(crate) links: Arc<Links>,
     pub(crate) adoption: Arc<Adoption>,
     pub(crate) waiting_for: Arc<WaitingFor>,
-    pub(crate) failure: Failure,
+    pub(crate) failure: FatalError,
 }
 
 /// The peers that this node waits for, for the status endpoint.
@@ -66,13 +65,13 @@ impl Bootstrap {
     pub(crate) async fn find_group(&self) -> Option<GroupId> {
         let mut changed = self.presence.changed();
         let mut adopted = self.adoption.adopted();
-        let mut speaker = Speaker::default();
+        let mut logger = ProgressLogger::default();
         loop {
             if let Some(group) = self.local.group.get() {
                 return Some(*group);
             }
             match self.step() {
-                Step::Found => {
+                Step::CreateGroup => {
                     let group = GroupId(rand::random());
                     match self.adoption.adopt(group) {
                         Ok(()) => {
@@ -88,7 +87,7 @@ impl Bootstrap {
                     self.refuse(refusal).await;
                     return None;
                 }
-                Step::Wait(nodes) => self.wait_for(nodes, &mut speaker),
+                Step::Wait(nodes) => self.wait_for(nodes, &mut logger),
                 // These need a group, which ends this loop.
                 Step::Invite(_) | Step::Initialise | Step::Run => {}
             }
@@ -96,7 +95,7 @@ impl Bootstrap {
             tokio::select! {
                 _ = changed.changed() => {}
                 _ = adopted.changed() => {}
-                () = sleep(SAY_EVERY) => {}
+                () = sleep(LOG_INTERVAL) => {}
             }
         }
     }
@@ -104,29 +103,29 @@ impl Bootstrap {
     /// Runs until the group has formed, then keeps watching for peers of another group.
     pub(crate) async fn form(&self, raft: &RaftNode) {
         let mut changed = self.presence.changed();
-        let mut speaker = Speaker::default();
+        let mut logger = ProgressLogger::default();
         loop {
-            let mut pause = SAY_EVERY;
+            let mut pause = LOG_INTERVAL;
             match self.step() {
-                Step::Run => self.wait_for(self.until_formed(), &mut speaker),
-                Step::Wait(nodes) => self.wait_for(nodes, &mut speaker),
+                Step::Run => self.wait_for(self.until_formed(), &mut logger),
+                Step::Wait(nodes) => self.wait_for(nodes, &mut logger),
                 Step::Invite(nodes) => {
                     self.invite(&nodes).await;
-                    pause = RETRY;
+                    pause = RETRY_INTERVAL;
                 }
                 Step::Initialise => {
                     self.initialise(raft).await;
-                    pause = RETRY;
+                    pause = RETRY_INTERVAL;
                 }
                 Step::Refuse(refusal) => {
                     self.refuse(refusal).await;
                     return;
                 }
                 // Occurs only without a group id.
-                Step::Found => {}
+                Step::CreateGroup => {}
             }
-            if !matches!(self.local.holding(), Holding::Formed(_)) {
-                pause = pause.min(RETRY);
+            if !matches!(self.local.data_state(), DataState::Formed(_)) {
+                pause = pause.min(RETRY_INTERVAL);
             }
             tokio::select! {
                 _ = changed.changed() => {}
@@ -138,30 +137,30 @@ impl Bootstrap {
     fn step(&self) -> Step {
         // The data state is read last: an invitation accepted meanwhile explains reports that would
         // otherwise suggest that this node had lost its data.
-        let heard = self.presence.heard();
+        let reports = self.presence.reports();
         // The replicated membership takes precedence once it exists.
         let members = self.local.members().borrow().clone();
-        let me = Me {
+        let me = LocalInfo {
             node: self.local.node,
             broker_name: self.local.broker_name.clone(),
             peers: if members.is_empty() { self.local.peers.clone() } else { members },
-            holding: self.local.holding(),
+            data_state: self.local.data_state(),
         };
-        decide(&me, &heard)
+        decide(&me, &reports)
     }
 
     /// An invited node waits for the coordinator.
     fn until_formed(&self) -> Vec<NodeId> {
-        match self.local.holding() {
-            Holding::Formed(_) => Vec::new(),
-            Holding::Nothing | Holding::Adopted(_) => {
+        match self.local.data_state() {
+            DataState::Formed(_) => Vec::new(),
+            DataState::Empty | DataState::Adopted(_) => {
                 self.local.peers.keys().next().copied().into_iter().collect()
             }
         }
     }
 
-    fn wait_for(&self, nodes: Vec<NodeId>, speaker: &mut Speaker) {
-        speaker.say(&nodes, &self.local.peers);
+    fn wait_for(&self, nodes: Vec<NodeId>, logger: &mut ProgressLogger) {
+        logger.log(&nodes, &self.local.peers);
         self.waiting_for.set(nodes);
     }
 
@@ -226,18 +225,17 @@ impl Bootstrap {
 
 /// Logs the peers that the node waits for, on each change and periodically.
 #[derive(Debug, Default)]
-struct Speaker {
+struct ProgressLogger {
     last: Option<(Vec<NodeId>, Instant)>,
 }
 
-impl Speaker {
-    fn say(&mut self, nodes: &[NodeId], peers: &BTreeMap<NodeId, String>) {
+impl ProgressLogger {
+    fn log(&mut self, nodes: &[NodeId], peers: &BTreeMap<NodeId, String>) {
         let now = Instant::now();
-        let said = self
-            .last
-            .as_ref()
-            .is_some_and(|(last, at)| last == nodes && (nodes.is_empty() || now < *at + SAY_EVERY));
-        if said {
+        let logged = self.last.as_ref().is_some_and(|(last, at)| {
+            last == nodes && (nodes.is_empty() || now < *at + LOG_INTERVAL)
+        });
+        if logged {
             return;
         }
         self.last = Some((nodes.to_vec(), now));
@@ -246,12 +244,7 @@ impl Speaker {
                 .iter()
                 .map(|node| (*node, peers.get(node).cloned().unwrap_or_default()))
                 .collect();
-            tracing::info!(waiting_for = decision::list(&named), "waiting for peers");
+            tracing::info!(waiting_for = decision::format_peers(&named), "waiting for peers");
         }
     }
-}
-
-/// Resolves when `stop` is set, or its sender is dropped.
-pub(crate) async fn stopped(mut stop: watch::Receiver<bool>) {
-    let _ = stop.wait_for(|stop| *stop).await;
 }

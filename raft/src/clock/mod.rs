@@ -3,6 +3,7 @@
 //! It follows group time (see [`quorum`]) and never goes back. While group time is behind it, log
 //! time runs at half speed, so that timers slow down instead of stopping.
 
+pub(crate) mod monitor;
 pub(crate) mod quorum;
 
 use std::sync::{Mutex, PoisonError};
@@ -21,13 +22,13 @@ const LARGE_SKEW: Duration = Duration::from_millis(500);
 /// A node's estimate of log time. The leader's clock determines the stamps.
 #[derive(Debug)]
 pub struct LogClock {
-    seen: Mutex<Seen>,
+    anchor: Mutex<Anchor>,
     group: watch::Sender<Option<GroupTime>>,
 }
 
 /// A lower bound of log time at a monotonic instant.
 #[derive(Debug, Clone, Copy)]
-struct Seen {
+struct Anchor {
     time: Timestamp,
     at: Instant,
     /// The term in which it was taken.
@@ -36,8 +37,8 @@ struct Seen {
 
 impl Default for LogClock {
     fn default() -> LogClock {
-        let seen = Mutex::new(Seen { time: Timestamp(0), at: Instant::now(), term: 0 });
-        LogClock { seen, group: watch::Sender::new(None) }
+        let anchor = Mutex::new(Anchor { time: Timestamp(0), at: Instant::now(), term: 0 });
+        LogClock { anchor, group: watch::Sender::new(None) }
     }
 }
 
@@ -63,11 +64,11 @@ impl LogClock {
 
     /// Updates group time from the voters' clocks. `last` is the last stamp in the log.
     pub(crate) fn update(&self, readings: &Readings, last: Timestamp) {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut anchor = self.anchor.lock().unwrap_or_else(PoisonError::into_inner);
         self.group.send_modify(|group| {
             if group.is_none() {
                 // So far only this node's clock was read.
-                seen.time = Timestamp(0);
+                anchor.time = Timestamp(0);
             }
             *group = GroupTime::update(*group, readings, last, Instant::now());
         });
@@ -82,53 +83,53 @@ impl LogClock {
     /// The current log time. `last` is a stamp from the log, ideally the latest. If this node is
     /// the leader and knows the last stamp, the next entry's stamp is at least this time.
     pub fn now(&self, last: Timestamp) -> Timestamp {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        seen.go_on(self.wall(), last, Instant::now())
+        let mut anchor = self.anchor.lock().unwrap_or_else(PoisonError::into_inner);
+        anchor.advance(self.wall(), last, Instant::now())
     }
 
     /// The stamp for an entry of this term that follows one stamped `last`.
     pub(crate) fn stamp(&self, term: u64, last: Timestamp) -> Timestamp {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        seen.begin(term, last, Instant::now());
-        seen.go_on(self.wall(), last, Instant::now())
+        let mut anchor = self.anchor.lock().unwrap_or_else(PoisonError::into_inner);
+        anchor.begin(term, last, Instant::now());
+        anchor.advance(self.wall(), last, Instant::now())
     }
 }
 
-impl Seen {
+impl Anchor {
     /// Resumes log time from the previous leader's last stamp. Log time stopped while there was no
     /// leader, so counting from this node's earlier term would make it jump, and leases would
     /// expire early.
     fn begin(&mut self, term: u64, last: Timestamp, at: Instant) {
         if self.term != term {
-            *self = Seen { time: last, at, term };
+            *self = Anchor { time: last, at, term };
         }
     }
 
-    fn go_on(&mut self, wall: Timestamp, last: Timestamp, at: Instant) -> Timestamp {
+    fn advance(&mut self, wall: Timestamp, last: Timestamp, at: Instant) -> Timestamp {
         let elapsed = at.saturating_duration_since(self.at);
-        let slowly = Timestamp(self.time.0 + millis(elapsed) / 2);
+        let half_speed = Timestamp(self.time.0 + millis(elapsed) / 2);
         let time = wall.max(last);
         // The anchor stays fixed while time runs at half speed, so that half milliseconds add up.
-        if time <= slowly {
-            return slowly;
+        if time <= half_speed {
+            return half_speed;
         }
-        *self = Seen { time, at, ..*self };
+        *self = Anchor { time, at, ..*self };
         time
     }
 }
 
 /// Limits the skew warning to one, until the wall clock has caught up.
 #[derive(Debug, Default)]
-pub(crate) struct SkewAlarm {
-    told: bool,
+pub(crate) struct SkewWarning {
+    warned: bool,
 }
 
-impl SkewAlarm {
+impl SkewWarning {
     /// Whether to warn about this skew.
-    pub(crate) fn rings(&mut self, skew: Duration) -> bool {
-        let rings = skew > LARGE_SKEW && !self.told;
-        self.told = (self.told || rings) && !skew.is_zero();
-        rings
+    pub(crate) fn should_warn(&mut self, skew: Duration) -> bool {
+        let warn = skew > LARGE_SKEW && !self.warned;
+        self.warned = (self.warned || warn) && !skew.is_zero();
+        warn
     }
 }
 
@@ -140,9 +141,9 @@ mod tests {
     /// `last`.
     fn clock() -> impl FnMut(u64, u64, u64) -> u64 {
         let start = Instant::now();
-        let mut seen = Seen { time: Timestamp(0), at: start, term: 0 };
+        let mut anchor = Anchor { time: Timestamp(0), at: start, term: 0 };
         move |at, wall, last| {
-            seen.go_on(Timestamp(wall), Timestamp(last), start + Duration::from_millis(at)).0
+            anchor.advance(Timestamp(wall), Timestamp(last), start + Duration::from_millis(at)).0
         }
     }
 
@@ -193,11 +194,11 @@ mod tests {
     #[test]
     fn a_new_term_goes_on_where_the_log_ends() {
         let start = Instant::now();
-        let mut seen = Seen { time: Timestamp(0), at: start, term: 0 };
+        let mut anchor = Anchor { time: Timestamp(0), at: start, term: 0 };
         let mut stamp = |term, at, last| {
             let at = start + Duration::from_millis(at);
-            seen.begin(term, Timestamp(last), at);
-            seen.go_on(Timestamp(0), Timestamp(last), at).0
+            anchor.begin(term, Timestamp(last), at);
+            anchor.advance(Timestamp(0), Timestamp(last), at).0
         };
         assert_eq!((stamp(1, 0, 5000), stamp(1, 100, 5000)), (5000, 5050));
         // Nobody led for two seconds, and another node for one.
@@ -207,9 +208,9 @@ mod tests {
 
     #[test]
     fn large_skew_is_told_once_until_the_clock_has_caught_up() {
-        let mut alarm = SkewAlarm::default();
-        let rings = [500, 501, 8000, 400, 501, 0, 8000, 8000];
-        let rings = rings.map(|skew| alarm.rings(Duration::from_millis(skew)));
-        assert_eq!(rings, [false, true, false, false, false, false, true, false]);
+        let mut warning = SkewWarning::default();
+        let warn = [500, 501, 8000, 400, 501, 0, 8000, 8000];
+        let warn = warn.map(|skew| warning.should_warn(Duration::from_millis(skew)));
+        assert_eq!(warn, [false, true, false, false, false, false, true, false]);
     }
 }

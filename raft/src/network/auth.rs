@@ -6,7 +6,6 @@
 //! preceded by its length. It keeps unknown and misconfigured nodes out. It can be replayed; the
 //! broker's port prevents that with a handshake on each connection, and adds TLS.
 
-use std::fmt::Write as _;
 use std::sync::{Arc, OnceLock};
 
 use hmac::{Hmac, KeyInit, Mac};
@@ -115,10 +114,10 @@ impl Credentials {
             to: to.to_string(),
             broker: self.broker_name.to_string(),
             group: self.group.get().map(GroupId::to_string).unwrap_or_default(),
-            nonce: hex(&nonce()),
+            nonce: hex::encode(nonce()),
         };
-        let code = self.secret.as_ref().map(|secret| hex(&claim.code(secret)));
-        let wire = Some(versions_text(wire::ours()));
+        let code = self.secret.as_ref().map(|secret| hex::encode(claim.code(secret)));
+        let wire = Some(versions_text(wire::supported()));
         let metadata = request.metadata_mut();
         let fields = [
             (FROM, Some(claim.from)),
@@ -143,18 +142,22 @@ impl Credentials {
     /// `UNAUTHENTICATED`: the secrets differ, or one side has none. `PERMISSION_DENIED`: no secret,
     /// and not a loopback address. `FAILED_PRECONDITION`: meant for another node or group, or sent
     /// by an incompatible release, see [`mismatch`].
-    pub(crate) fn admit<T>(&self, request: &Request<T>, method: Method) -> Result<NodeId, Status> {
+    pub(crate) fn authenticate<T>(
+        &self,
+        request: &Request<T>,
+        method: Method,
+    ) -> Result<NodeId, Status> {
         let plain = || Peer { address: request.remote_addr(), authenticated: false };
         let peer = request.extensions().get().copied().unwrap_or_else(plain);
-        self.judge(request.metadata(), peer, method)
+        self.verify(request.metadata(), peer, method)
     }
 
     #[allow(clippy::result_large_err, reason = "tonic's own error type")]
-    fn judge(&self, metadata: &MetadataMap, peer: Peer, method: Method) -> Result<NodeId, Status> {
+    fn verify(&self, metadata: &MetadataMap, peer: Peer, method: Method) -> Result<NodeId, Status> {
         let claim = Claim::read(metadata, method)?;
         self.check_secret(&claim, metadata, peer)?;
         let from = claim.from.parse().map_err(|_invalid| Status::invalid_argument(FROM))?;
-        wire::ours().meet(versions_in(metadata)?).map_err(refused)?;
+        wire::supported().negotiate(versions_in(metadata)?).map_err(refused)?;
         if method.before_group() {
             return Ok(NodeId(from));
         }
@@ -180,7 +183,7 @@ impl Credentials {
     ) -> Result<(), Status> {
         let code = metadata.get(CODE).and_then(|code| code.to_str().ok());
         match (&self.secret, code) {
-            (Some(secret), Some(code)) if claim.proven_by(secret, code) => Ok(()),
+            (Some(secret), Some(code)) if claim.is_signed_with(secret, code) => Ok(()),
             (Some(_), Some(_)) => Err(Status::unauthenticated("another secret")),
             (Some(_), None) => Err(Status::unauthenticated("this node asks for a secret")),
             (None, Some(_)) => Err(Status::unauthenticated("this node has no secret")),
@@ -195,18 +198,18 @@ impl Credentials {
     /// The HMAC token for `nonce`, which proves that this node knows the secret; empty without one.
     pub(crate) fn proof(&self, nonce: &[u8]) -> Vec<u8> {
         let Some(secret) = &self.secret else { return Vec::new() };
-        self.proof_code(secret, self.node, nonce).finalize().into_bytes().to_vec()
+        self.token_mac(secret, self.node, nonce).finalize().into_bytes().to_vec()
     }
 
     /// Whether `proof` is `peer`'s valid HMAC token for `nonce`.
-    pub(crate) fn is_proof(&self, peer: NodeId, nonce: &[u8], proof: &[u8]) -> bool {
+    pub(crate) fn is_valid_token(&self, peer: NodeId, nonce: &[u8], proof: &[u8]) -> bool {
         match &self.secret {
-            Some(secret) => self.proof_code(secret, peer, nonce).verify_slice(proof).is_ok(),
+            Some(secret) => self.token_mac(secret, peer, nonce).verify_slice(proof).is_ok(),
             None => proof.is_empty(),
         }
     }
 
-    fn proof_code(&self, secret: &Secret, node: NodeId, nonce: &[u8]) -> Hmac<Sha256> {
+    fn token_mac(&self, secret: &Secret, node: NodeId, nonce: &[u8]) -> Hmac<Sha256> {
         keyed(secret, &[b"raftmq proof 1", node.to_string().as_bytes(), nonce])
     }
 }
@@ -218,10 +221,10 @@ fn versions_text(versions: Versions) -> String {
 /// A release that sends no versions supports only version 1.
 #[allow(clippy::result_large_err, reason = "tonic's own error type")]
 fn versions_in(metadata: &MetadataMap) -> Result<Versions, Status> {
-    let Some(told) = metadata.get(WIRE) else { return Ok(Versions::told(1, 1)) };
-    let told = told.to_str().ok().and_then(|told| told.split_once('-'));
-    let read = told.and_then(|(oldest, newest)| {
-        Some(Versions::told(oldest.parse().ok()?, newest.parse().ok()?))
+    let Some(advertised) = metadata.get(WIRE) else { return Ok(Versions::advertised(1, 1)) };
+    let advertised = advertised.to_str().ok().and_then(|advertised| advertised.split_once('-'));
+    let read = advertised.and_then(|(oldest, newest)| {
+        Some(Versions::advertised(oldest.parse().ok()?, newest.parse().ok()?))
     });
     read.ok_or_else(|| Status::invalid_argument(WIRE))
 }
@@ -238,7 +241,7 @@ fn refused(mismatch: Mismatch) -> Status {
 /// The version mismatch, from this node's side, if that is why a peer refused a request.
 pub(crate) fn mismatch(refusal: &Status) -> Option<Mismatch> {
     refusal.metadata().get(WIRE)?;
-    wire::ours().meet(versions_in(refusal.metadata()).ok()?).err()
+    wire::supported().negotiate(versions_in(refusal.metadata()).ok()?).err()
 }
 
 /// The signed metadata of a request.
@@ -288,8 +291,8 @@ impl Claim {
         self.keyed(secret).finalize().into_bytes().to_vec()
     }
 
-    fn proven_by(&self, secret: &Secret, code: &str) -> bool {
-        unhex(code).is_some_and(|code| self.keyed(secret).verify_slice(&code).is_ok())
+    fn is_signed_with(&self, secret: &Secret, code: &str) -> bool {
+        hex::decode(code).is_ok_and(|code| self.keyed(secret).verify_slice(&code).is_ok())
     }
 }
 
@@ -305,26 +308,6 @@ fn keyed(secret: &Secret, fields: &[&[u8]]) -> Hmac<Sha256> {
 
 pub(crate) fn nonce() -> [u8; NONCE_LEN] {
     rand::random()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
-    }
-    text
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digits = text.as_bytes();
-    if !digits.len().is_multiple_of(2) {
-        return None;
-    }
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    digits
-        .chunks_exact(2)
-        .map(|pair| u8::try_from(digit(pair[0])? * 16 + digit(pair[1])?).ok())
-        .collect()
 }
 
 #[cfg(test)]
@@ -354,7 +337,7 @@ mod tests {
     fn call(from: &Credentials, to: &Credentials, peer: Peer) -> Result<NodeId, Code> {
         let mut request = Request::new(());
         from.sign(&mut request, to.node, Method::Append);
-        to.judge(request.metadata(), peer, Method::Append).map_err(|status| status.code())
+        to.verify(request.metadata(), peer, Method::Append).map_err(|status| status.code())
     }
 
     const SECRET: &str = "0123456789abcdef";
@@ -394,12 +377,12 @@ mod tests {
             let call = |wire: Option<&str>| {
                 let mut request = Request::new(());
                 one.sign(&mut request, two.node, method);
-                let told = request.metadata_mut().remove(WIRE);
-                assert_eq!(told.unwrap().to_str().unwrap(), "1-1");
+                let advertised = request.metadata_mut().remove(WIRE);
+                assert_eq!(advertised.unwrap().to_str().unwrap(), "1-1");
                 if let Some(wire) = wire {
                     request.metadata_mut().insert(WIRE, wire.parse().unwrap());
                 }
-                two.judge(request.metadata(), LOOPBACK, method)
+                two.verify(request.metadata(), LOOPBACK, method)
             };
             assert_eq!(call(None).unwrap(), NodeId(1), "the first release did not tell");
             assert_eq!(call(Some("1-2")).unwrap(), NodeId(1));
@@ -413,12 +396,12 @@ mod tests {
     #[test]
     fn the_caller_learns_from_a_refusal_which_versions_the_other_speaks() {
         let mismatch_with = |ours: Versions| {
-            let theirs = Versions::told(1, 1);
-            mismatch(&refused(ours.meet(theirs).unwrap_err()))
+            let theirs = Versions::advertised(1, 1);
+            mismatch(&refused(ours.negotiate(theirs).unwrap_err()))
         };
-        let newer = Versions::told(4, 5);
+        let newer = Versions::advertised(4, 5);
         let seen = mismatch_with(newer).unwrap();
-        assert_eq!((seen.theirs, seen.ours), (newer, wire::ours()));
+        assert_eq!((seen.theirs, seen.ours), (newer, wire::supported()));
         assert_eq!(mismatch(&Status::failed_precondition("another group")), None);
     }
 
@@ -436,11 +419,11 @@ mod tests {
         let (one, two) = (node(1, Some(SECRET), Some(7)), node(2, Some(SECRET), Some(7)));
         let mut request = Request::new(());
         one.sign(&mut request, two.node, Method::Heartbeat);
-        let refused = two.judge(request.metadata(), LOOPBACK, Method::Append).unwrap_err();
+        let refused = two.verify(request.metadata(), LOOPBACK, Method::Append).unwrap_err();
         assert_eq!(refused.code(), Code::Unauthenticated);
 
         let three = node(3, Some(SECRET), Some(7));
-        let refused = three.judge(request.metadata(), LOOPBACK, Method::Heartbeat).unwrap_err();
+        let refused = three.verify(request.metadata(), LOOPBACK, Method::Heartbeat).unwrap_err();
         assert_eq!(refused.code(), Code::FailedPrecondition);
     }
 
@@ -449,9 +432,9 @@ mod tests {
         let (one, two) = (node(1, Some(SECRET), None), node(2, Some(SECRET), None));
         let liar = node(2, Some(OTHER_SECRET), None);
         let asked = nonce();
-        assert!(one.is_proof(NodeId(2), &asked, &two.proof(&asked)));
-        assert!(!one.is_proof(NodeId(2), &nonce(), &two.proof(&asked)));
-        assert!(!one.is_proof(NodeId(2), &asked, &liar.proof(&asked)));
-        assert!(!one.is_proof(NodeId(2), &asked, b""));
+        assert!(one.is_valid_token(NodeId(2), &asked, &two.proof(&asked)));
+        assert!(!one.is_valid_token(NodeId(2), &nonce(), &two.proof(&asked)));
+        assert!(!one.is_valid_token(NodeId(2), &asked, &liar.proof(&asked)));
+        assert!(!one.is_valid_token(NodeId(2), &asked, b""));
     }
 }

@@ -33,12 +33,12 @@ use super::commit_notices::coalesced;
 use super::convert;
 use super::links::{Link, Links};
 use crate::NodeId;
-use crate::failure::Chain;
+use crate::consensus::types::{RaftLogId, TypeConfig};
 use crate::membership::Node;
+use crate::replica::fatal::ErrorChain;
+use crate::replica::stats::MaintenanceCounters;
 use crate::snapshot::Snapshot;
-use crate::snapshot::send::{ShipError, Shipment, Source};
-use crate::types::{RaftLogId, TypeConfig};
-use crate::upkeep::Counters;
+use crate::snapshot::send::{SendError, SnapshotPush, Source};
 
 type RpcError = RPCError<TypeConfig>;
 type AppendStream<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>;
@@ -54,11 +54,11 @@ pub(crate) struct Factory {
     pub(crate) segment_size: u64,
     /// Snapshot transfer rate in bytes per second.
     pub(crate) snapshot_rate: u64,
-    pub(crate) upkeep: Arc<Counters>,
+    pub(crate) stats: Arc<MaintenanceCounters>,
 }
 
 impl Factory {
-    fn client(&self, target: u64, node: &Node, lane: Lane) -> Client {
+    fn client(&self, target: u64, node: &Node, kind: AppendKind) -> Client {
         Client {
             links: self.links.clone(),
             target: NodeId(target),
@@ -69,8 +69,8 @@ impl Factory {
             log: self.log.clone(),
             segment_size: self.segment_size,
             snapshot_rate: self.snapshot_rate,
-            upkeep: self.upkeep.clone(),
-            lane,
+            stats: self.stats.clone(),
+            kind,
         }
     }
 }
@@ -79,17 +79,17 @@ impl RaftNetworkFactory<TypeConfig> for Factory {
     type Network = Client;
 
     async fn new_client(&mut self, target: u64, node: &Node) -> Client {
-        self.client(target, node, Lane::Bulk)
+        self.client(target, node, AppendKind::Bulk)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &Node) -> Client {
-        self.client(target, node, Lane::Heartbeat)
+        self.client(target, node, AppendKind::Heartbeat)
     }
 }
 
 /// The kind of append requests that a client sends.
 #[derive(Debug, Clone, Copy)]
-enum Lane {
+enum AppendKind {
     /// Entries, as a stream.
     Bulk,
     /// Single messages without entries.
@@ -108,8 +108,8 @@ pub(crate) struct Client {
     log: Arc<CommitLog>,
     segment_size: u64,
     snapshot_rate: u64,
-    upkeep: Arc<Counters>,
-    lane: Lane,
+    stats: Arc<MaintenanceCounters>,
+    kind: AppendKind,
 }
 
 impl Client {
@@ -132,8 +132,8 @@ impl Client {
     }
 
     /// The response timeout.
-    fn patience(&self) -> Duration {
-        if Bug::B01.is_sown() { Duration::from_millis(100) } else { self.append_deadline }
+    fn response_timeout(&self) -> Duration {
+        if Bug::B01.is_injected() { Duration::from_millis(100) } else { self.append_deadline }
     }
 
     /// Sends one request and awaits its response, with openraft's timeout.
@@ -187,25 +187,25 @@ impl Client {
     ///
     /// The first request is awaited before connecting: openraft paces its attempts to reach a dead
     /// replica by delaying that request.
-    async fn open_stream<S>(&self, mut input: S) -> Result<Option<Answers>, RpcError>
+    async fn open_stream<S>(&self, mut input: S) -> Result<Option<Responses>, RpcError>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         let Some(first) = input.next().await else { return Ok(None) };
-        let sent = Sent::default();
-        let note = sent.clone();
+        let sent = OutstandingRequests::default();
+        let outstanding = sent.clone();
         let boot_id = self.boot_id;
         let input = coalesced(input, |request| request.entries.is_empty());
         let outbound = stream::iter([first]).chain(input).map(move |message| {
-            note.push(Instant::now(), message.entries.last().map(|entry| entry.log_id));
+            outstanding.push(Instant::now(), message.entries.last().map(|entry| entry.log_id));
             convert::append_request(message, boot_id)
         });
-        let (listens, outbound) = while_held(outbound);
+        let (guard, outbound) = while_held(outbound);
         let request = self.link().request(Method::Append, outbound);
         let mut client = self.link().bulk();
         match timeout(self.append_deadline, client.append(request)).await {
             Ok(Ok(response)) => {
-                Ok(Some(Answers { stream: response.into_inner(), sent, _listens: listens }))
+                Ok(Some(Responses { stream: response.into_inner(), sent, _guard: guard }))
             }
             Ok(Err(status)) => Err(self.failed(&status)),
             Err(_) => Err(self.timed_out(RPCTypes::AppendEntries, self.append_deadline)),
@@ -214,24 +214,25 @@ impl Client {
 
     /// The next response. Waits indefinitely while no request is outstanding, but times out on an
     /// overdue response: a half-open connection would stall this replica forever.
-    async fn next_answer(
+    async fn next_response(
         &self,
-        answers: &mut Answers,
+        responses: &mut Responses,
     ) -> Option<Result<StreamAppendResult<TypeConfig>, RpcError>> {
         loop {
-            let deadline = answers.sent.oldest().unwrap_or_else(Instant::now) + self.patience();
-            match tokio::time::timeout_at(deadline, answers.stream.message()).await {
+            let deadline =
+                responses.sent.oldest().unwrap_or_else(Instant::now) + self.response_timeout();
+            match tokio::time::timeout_at(deadline, responses.stream.message()).await {
                 Ok(Ok(Some(response))) => {
-                    answers.sent.pop();
+                    responses.sent.pop();
                     return Some(
                         convert::to_append_result(response).map_err(|error| malformed(&error)),
                     );
                 }
                 Ok(Ok(None)) => return None,
                 Ok(Err(status)) => return Some(Err(self.failed(&status))),
-                Err(_) if answers.sent.is_overdue(self.patience()) => {
-                    if Bug::B01.is_sown() {
-                        return Some(Ok(Ok(answers.sent.pop())));
+                Err(_) if responses.sent.is_overdue(self.response_timeout()) => {
+                    if Bug::B01.is_injected() {
+                        return Some(Ok(Ok(responses.sent.pop())));
                     }
                     let action = RPCTypes::AppendEntries;
                     return Some(Err(self.timed_out(action, self.append_deadline)));
@@ -247,32 +248,32 @@ fn malformed(error: &convert::Malformed) -> RpcError {
 }
 
 /// The responses of one stream, in request order.
-struct Answers {
+struct Responses {
     stream: Streaming<rpc::AppendResponse>,
-    sent: Sent,
-    _listens: Listens,
+    sent: OutstandingRequests,
+    _guard: ResponseGuard,
 }
 
 /// Held by the reader of the responses; dropping it ends the request stream.
-type Listens = oneshot::Sender<Infallible>;
+type ResponseGuard = oneshot::Sender<Infallible>;
 
 /// Wraps `requests` so that they end as soon as the returned guard is dropped.
 ///
 /// In HTTP/2 a request stream can outlive its response stream, which a stopping node ends first.
 /// openraft's next stream shares its state with this one, so entries that this one still consumed
 /// would never be resent, and would be awaited forever.
-fn while_held<S: Stream>(requests: S) -> (Listens, impl Stream<Item = S::Item>) {
-    let (listens, gone) = oneshot::channel();
-    (listens, requests.take_until(gone))
+fn while_held<S: Stream>(requests: S) -> (ResponseGuard, impl Stream<Item = S::Item>) {
+    let (guard, gone) = oneshot::channel();
+    (guard, requests.take_until(gone))
 }
 
 /// The send time and last entry of each outstanding request.
 #[derive(Debug, Clone, Default)]
-struct Sent(Arc<Mutex<VecDeque<Unanswered>>>);
+struct OutstandingRequests(Arc<Mutex<VecDeque<Outstanding>>>);
 
-type Unanswered = (Instant, Option<RaftLogId>);
+type Outstanding = (Instant, Option<RaftLogId>);
 
-impl Sent {
+impl OutstandingRequests {
     fn push(&self, at: Instant, last: Option<RaftLogId>) {
         self.0.lock().expect("no holder panics").push_back((at, last));
     }
@@ -301,15 +302,15 @@ impl NetStreamAppend<TypeConfig> for Client {
     {
         let this = &*self;
         Box::pin(async move {
-            match this.lane {
-                Lane::Heartbeat => Ok(this.heartbeats(input, option)),
-                Lane::Bulk => {
-                    let answers = this.open_stream(input).await?;
-                    let results = stream::unfold(answers, move |answers| async move {
-                        let mut answers = answers?;
-                        let result = this.next_answer(&mut answers).await?;
-                        let go_on = matches!(result, Ok(Ok(_)));
-                        Some((result, go_on.then_some(answers)))
+            match this.kind {
+                AppendKind::Heartbeat => Ok(this.heartbeats(input, option)),
+                AppendKind::Bulk => {
+                    let responses = this.open_stream(input).await?;
+                    let results = stream::unfold(responses, move |responses| async move {
+                        let mut responses = responses?;
+                        let result = this.next_response(&mut responses).await?;
+                        let proceed = matches!(result, Ok(Ok(_)));
+                        Some((result, proceed.then_some(responses)))
                     });
                     Ok(results.boxed())
                 }
@@ -380,7 +381,7 @@ impl NetSnapshot<TypeConfig> for Client {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let Snapshot::Own(stored) = snapshot.snapshot else {
+        let Snapshot::Stored(stored) = snapshot.snapshot else {
             unreachable!("only what this node has stored is sent");
         };
         let source = Source {
@@ -391,23 +392,23 @@ impl NetSnapshot<TypeConfig> for Client {
             log: self.log.clone(),
             segment_size: self.segment_size,
             rate: self.snapshot_rate,
-            upkeep: self.upkeep.clone(),
+            stats: self.stats.clone(),
         };
-        let shipment = Shipment { link: self.link(), source };
+        let push = SnapshotPush { link: self.link(), source };
         let sent = tokio::select! {
-            sent = shipment.send() => sent,
+            sent = push.send() => sent,
             closed = cancel => return Err(closed.into()),
         };
         match sent {
             Ok(vote) => Ok(SnapshotResponse::new(vote)),
             Err(error) => {
-                tracing::warn!(peer = %self.target, error = %Chain(&error), "failed to send a snapshot");
+                tracing::warn!(peer = %self.target, error = %ErrorChain(&error), "failed to send a snapshot");
                 Err(match &error {
                     // Retry after a backoff; the receiver keeps the data that has arrived.
-                    ShipError::Refused(_) | ShipError::Silent | ShipError::Here(_) => {
+                    SendError::Refused(_) | SendError::TimedOut | SendError::Local(_) => {
                         StreamingError::Unreachable(Unreachable::new(&error))
                     }
-                    ShipError::Malformed(_) => StreamingError::Network(NetworkError::new(&error)),
+                    SendError::Malformed(_) => StreamingError::Network(NetworkError::new(&error)),
                 })
             }
         }
@@ -423,10 +424,10 @@ mod tests {
     #[tokio::test]
     async fn nothing_is_taken_for_a_stream_that_nobody_listens_to() {
         let (entries, waiting) = mpsc::unbounded();
-        let (listens, mut requests) = while_held(waiting);
+        let (guard, mut requests) = while_held(waiting);
         entries.unbounded_send(656).expect("it is open");
         assert_eq!(requests.next().await, Some(656));
-        drop(listens);
+        drop(guard);
         entries.unbounded_send(657).expect("it is open");
         assert_eq!(requests.next().await, None, "the next stream sends it");
     }

@@ -5,11 +5,11 @@ use commitlog::{Bug, Kind};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest};
 use proto::raft_rpc as rpc;
 
-use crate::membership;
-use crate::types::{
+use crate::consensus::types::{
     Batch, EntryPayload, LogEntry, MembershipBody, RaftLogId, RaftVote, TypeConfig, from_raft,
     to_raft,
 };
+use crate::{GroupId, membership};
 
 /// A message that no correct peer sends.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -95,7 +95,7 @@ pub(crate) fn to_append_request(
     let entries: Vec<LogEntry> =
         request.records.into_iter().map(to_entry).collect::<Result<_, _>>()?;
     let committed = request.leader_commit.map(to_log_id);
-    let last = entries.last().map(|entry| entry.log_id).filter(|_| Bug::B06.is_sown());
+    let last = entries.last().map(|entry| entry.log_id).filter(|_| Bug::B06.is_injected());
     Ok(AppendEntriesRequest {
         vote: to_vote(request.vote)?,
         prev_log_id: request.previous.map(to_log_id),
@@ -164,21 +164,21 @@ pub(crate) fn to_extent(segment: &rpc::SnapshotSegment) -> Result<commitlog::Ext
 pub(crate) type AppendResult = Result<Option<RaftLogId>, StreamAppendError<TypeConfig>>;
 
 pub(crate) fn append_response(result: &AppendResult) -> rpc::AppendResponse {
-    use rpc::append_response::Result as Answer;
-    let answer = match result {
-        Ok(matched) => Answer::Matched(rpc::Matched { log_id: matched.as_ref().map(log_id) }),
-        Err(StreamAppendError::Conflict(at)) => Answer::Conflict(log_id(at)),
-        Err(StreamAppendError::HigherVote(higher)) => Answer::HigherVote(vote(higher)),
+    use rpc::append_response::Result as Outcome;
+    let response = match result {
+        Ok(matched) => Outcome::Matched(rpc::Matched { log_id: matched.as_ref().map(log_id) }),
+        Err(StreamAppendError::Conflict(at)) => Outcome::Conflict(log_id(at)),
+        Err(StreamAppendError::HigherVote(higher)) => Outcome::HigherVote(vote(higher)),
     };
-    rpc::AppendResponse { result: Some(answer) }
+    rpc::AppendResponse { result: Some(response) }
 }
 
 pub(crate) fn to_append_result(response: rpc::AppendResponse) -> Result<AppendResult, Malformed> {
-    use rpc::append_response::Result as Answer;
+    use rpc::append_response::Result as Outcome;
     match response.result.ok_or(Malformed::Missing("result"))? {
-        Answer::Matched(matched) => Ok(Ok(matched.log_id.map(to_log_id))),
-        Answer::Conflict(at) => Ok(Err(StreamAppendError::Conflict(to_log_id(at)))),
-        Answer::HigherVote(higher) => {
+        Outcome::Matched(matched) => Ok(Ok(matched.log_id.map(to_log_id))),
+        Outcome::Conflict(at) => Ok(Err(StreamAppendError::Conflict(to_log_id(at)))),
+        Outcome::HigherVote(higher) => {
             Ok(Err(StreamAppendError::HigherVote(to_vote(Some(higher))?)))
         }
     }
@@ -238,6 +238,10 @@ pub(crate) fn to_transfer_request(
     Ok(TransferLeaderRequest::new(to_vote(request.from_leader)?, request.to, last_log_id))
 }
 
+pub(crate) fn to_group_id(bytes: &[u8]) -> Option<GroupId> {
+    Some(GroupId(u128::from_be_bytes(bytes.try_into().ok()?)))
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
@@ -295,15 +299,15 @@ mod tests {
     #[test]
     fn every_answer_to_an_append_survives_its_encoding() {
         let id = to_log_id(rpc::LogId { term: 3, index: 6 });
-        let answers = [
+        let responses = [
             Ok(Some(id)),
             Ok(None),
             Err(StreamAppendError::Conflict(id)),
             Err(StreamAppendError::HigherVote(RaftVote::new(4, 2))),
         ];
-        for answer in answers {
-            let arrived = to_append_result(append_response(&answer)).unwrap();
-            assert_eq!(arrived, answer);
+        for response in responses {
+            let arrived = to_append_result(append_response(&response)).unwrap();
+            assert_eq!(arrived, response);
         }
         assert!(to_append_result(rpc::AppendResponse { result: None }).is_err());
     }

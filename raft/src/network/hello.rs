@@ -8,14 +8,14 @@ use tonic::Status;
 use super::auth::{self, Credentials, Method};
 use super::links::Link;
 use crate::NodeId;
-use crate::local::Local;
+use crate::replica::local::LocalNode;
 
 /// Response metadata: the node's stall score in milliseconds.
 pub(super) const STALL_MS: &str = "raftmq-stall-ms";
 
 /// A node's response to `Hello`.
 #[derive(Debug, Clone)]
-pub(crate) struct Greeting {
+pub(crate) struct HelloReply {
     pub(crate) from: rpc::Introduction,
     /// The caller was removed from the group.
     pub(crate) removed: bool,
@@ -27,9 +27,9 @@ pub(crate) struct Greeting {
 /// The node cannot be reached or refuses the call. `UNAUTHENTICATED`: it does not know the secret.
 pub(crate) async fn hello(
     link: &Link,
-    local: &Local,
+    local: &LocalNode,
     credentials: &Credentials,
-) -> Result<Greeting, Status> {
+) -> Result<HelloReply, Status> {
     let nonce = auth::nonce();
     let message = rpc::HelloRequest {
         from: Some(local.introduction()),
@@ -40,8 +40,8 @@ pub(crate) async fn hello(
     let stall = response.metadata().get(STALL_MS).and_then(|ms| ms.to_str().ok()?.parse().ok());
     let response = response.into_inner();
     let from = response.from.ok_or_else(|| Status::internal("no introduction"))?;
-    if !credentials.is_proof(NodeId(from.node_id), &nonce, &response.proof) {
+    if !credentials.is_valid_token(NodeId(from.node_id), &nonce, &response.proof) {
         return Err(Status::unauthenticated("no valid HMAC token"));
     }
-    Ok(Greeting { from, removed: response.removed, stall: stall.map(Duration::from_millis) })
+    Ok(HelloReply { from, removed: response.removed, stall: stall.map(Duration::from_millis) })
 }

@@ -100,7 +100,7 @@ impl Links {
     }
 
     /// A link to the unidentified node at `addr`, for RPCs that name no recipient.
-    pub(crate) fn anybody(&self, addr: &str) -> Link {
+    pub(crate) fn to_address(&self, addr: &str) -> Link {
         Link::open(NodeId(0), addr, self.credentials.clone(), &*self.platform)
     }
 

@@ -19,20 +19,20 @@ use tonic::Code;
 use super::auth::{self, Method};
 use super::hello::hello;
 use super::links::Link;
-use crate::bootstrap::decision::Heard;
-use crate::failure::Failure;
-use crate::local::{self, Local};
+use crate::bootstrap::decision::PeerReport;
+use crate::replica::fatal::FatalError;
+use crate::replica::local::{self, LocalNode};
 use crate::{DiskSpace, NodeId, Platform, Refusal};
 
 /// Timeout of the `Hello` RPC.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
 /// Pause between attempts while a group forms, and before a lost peer is dialled again.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A peer that has just disconnected is dialled at this interval, for this long: detecting its
 /// death determines how soon a new leader is elected.
-const EAGER_POLL: Duration = Duration::from_millis(15);
-const EAGER_FOR: Duration = Duration::from_secs(2);
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(15);
+const FAST_POLL_PERIOD: Duration = Duration::from_secs(2);
 /// Peers report every second; an older report is not used.
 const MAX_REPORT_AGE: Duration = Duration::from_secs(3);
 
@@ -50,7 +50,7 @@ pub(crate) enum Process {
 #[derive(Debug, Clone)]
 struct Peer {
     process: Process,
-    heard: Option<Heard>,
+    report: Option<PeerReport>,
     client_addr: Option<String>,
     client_addrs: Vec<String>,
     /// Leadership must not be transferred to it.
@@ -75,7 +75,7 @@ struct Peer {
 
 const UNKNOWN: Peer = Peer {
     process: Process::Unknown,
-    heard: None,
+    report: None,
     client_addr: None,
     client_addrs: Vec::new(),
     drained: false,
@@ -109,9 +109,9 @@ impl Presence {
     }
 
     /// The latest report of every peer that has sent one.
-    pub(crate) fn heard(&self) -> BTreeMap<NodeId, Heard> {
+    pub(crate) fn reports(&self) -> BTreeMap<NodeId, PeerReport> {
         let peers = self.peers.lock().expect("no holder panics");
-        peers.iter().filter_map(|(id, peer)| Some((*id, peer.heard.clone()?))).collect()
+        peers.iter().filter_map(|(id, peer)| Some((*id, peer.report.clone()?))).collect()
     }
 
     /// A peer's client address, if it has advertised one.
@@ -127,15 +127,15 @@ impl Presence {
 
     /// Whether the process of a peer that led in `term` is certainly dead. `boot_id` is `None` and
     /// `term` is 0 if unknown.
-    pub(crate) fn is_gone(&self, node: NodeId, boot_id: Option<u64>, term: u64) -> bool {
+    pub(crate) fn is_dead(&self, node: NodeId, boot_id: Option<u64>, term: u64) -> bool {
         let peers = self.peers.lock().expect("no holder panics");
         let Some(peer) = peers.get(&node) else { return false };
         // The current process started after that term began.
-        let outlived = (1..=peer.born_in_term).contains(&term);
+        let restarted_since = (1..=peer.born_in_term).contains(&term);
         match (peer.process, boot_id) {
             (Process::Refused, _) => true,
-            (Process::Alive { boot_id: now }, Some(then)) => now != then || outlived,
-            (Process::Alive { .. } | Process::Unknown, _) => outlived,
+            (Process::Alive { boot_id: now }, Some(then)) => now != then || restarted_since,
+            (Process::Alive { .. } | Process::Unknown, _) => restarted_since,
         }
     }
 
@@ -155,7 +155,7 @@ impl Presence {
         peers.iter().filter(|(_, peer)| peer.preferred).map(|(node, _)| *node).collect()
     }
 
-    fn set_wishes(&self, node: NodeId, drained: bool, preferred: bool) {
+    fn set_leadership_flags(&self, node: NodeId, drained: bool, preferred: bool) {
         let mut peers = self.peers.lock().expect("no holder panics");
         let peer = peers.entry(node).or_insert(UNKNOWN);
         (peer.drained, peer.preferred) = (drained, preferred);
@@ -164,10 +164,10 @@ impl Presence {
     /// Records a peer's introduction, from a request or a response.
     pub(crate) fn introduced(&self, peer: NodeId, from: &rpc::Introduction) {
         self.set_clock(peer, from.wall_clock_ms);
-        let heard = local::answer(from).map(Heard::Answer);
+        let report = local::peer_info(from).map(PeerReport::Info);
         let client_addr = Some(from.client_addr.clone()).filter(|addr| !addr.is_empty());
         self.update(peer, |state| {
-            state.heard = heard.or(state.heard.take());
+            state.report = report.or(state.report.take());
             state.client_addr = client_addr.or(state.client_addr.take());
             state.client_addrs.clone_from(&from.client_addrs);
             state.feature_level = Some(from.feature_level.max(1));
@@ -177,7 +177,7 @@ impl Presence {
     }
 
     /// Whether a peer has introduced itself to this process, with compatible wire versions.
-    pub(crate) fn is_met(&self, node: NodeId) -> bool {
+    pub(crate) fn is_introduced(&self, node: NodeId) -> bool {
         let peers = self.peers.lock().expect("no holder panics");
         peers.get(&node).is_some_and(|peer| peer.feature_level.is_some() && peer.mismatch.is_none())
     }
@@ -230,7 +230,7 @@ impl Presence {
             .is_some_and(|at| at.elapsed() <= MAX_REPORT_AGE)
     }
 
-    fn told_disk(&self, peer: NodeId, space: DiskSpace) {
+    fn set_disk(&self, peer: NodeId, space: DiskSpace) {
         if space == DiskSpace::default() {
             return;
         }
@@ -239,7 +239,7 @@ impl Presence {
     }
 
     /// Marks a peer's process as alive after a message from it, even if the last dial failed.
-    pub(crate) fn heard_from(&self, peer: NodeId, boot_id: u64) {
+    pub(crate) fn mark_alive(&self, peer: NodeId, boot_id: u64) {
         let mut peers = self.peers.lock().expect("no holder panics");
         let state = peers.entry(peer).or_insert(UNKNOWN);
         match state.process {
@@ -258,7 +258,7 @@ impl Presence {
     }
 
     fn refused_secret(&self, peer: NodeId) {
-        self.update(peer, |state| state.heard = Some(Heard::WrongSecret));
+        self.update(peer, |state| state.report = Some(PeerReport::WrongSecret));
     }
 
     pub(crate) fn process(&self, peer: NodeId, process: Process) {
@@ -268,12 +268,12 @@ impl Presence {
     fn update(&self, peer: NodeId, change: impl FnOnce(&mut Peer)) {
         let mut peers = self.peers.lock().expect("no holder panics");
         let state = peers.entry(peer).or_insert(UNKNOWN);
-        let told = |peer: &Peer| {
-            (peer.process, peer.heard.clone(), peer.client_addr.clone(), peer.born_in_term)
+        let observed = |peer: &Peer| {
+            (peer.process, peer.report.clone(), peer.client_addr.clone(), peer.born_in_term)
         };
-        let before = told(state);
+        let before = observed(state);
         change(state);
-        let after = told(state);
+        let after = observed(state);
         drop(peers);
         if before != after {
             self.changed.send_modify(|count| *count += 1);
@@ -285,17 +285,17 @@ impl Presence {
 pub(crate) struct Watcher {
     pub(crate) platform: Arc<dyn Platform>,
     pub(crate) link: Link,
-    pub(crate) local: Arc<Local>,
+    pub(crate) local: Arc<LocalNode>,
     pub(crate) presence: Arc<Presence>,
     pub(crate) credentials: auth::Credentials,
-    pub(crate) failure: Failure,
+    pub(crate) failure: FatalError,
 }
 
 /// The result of probing a peer.
-enum Look {
+enum ProbeResult {
     Refused,
     WrongSecret,
-    Unclear,
+    Inconclusive,
     /// The peer responded, but cannot be watched until the group has formed.
     Forming,
     /// The peer was connected until the connection ended.
@@ -305,55 +305,56 @@ enum Look {
 impl Watcher {
     pub(crate) async fn run(self) {
         let node = self.link.node;
-        let mut eager_until = Instant::now();
+        let mut fast_until = Instant::now();
         loop {
-            match self.look().await {
-                Look::Refused => self.presence.process(node, Process::Refused),
-                Look::WrongSecret => self.presence.refused_secret(node),
-                Look::Unclear => self.presence.process(node, Process::Unknown),
-                Look::Forming => {}
-                Look::Lost => {
+            match self.probe().await {
+                ProbeResult::Refused => self.presence.process(node, Process::Refused),
+                ProbeResult::WrongSecret => self.presence.refused_secret(node),
+                ProbeResult::Inconclusive => self.presence.process(node, Process::Unknown),
+                ProbeResult::Forming => {}
+                ProbeResult::Lost => {
                     self.presence.process(node, Process::Unknown);
-                    eager_until = Instant::now() + EAGER_FOR;
+                    fast_until = Instant::now() + FAST_POLL_PERIOD;
                     continue;
                 }
             }
-            sleep(if Instant::now() < eager_until { EAGER_POLL } else { POLL }).await;
+            sleep(if Instant::now() < fast_until { FAST_POLL_INTERVAL } else { POLL_INTERVAL })
+                .await;
         }
     }
 
-    async fn look(&self) -> Look {
+    async fn probe(&self) -> ProbeResult {
         match self.dial().await {
-            Dialled::Connected => {}
-            Dialled::Refused => return Look::Refused,
-            Dialled::Unclear => return Look::Unclear,
+            DialResult::Connected => {}
+            DialResult::Refused => return ProbeResult::Refused,
+            DialResult::Inconclusive => return ProbeResult::Inconclusive,
         }
         let boot_id = match timeout(HELLO_TIMEOUT, self.hello()).await {
             Ok(Ok(boot_id)) => boot_id,
-            Ok(Err(status)) if is_secret(&status) => return Look::WrongSecret,
+            Ok(Err(status)) if is_auth_error(&status) => return ProbeResult::WrongSecret,
             Ok(Err(status)) => {
                 if let Some(mismatch) = auth::mismatch(&status) {
                     self.presence.mismatched(self.link.node, mismatch);
                 }
-                return Look::Unclear;
+                return ProbeResult::Inconclusive;
             }
-            Err(_) => return Look::Unclear,
+            Err(_) => return ProbeResult::Inconclusive,
         };
         self.presence.process(self.link.node, Process::Alive { boot_id });
-        if !matches!(self.local.holding(), crate::bootstrap::decision::Holding::Formed(_)) {
-            return Look::Forming;
+        if !matches!(self.local.data_state(), crate::bootstrap::decision::DataState::Formed(_)) {
+            return ProbeResult::Forming;
         }
         match self.watch().await {
-            Ok(()) => Look::Lost,
-            Err(_) => Look::Forming,
+            Ok(()) => ProbeResult::Lost,
+            Err(_) => ProbeResult::Forming,
         }
     }
 
     async fn hello(&self) -> Result<u64, tonic::Status> {
-        let greeting = hello(&self.link, &self.local, &self.credentials).await?;
-        self.presence.introduced(self.link.node, &greeting.from);
-        self.note_removed(greeting.removed);
-        Ok(greeting.from.boot_id)
+        let reply = hello(&self.link, &self.local, &self.credentials).await?;
+        self.presence.introduced(self.link.node, &reply.from);
+        self.stop_if_removed(reply.removed);
+        Ok(reply.from.boot_id)
     }
 
     /// Runs until the connection ends. An error means that the peer rejected the `Watch` RPC.
@@ -361,28 +362,32 @@ impl Watcher {
         let request = self.link.request(Method::Watch, rpc::WatchRequest {});
         let mut stream = self.link.control().watch(request).await?.into_inner();
         while let Ok(Some(response)) = stream.message().await {
-            self.note_removed(response.removed);
-            self.presence.set_wishes(self.link.node, response.drained, response.preferred);
+            self.stop_if_removed(response.removed);
+            self.presence.set_leadership_flags(
+                self.link.node,
+                response.drained,
+                response.preferred,
+            );
             self.presence.set_clock(self.link.node, response.wall_clock_ms);
             // An older release does not report this, and is trusted while it is connected.
             let led = response.leads_quorum.unwrap_or(true).then(Instant::now);
             self.presence.update(self.link.node, |peer| peer.led_quorum = led);
             let boot_id = response.boot_id;
             let space = DiskSpace { total: response.disk_total, free: response.disk_free };
-            self.presence.told_disk(self.link.node, space);
+            self.presence.set_disk(self.link.node, space);
             self.presence.process(self.link.node, Process::Alive { boot_id });
         }
         Ok(())
     }
 
     /// Stops this node if an authenticated peer reports that it was removed.
-    fn note_removed(&self, removed: bool) {
+    fn stop_if_removed(&self, removed: bool) {
         if removed {
             self.failure.report(Refusal::Removed { node: self.local.node }.into());
         }
     }
 
-    async fn dial(&self) -> Dialled {
+    async fn dial(&self) -> DialResult {
         let dialled = timeout(DIAL_TIMEOUT, self.platform.dial(&self.link.addr)).await;
         let error = dialled.unwrap_or_else(|elapsed| Err(elapsed.into())).err();
         let kind = error.as_ref().map(io::Error::kind);
@@ -390,25 +395,25 @@ impl Watcher {
         self.presence
             .update(self.link.node, |peer| before = std::mem::replace(&mut peer.dial_error, kind));
         match error {
-            None => Dialled::Connected,
-            Some(_) if kind == Some(io::ErrorKind::ConnectionRefused) => Dialled::Refused,
+            None => DialResult::Connected,
+            Some(_) if kind == Some(io::ErrorKind::ConnectionRefused) => DialResult::Refused,
             Some(error) => {
                 if before != kind {
                     let (peer, address) = (self.link.node, &self.link.addr);
                     tracing::warn!(%peer, %address, %error, "cannot resolve or reach a peer");
                 }
-                Dialled::Unclear
+                DialResult::Inconclusive
             }
         }
     }
 }
 
-enum Dialled {
+enum DialResult {
     Connected,
     Refused,
-    Unclear,
+    Inconclusive,
 }
 
-fn is_secret(status: &tonic::Status) -> bool {
+fn is_auth_error(status: &tonic::Status) -> bool {
     matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
 }

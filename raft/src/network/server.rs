@@ -16,7 +16,7 @@ use tonic::transport::Server as TonicServer;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::auth::{Credentials, Method};
-use super::convert;
+use super::convert::{self, to_group_id};
 use super::hello::STALL_MS;
 use super::presence::Presence;
 use super::{
@@ -24,48 +24,31 @@ use super::{
     STREAM_WINDOW,
 };
 use crate::bootstrap::adoption::Adoption;
-use crate::bootstrap::stopped;
-use crate::change::changer::Changer;
-use crate::change::reception::Reception;
-use crate::detector::Detector;
-use crate::local::{Local, group_id};
-use crate::machine::Machine;
+use crate::consensus::types::TypeConfig;
+use crate::log::space::{Claim, Full, Space};
+use crate::membership::change::join_handler::JoinHandler;
 use crate::repair::fetch;
-use crate::repair::refill::Giver;
-use crate::snapshot::receive::Receiver;
-use crate::space::{Claim, Full, Space};
-use crate::suspect::Suspicion;
-use crate::types::TypeConfig;
-use crate::upkeep::Counters;
+use crate::repair::refill::RefillHandler;
+use crate::replica::handles::Consensus;
+use crate::replica::local::LocalNode;
+use crate::replica::stats::MaintenanceCounters;
 use crate::{Config, DiskSpace, NodeId, Port};
 
 /// Capacity of a snapshot stream's response queue, which carries few responses and keep-alives.
-const SNAPSHOT_ANSWERS: usize = 4;
+const SNAPSHOT_QUEUE_CAPACITY: usize = 4;
 /// Interval between reports on a `Watch` stream.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) type RaftNode = openraft::Raft<TypeConfig, Machine>;
-
-/// Handles of the running Raft node, available once the node has a group and its log is open.
-pub(crate) struct Consensus {
-    pub(crate) raft: RaftNode,
-    pub(crate) detector: Arc<Detector>,
-    pub(crate) suspicion: Arc<Suspicion>,
-    pub(crate) space: Arc<Space>,
-    pub(crate) receiver: Arc<Receiver>,
-    pub(crate) changer: Changer,
-}
-
 #[derive(Clone)]
 pub(crate) struct Server {
-    pub(crate) local: Arc<Local>,
+    pub(crate) local: Arc<LocalNode>,
     pub(crate) credentials: Credentials,
     pub(crate) presence: Arc<Presence>,
     pub(crate) adoption: Arc<Adoption>,
-    pub(crate) reception: Arc<Reception>,
+    pub(crate) join_handler: Arc<JoinHandler>,
     pub(crate) consensus: Arc<SetOnce<Consensus>>,
     pub(crate) log: Arc<OnceLock<Arc<commitlog::CommitLog>>>,
-    pub(crate) upkeep: Arc<Counters>,
+    pub(crate) stats: Arc<MaintenanceCounters>,
     pub(crate) config: Arc<Config>,
     pub(crate) stop: watch::Receiver<bool>,
 }
@@ -94,15 +77,15 @@ impl Server {
     /// Whether the caller is a removed member of this same group.
     fn has_removed(&self, caller: NodeId, from: Option<&rpc::Introduction>) -> bool {
         let ours = self.local.group.get();
-        let theirs = from.and_then(|from| group_id(&from.group_id));
-        ours.is_some() && ours == theirs.as_ref() && self.local.roster.has_removed(caller)
+        let theirs = from.and_then(|from| to_group_id(&from.group_id));
+        ours.is_some() && ours == theirs.as_ref() && self.local.applied_members.has_removed(caller)
     }
 
     /// Rejects a candidate that was removed but does not know it yet, so that it cannot disrupt
     /// elections.
     #[allow(clippy::result_large_err, reason = "tonic's own error type")]
-    fn may_stand(&self, caller: NodeId) -> Result<(), Status> {
-        if self.local.roster.has_removed(caller) {
+    fn check_candidate(&self, caller: NodeId) -> Result<(), Status> {
+        if self.local.applied_members.has_removed(caller) {
             return Err(Status::failed_precondition("the caller was removed from the group"));
         }
         Ok(())
@@ -131,7 +114,7 @@ impl Server {
         // A node can receive its own id if its address is listed twice.
         if self.local.knows(caller) && caller != self.local.node {
             self.presence.introduced(caller, from);
-            self.presence.heard_from(caller, from.boot_id);
+            self.presence.mark_alive(caller, from.boot_id);
         }
         Ok(())
     }
@@ -159,7 +142,7 @@ impl Raft for Server {
         &self,
         request: Request<rpc::HelloRequest>,
     ) -> Result<Response<rpc::HelloResponse>, Status> {
-        let caller = self.credentials.admit(&request, Method::Hello)?;
+        let caller = self.credentials.authenticate(&request, Method::Hello)?;
         let message = request.into_inner();
         self.introduced(caller, message.from.as_ref())?;
         let proof = self.credentials.proof(&message.nonce).into();
@@ -176,22 +159,22 @@ impl Raft for Server {
         &self,
         request: Request<rpc::JoinRequest>,
     ) -> Result<Response<rpc::JoinResponse>, Status> {
-        self.credentials.admit(&request, Method::Join)?;
+        self.credentials.authenticate(&request, Method::Join)?;
         let message = request.into_inner();
         let proof = self.credentials.proof(&message.nonce).into();
-        let answer = self.reception.receive(message).await?;
+        let result = self.join_handler.receive(message).await?;
         let node_id = self.local.node.0;
-        Ok(Response::new(rpc::JoinResponse { proof, node_id, ..answer }))
+        Ok(Response::new(rpc::JoinResponse { proof, node_id, ..result }))
     }
 
     async fn invite(
         &self,
         request: Request<rpc::InviteRequest>,
     ) -> Result<Response<rpc::InviteResponse>, Status> {
-        let caller = self.credentials.admit(&request, Method::Invite)?;
+        let caller = self.credentials.authenticate(&request, Method::Invite)?;
         let message = request.into_inner();
         self.introduced(caller, message.from.as_ref())?;
-        let group = group_id(&message.group_id)
+        let group = to_group_id(&message.group_id)
             .ok_or_else(|| Status::invalid_argument("a group id has 16 bytes"))?;
         let accepted = self.adoption.invited(caller, message.from.as_ref(), group);
         let from = Some(self.local.introduction());
@@ -204,15 +187,15 @@ impl Raft for Server {
         &self,
         request: Request<rpc::WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let caller = self.credentials.admit(&request, Method::Watch)?;
+        let caller = self.credentials.authenticate(&request, Method::Watch)?;
         let local = self.local.clone();
         let ticks = tokio::time::interval(WATCH_INTERVAL);
-        let signs = stream::unfold((ticks, local), move |(mut ticks, local)| async move {
+        let reports = stream::unfold((ticks, local), move |(mut ticks, local)| async move {
             ticks.tick().await;
             let DiskSpace { total: disk_total, free: disk_free } = local.disk();
-            let sign = rpc::WatchResponse {
+            let report = rpc::WatchResponse {
                 boot_id: local.boot_id,
-                removed: local.roster.has_removed(caller),
+                removed: local.applied_members.has_removed(caller),
                 drained: local.drain.is_on(),
                 preferred: local.is_preferred(),
                 disk_total,
@@ -220,9 +203,9 @@ impl Raft for Server {
                 leads_quorum: Some(local.leads_quorum()),
                 wall_clock_ms: Some(proto::clock::wall_now().0),
             };
-            Some((Ok(sign), (ticks, local)))
+            Some((Ok(report), (ticks, local)))
         });
-        Ok(Response::new(signs.take_until(stopped(self.stop.clone())).boxed()))
+        Ok(Response::new(reports.take_until(stopped(self.stop.clone())).boxed()))
     }
 
     type AppendStream = Boxed<rpc::AppendResponse>;
@@ -231,19 +214,19 @@ impl Raft for Server {
         &self,
         request: Request<Streaming<rpc::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let caller = self.credentials.admit(&request, Method::Append)?;
+        let caller = self.credentials.authenticate(&request, Method::Append)?;
         let consensus = self.consensus()?;
         let detector = consensus.detector.clone();
         let space = consensus.space.clone();
         let problem = Arc::new(OnceLock::new());
-        let noted = problem.clone();
+        let first_error = problem.clone();
         // Each request gets one response, in order, and may be appended until then.
         let claims: Arc<Mutex<VecDeque<Claim>>> = Arc::default();
-        let made = claims.clone();
+        let pending_claims = claims.clone();
         // A rejected request ends the stream, because no later request may be accepted.
         let requests = request.into_inner().scan((), move |(), message| {
             let taken = message.and_then(|message| {
-                detector.heard_leader(caller, message.vote.as_ref(), message.boot_id);
+                detector.record_leader(caller, message.vote.as_ref(), message.boot_id);
                 let claim = claim(&space, &message)?;
                 let request =
                     convert::to_append_request(message).map_err(|error| malformed(&error))?;
@@ -251,89 +234,89 @@ impl Raft for Server {
             });
             std::future::ready(match taken {
                 Ok((request, claim)) => {
-                    made.lock().expect("no holder panics").push_back(claim);
+                    pending_claims.lock().expect("no holder panics").push_back(claim);
                     Some(request)
                 }
                 Err(status) => {
                     tracing::debug!(%status, peer = %caller, "append stream ends");
                     // Set only once: the stream ends here.
-                    let _ = noted.set(status);
+                    let _ = first_error.set(status);
                     None
                 }
             })
         });
-        let answers = consensus.raft.stream_append(requests).map(move |result| {
+        let responses = consensus.raft.stream_append(requests).map(move |result| {
             claims.lock().expect("no holder panics").pop_front();
             match result {
-                Ok(answer) => Ok(convert::append_response(&answer)),
+                Ok(result) => Ok(convert::append_response(&result)),
                 Err(error) => Err(fatal(error)),
             }
         });
         let end = stream::once(async move { problem.get().cloned() })
             .filter_map(|problem| std::future::ready(problem.map(Err)));
-        let answers = answers.chain(end).take_until(stopped(self.stop.clone()));
-        Ok(Response::new(answers.boxed()))
+        let responses = responses.chain(end).take_until(stopped(self.stop.clone()));
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn heartbeat(
         &self,
         request: Request<rpc::AppendRequest>,
     ) -> Result<Response<rpc::AppendResponse>, Status> {
-        let caller = self.credentials.admit(&request, Method::Heartbeat)?;
+        let caller = self.credentials.authenticate(&request, Method::Heartbeat)?;
         let consensus = self.consensus()?;
         let message = request.into_inner();
-        consensus.detector.heard_leader(caller, message.vote.as_ref(), message.boot_id);
+        consensus.detector.record_leader(caller, message.vote.as_ref(), message.boot_id);
         let message = convert::to_append_request(message).map_err(|error| malformed(&error))?;
         let previous = message.prev_log_id;
         let last = message.entries.last().map(|entry| entry.log_id).or(previous);
-        let answer = consensus.raft.append_entries(message).await.map_err(fatal)?;
-        let answer: StreamAppendResult<TypeConfig> = answer.into_stream_result(previous, last);
-        Ok(Response::new(convert::append_response(&answer)))
+        let result = consensus.raft.append_entries(message).await.map_err(fatal)?;
+        let result: StreamAppendResult<TypeConfig> = result.into_stream_result(previous, last);
+        Ok(Response::new(convert::append_response(&result)))
     }
 
     async fn vote(
         &self,
         request: Request<rpc::VoteRequest>,
     ) -> Result<Response<rpc::VoteResponse>, Status> {
-        let caller = self.credentials.admit(&request, Method::Vote)?;
-        self.may_stand(caller)?;
+        let caller = self.credentials.authenticate(&request, Method::Vote)?;
+        self.check_candidate(caller)?;
         let consensus = self.consensus_soon().await?;
-        consensus.suspicion.may_vote()?;
+        consensus.suspect_flag.may_vote()?;
         let mut message =
             convert::to_vote_request(request.into_inner()).map_err(|error| malformed(&error))?;
         // The lease of a leader whose process is dead need not be honoured.
-        if consensus.detector.leader_is_gone() {
+        if consensus.detector.leader_is_dead() {
             message.leadership_transfer = true;
         }
-        let answer = consensus.raft.vote(message).await.map_err(fatal)?;
-        Ok(Response::new(convert::vote_response(&answer)))
+        let result = consensus.raft.vote(message).await.map_err(fatal)?;
+        Ok(Response::new(convert::vote_response(&result)))
     }
 
     async fn pre_vote(
         &self,
         request: Request<rpc::VoteRequest>,
     ) -> Result<Response<rpc::VoteResponse>, Status> {
-        let caller = self.credentials.admit(&request, Method::PreVote)?;
-        self.may_stand(caller)?;
+        let caller = self.credentials.authenticate(&request, Method::PreVote)?;
+        self.check_candidate(caller)?;
         let consensus = self.consensus_soon().await?;
-        consensus.suspicion.may_vote()?;
+        consensus.suspect_flag.may_vote()?;
         let message =
             convert::to_vote_request(request.into_inner()).map_err(|error| malformed(&error))?;
-        let answer = consensus.raft.pre_vote(message).await.map_err(fatal)?;
-        Ok(Response::new(convert::vote_response(&answer)))
+        let result = consensus.raft.pre_vote(message).await.map_err(fatal)?;
+        Ok(Response::new(convert::vote_response(&result)))
     }
 
     async fn transfer_leader(
         &self,
         request: Request<rpc::TransferLeaderRequest>,
     ) -> Result<Response<rpc::TransferLeaderResponse>, Status> {
-        self.credentials.admit(&request, Method::TransferLeader)?;
+        self.credentials.authenticate(&request, Method::TransferLeader)?;
         let consensus = self.consensus()?;
         let message = convert::to_transfer_request(request.into_inner())
             .map_err(|error| malformed(&error))?;
         tracing::info!(from = %message.from_leader().leader_id(), to = message.to_node_id(), "leadership transfer requested");
-        let answer = consensus.raft.handle_transfer_leader(message).await.map_err(fatal)?;
-        let refused = answer.err().map(|refusal| refusal.to_string()).unwrap_or_default();
+        let result = consensus.raft.handle_transfer_leader(message).await.map_err(fatal)?;
+        let refused = result.err().map(|refusal| refusal.to_string()).unwrap_or_default();
         Ok(Response::new(rpc::TransferLeaderResponse { refused }))
     }
 
@@ -343,10 +326,10 @@ impl Raft for Server {
         &self,
         request: Request<Streaming<rpc::SnapshotRequest>>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        self.credentials.admit(&request, Method::Snapshot)?;
+        self.credentials.authenticate(&request, Method::Snapshot)?;
         let receiver = self.consensus()?.receiver.clone();
-        let (answers, outbound) = mpsc::channel(SNAPSHOT_ANSWERS);
-        tokio::spawn(receiver.run(request.into_inner(), answers));
+        let (responses, outbound) = mpsc::channel(SNAPSHOT_QUEUE_CAPACITY);
+        tokio::spawn(receiver.run(request.into_inner(), responses));
         let stopped = stopped(self.stop.clone());
         Ok(Response::new(ReceiverStream::new(outbound).take_until(stopped).boxed()))
     }
@@ -357,7 +340,7 @@ impl Raft for Server {
         &self,
         request: Request<rpc::FetchRequest>,
     ) -> Result<Response<Self::FetchStream>, Status> {
-        self.credentials.admit(&request, Method::Fetch)?;
+        self.credentials.authenticate(&request, Method::Fetch)?;
         let log = self.log.get().ok_or_else(|| Status::unavailable("the log is not open"))?;
         let rate = self.config.snapshot_rate;
         let messages = fetch::serve(log.clone(), request.into_inner(), rate).await?;
@@ -370,19 +353,19 @@ impl Raft for Server {
         &self,
         request: Request<Streaming<rpc::RefillRequest>>,
     ) -> Result<Response<Self::RefillStream>, Status> {
-        let peer = self.credentials.admit(&request, Method::Refill)?;
+        let peer = self.credentials.authenticate(&request, Method::Refill)?;
         let consensus = self.consensus()?;
-        let giver = Giver {
+        let handler = RefillHandler {
             peer,
             raft: consensus.raft.clone(),
             log: consensus.receiver.log.clone(),
             store: consensus.receiver.store.clone(),
             boot_id: self.local.boot_id,
             config: self.config.clone(),
-            upkeep: self.upkeep.clone(),
+            stats: self.stats.clone(),
         };
-        let (answers, outbound) = mpsc::channel(SNAPSHOT_ANSWERS);
-        tokio::spawn(giver.run(request.into_inner(), answers));
+        let (responses, outbound) = mpsc::channel(SNAPSHOT_QUEUE_CAPACITY);
+        tokio::spawn(handler.run(request.into_inner(), responses));
         let stopped = stopped(self.stop.clone());
         Ok(Response::new(ReceiverStream::new(outbound).take_until(stopped).boxed()))
     }
@@ -391,9 +374,14 @@ impl Raft for Server {
         &self,
         request: Request<rpc::WitnessRequest>,
     ) -> Result<Response<rpc::WitnessResponse>, Status> {
-        self.credentials.admit(&request, Method::Witness)?;
+        self.credentials.authenticate(&request, Method::Witness)?;
         let consensus = self.consensus()?;
         let message = request.into_inner();
-        Ok(Response::new(consensus.detector.testify(&message)))
+        Ok(Response::new(consensus.detector.report(&message)))
     }
+}
+
+/// Resolves when `stop` is set, or its sender is dropped.
+async fn stopped(mut stop: watch::Receiver<bool>) {
+    let _ = stop.wait_for(|stop| *stop).await;
 }

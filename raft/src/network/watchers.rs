@@ -11,30 +11,30 @@ use tokio::time::sleep;
 use super::auth::Credentials;
 use super::links::Links;
 use super::presence::{Presence, Watcher};
-use crate::failure::Failure;
-use crate::local::Local;
+use crate::replica::fatal::FatalError;
+use crate::replica::local::LocalNode;
 use crate::{NodeId, Platform, Refusal};
 
 /// Poll interval for changes that send no notification.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Keeps one [`Watcher`] for each peer.
 pub(crate) struct Watchers {
     pub(crate) platform: Arc<dyn Platform>,
-    pub(crate) local: Arc<Local>,
+    pub(crate) local: Arc<LocalNode>,
     pub(crate) presence: Arc<Presence>,
     pub(crate) links: Arc<Links>,
     pub(crate) credentials: Credentials,
-    pub(crate) failure: Failure,
+    pub(crate) failure: FatalError,
 }
 
 impl Watchers {
     pub(crate) async fn run(self) {
         let mut members = self.local.members();
-        let mut roster = self.local.roster.changed();
+        let mut applied_members = self.local.applied_members.changed();
         let mut watched: BTreeMap<NodeId, (String, JoinSet<()>)> = BTreeMap::new();
         loop {
-            if roster.borrow_and_update().has_removed(self.local.node) {
+            if applied_members.borrow_and_update().has_removed(self.local.node) {
                 return self.failure.report(Refusal::Removed { node: self.local.node }.into());
             }
             let known = members.borrow_and_update().clone();
@@ -51,8 +51,8 @@ impl Watchers {
             // Both senders live in `local`.
             tokio::select! {
                 _ = members.changed() => {}
-                _ = roster.changed() => {}
-                () = sleep(LOOK_EVERY) => {}
+                _ = applied_members.changed() => {}
+                () = sleep(CHECK_INTERVAL) => {}
             }
         }
     }

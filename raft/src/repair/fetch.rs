@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use commitlog::position::{LogIndex, LogOffset};
-use commitlog::{CommitLog, Extent, Mended, Mending};
+use commitlog::{CommitLog, Extent, RepairCopy, VerifiedCopy};
 use futures::Stream;
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::fetch_response::Step;
@@ -13,19 +13,19 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::off_thread;
-use crate::failure::Chain;
+use crate::blocking::run_blocking_log;
 use crate::network::auth::Method;
 use crate::network::convert;
 use crate::network::links::Link;
-use crate::snapshot::pace::Pace;
+use crate::replica::fatal::ErrorChain;
+use crate::snapshot::rate_limiter::RateLimiter;
 
 /// Bytes per message.
 const CHUNK: u64 = 1 << 20;
 /// Messages buffered between the disk and the network.
-const AHEAD: usize = 4;
+const QUEUE_CAPACITY: usize = 4;
 /// Timeout for each message from the sender.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why fetching a segment failed.
 #[derive(Debug, thiserror::Error)]
@@ -33,7 +33,7 @@ pub(crate) enum FetchError {
     #[error("{0}")]
     Refused(#[from] Status),
     #[error("silent")]
-    Silent,
+    TimedOut,
     #[error("unexpected message: {0}")]
     Malformed(&'static str),
     #[error(transparent)]
@@ -46,13 +46,13 @@ pub(crate) async fn fetch(
     link: &Link,
     base: LogOffset,
     upto: LogIndex,
-    begin: impl FnOnce(Extent) -> Result<Mending, commitlog::Error> + Send + 'static,
-) -> Result<(Extent, Mended), FetchError> {
+    begin: impl FnOnce(Extent) -> Result<RepairCopy, commitlog::Error> + Send + 'static,
+) -> Result<(Extent, VerifiedCopy), FetchError> {
     let request = rpc::FetchRequest { base: base.0, upto: upto.0 };
     let request = link.request(Method::Fetch, request);
     let mut client = link.snapshot();
-    let call = timeout(PATIENCE, client.fetch(request)).await;
-    let mut messages = call.map_err(|_elapsed| FetchError::Silent)??.into_inner();
+    let call = timeout(TIMEOUT, client.fetch(request)).await;
+    let mut messages = call.map_err(|_elapsed| FetchError::TimedOut)??.into_inner();
     let Some(Step::Segment(segment)) = next(&mut messages).await? else {
         return Err(FetchError::Malformed("no segment first"));
     };
@@ -61,7 +61,7 @@ pub(crate) async fn fetch(
     if extent.base != base {
         return Err(FetchError::Malformed("another segment"));
     }
-    let mending = Arc::new(off_thread(move || begin(extent)).await?);
+    let copy = Arc::new(run_blocking_log(move || begin(extent)).await?);
     let mut at = 0;
     while let Some(step) = next(&mut messages).await? {
         let Step::Chunk(chunk) = step else { return Err(FetchError::Malformed("a segment twice")) };
@@ -69,20 +69,20 @@ pub(crate) async fn fetch(
             return Err(FetchError::Malformed("a part that does not follow or was changed"));
         }
         at += chunk.data.len() as u64;
-        let mending = mending.clone();
-        off_thread(move || mending.write(chunk.at, &chunk.data)).await?;
+        let copy = copy.clone();
+        run_blocking_log(move || copy.write(chunk.at, &chunk.data)).await?;
     }
     if at != extent.len {
         return Err(FetchError::Malformed("the stream ended early"));
     }
-    let mending = Arc::into_inner(mending).expect("every write has returned");
-    let mended = off_thread(move || mending.finish()).await?;
-    Ok((extent, mended))
+    let copy = Arc::into_inner(copy).expect("every write has returned");
+    let verified = run_blocking_log(move || copy.finish()).await?;
+    Ok((extent, verified))
 }
 
 async fn next(messages: &mut Streaming<rpc::FetchResponse>) -> Result<Option<Step>, FetchError> {
-    let message = timeout(PATIENCE, messages.message()).await;
-    match message.map_err(|_elapsed| FetchError::Silent)?? {
+    let message = timeout(TIMEOUT, messages.message()).await;
+    match message.map_err(|_elapsed| FetchError::TimedOut)?? {
         None => Ok(None),
         Some(rpc::FetchResponse { step: Some(step) }) => Ok(Some(step)),
         Some(_) => Err(FetchError::Malformed("no step")),
@@ -100,23 +100,23 @@ pub(crate) async fn serve(
     let upto = LogIndex(request.upto).min(log.state().committed.unwrap_or(LogIndex(0)));
     let found = {
         let log = log.clone();
-        off_thread(move || extent(&log, base, upto)).await.map_err(|error| refusal(&error))?
+        run_blocking_log(move || extent(&log, base, upto)).await.map_err(|error| refusal(&error))?
     };
-    let (sender, messages) = mpsc::channel(AHEAD);
+    let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
     tokio::spawn(async move {
         // Pinned until the segment has been read.
         let _pinned = pinned;
         let segment = convert::segment(&found);
-        let mut pace = Pace::new(rate, Instant::now());
+        let mut limiter = RateLimiter::new(rate, Instant::now());
         let first = rpc::FetchResponse { step: Some(Step::Segment(segment)) };
         let mut gone = sender.send(Ok(first)).await.is_err();
         let mut at = 0;
         while at < found.len && !gone {
             let len = CHUNK.min(found.len - at);
             let reader = log.reader();
-            let message = match off_thread(move || reader.raw(base, at, len)).await {
+            let message = match run_blocking_log(move || reader.raw(base, at, len)).await {
                 Ok(data) => {
-                    sleep_until(pace.book(data.len(), Instant::now())).await;
+                    sleep_until(limiter.reserve(data.len(), Instant::now())).await;
                     let crc = crc32fast::hash(&data);
                     let chunk = rpc::SnapshotChunk { file: 0, at, data, crc };
                     Ok(rpc::FetchResponse { step: Some(Step::Chunk(chunk)) })
@@ -142,7 +142,7 @@ fn extent(log: &CommitLog, base: LogOffset, upto: LogIndex) -> Result<Extent, co
 }
 
 fn refusal(error: &commitlog::Error) -> Status {
-    let text = Chain(error).to_string();
+    let text = ErrorChain(error).to_string();
     match error {
         commitlog::Error::Missing { .. } | commitlog::Error::Purged { .. } => {
             Status::not_found(text)

@@ -9,27 +9,26 @@ use commitlog::position::LogOffset;
 use futures::FutureExt as _;
 use tokio::time::{Instant, sleep_until};
 
-use super::{Mender, damaged, off_thread};
-use crate::failure::{Chain, Failure};
-use crate::machine::Machine;
-use crate::network::server::RaftNode;
-use crate::snapshot::pace::Pace;
-use crate::snapshot::send::blocking;
-use crate::snapshot::store::Store;
+use super::{Repairer, corrupt_segment};
+use crate::blocking::{run_blocking, run_blocking_log};
+use crate::consensus::machine::{Machine, RaftNode};
+use crate::replica::fatal::{ErrorChain, FatalError};
+use crate::replica::stats::MaintenanceCounters;
+use crate::snapshot::rate_limiter::RateLimiter;
+use crate::snapshot::store::SnapshotStore;
 use crate::state_machine::Scrub;
-use crate::upkeep::Counters;
 use crate::{ApplyError, Error};
 
 /// Bytes per read.
-const PIECE: u64 = 256 << 10;
+const CHUNK: u64 = 256 << 10;
 
 pub(crate) struct Scrubber {
     pub(crate) raft: RaftNode,
     pub(crate) log: Arc<CommitLog>,
-    pub(crate) store: Arc<Store>,
-    pub(crate) mender: Arc<Mender>,
-    pub(crate) upkeep: Arc<Counters>,
-    pub(crate) failure: Failure,
+    pub(crate) store: Arc<SnapshotStore>,
+    pub(crate) repairer: Arc<Repairer>,
+    pub(crate) stats: Arc<MaintenanceCounters>,
+    pub(crate) failure: FatalError,
     /// Bytes per second; 0 disables scrubbing.
     pub(crate) rate: u64,
     pub(crate) interval: Duration,
@@ -42,41 +41,41 @@ impl Scrubber {
         }
         loop {
             let started = Instant::now();
-            let mut pace = Pace::new(self.rate, started);
+            let mut limiter = RateLimiter::new(self.rate, started);
             for base in self.log.reader().sealed() {
-                self.segment(base, &mut pace).await;
+                self.segment(base, &mut limiter).await;
             }
-            self.state(&mut pace).await;
-            self.snapshot(&mut pace).await;
-            self.upkeep.scrubbed_all();
+            self.state(&mut limiter).await;
+            self.snapshot(&mut limiter).await;
+            self.stats.scrubbed_all();
             tracing::debug!(took = ?started.elapsed(), "everything was read again");
             sleep_until(started + self.interval).await;
         }
     }
 
-    async fn read(&self, bytes: u64, pace: &mut Pace) {
-        self.upkeep.scrubbed(bytes);
+    async fn read(&self, bytes: u64, limiter: &mut RateLimiter) {
+        self.stats.scrubbed(bytes);
         let bytes = usize::try_from(bytes).expect("a piece fits memory");
         // Pauses before the next chunk, rather than before this one.
-        pace.book(bytes, Instant::now());
-        sleep_until(pace.book(0, Instant::now())).await;
+        limiter.reserve(bytes, Instant::now());
+        sleep_until(limiter.reserve(0, Instant::now())).await;
     }
 
-    async fn segment(&self, base: LogOffset, pace: &mut Pace) {
+    async fn segment(&self, base: LogOffset, limiter: &mut RateLimiter) {
         let reader = self.log.reader();
-        let mut scrub = match off_thread(move || reader.scrub(base)).await {
+        let mut scrub = match run_blocking_log(move || reader.scrub(base)).await {
             Ok(scrub) => scrub,
             // The segment was removed meanwhile.
             Err(commitlog::Error::Missing { .. }) => return,
             Err(error) => return self.found(&error).await,
         };
         loop {
-            let step = off_thread(move || scrub.step(PIECE).map(|read| (scrub, read))).await;
+            let step = run_blocking_log(move || scrub.step(CHUNK).map(|read| (scrub, read))).await;
             match step {
                 Ok((_, 0)) => return,
                 Ok((again, read)) => {
                     scrub = again;
-                    self.read(read, pace).await;
+                    self.read(read, limiter).await;
                 }
                 Err(error) => return self.found(&error).await,
             }
@@ -84,14 +83,14 @@ impl Scrubber {
     }
 
     async fn found(&self, error: &commitlog::Error) {
-        let Some(base) = damaged(error) else {
-            return tracing::warn!(error = %Chain(error), "failed to scrub a segment");
+        let Some(base) = corrupt_segment(error) else {
+            return tracing::warn!(error = %ErrorChain(error), "failed to scrub a segment");
         };
         // The repairer logs the outcome; the next round retries.
-        let _ = self.mender.mend(base).await;
+        let _ = self.repairer.repair(base).await;
     }
 
-    async fn state(&self, pace: &mut Pace) {
+    async fn state(&self, limiter: &mut RateLimiter) {
         let scrub = self.raft.with_state_machine(|machine: &mut Machine| {
             let scrub = machine.scrub();
             async move { scrub }.boxed()
@@ -100,42 +99,42 @@ impl Scrubber {
         let Ok(Some(mut scrub)) = scrub.await else { return };
         loop {
             let step = move || -> (Scrub, Result<u64, ApplyError>) {
-                let read = scrub(PIECE);
+                let read = scrub(CHUNK);
                 (scrub, read)
             };
-            let Ok((again, read)) = blocking(move || Ok(step())).await else { return };
+            let Ok((again, read)) = run_blocking(move || Ok(step())).await else { return };
             scrub = again;
             match read {
                 Ok(0) => return,
-                Ok(read) => self.read(read, pace).await,
+                Ok(read) => self.read(read, limiter).await,
                 Err(source) => {
-                    self.upkeep.damage_found();
+                    self.stats.record_corruption();
                     return self.failure.report(Error::StateDamaged { source });
                 }
             }
         }
     }
 
-    /// Marks a corrupt snapshot, which [`crate::purge`] then rebuilds.
-    async fn snapshot(&self, pace: &mut Pace) {
+    /// Marks a corrupt snapshot, which [`crate::log::purge`] then rebuilds.
+    async fn snapshot(&self, limiter: &mut RateLimiter) {
         let Some(stored) = self.store.current() else { return };
         for file in 0..stored.manifest.files.len() {
             let len = stored.manifest.files[file].len;
             let checked = stored.clone();
             let check = move || checked.check_file(&checked.manifest.files[file]);
-            if let Err(error) = blocking(check).await {
+            if let Err(error) = run_blocking(check).await {
                 // A newer snapshot may have replaced it.
                 let current = self.store.current();
                 if current.is_some_and(|current| Arc::ptr_eq(&current, &stored)) {
-                    tracing::error!(error = %Chain(&error), "this node's snapshot is corrupt");
-                    stored.suspect();
+                    tracing::error!(error = %ErrorChain(&error), "this node's snapshot is corrupt");
+                    stored.mark_corrupt();
                 }
                 return;
             }
             let mut left = len;
             while left > 0 {
-                let now = left.min(PIECE);
-                self.read(now, pace).await;
+                let now = left.min(CHUNK);
+                self.read(now, limiter).await;
                 left -= now;
             }
         }

@@ -13,19 +13,19 @@ use commitlog::position::{LogId, LogOffset};
 use commitlog::{CommitLog, Disk, Replacement, incoming_name};
 
 use super::manifest::Manifest;
-use super::store::{LOG, STATE, Store};
+use super::store::{LOG, STATE, SnapshotStore};
 use super::{Error, failed, files};
 use crate::{Applied, ApplyError};
 
 /// The components that an installation modifies.
 pub(crate) struct Target<'a> {
-    pub(crate) store: &'a Store,
+    pub(crate) store: &'a SnapshotStore,
     pub(crate) log: &'a CommitLog,
-    pub(crate) state: &'a mut dyn Installs,
+    pub(crate) state: &'a mut dyn Installable,
 }
 
 /// A state that can be replaced.
-pub(crate) trait Installs: Send {
+pub(crate) trait Installable: Send {
     fn applied(&self) -> Applied;
     fn install(&mut self, from: &Path) -> Result<(), ApplyError>;
 }
@@ -43,7 +43,7 @@ pub(crate) struct Installed {
 /// A durably completed step of an installation. Tests simulate a crash after each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    Noted,
+    Started,
     SegmentsLinked,
     LogReplaced,
     StateReplaced,
@@ -54,7 +54,7 @@ pub(crate) enum Step {
 impl Step {
     #[cfg(test)]
     pub(crate) const ALL: [Step; 6] = [
-        Step::Noted,
+        Step::Started,
         Step::SegmentsLinked,
         Step::LogReplaced,
         Step::StateReplaced,
@@ -65,18 +65,18 @@ impl Step {
 
 type Steps<'a> = &'a mut dyn FnMut(Step) -> Result<(), Error>;
 
-/// Installs the snapshot in the directory `arrived`. Blocks.
-pub(crate) fn install(target: Target<'_>, arrived: &Path) -> Result<Installed, Error> {
-    install_in_steps(target, arrived, &mut |_| Ok(()))
+/// Installs the snapshot in the directory `received`. Blocks.
+pub(crate) fn install(target: Target<'_>, received: &Path) -> Result<Installed, Error> {
+    install_in_steps(target, received, &mut |_| Ok(()))
 }
 
 fn install_in_steps(
     target: Target<'_>,
-    arrived: &Path,
+    received: &Path,
     step: Steps<'_>,
 ) -> Result<Installed, Error> {
-    files::rename(arrived, &target.store.installing())?;
-    step(Step::Noted)?;
+    files::rename(received, &target.store.installing())?;
+    step(Step::Started)?;
     finish_in_steps(target, step)
 }
 

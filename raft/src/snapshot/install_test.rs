@@ -8,8 +8,8 @@ use commitlog::{Config, FileDisk, GroupId, Identity, Kind, Record};
 use tempfile::TempDir;
 
 use super::super::manifest::tests::manifest;
-use super::super::stage::{Offer, Part, Stage};
-use super::super::store::Stored;
+use super::super::staging::{Offer, Part, Staging};
+use super::super::store::StoredSnapshot;
 use super::*;
 use crate::Checkpoint;
 
@@ -21,7 +21,7 @@ const LOG_DIR: &str = "log";
 struct Replica {
     dir: TempDir,
     log: Option<CommitLog>,
-    store: Store,
+    store: SnapshotStore,
     state: Number,
 }
 
@@ -42,7 +42,7 @@ impl Number {
     }
 }
 
-impl Installs for Number {
+impl Installable for Number {
     fn applied(&self) -> Applied {
         let log_id = self.get().map(|index| LogId::new(1, index));
         Applied { log_id, membership: Some(manifest().membership) }
@@ -81,7 +81,7 @@ impl Replica {
         log.set_committed(LogId::new(1, last).index);
         let state = Number { path: dir.path().join("number"), installed: 0 };
         state.set(last);
-        let store = Store::open(dir.path(), GROUP).unwrap();
+        let store = SnapshotStore::open(dir.path(), GROUP).unwrap();
         Replica { dir, log: Some(log), store, state }
     }
 
@@ -100,7 +100,7 @@ impl Replica {
         wait(|done| self.log().remove_below(removable.below, done));
     }
 
-    fn snapshot(&self) -> std::sync::Arc<Stored> {
+    fn snapshot(&self) -> std::sync::Arc<StoredSnapshot> {
         let (number, applied) = (self.state.path.clone(), self.state.applied());
         let checkpoint: Checkpoint = Box::new(move |into| {
             fs::create_dir(into).unwrap();
@@ -110,20 +110,20 @@ impl Replica {
         self.store.build(checkpoint).unwrap()
     }
 
-    fn offer(&self, stored: &Stored) -> Offer {
+    fn offer(&self, stored: &StoredSnapshot) -> Offer {
         let segments = self.log().reader().extents(stored.manifest.last).unwrap();
         Offer { manifest: stored.manifest.clone(), segments, segment_size: SEGMENT }
     }
 
-    fn begin(&self, offer: Offer) -> (Stage, Vec<Part>) {
-        Stage::begin(&self.store, self.log(), SEGMENT, offer).unwrap()
+    fn begin(&self, offer: Offer) -> (Staging, Vec<Part>) {
+        Staging::begin(&self.store, self.log(), SEGMENT, offer).unwrap()
     }
 
     /// Reopens the replica, as after a kill.
     fn restart(&mut self) {
         self.log = None;
         self.log = Some(open_log(self.dir.path()));
-        self.store = Store::open(self.dir.path(), GROUP).unwrap();
+        self.store = SnapshotStore::open(self.dir.path(), GROUP).unwrap();
     }
 
     fn target(&mut self) -> Target<'_> {
@@ -147,7 +147,14 @@ impl Replica {
 }
 
 /// Sends at most `most` bytes of `part` from `from`.
-fn send(from: &Replica, stored: &Stored, offer: &Offer, part: Part, stage: &mut Stage, most: u64) {
+fn send(
+    from: &Replica,
+    stored: &StoredSnapshot,
+    offer: &Offer,
+    part: Part,
+    staging: &mut Staging,
+    most: u64,
+) {
     let end = offer.len_of(part.file).unwrap().min(part.from.saturating_add(most));
     let mut at = part.from;
     while at < end {
@@ -165,7 +172,7 @@ fn send(from: &Replica, stored: &Stored, offer: &Offer, part: Part, stage: &mut 
                 }
             }
         };
-        stage.write(part.file, at, &data, crc32fast::hash(&data)).unwrap();
+        staging.write(part.file, at, &data, crc32fast::hash(&data)).unwrap();
         at += len;
     }
 }
@@ -174,13 +181,13 @@ fn send(from: &Replica, stored: &Stored, offer: &Offer, part: Part, stage: &mut 
 fn transfer(from: &Replica, to: &Replica) -> (PathBuf, Offer, u64) {
     let stored = from.snapshot();
     let offer = from.offer(&stored);
-    let (mut stage, parts) = to.begin(offer.clone());
+    let (mut staging, parts) = to.begin(offer.clone());
     let mut sent = 0;
     for part in parts {
         sent += offer.len_of(part.file).unwrap() - part.from;
-        send(from, &stored, &offer, part, &mut stage, u64::MAX);
+        send(from, &stored, &offer, part, &mut staging, u64::MAX);
     }
-    (stage.assemble().unwrap(), offer, sent)
+    (staging.assemble().unwrap(), offer, sent)
 }
 
 /// The first entry that the log of an offer holds.
@@ -196,8 +203,8 @@ fn a_crash_at_any_step_of_an_installation_is_made_good_by_the_next_start() {
     from.forget(3 * SEGMENT);
     for stop in Step::ALL {
         let mut to = Replica::with(20);
-        let (arrived, offer, _) = transfer(&from, &to);
-        let stopped = install_in_steps(to.target(), &arrived, &mut |step| {
+        let (received, offer, _) = transfer(&from, &to);
+        let stopped = install_in_steps(to.target(), &received, &mut |step| {
             if step == stop { Err(Error::Stopped) } else { Ok(()) }
         });
         assert!(matches!(stopped, Err(Error::Stopped)), "{stop:?}: {stopped:?}");
@@ -218,8 +225,8 @@ fn a_second_crash_while_finishing_is_made_good_too() {
     from.forget(2 * SEGMENT);
     for stop in Step::ALL {
         let mut to = Replica::with(3);
-        let (arrived, offer, _) = transfer(&from, &to);
-        let _ = install_in_steps(to.target(), &arrived, &mut |_| Err(Error::Stopped));
+        let (received, offer, _) = transfer(&from, &to);
+        let _ = install_in_steps(to.target(), &received, &mut |_| Err(Error::Stopped));
         to.restart();
         let _ = finish_in_steps(to.target(), &mut |step| {
             if step == stop { Err(Error::Stopped) } else { Ok(()) }
@@ -237,9 +244,9 @@ fn segments_that_are_here_already_are_not_sent_again() {
     let offer = from.offer(&stored);
     let mut to = Replica::with(50);
     let (_, parts) = to.begin(offer.clone());
-    let whole = offer.segments.iter().filter(|extent| extent.last.index.0 < 50).count();
-    assert!(whole >= 2);
-    assert_eq!(parts.len(), 1 + offer.segments.len() - whole, "{parts:?}");
+    let full = offer.segments.iter().filter(|extent| extent.last.index.0 < 50).count();
+    assert!(full >= 2);
+    assert_eq!(parts.len(), 1 + offer.segments.len() - full, "{parts:?}");
     // A corrupt local segment is fetched.
     let name = commitlog::segment_name(offer.segments[0].base);
     let mut bytes = fs::read(to.log_dir().join(&name)).unwrap();
@@ -247,8 +254,8 @@ fn segments_that_are_here_already_are_not_sent_again() {
     fs::write(to.log_dir().join(&name), bytes).unwrap();
     let (_, again) = to.begin(offer.clone());
     assert_eq!(again.len(), parts.len() + 1);
-    let (arrived, ..) = transfer(&from, &to);
-    install(to.target(), &arrived).unwrap();
+    let (received, ..) = transfer(&from, &to);
+    install(to.target(), &received).unwrap();
     to.check(0, 99, "with its own segments");
 }
 
@@ -257,7 +264,7 @@ fn a_transfer_goes_on_where_it_was_cut() {
     let from = Replica::with(99);
     from.forget(2 * SEGMENT);
     let mut to = Replica::with(5);
-    let whole = {
+    let full = {
         let stored = from.snapshot();
         let offer = from.offer(&stored);
         (0..=offer.segments.len()).map(|file| offer.len_of(file).unwrap()).sum::<u64>()
@@ -267,26 +274,26 @@ fn a_transfer_goes_on_where_it_was_cut() {
     for round in 1_u64.. {
         let stored = from.snapshot();
         let offer = from.offer(&stored);
-        let (mut stage, parts) = to.begin(offer.clone());
+        let (mut staging, parts) = to.begin(offer.clone());
         if parts.iter().all(|part| part.from == offer.len_of(part.file).unwrap()) {
             break;
         }
         let part = parts[usize::try_from(round).unwrap() % parts.len()];
         let most = 17_000 + 1000 * round;
         sent += most.min(offer.len_of(part.file).unwrap() - part.from);
-        send(&from, &stored, &offer, part, &mut stage, most);
-        drop(stage);
+        send(&from, &stored, &offer, part, &mut staging, most);
+        drop(staging);
         to.restart();
         assert!(round < 200, "it never ends");
     }
-    assert_eq!(sent, whole, "no byte is sent twice");
+    assert_eq!(sent, full, "no byte is sent twice");
     // The log has grown meanwhile: only the rest of the last segment is sent.
     wait(|done| from.log().append(vec![record(100)], done));
     from.log().set_committed(LogId::new(1, 100).index);
     from.state.set(100);
-    let (arrived, offer, sent) = transfer(&from, &to);
+    let (received, offer, sent) = transfer(&from, &to);
     assert!(sent < 10_000, "{sent}");
-    install(to.target(), &arrived).unwrap();
+    install(to.target(), &received).unwrap();
     to.check(first(&offer, &from), 100, "resumed");
     assert_eq!(to.state.installed, 1);
 }
@@ -298,23 +305,23 @@ fn what_arrives_damaged_does_not_count() {
     let to = Replica::with(5);
     let stored = from.snapshot();
     let offer = from.offer(&stored);
-    let (mut stage, parts) = to.begin(offer.clone());
-    let error = stage.write(0, 0, b"77", crc32fast::hash(b"78")).unwrap_err();
+    let (mut staging, parts) = to.begin(offer.clone());
+    let error = staging.write(0, 0, b"77", crc32fast::hash(b"78")).unwrap_err();
     assert!(matches!(error, Error::Checksum { .. }), "{error}");
     // The chunk's checksum is valid, but the file does not match the manifest.
-    let error = stage.write(0, 0, b"77", crc32fast::hash(b"77")).unwrap_err();
+    let error = staging.write(0, 0, b"77", crc32fast::hash(b"77")).unwrap_err();
     assert!(matches!(error, Error::Checksum { .. }), "{error}");
-    let error = stage.write(1, 8, b"x", crc32fast::hash(b"x")).unwrap_err();
+    let error = staging.write(1, 8, b"x", crc32fast::hash(b"x")).unwrap_err();
     assert!(matches!(error, Error::Malformed(_)), "{error}");
-    assert!(matches!(stage.assemble().unwrap_err(), Error::Io { .. } | Error::Malformed(_)));
+    assert!(matches!(staging.assemble().unwrap_err(), Error::Io { .. } | Error::Malformed(_)));
 
-    let (mut stage, parts_again) = to.begin(offer.clone());
+    let (mut staging, parts_again) = to.begin(offer.clone());
     assert_eq!(parts, parts_again);
     let segment = parts.iter().find(|part| part.file == 1).unwrap();
     let extent = offer.segments[0];
     let mut bytes = from.log().reader().raw(extent.base, 0, extent.len).unwrap().to_vec();
     bytes[20_000] ^= 1;
-    let error = stage.write(segment.file, 0, &bytes, crc32fast::hash(&bytes)).unwrap_err();
+    let error = staging.write(segment.file, 0, &bytes, crc32fast::hash(&bytes)).unwrap_err();
     assert!(matches!(error, Error::Log(commitlog::Error::Corrupt { .. })), "{error}");
     let (_, parts_again) = to.begin(offer);
     assert_eq!(parts, parts_again, "it is wanted again from the start");
@@ -332,7 +339,7 @@ fn offers_that_cannot_be_a_log_are_refused() {
     wrong[3].segment_size = 4096;
     wrong[4].manifest.group = GroupId(8);
     for offer in wrong {
-        let refused = Stage::begin(&to.store, to.log(), SEGMENT, offer);
+        let refused = Staging::begin(&to.store, to.log(), SEGMENT, offer);
         assert!(matches!(refused, Err(Error::Malformed(_))), "{refused:?}");
     }
 }

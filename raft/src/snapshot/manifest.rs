@@ -13,9 +13,9 @@ use proto::framed::Kind;
 use proto::raft_rpc as rpc;
 
 use super::{Error, failed};
-use crate::local::group_id;
+use crate::consensus::types::{TypeConfig, to_raft};
 use crate::membership;
-use crate::types::{TypeConfig, to_raft};
+use crate::network::convert::to_group_id;
 
 pub(crate) const FILE: &str = "MANIFEST";
 const KIND: Kind = Kind { magic: *b"RMQM", version: 1 };
@@ -62,7 +62,7 @@ impl Manifest {
     /// # Errors
     /// `Malformed`: a field is missing, or a file name could escape the directory.
     pub(crate) fn from_message(message: rpc::SnapshotManifest) -> Result<Manifest, Error> {
-        let group = group_id(&message.group_id).ok_or(Error::Malformed("no group id"))?;
+        let group = to_group_id(&message.group_id).ok_or(Error::Malformed("no group id"))?;
         let last = message.last_log_id.ok_or(Error::Malformed("no entry"))?;
         let files = message.files.into_iter().map(|file| {
             let plain = !file.name.is_empty()
@@ -87,9 +87,9 @@ impl Manifest {
 
     /// The snapshot metadata for openraft.
     pub(crate) fn meta(&self) -> Result<SnapshotMetaOf<TypeConfig>, Error> {
-        let kept = membership::decode(self.membership.clone())
+        let stored = membership::decode(self.membership.clone())
             .map_err(|_| Error::Malformed("membership"))?;
-        let (log_id, membership) = (kept.log_id, kept.membership);
+        let (log_id, membership) = (stored.log_id, stored.membership);
         Ok(SnapshotMetaOf::<TypeConfig> {
             last_log_id: Some(to_raft(self.last)),
             last_membership: StoredMembershipOf::<TypeConfig>::new(log_id.map(to_raft), membership),
@@ -136,7 +136,7 @@ pub(crate) mod tests {
         Manifest {
             group: GroupId(0xabc),
             last,
-            membership: membership::encode_kept(LogId::new(1, 0), &membership, 0),
+            membership: membership::encode_stored(LogId::new(1, 0), &membership, 0),
             files: vec![StateFile { name: "000007.sst".into(), len: 12, crc: 0x1234_5678 }],
             log_end: None,
         }

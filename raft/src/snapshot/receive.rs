@@ -9,39 +9,39 @@ use openraft::alias::SnapshotOf;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::snapshot_request::Step;
-use proto::raft_rpc::snapshot_response::Step as Answer;
+use proto::raft_rpc::snapshot_response::Step as ResponseStep;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{interval, timeout};
 use tonic::{Status, Streaming};
 
 use super::manifest::Manifest;
-use super::send::blocking;
-use super::stage::{Offer, Part, Stage};
-use super::store::Store;
+use super::staging::{Offer, Part, Staging};
+use super::store::SnapshotStore;
 use super::{Error, Snapshot, files};
-use crate::failure::Chain;
-use crate::local::Local;
+use crate::blocking::run_blocking;
+use crate::consensus::machine::RaftNode;
+use crate::consensus::types::{RaftVote, TypeConfig};
+use crate::log::purge::Remover;
 use crate::network::convert;
-use crate::network::server::RaftNode;
-use crate::purge::Remover;
-use crate::types::{RaftVote, TypeConfig};
+use crate::replica::fatal::ErrorChain;
+use crate::replica::local::LocalNode;
 
 /// Timeout for each message from the sender. Data already received is kept.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval between the receiver's keep-alives.
-const BUSY_EVERY: Duration = Duration::from_secs(1);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-type Answers = mpsc::Sender<Result<rpc::SnapshotResponse, Status>>;
+type Responses = mpsc::Sender<Result<rpc::SnapshotResponse, Status>>;
 
 /// Receives snapshots, one at a time.
 pub(crate) struct Receiver {
-    pub(crate) local: Arc<Local>,
+    pub(crate) local: Arc<LocalNode>,
     pub(crate) raft: RaftNode,
-    pub(crate) store: Arc<Store>,
+    pub(crate) store: Arc<SnapshotStore>,
     pub(crate) log: Arc<CommitLog>,
     pub(crate) segment_size: u64,
     pub(crate) remover: Remover,
-    pub(crate) one: Mutex<()>,
+    pub(crate) lock: Mutex<()>,
 }
 
 impl Receiver {
@@ -49,28 +49,28 @@ impl Receiver {
     pub(crate) async fn run(
         self: Arc<Self>,
         messages: Streaming<rpc::SnapshotRequest>,
-        answers: Answers,
+        responses: Responses,
     ) {
-        let ticking = answers.clone();
+        let ticking = responses.clone();
         let busy = async move {
-            let mut ticks = interval(BUSY_EVERY);
+            let mut ticks = interval(KEEP_ALIVE_INTERVAL);
             loop {
                 ticks.tick().await;
                 // A keep-alive can be dropped if the queue is full.
-                let busy = Answer::Busy(rpc::SnapshotBusy {});
+                let busy = ResponseStep::Busy(rpc::SnapshotBusy {});
                 // Or if the sender has disconnected: its stream then ends, and a running
                 // installation continues.
-                let _ = ticking.try_send(answer(busy));
+                let _ = ticking.try_send(response(busy));
             }
         };
         let result = tokio::select! {
-            result = self.receive(messages, &answers) => result,
+            result = self.receive(messages, &responses) => result,
             () = busy => unreachable!("it never ends"),
         };
         let last = match result {
             Ok(vote) => {
                 let installed = rpc::SnapshotInstalled { vote: Some(convert::vote(&vote)) };
-                answer(Answer::Installed(installed))
+                response(ResponseStep::Installed(installed))
             }
             Err(status) => {
                 tracing::info!(%status, "failed to receive a snapshot");
@@ -78,16 +78,16 @@ impl Receiver {
             }
         };
         // The sender may have disconnected.
-        let _ = answers.send(last).await;
+        let _ = responses.send(last).await;
     }
 
     async fn receive(
         &self,
         mut messages: Streaming<rpc::SnapshotRequest>,
-        answers: &Answers,
+        responses: &Responses,
     ) -> Result<RaftVote, Status> {
-        let _one = self
-            .one
+        let _guard = self
+            .lock
             .try_lock()
             .map_err(|_taken| Status::unavailable("another snapshot is being received"))?;
         let Step::Offer(offer) = next(&mut messages).await? else {
@@ -104,25 +104,25 @@ impl Receiver {
         tracing::info!(last = %manifest.last, segments = offer.segments.len(), "a snapshot is offered");
         self.make_room(&offer).await;
         // Reused local segments must not be removed or overwritten meanwhile.
-        let (mut stage, parts, _pin) = self.begin(offer).await.map_err(|error| status(&error))?;
+        let (mut staging, parts, _pin) = self.begin(offer).await.map_err(|error| status(&error))?;
         let wants = rpc::SnapshotWants { parts: parts.iter().map(wanted).collect() };
         // If the sender has disconnected, its stream ends too.
-        let _ = answers.send(answer(Answer::Wants(wants))).await;
+        let _ = responses.send(response(ResponseStep::Wants(wants))).await;
         loop {
             match next(&mut messages).await? {
                 Step::Chunk(chunk) => {
-                    let written = blocking(move || {
+                    let written = run_blocking(move || {
                         let file = usize::try_from(chunk.file).expect("indexes fit");
-                        stage.write(file, chunk.at, &chunk.data, chunk.crc)?;
-                        Ok(stage)
+                        staging.write(file, chunk.at, &chunk.data, chunk.crc)?;
+                        Ok(staging)
                     });
-                    stage = written.await.map_err(|error| status(&error))?;
+                    staging = written.await.map_err(|error| status(&error))?;
                 }
                 Step::Install(_) => break,
                 Step::Offer(_) => return Err(Status::invalid_argument("a second offer")),
             }
         }
-        let dir = blocking(move || stage.assemble()).await.map_err(|error| status(&error))?;
+        let dir = run_blocking(move || staging.assemble()).await.map_err(|error| status(&error))?;
         self.install(vote, dir, &manifest).await
     }
 
@@ -140,26 +140,26 @@ impl Receiver {
             return;
         }
         // An earlier partial transfer may have taken the space that the removal needs.
-        tracing::info!(error = %Chain(&error), "discarding a partly received snapshot to free disk space");
+        tracing::info!(error = %ErrorChain(&error), "discarding a partly received snapshot to free disk space");
         let incoming = self.store.incoming();
-        let removed = blocking(move || files::remove_dir(&incoming)).await;
+        let removed = run_blocking(move || files::remove_dir(&incoming)).await;
         let again = match removed {
             Ok(()) => self.remover.remove_below(oldest.base).await,
             Err(error) => Err(error),
         };
         if let Err(error) = again {
             // There may still be enough space for both.
-            tracing::warn!(error = %Chain(&error), "failed to remove old segments while receiving a snapshot");
+            tracing::warn!(error = %ErrorChain(&error), "failed to remove old segments while receiving a snapshot");
         }
     }
 
-    async fn begin(&self, offer: Offer) -> Result<(Stage, Vec<Part>, Pin), Error> {
+    async fn begin(&self, offer: Offer) -> Result<(Staging, Vec<Part>, Pin), Error> {
         let (store, log) = (self.store.clone(), self.log.clone());
         let segment_size = self.segment_size;
-        blocking(move || {
+        run_blocking(move || {
             let pin = log.pin();
-            let (stage, parts) = Stage::begin(&store, &log, segment_size, offer)?;
-            Ok((stage, parts, pin))
+            let (staging, parts) = Staging::begin(&store, &log, segment_size, offer)?;
+            Ok((staging, parts, pin))
         })
         .await
     }
@@ -171,21 +171,21 @@ impl Receiver {
         manifest: &Manifest,
     ) -> Result<RaftVote, Status> {
         let mut meta = manifest.meta().map_err(|error| status(&error))?;
-        if Bug::B35.is_sown() {
+        if Bug::B35.is_injected() {
             let known = self.raft.server_metrics().borrow_watched().membership_config.clone();
             meta.last_membership = (*known).clone();
         }
         let snapshot =
-            SnapshotOf::<TypeConfig, Snapshot> { meta, snapshot: Snapshot::Arrived(dir.clone()) };
-        let answer = self.raft.install_full_snapshot(vote, snapshot).await;
-        let answer = answer.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+            SnapshotOf::<TypeConfig, Snapshot> { meta, snapshot: Snapshot::Received(dir.clone()) };
+        let response = self.raft.install_full_snapshot(vote, snapshot).await;
+        let response = response.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
         // The directory still exists if Raft ignored or rejected the snapshot.
-        blocking(move || files::remove_dir(&dir)).await.map_err(|error| status(&error))?;
-        Ok(answer.vote)
+        run_blocking(move || files::remove_dir(&dir)).await.map_err(|error| status(&error))?;
+        Ok(response.vote)
     }
 }
 
-fn answer(step: Answer) -> Result<rpc::SnapshotResponse, Status> {
+fn response(step: ResponseStep) -> Result<rpc::SnapshotResponse, Status> {
     Ok(rpc::SnapshotResponse { step: Some(step) })
 }
 
@@ -194,7 +194,7 @@ pub(crate) fn wanted(part: &Part) -> rpc::SnapshotPart {
 }
 
 async fn next(messages: &mut Streaming<rpc::SnapshotRequest>) -> Result<Step, Status> {
-    let message = timeout(PATIENCE, messages.message()).await;
+    let message = timeout(TIMEOUT, messages.message()).await;
     let message =
         message.map_err(|_elapsed| Status::deadline_exceeded("the sender timed out"))??;
     let message = message.ok_or_else(|| Status::cancelled("the sender has ended the transfer"))?;
@@ -215,7 +215,7 @@ fn malformed(error: &convert::Malformed) -> Status {
 }
 
 fn status(error: &Error) -> Status {
-    let text = Chain(error).to_string();
+    let text = ErrorChain(error).to_string();
     match error {
         error if error.is_disk_full() => Status::resource_exhausted(text),
         Error::Checksum { .. } | Error::Gap { .. } => Status::data_loss(text),

@@ -26,10 +26,10 @@ const ASSEMBLED: &str = "assembled";
 const INSTALLING: &str = "installing";
 
 #[derive(Debug)]
-pub(crate) struct Store {
+pub(crate) struct SnapshotStore {
     dir: PathBuf,
     group: GroupId,
-    current: Mutex<Option<Arc<Stored>>>,
+    current: Mutex<Option<Arc<StoredSnapshot>>>,
     /// Held while a snapshot is built.
     building: Mutex<()>,
 }
@@ -37,26 +37,26 @@ pub(crate) struct Store {
 /// A snapshot in its own directory, which is removed once the snapshot is superseded and no longer
 /// being sent.
 #[derive(Debug)]
-pub(crate) struct Stored {
+pub(crate) struct StoredSnapshot {
     pub(crate) dir: PathBuf,
     pub(crate) manifest: Manifest,
     obsolete: AtomicBool,
-    suspect: AtomicBool,
+    corrupt: AtomicBool,
 }
 
-impl Stored {
-    fn new(dir: PathBuf, manifest: Manifest) -> Arc<Stored> {
-        let (obsolete, suspect) = (AtomicBool::new(false), AtomicBool::new(false));
-        Arc::new(Stored { dir, manifest, obsolete, suspect })
+impl StoredSnapshot {
+    fn new(dir: PathBuf, manifest: Manifest) -> Arc<StoredSnapshot> {
+        let (obsolete, corrupt) = (AtomicBool::new(false), AtomicBool::new(false));
+        Arc::new(StoredSnapshot { dir, manifest, obsolete, corrupt })
     }
 
     /// Marks the snapshot as corrupt.
-    pub(crate) fn suspect(&self) {
-        self.suspect.store(true, Ordering::Release);
+    pub(crate) fn mark_corrupt(&self) {
+        self.corrupt.store(true, Ordering::Release);
     }
 
-    pub(crate) fn is_suspect(&self) -> bool {
-        self.suspect.load(Ordering::Acquire)
+    pub(crate) fn is_corrupt(&self) -> bool {
+        self.corrupt.load(Ordering::Acquire)
     }
 
     pub(crate) fn state(&self) -> PathBuf {
@@ -81,7 +81,7 @@ impl Stored {
     }
 }
 
-impl Drop for Stored {
+impl Drop for StoredSnapshot {
     fn drop(&mut self) {
         if self.obsolete.load(Ordering::Acquire)
             && let Err(error) = files::remove_dir(&self.dir)
@@ -92,25 +92,25 @@ impl Drop for Stored {
     }
 }
 
-impl Store {
+impl SnapshotStore {
     /// Finds the newest snapshot in `data_dir`, and removes the unfinished ones of an earlier run.
     /// A started installation is kept, to be finished.
     ///
     /// # Errors
     /// `NewerVersion`, or `Io`. A corrupt snapshot is removed, since it can be rebuilt.
-    pub(crate) fn open(data_dir: &Path, group: GroupId) -> Result<Store, Error> {
+    pub(crate) fn open(data_dir: &Path, group: GroupId) -> Result<SnapshotStore, Error> {
         let dir = data_dir.join(DIR);
         files::create_dir(&dir)?;
         files::sync_dir(data_dir)?;
         for unfinished in [BUILDING, ASSEMBLED] {
             files::remove_dir(&dir.join(unfinished))?;
         }
-        let mut newest: Option<Arc<Stored>> = None;
+        let mut newest: Option<Arc<StoredSnapshot>> = None;
         for (name, path) in files::list(&dir)? {
             if name == INCOMING || name == INSTALLING {
                 continue;
             }
-            let manifest = match look_at(&path, group) {
+            let manifest = match load_manifest(&path, group) {
                 Ok(manifest) => manifest,
                 Err(error @ Error::NewerVersion { .. }) => return Err(error),
                 Err(error) => {
@@ -119,7 +119,7 @@ impl Store {
                     continue;
                 }
             };
-            let found = Stored::new(path, manifest);
+            let found = StoredSnapshot::new(path, manifest);
             let older = match newest.take() {
                 Some(other) if other.manifest.last >= found.manifest.last => {
                     newest = Some(other);
@@ -134,10 +134,10 @@ impl Store {
                 older.obsolete.store(true, Ordering::Release);
             }
         }
-        Ok(Store { dir, group, current: Mutex::new(newest), building: Mutex::new(()) })
+        Ok(SnapshotStore { dir, group, current: Mutex::new(newest), building: Mutex::new(()) })
     }
 
-    pub(crate) fn current(&self) -> Option<Arc<Stored>> {
+    pub(crate) fn current(&self) -> Option<Arc<StoredSnapshot>> {
         self.current.lock().expect("no holder panics").clone()
     }
 
@@ -166,17 +166,17 @@ impl Store {
     }
 
     /// Discards a corrupt snapshot, which may be the current one.
-    pub(crate) fn discard(&self, damaged: &Arc<Stored>) {
+    pub(crate) fn discard(&self, corrupt: &Arc<StoredSnapshot>) {
         let mut current = self.current.lock().expect("no holder panics");
-        if current.as_ref().is_some_and(|current| Arc::ptr_eq(current, damaged)) {
+        if current.as_ref().is_some_and(|current| Arc::ptr_eq(current, corrupt)) {
             *current = None;
         }
-        damaged.obsolete.store(true, Ordering::Release);
+        corrupt.obsolete.store(true, Ordering::Release);
     }
 
     /// Builds a snapshot, which is current on return. Blocks.
-    pub(crate) fn build(&self, checkpoint: Checkpoint) -> Result<Arc<Stored>, Error> {
-        self.build_beside(checkpoint, None)
+    pub(crate) fn build(&self, checkpoint: Checkpoint) -> Result<Arc<StoredSnapshot>, Error> {
+        self.build_replacing(checkpoint, None)
     }
 
     /// Builds a replacement for a corrupt snapshot. Files that both have keep their checksums, so
@@ -184,16 +184,16 @@ impl Store {
     pub(crate) fn rebuild(
         &self,
         checkpoint: Checkpoint,
-        damaged: &Arc<Stored>,
-    ) -> Result<Arc<Stored>, Error> {
-        self.build_beside(checkpoint, Some(damaged))
+        corrupt: &Arc<StoredSnapshot>,
+    ) -> Result<Arc<StoredSnapshot>, Error> {
+        self.build_replacing(checkpoint, Some(corrupt))
     }
 
-    fn build_beside(
+    fn build_replacing(
         &self,
         checkpoint: Checkpoint,
-        damaged: Option<&Arc<Stored>>,
-    ) -> Result<Arc<Stored>, Error> {
+        corrupt: Option<&Arc<StoredSnapshot>>,
+    ) -> Result<Arc<StoredSnapshot>, Error> {
         let _building = self.building.lock().expect("no holder panics");
         let dir = self.dir.join(BUILDING);
         files::remove_dir(&dir)?;
@@ -201,10 +201,10 @@ impl Store {
         let applied = checkpoint(&dir.join(STATE))?;
         let last = applied.log_id.ok_or(Error::Malformed("an empty state"))?;
         let before = self.current();
-        let is_damaged =
-            |now: &Arc<Stored>| damaged.is_some_and(|damaged| Arc::ptr_eq(now, damaged));
+        let is_replaced =
+            |now: &Arc<StoredSnapshot>| corrupt.is_some_and(|corrupt| Arc::ptr_eq(now, corrupt));
         if let Some(current) =
-            before.clone().filter(|current| current.manifest.last >= last && !is_damaged(current))
+            before.clone().filter(|current| current.manifest.last >= last && !is_replaced(current))
         {
             files::remove_dir(&dir)?;
             return Ok(current);
@@ -219,23 +219,27 @@ impl Store {
     }
 
     /// Makes a snapshot current without writing it; only for [`commitlog::Bug::B29`].
-    pub(crate) fn promise(&self, applied: Applied) -> Result<Arc<Stored>, Error> {
+    pub(crate) fn fake_snapshot(&self, applied: Applied) -> Result<Arc<StoredSnapshot>, Error> {
         let last = applied.log_id.ok_or(Error::Malformed("an empty state"))?;
         let membership = applied.membership.ok_or(Error::Malformed("a state of nobody"))?;
         let manifest =
             Manifest { group: self.group, last, membership, files: Vec::new(), log_end: None };
-        let stored = Stored::new(self.dir.join(name(last)), manifest);
+        let stored = StoredSnapshot::new(self.dir.join(name(last)), manifest);
         *self.current.lock().expect("no holder panics") = Some(stored.clone());
         Ok(stored)
     }
 
     /// Makes the snapshot in `dir`, a sibling of the current one, current.
-    pub(crate) fn adopt(&self, dir: &Path, manifest: Manifest) -> Result<Arc<Stored>, Error> {
+    pub(crate) fn adopt(
+        &self,
+        dir: &Path,
+        manifest: Manifest,
+    ) -> Result<Arc<StoredSnapshot>, Error> {
         let path = self.dir.join(name(manifest.last));
         // A corrupt snapshot may have the same name.
         files::remove_dir(&path)?;
         files::rename(dir, &path)?;
-        let stored = Stored::new(path, manifest);
+        let stored = StoredSnapshot::new(path, manifest);
         let mut current = self.current.lock().expect("no holder panics");
         if let Some(older) = current.replace(stored.clone())
             && older.dir != stored.dir
@@ -252,7 +256,7 @@ fn name(last: LogId) -> String {
 }
 
 /// Loads a directory's manifest, and checks its group and file lengths.
-fn look_at(dir: &Path, group: GroupId) -> Result<Manifest, Error> {
+fn load_manifest(dir: &Path, group: GroupId) -> Result<Manifest, Error> {
     let manifest = Manifest::load(dir)?;
     if manifest.group != group {
         return Err(Error::Malformed("it belongs to another group"));
@@ -267,7 +271,7 @@ fn look_at(dir: &Path, group: GroupId) -> Result<Manifest, Error> {
 
 /// Lists the files in `dir` with their checksums. A file that is hard-linked with the previous
 /// snapshot is not read again, because such files never change.
-fn state_files(dir: &Path, before: Option<&Stored>) -> Result<Vec<StateFile>, Error> {
+fn state_files(dir: &Path, before: Option<&StoredSnapshot>) -> Result<Vec<StateFile>, Error> {
     let mut known: BTreeMap<(u64, u64), u32> = BTreeMap::new();
     if let Some(before) = before {
         for file in &before.manifest.files {
@@ -309,7 +313,7 @@ mod tests {
     #[test]
     fn the_newest_counts_and_is_found_again() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(dir.path(), GROUP).unwrap();
+        let store = SnapshotStore::open(dir.path(), GROUP).unwrap();
         assert!(store.current().is_none());
         let first = store.build(checkpoint(5, "five")).unwrap();
         let second = store.build(checkpoint(9, "nine")).unwrap();
@@ -321,7 +325,7 @@ mod tests {
         assert_eq!(older.manifest.last, LogId::new(1, 9));
         drop((older, second, store));
 
-        let store = Store::open(dir.path(), GROUP).unwrap();
+        let store = SnapshotStore::open(dir.path(), GROUP).unwrap();
         let found = store.current().unwrap();
         assert_eq!(found.manifest.last, LogId::new(1, 9));
         assert_eq!(fs::read_to_string(found.state().join("data")).unwrap(), "nine");
@@ -332,28 +336,28 @@ mod tests {
     #[test]
     fn what_is_unfinished_or_damaged_does_not_count() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(dir.path(), GROUP).unwrap();
+        let store = SnapshotStore::open(dir.path(), GROUP).unwrap();
         let good = store.build(checkpoint(5, "five")).unwrap().dir.clone();
         drop(store);
         let unfinished = dir.path().join(DIR).join(BUILDING);
         fs::create_dir(&unfinished).unwrap();
-        let damaged = dir.path().join(DIR).join(name(LogId::new(1, 8)));
-        fs::create_dir(&damaged).unwrap();
+        let corrupt = dir.path().join(DIR).join(name(LogId::new(1, 8)));
+        fs::create_dir(&corrupt).unwrap();
         let mut bytes = fs::read(good.join(super::super::manifest::FILE)).unwrap();
         bytes[20] ^= 1;
-        fs::write(damaged.join(super::super::manifest::FILE), bytes).unwrap();
-        let store = Store::open(dir.path(), GROUP).unwrap();
+        fs::write(corrupt.join(super::super::manifest::FILE), bytes).unwrap();
+        let store = SnapshotStore::open(dir.path(), GROUP).unwrap();
         assert_eq!(store.last(), Some(LogId::new(1, 5)));
-        assert!(!unfinished.exists() && !damaged.exists());
+        assert!(!unfinished.exists() && !corrupt.exists());
     }
 
     #[test]
     fn a_file_of_another_length_is_no_snapshot() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(dir.path(), GROUP).unwrap();
+        let store = SnapshotStore::open(dir.path(), GROUP).unwrap();
         let stored = store.build(checkpoint(5, "five")).unwrap();
         fs::write(stored.state().join("data"), "fiv").unwrap();
         drop((store, stored));
-        assert!(Store::open(dir.path(), GROUP).unwrap().current().is_none());
+        assert!(SnapshotStore::open(dir.path(), GROUP).unwrap().current().is_none());
     }
 }

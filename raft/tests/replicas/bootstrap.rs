@@ -96,10 +96,10 @@ fn another_groups_directory_is_refused() {
     other.propose("y");
     cluster.node(2).kill();
     other.node(2).kill();
-    let mut astray = Node::new(cluster.config(2));
-    astray.config.data_dir = other.data_dir(2);
-    astray.start();
-    let refusal = astray.refusal();
+    let mut misplaced = Node::new(cluster.config(2));
+    misplaced.config.data_dir = other.data_dir(2);
+    misplaced.start();
+    let refusal = misplaced.refusal();
     assert!(matches!(refusal, Refusal::OtherGroup { .. }), "{refusal}");
     cluster.propose("the group goes on");
 }
@@ -109,13 +109,13 @@ fn another_brokers_and_another_nodes_directory_are_refused_at_once() {
     support::logging();
     let mut cluster = Cluster::running(3);
     cluster.kill_all();
-    let mut astray = Node::new(cluster.config(1));
-    astray.config.broker_name = "broker-b".into();
-    let error = astray.try_start().unwrap_err();
+    let mut misplaced = Node::new(cluster.config(1));
+    misplaced.config.broker_name = "broker-b".into();
+    let error = misplaced.try_start().unwrap_err();
     assert!(matches!(error, Error::Refused(Refusal::OtherBroker { .. })), "{error}");
-    let mut astray = Node::new(cluster.config(1));
-    astray.config.data_dir = cluster.data_dir(2);
-    let error = astray.try_start().unwrap_err();
+    let mut misplaced = Node::new(cluster.config(1));
+    misplaced.config.data_dir = cluster.data_dir(2);
+    let error = misplaced.try_start().unwrap_err();
     assert!(matches!(error, Error::Refused(Refusal::OtherNode { .. })), "{error}");
 }
 
@@ -208,8 +208,8 @@ fn a_port_in_use_is_a_clear_error() {
 #[test]
 fn a_port_of_an_outgoing_connection_is_a_clear_error() {
     support::logging();
-    let somebody = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let outgoing = std::net::TcpStream::connect(somebody.local_addr().unwrap()).unwrap();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let outgoing = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     let port = outgoing.local_addr().unwrap();
     let mut cluster = Cluster::new(1);
     cluster.node(1).config.peers.insert(NodeId(1), port.to_string());
@@ -230,7 +230,7 @@ fn a_founder_killed_while_the_group_forms_carries_on() {
     cluster.node(1).kill();
     let down = Instant::now();
     cluster.node(1).start();
-    cluster.propose_at_last("x");
+    cluster.propose_with_retry("x");
     cluster.converged();
     assert!(down.elapsed() < Duration::from_secs(15));
 }

@@ -59,7 +59,7 @@ fn a_newcomer_waits_is_seen_and_follows_without_a_vote() {
     support::logging();
     let mut cluster = Cluster::running(3);
     cluster.propose("before");
-    cluster.newcomer(4).start();
+    cluster.joining_node(4).start();
     assert!(cluster.nodes[&4].status().waits_to_be_added);
     let seen = eventually("the leader sees it wait", || {
         let leads =
@@ -99,7 +99,7 @@ fn a_newcomer_waits_is_seen_and_follows_without_a_vote() {
 fn who_is_seen_waiting_can_be_added_at_the_first_try() {
     let mut cluster = Cluster::running(1);
     for id in 2..=7 {
-        cluster.newcomer(id).start();
+        cluster.joining_node(id).start();
         let leader = &cluster.nodes[&1];
         eventually("the leader sees it wait", || {
             let waiting = leader.group().replication()?.waiting;
@@ -164,7 +164,7 @@ fn a_dead_node_is_replaced_and_what_is_left_of_it_must_not_come_back() {
     ends_as_removed(&mut cluster, dead);
     // With its old id and an empty directory.
     cluster.wipe(dead);
-    cluster.newcomer(dead).start();
+    cluster.joining_node(dead).start();
     let refusal = cluster.nodes[&dead].refusal();
     assert!(refusal.to_string().contains("no id is used twice"), "{refusal}");
     cluster.node(dead).kill();
@@ -189,7 +189,7 @@ fn an_id_stays_used_for_those_who_replay_its_removal() {
     }
     cluster.propose("y");
     cluster.wipe(3);
-    cluster.newcomer(3).start();
+    cluster.joining_node(3).start();
     let refusal = cluster.nodes[&3].refusal();
     assert!(refusal.to_string().contains("no id is used twice"), "{refusal}");
     cluster.node(3).kill();
@@ -208,7 +208,7 @@ fn a_leader_that_lost_its_disk_comes_back_under_a_new_id() {
     cluster.node(lost).kill();
     cluster.wipe(lost);
     cluster.propose("without it");
-    cluster.newcomer(lost).start();
+    cluster.joining_node(lost).start();
     let refusal = cluster.nodes[&lost].refusal();
     assert!(refusal.to_string().contains("lost its data"), "{refusal}");
     cluster.node(lost).kill();
@@ -229,7 +229,7 @@ fn who_came_back_without_its_data_counts_for_no_quorum() {
     let other = cluster.follower_but(lost);
     cluster.node(lost).kill();
     cluster.wipe(lost);
-    cluster.newcomer(lost).start();
+    cluster.joining_node(lost).start();
     let refused = cluster.nodes[&leader].change(&remove_peer(other)).unwrap_err();
     let is_quorum =
         matches!(&refused, ChangeError::Refused(ChangeRefusal::NoQuorum { fit: 1, .. }));
@@ -278,14 +278,14 @@ fn a_leader_killed_at_any_moment_of_a_change_loses_nothing() {
     let mut cluster = Cluster::running(3);
     let mut proposed = 0;
     let mut old = 1;
-    for (newcomer, round) in (4..).zip(0..6_u64) {
+    for (joining_node, round) in (4..).zip(0..6_u64) {
         cluster.propose(&proposed.to_string());
         proposed += 1;
-        cluster.add_learner(newcomer);
+        cluster.add_learner(joining_node);
         let leader = cluster.leader();
         // Each round removes one of the first three nodes, and kills the leader during the change.
-        let gone = if old == leader { cluster.follower_but(newcomer) } else { old };
-        let change = replace(gone, newcomer);
+        let gone = if old == leader { cluster.follower_but(joining_node) } else { old };
+        let change = replace(gone, joining_node);
         std::thread::scope(|scope| {
             let node = &cluster.nodes[&leader];
             let changing = scope.spawn(|| {
@@ -309,7 +309,10 @@ fn a_leader_killed_at_any_moment_of_a_change_loses_nothing() {
         cluster.node(leader).start();
         eventually("the change is made", || cluster.change(&change).ok());
         let (voters, learners) = cluster.membership();
-        assert!(voters.contains(&newcomer) && !voters.contains(&gone), "{voters:?} {learners:?}");
+        assert!(
+            voters.contains(&joining_node) && !voters.contains(&gone),
+            "{voters:?} {learners:?}"
+        );
         assert_eq!((voters.len(), learners.len()), (3, 0));
         if cluster.nodes[&gone].is_running() {
             ends_as_removed(&mut cluster, gone);
@@ -337,7 +340,7 @@ fn a_change_that_a_leader_left_between_two_sets_of_voters_is_finished_by_the_nex
         cluster.nodes[&id].status().members.iter().filter(|member| member.voter).count()
     };
     // The leader continues only once it has applied the joint configuration.
-    let gate = cluster.nodes[&leader].toy.gate.clone();
+    let gate = cluster.nodes[&leader].machine.gate.clone();
     gate.close();
     std::thread::scope(|scope| {
         let node = &cluster.nodes[&leader];
@@ -443,14 +446,14 @@ fn a_newcomer_that_the_log_does_not_reach_gets_a_snapshot_and_a_vote() {
     eventually("the beginning of the log is gone", || {
         cluster.nodes[&cluster.leader()].status().purged
     });
-    small(&mut cluster.newcomer(3).config);
+    small(&mut cluster.joining_node(3).config);
     cluster.node(3).start();
     let change = Change::AddLearner { node: NodeId(3), raft_addr: cluster.raft_addr(3) };
     eventually("it is added", || cluster.change(&change).ok());
     cluster.promote(3);
     cluster.propose("with three");
     let state = |cluster: &Cluster, id: u64| {
-        let state = cluster.nodes[&id].toy.state();
+        let state = cluster.nodes[&id].machine.state();
         (state.applied.log_id, state.digest, state.commands.len())
     };
     let same = |cluster: &Cluster, commands: usize| {
@@ -459,7 +462,7 @@ fn a_newcomer_that_the_log_does_not_reach_gets_a_snapshot_and_a_vote() {
         (all && first.2 == commands).then_some(())
     };
     eventually("all three hold the same", || same(&cluster, 62));
-    assert!(cluster.nodes[&3].toy.state().installed > 0);
+    assert!(cluster.nodes[&3].machine.state().installed > 0);
 
     // Without its state it knows only its seeds.
     cluster.node(3).kill();

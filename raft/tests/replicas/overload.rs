@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::{self, Cluster, PATIENCE};
+use crate::support::{self, Cluster, TIMEOUT};
 use bytes::Bytes;
 use raft::{Limits, ProposeError};
 use tokio::task::JoinHandle;
@@ -27,9 +27,9 @@ fn narrow(size: u64) -> Cluster {
 type Outcome = Result<usize, ProposeError>;
 
 /// Proposes `count` commands of 1 KiB on the leader, all at once.
-fn burst(cluster: &Cluster, count: usize, patience: Duration) -> Vec<JoinHandle<Outcome>> {
+fn burst(cluster: &Cluster, count: usize, timeout: Duration) -> Vec<JoinHandle<Outcome>> {
     let node = &cluster.nodes[&cluster.leader()];
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     let propose = |_| {
         let group = node.group().clone();
         let parts = vec![Bytes::from(vec![b'x'; 1 << 10])];
@@ -53,12 +53,12 @@ fn a_burst_fills_a_bounded_queue_and_the_rest_is_told_so() {
     let cluster = narrow(3);
     let term = cluster.nodes[&1].status().term;
     let leader = &cluster.nodes[&cluster.leader()];
-    leader.toy.gate.close();
-    let proposals = burst(&cluster, 2000, PATIENCE);
+    leader.machine.gate.close();
+    let proposals = burst(&cluster, 2000, TIMEOUT);
     support::eventually("more than the bound was proposed", || {
         (proposals.iter().filter(|proposal| proposal.is_finished()).count() > 1000).then_some(())
     });
-    leader.toy.gate.open();
+    leader.machine.gate.open();
     let outcomes = outcomes(&cluster, proposals);
     let done = count(&outcomes, Result::is_ok);
     let declined = count(&outcomes, |outcome| *outcome == Err(ProposeError::Overloaded));
@@ -75,14 +75,14 @@ fn past_the_deadline_what_was_proposed_is_unknown_and_what_was_not_is_not_done()
     support::logging();
     let cluster = narrow(3);
     let leader = &cluster.nodes[&cluster.leader()];
-    leader.toy.gate.close();
+    leader.machine.gate.close();
     let proposals = burst(&cluster, 200, Duration::from_millis(300));
     let outcomes = outcomes(&cluster, proposals);
     let unknown = count(&outcomes, |outcome| *outcome == Err(ProposeError::Unknown));
-    let not_done = count(&outcomes, |outcome| *outcome == Err(ProposeError::Overloaded));
-    assert_eq!(unknown + not_done, 200, "{outcomes:?}");
-    assert!(unknown > 0 && not_done > 0, "{unknown} unknown, {not_done} not done");
-    leader.toy.gate.open();
+    let not_applied = count(&outcomes, |outcome| *outcome == Err(ProposeError::Overloaded));
+    assert_eq!(unknown + not_applied, 200, "{outcomes:?}");
+    assert!(unknown > 0 && not_applied > 0, "{unknown} unknown, {not_applied} not done");
+    leader.machine.gate.open();
     // The declined commands are absent; those with an unknown outcome happen to have been applied.
     assert_eq!(cluster.converged().commands.len(), unknown);
 }
@@ -92,7 +92,7 @@ fn a_stop_answers_what_was_accepted_and_refuses_what_comes_later() {
     support::logging();
     let mut cluster = narrow(3);
     let old = cluster.leader();
-    let proposals = burst(&cluster, 200, PATIENCE);
+    let proposals = burst(&cluster, 200, TIMEOUT);
     let node = cluster.node(old);
     let group = node.group().clone();
     node.runtime().block_on(group.shutdown());
@@ -114,7 +114,7 @@ fn a_leader_killed_under_load_loses_nothing_that_it_acknowledged() {
     for round in 0..3 {
         let leader = cluster.leader();
         let node = &cluster.nodes[&leader];
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let (sender, acknowledged) = std::sync::mpsc::channel();
         for proposer in 0..32 {
             let (group, sender) = (node.group().clone(), sender.clone());
@@ -137,7 +137,7 @@ fn a_leader_killed_under_load_loses_nothing_that_it_acknowledged() {
         cluster.propose("barrier");
         let new_leader = cluster.leader();
         let applied: std::collections::BTreeSet<String> =
-            cluster.nodes[&new_leader].toy.texts().into_iter().collect();
+            cluster.nodes[&new_leader].machine.texts().into_iter().collect();
         for command in &expected {
             assert!(applied.contains(command), "{command} was acknowledged and is lost");
         }

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::support::{Cluster, FORGET, PATIENCE, Toy, eventually};
+use crate::support::{Cluster, FORGET, MockStateMachine, TIMEOUT, eventually};
 use raft::{Config, Limits, LogIndex, LogOffset};
 
 const SEGMENT: u64 = 256 << 10;
@@ -40,7 +40,7 @@ fn write(cluster: &Cluster, name: &str, count: usize) {
 
 fn forget(cluster: &Cluster) -> LogOffset {
     let number = cluster.propose(FORGET);
-    cluster.nodes[&cluster.leader()].toy.state().commands[number].0
+    cluster.nodes[&cluster.leader()].machine.state().commands[number].0
 }
 
 /// The base of the oldest segment of a node; 0 while there is none, in the middle of a replacement.
@@ -63,13 +63,13 @@ fn files_of(dir: &Path) -> Vec<std::path::PathBuf> {
 /// Waits until all running nodes have the same state, and have purged their logs up to `floor`.
 fn agree(cluster: &Cluster, floor: LogOffset) {
     let start = floor.0 / SEGMENT * SEGMENT;
-    let state = |toy: &Toy| {
-        let state = toy.state();
+    let state = |machine: &MockStateMachine| {
+        let state = machine.state();
         (state.applied.log_id, state.digest, state.floor, state.commands.len())
     };
     eventually("all nodes have the same state and the same start of the log", || {
         let nodes: Vec<_> = cluster.running_nodes().collect();
-        let same = nodes.iter().all(|node| state(&node.toy) == state(&nodes[0].toy));
+        let same = nodes.iter().all(|node| state(&node.machine) == state(&nodes[0].machine));
         let cut = nodes.iter().all(|node| start_of_log(cluster, node.id().0) == start);
         (same && cut).then_some(())
     });
@@ -79,7 +79,7 @@ fn agree(cluster: &Cluster, floor: LogOffset) {
 fn readable(cluster: &Cluster, floor: LogOffset) {
     for node in cluster.running_nodes() {
         let reader = node.group().reader();
-        for (position, bytes) in node.toy.state().commands {
+        for (position, bytes) in node.machine.state().commands {
             if position >= floor {
                 let len = u32::try_from(bytes.len()).unwrap();
                 assert_eq!(reader.bytes(position, len).unwrap(), bytes, "node {}", node.id());
@@ -101,13 +101,13 @@ fn what_is_below_the_floor_goes_everywhere_and_a_restart_knows_it() {
     agree(&cluster, floor);
     assert!(start_of_log(&cluster, 1) >= 2 * SEGMENT);
     readable(&cluster, floor);
-    let before = cluster.nodes[&1].toy.state();
+    let before = cluster.nodes[&1].machine.state();
     cluster.kill_all();
     cluster.start_all();
     write(&cluster, "newer", 5);
     agree(&cluster, floor);
     readable(&cluster, floor);
-    let after = cluster.nodes[&1].toy.state();
+    let after = cluster.nodes[&1].machine.state();
     assert_eq!(after.commands[..before.commands.len()], before.commands[..]);
 }
 
@@ -123,7 +123,7 @@ fn a_follower_that_lags_but_not_behind_the_floor_is_fed_from_the_log() {
     cluster.node(away).start();
     agree(&cluster, floor);
     // It restored the purged part from its own snapshot; none was sent.
-    assert_eq!(cluster.nodes[&away].toy.state().installed, 1);
+    assert_eq!(cluster.nodes[&away].machine.state().installed, 1);
     readable(&cluster, floor);
 }
 
@@ -139,7 +139,7 @@ fn a_follower_behind_the_floor_gets_a_snapshot_and_everything_that_may_still_be_
     agree(&cluster, floor);
     cluster.node(away).start();
     agree(&cluster, floor);
-    assert_eq!(cluster.nodes[&away].toy.state().installed, 1);
+    assert_eq!(cluster.nodes[&away].machine.state().installed, 1);
     readable(&cluster, floor);
 
     // It is a full member: it forms a quorum with the leader.
@@ -153,11 +153,11 @@ fn a_follower_behind_the_floor_gets_a_snapshot_and_everything_that_may_still_be_
     let floor = floor.max(forget(&cluster));
     write(&cluster, "end", 30);
     agree(&cluster, floor);
-    let patience = async {
+    let transfer = async {
         let handed = cluster.nodes[&leader].group().transfer_leader(Some(raft::NodeId(away)));
-        tokio::time::timeout(PATIENCE, handed).await
+        tokio::time::timeout(TIMEOUT, handed).await
     };
-    cluster.nodes[&leader].runtime().block_on(patience).unwrap().unwrap();
+    cluster.nodes[&leader].runtime().block_on(transfer).unwrap().unwrap();
     cluster.node(other).start();
     agree(&cluster, floor);
     assert_eq!(cluster.leader(), away);

@@ -16,14 +16,14 @@ fn a_slow_leader_is_replaced_unless_all_are_slow() {
     logging();
     let cluster = Cluster::running(3);
     let slow = cluster.leader();
-    *cluster.nodes[&slow].toy.delay.lock().unwrap() = SLOW_APPLY;
+    *cluster.nodes[&slow].machine.delay.lock().unwrap() = SLOW_APPLY;
     let next = eventually("another node leads", || {
-        cluster.propose_at_last("x");
+        cluster.propose_with_retry("x");
         Some(cluster.leader()).filter(|leader| *leader != slow)
     });
 
     for node in cluster.nodes.values() {
-        *node.toy.delay.lock().unwrap() = SLOW_APPLY;
+        *node.machine.delay.lock().unwrap() = SLOW_APPLY;
     }
     let (term, until) = (cluster.nodes[&next].status().term, Instant::now() + OBSERVATION);
     while Instant::now() < until {
@@ -36,7 +36,7 @@ fn a_slow_leader_is_replaced_unless_all_are_slow() {
 fn a_state_without_room_is_flushed_by_a_snapshot() {
     let cluster = Cluster::running(1);
     let node = &cluster.nodes[&1];
-    node.toy.unflushed.store(true, Ordering::Relaxed);
+    node.machine.unflushed.store(true, Ordering::Relaxed);
     assert!(matches!(node.propose("x"), Err(ProposeError::DiskFull)));
     node.group().set_snapshot_reserve(1 << 20);
     eventually("it accepts commands again", || node.propose("x").ok());

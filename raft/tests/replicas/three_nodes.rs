@@ -15,7 +15,7 @@ fn a_group_of_one_leads_itself() {
     cluster.node(1).kill();
     cluster.node(1).start();
     assert_eq!(cluster.propose("c"), 2);
-    assert_eq!(cluster.nodes[&1].toy.texts(), ["a", "b", "c"]);
+    assert_eq!(cluster.nodes[&1].machine.texts(), ["a", "b", "c"]);
 }
 
 #[test]
@@ -95,12 +95,12 @@ fn a_killed_leader_is_replaced_and_nothing_acknowledged_is_lost() {
         assert!(killed.elapsed() < Duration::from_millis(1500), "took {:?}", killed.elapsed());
         let new_leader = cluster.leader();
         cluster.nodes[&new_leader].read_barrier().unwrap();
-        assert_eq!(cluster.nodes[&new_leader].toy.texts(), expected);
+        assert_eq!(cluster.nodes[&new_leader].machine.texts(), expected);
         cluster.node(leader).start();
         cluster.converged();
     }
     for node in cluster.running_nodes() {
-        assert_eq!(node.toy.texts(), expected);
+        assert_eq!(node.machine.texts(), expected);
     }
 }
 
@@ -141,8 +141,8 @@ fn a_group_that_was_killed_as_a_whole_has_a_leader_without_waiting_for_timers() 
     cluster.converged();
     // The bootstrap coordinator may need its election timeout to request the first votes again.
     for node in cluster.nodes.values_mut() {
-        node.config.timing.election_min = 2 * support::PATIENCE;
-        node.config.timing.election_max = 3 * support::PATIENCE;
+        node.config.timing.election_min = 2 * support::TIMEOUT;
+        node.config.timing.election_max = 3 * support::TIMEOUT;
     }
     for number in 1..=3 {
         cluster.kill_all();
@@ -177,7 +177,7 @@ fn a_tail_that_was_never_committed_is_cut_off() {
     cluster.node(leader).start();
     cluster.converged();
     for node in cluster.running_nodes() {
-        assert_eq!(node.toy.texts(), ["committed", "instead"]);
+        assert_eq!(node.machine.texts(), ["committed", "instead"]);
     }
 }
 
@@ -225,7 +225,7 @@ fn many_proposers_share_entries() {
     let before = node.status().last.unwrap();
     const COMMANDS: usize = 2000;
     let mut numbers = node.runtime().block_on(async {
-        let deadline = Instant::now() + support::PATIENCE;
+        let deadline = Instant::now() + support::TIMEOUT;
         let proposals = (0..COMMANDS).map(|number| {
             let group = node.group().clone();
             let parts = vec![bytes::Bytes::from(number.to_string())];
@@ -276,7 +276,7 @@ fn a_state_machine_that_cannot_apply_stops_its_node() {
     for poison in ["error", "panic"] {
         let mut cluster = Cluster::running(3);
         let follower = cluster.follower();
-        cluster.nodes[&follower].toy.poison(poison);
+        cluster.nodes[&follower].machine.poison(poison);
         cluster.propose(poison);
         let failure = cluster.nodes[&follower].failure();
         assert!(matches!(*failure, raft::Error::Apply(_)), "{failure:?}");
@@ -295,7 +295,7 @@ fn after_a_power_cut_with_asynchronous_flush_a_node_has_no_vote_until_it_has_cau
     for node in cluster.nodes.values_mut() {
         node.config.flush = Flush::Async;
         node.config.boot_id = Some(BootId(1));
-        node.config.timing.suspect_for = 10 * support::PATIENCE;
+        node.config.timing.suspect_for = 10 * support::TIMEOUT;
     }
     cluster.start_all();
     cluster.leader();

@@ -1,4 +1,4 @@
-//! Groups of toy replicas within one process, each on a runtime of its own so that it can be
+//! Groups of mock replicas within one process, each on a runtime of its own so that it can be
 //! killed.
 #![allow(
     dead_code,
@@ -25,11 +25,11 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 /// Longer than anything here should take on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Waits until `condition` returns a value.
 pub fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(value) = condition() {
             return value;
@@ -41,8 +41,8 @@ pub fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T 
 
 /// A state machine that counts and digests what it applies, and keeps it in memory only.
 #[derive(Debug, Clone, Default)]
-pub struct Toy {
-    state: Arc<Mutex<ToyState>>,
+pub struct MockStateMachine {
+    state: Arc<Mutex<MockState>>,
     pub gate: Gate,
     /// How long each apply takes.
     pub delay: Arc<Mutex<Duration>>,
@@ -51,7 +51,7 @@ pub struct Toy {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ToyState {
+pub struct MockState {
     pub applied: Applied,
     /// Commands applied, in order, with their positions.
     pub commands: Vec<(LogOffset, Bytes)>,
@@ -85,7 +85,7 @@ impl Gate {
     fn pass(&self) {
         let closed = self.0.0.lock().unwrap();
         let (_open, waited) =
-            self.0.1.wait_timeout_while(closed, PATIENCE, |closed| *closed).unwrap();
+            self.0.1.wait_timeout_while(closed, TIMEOUT, |closed| *closed).unwrap();
         assert!(!waited.timed_out(), "nobody opened the gate");
     }
 }
@@ -93,8 +93,8 @@ impl Gate {
 /// The number of a command among all that were applied.
 pub type Number = usize;
 
-impl Toy {
-    pub fn state(&self) -> ToyState {
+impl MockStateMachine {
+    pub fn state(&self) -> MockState {
         self.state.lock().unwrap().clone()
     }
 
@@ -109,7 +109,7 @@ impl Toy {
     }
 }
 
-impl StateMachine for Toy {
+impl StateMachine for MockStateMachine {
     type Outcome = Number;
 
     fn applied(&self) -> Applied {
@@ -188,12 +188,12 @@ impl StateMachine for Toy {
         let bytes = std::fs::read(from.join("toy")).map_err(ApplyError::new)?;
         let mut state = self.state.lock().unwrap();
         let installed = state.installed + 1;
-        *state = ToyState { installed, ..ToyState::decode(bytes.into()) };
+        *state = MockState { installed, ..MockState::decode(bytes.into()) };
         Ok(())
     }
 }
 
-impl ToyState {
+impl MockState {
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         let last = self.applied.log_id.expect("something was applied");
@@ -212,7 +212,7 @@ impl ToyState {
         out
     }
 
-    fn decode(mut bytes: Bytes) -> ToyState {
+    fn decode(mut bytes: Bytes) -> MockState {
         let log_id = Some(LogId::new(bytes.get_u64(), bytes.get_u64()));
         let (last_stamp, floor) = (bytes.get_u64(), LogOffset(bytes.get_u64()));
         let digest = bytes.get_u32();
@@ -225,20 +225,20 @@ impl ToyState {
             commands.push((position, bytes.split_to(len)));
         }
         let applied = Applied { log_id, membership };
-        ToyState { applied, commands, last_stamp, digest, floor, poison: None, installed: 0 }
+        MockState { applied, commands, last_stamp, digest, floor, poison: None, installed: 0 }
     }
 }
 
 /// One replica, running or not.
 pub struct Node {
     pub config: Config,
-    pub toy: Toy,
+    pub machine: MockStateMachine,
     running: Option<(Runtime, Group<Number>)>,
 }
 
 impl Node {
     pub fn new(config: Config) -> Node {
-        Node { config, toy: Toy::default(), running: None }
+        Node { config, machine: MockStateMachine::default(), running: None }
     }
 
     pub fn id(&self) -> NodeId {
@@ -252,15 +252,15 @@ impl Node {
             .enable_all()
             .build()
             .unwrap();
-        self.toy = Toy::default();
-        let started = runtime.block_on(Group::start(self.config.clone(), self.toy.clone()));
+        self.machine = MockStateMachine::default();
+        let started = runtime.block_on(Group::start(self.config.clone(), self.machine.clone()));
         match started {
             Ok(group) => {
                 self.running = Some((runtime, group));
                 Ok(())
             }
             Err(error) => {
-                runtime.shutdown_timeout(PATIENCE);
+                runtime.shutdown_timeout(TIMEOUT);
                 Err(error)
             }
         }
@@ -295,7 +295,7 @@ impl Node {
     pub fn kill(&mut self) {
         let (runtime, group) = self.running.take().expect("running");
         // Connections and the listener close with the tasks that own them.
-        runtime.shutdown_timeout(PATIENCE);
+        runtime.shutdown_timeout(TIMEOUT);
         drop(group);
     }
 
@@ -303,7 +303,7 @@ impl Node {
         let (runtime, group) = self.running.take().expect("running");
         runtime.block_on(group.shutdown());
         drop(group);
-        runtime.shutdown_timeout(PATIENCE);
+        runtime.shutdown_timeout(TIMEOUT);
     }
 
     pub fn propose(&self, command: &str) -> Result<Number, ProposeError> {
@@ -324,7 +324,7 @@ impl Node {
 
     /// The fatal error that stopped the node.
     pub fn failure(&self) -> Arc<Error> {
-        let failed = async { tokio::time::timeout(PATIENCE, self.group().failed()).await };
+        let failed = async { tokio::time::timeout(TIMEOUT, self.group().failed()).await };
         self.runtime().block_on(failed).expect("the node fails")
     }
 
@@ -391,7 +391,7 @@ impl Cluster {
     }
 
     /// A node configured to join, with every running node as a seed; it is not started yet.
-    pub fn newcomer(&mut self, id: u64) -> &mut Node {
+    pub fn joining_node(&mut self, id: u64) -> &mut Node {
         let mut config = self.config(id);
         config.peers = BTreeMap::new();
         config.join = self.running_nodes().map(|node| self.raft_addr(node.id().0)).collect();
@@ -422,7 +422,7 @@ impl Cluster {
     }
 
     pub fn add_learner(&mut self, id: u64) {
-        self.newcomer(id).start();
+        self.joining_node(id).start();
         let addr = self.raft_addr(id);
         let change = Change::AddLearner { node: NodeId(id), raft_addr: addr };
         // It has to introduce itself first.
@@ -512,7 +512,7 @@ impl Cluster {
     }
 
     /// Like [`Cluster::propose`], but proposes again if a leader change leaves the outcome unknown.
-    pub fn propose_at_last(&self, command: &str) -> Number {
+    pub fn propose_with_retry(&self, command: &str) -> Number {
         eventually("a proposal is accepted", || match self.try_propose(command) {
             Ok(done) => done,
             Err((before, now)) => {
@@ -535,13 +535,13 @@ impl Cluster {
     }
 
     /// Waits until all running nodes have applied the same, and returns it.
-    pub fn converged(&self) -> ToyState {
+    pub fn converged(&self) -> MockState {
         eventually("all running nodes have applied the same", || {
             let leader = &self.nodes[&self.agreed_leader()?];
             let mut states = self.running_members(leader).map(|node| {
                 let marks = node.status();
                 let settled = marks.applied == marks.last && marks.committed == marks.last;
-                settled.then(|| ToyState { poison: None, ..node.toy.state() })
+                settled.then(|| MockState { poison: None, ..node.machine.state() })
             });
             let first = states.next()??;
             states.all(|state| state.as_ref() == Some(&first)).then_some(first)

@@ -1,0 +1,71 @@
+//! Reads commands from the log, by position or sequentially.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use commitlog::Kind;
+use commitlog::position::{LogIndex, LogOffset};
+
+use crate::proposal::batch;
+use crate::repair::{Repairer, corrupt_segment};
+use crate::{Entry, Payload};
+
+/// Reads applied commands, on any replica. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Reader {
+    log: Arc<OnceLock<commitlog::Reader>>,
+    repairer: Arc<OnceLock<Arc<Repairer>>>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    #[error("the group has not formed yet, so that there is no log")]
+    NotFormed,
+    #[error(transparent)]
+    Log(#[from] commitlog::Error),
+    #[error("entry {0} cannot be decoded")]
+    Malformed(LogIndex),
+}
+
+impl Reader {
+    pub(crate) fn new(
+        log: Arc<OnceLock<commitlog::Reader>>,
+        repairer: Arc<OnceLock<Arc<Repairer>>>,
+    ) -> Reader {
+        Reader { log, repairer }
+    }
+
+    /// Reads `len` bytes at `position`, within one committed entry. Does not copy if the data is
+    /// mapped or still in memory. Corruption is repaired first, which may block for some seconds.
+    pub fn bytes(&self, position: LogOffset, len: u32) -> Result<Bytes, ReadError> {
+        let log = self.log.get().ok_or(ReadError::NotFormed)?;
+        let error = match log.bytes(position, len) {
+            Ok(bytes) => return Ok(bytes),
+            Err(error) => error,
+        };
+        match (corrupt_segment(&error), self.repairer.get()) {
+            (Some(base), Some(repairer)) if repairer.repair_blocking(base) => {
+                Ok(log.bytes(position, len)?)
+            }
+            _ => Err(error.into()),
+        }
+    }
+    /// Reads entries from `from` on, until their bodies total `max_bytes`; at least one if the log
+    /// has one. They may be uncommitted. Entries without commands are returned as blank.
+    pub fn entries(&self, from: LogIndex, max_bytes: usize) -> Result<Vec<Entry>, ReadError> {
+        let log = self.log.get().ok_or(ReadError::NotFormed)?;
+        let frames = log.frames(from..LogIndex(u64::MAX), max_bytes)?;
+        let entry = |frame: commitlog::Frame| {
+            let record = frame.record;
+            let payload = match record.kind {
+                Kind::Batch => Payload::Batch(
+                    batch::decode(&record.body, frame.position)
+                        .map_err(|_| ReadError::Malformed(record.log_id.index))?,
+                ),
+                Kind::Blank | Kind::Membership => Payload::Blank,
+            };
+            Ok(Entry { log_id: record.log_id, stamp: record.stamp, payload })
+        };
+        frames.into_iter().map(entry).collect()
+    }
+}

@@ -1,0 +1,264 @@
+//! Handles join requests from nodes started with `--join`.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use proto::raft_rpc as rpc;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::progress::WaitingNode;
+use crate::bootstrap::decision::{DataState, PeerInfo};
+use crate::consensus::read_barrier::ReadBarrier;
+use crate::membership::applied::AppliedMembers;
+use crate::replica::local::{self, LocalNode};
+use crate::{GroupId, NodeId, Role};
+
+/// Timeout for a quorum to confirm this node's leadership.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
+/// A pending node expires after this long; a live one repeats its request sooner.
+const PENDING_TTL: Duration = Duration::from_secs(5);
+
+/// Admits joining nodes, and tracks them until they are added.
+pub(crate) struct JoinHandler {
+    pub(crate) local: Arc<LocalNode>,
+    pub(crate) role: watch::Receiver<Role>,
+    pub(crate) barrier: Arc<OnceLock<ReadBarrier>>,
+    pub(crate) segment_size: u64,
+    pending: Mutex<BTreeMap<NodeId, PendingNode>>,
+}
+
+/// A node whose join request was accepted.
+struct PendingNode {
+    node: WaitingNode,
+    requested_at: Instant,
+    /// The node has stored the group id. Until then it cannot be added, and its id is only
+    /// reserved.
+    ready: bool,
+}
+
+impl JoinHandler {
+    pub(crate) fn new(
+        local: Arc<LocalNode>,
+        role: watch::Receiver<Role>,
+        barrier: Arc<OnceLock<ReadBarrier>>,
+        segment_size: u64,
+    ) -> JoinHandler {
+        JoinHandler { local, role, barrier, segment_size, pending: Mutex::default() }
+    }
+
+    /// The nodes that can be added now, by ascending id.
+    pub(crate) fn waiting(&self) -> Vec<WaitingNode> {
+        self.pending(|entry| entry.ready)
+    }
+
+    fn pending(&self, wanted: impl Fn(&PendingNode) -> bool) -> Vec<WaitingNode> {
+        let now = Instant::now();
+        let members = self.local.members().borrow().clone();
+        let mut pending = self.pending.lock().expect("no holder panics");
+        pending.retain(|node, entry| {
+            now < entry.requested_at + PENDING_TTL && !members.contains_key(node)
+        });
+        pending.values().filter(|entry| wanted(entry)).map(|entry| entry.node.clone()).collect()
+    }
+
+    /// # Errors
+    /// The request is malformed, or a quorum did not confirm that this node leads.
+    pub(crate) async fn receive(
+        &self,
+        request: rpc::JoinRequest,
+    ) -> Result<rpc::JoinResponse, Status> {
+        let from = request.from.ok_or_else(|| Status::invalid_argument("no introduction"))?;
+        let info = local::peer_info(&from)
+            .ok_or_else(|| Status::invalid_argument("a group id has 16 bytes"))?;
+        if info.broker_name != self.local.broker_name {
+            let reason = format!("it belongs to broker {}", self.local.broker_name);
+            return Ok(refused(reason));
+        }
+        let group = match self.local.data_state() {
+            DataState::Formed(group) => group,
+            DataState::Empty | DataState::Adopted(_) => return Ok(self.redirect()),
+        };
+        if !self.role.borrow().is_leader() {
+            return Ok(self.redirect());
+        }
+        // Another leader may have been elected, and have changed the membership.
+        let barrier = self.barrier.get().ok_or_else(|| Status::unavailable("not open yet"))?;
+        let deadline = Instant::now() + CONFIRM_TIMEOUT;
+        barrier.wait(deadline).await.map_err(|_failed| {
+            Status::unavailable("its leadership is not confirmed by a quorum")
+        })?;
+        let applicant = Applicant { info: &info, addr: &from.raft_addr, group };
+        let applied = self.local.applied_members.get();
+        let members = with_applied(self.local.members().borrow().clone(), &applied);
+        let waiting = self.pending(|_| true);
+        let known = KnownNodes { members: &members, highest: applied.highest, waiting: &waiting };
+        if request.segment_size != self.segment_size {
+            let (ours, theirs) = (self.segment_size, request.segment_size);
+            return Ok(refused(format!(
+                "log.segment_size is {ours} bytes in this group, and {theirs} there"
+            )));
+        }
+        if let Err(reason) = check_join(&known, &applicant) {
+            return Ok(refused(reason));
+        }
+        let node = WaitingNode {
+            node_id: info.node,
+            raft_addr: from.raft_addr.clone(),
+            client_addr: from.client_addr.clone(),
+        };
+        let ready = matches!(info.data_state, DataState::Adopted(_));
+        let entry = PendingNode { node, requested_at: Instant::now(), ready };
+        let before = self.pending.lock().expect("no holder panics").insert(info.node, entry);
+        if ready && before.is_none_or(|before| !before.ready) {
+            tracing::info!(node = %info.node, addr = %from.raft_addr, "a node waits to be added");
+        }
+        let group_id = Bytes::copy_from_slice(&group.0.to_be_bytes());
+        Ok(rpc::JoinResponse { group_id, ..Default::default() })
+    }
+
+    /// A redirect to the other members, the leader first.
+    fn redirect(&self) -> rpc::JoinResponse {
+        let leader = self.role.borrow().leader;
+        let members = self.local.members().borrow().clone();
+        let members = if members.is_empty() { self.local.peers.clone() } else { members };
+        let mut members: Vec<_> =
+            members.into_iter().filter(|(node, _)| *node != self.local.node).collect();
+        members.sort_by_key(|(node, _)| (Some(*node) != leader, *node));
+        let peer = |(node, raft_addr): (NodeId, String)| rpc::Peer { node_id: node.0, raft_addr };
+        let members = members.into_iter().map(peer).collect();
+        rpc::JoinResponse { members, ..Default::default() }
+    }
+}
+
+fn refused(reason: String) -> rpc::JoinResponse {
+    rpc::JoinResponse { refused: reason, ..Default::default() }
+}
+
+/// The node that requests to join.
+struct Applicant<'a> {
+    info: &'a PeerInfo,
+    /// Its advertised Raft address.
+    addr: &'a str,
+    /// The group that it wants to join.
+    group: GroupId,
+}
+
+/// The members and pending nodes known to a confirmed leader.
+struct KnownNodes<'a> {
+    members: &'a BTreeMap<NodeId, String>,
+    /// The highest node id ever used.
+    highest: u64,
+    waiting: &'a [WaitingNode],
+}
+
+/// Adds the members that were just applied but are not in `members` yet, so that the id of a node
+/// that was just added does not look removed.
+fn with_applied(
+    mut members: BTreeMap<NodeId, String>,
+    applied: &AppliedMembers,
+) -> BTreeMap<NodeId, String> {
+    for (node, known) in &applied.nodes {
+        members.entry(*node).or_insert_with(|| known.raft_addr.clone());
+    }
+    members
+}
+
+/// Checks that the node may wait to be added; the error is the reason for refusing it.
+fn check_join(known: &KnownNodes<'_>, applicant: &Applicant<'_>) -> Result<(), String> {
+    let Applicant { info, addr, group } = applicant;
+    let node = info.node;
+    if let Some(theirs) = info.data_state.group().filter(|theirs| theirs != group) {
+        return Err(format!("this is group {group}, and the data directory belongs to {theirs}"));
+    }
+    match (known.members.get(&node), info.data_state) {
+        // The node was just added, and may have learned that while it repeated its request.
+        (Some(at), DataState::Adopted(_) | DataState::Formed(_)) if at == addr => return Ok(()),
+        (Some(at), DataState::Empty) => {
+            return Err(format!(
+                "node {node} at {at} is a member, and this data directory is empty; a node that \
+                 lost its data must come back under a new id"
+            ));
+        }
+        (Some(at), DataState::Adopted(_) | DataState::Formed(_)) => {
+            return Err(format!("node {node} is a member already, at {at}"));
+        }
+        (None, _) => {}
+    }
+    let highest = known.members.keys().map(|node| node.0).max();
+    let highest = highest.unwrap_or(0).max(known.highest);
+    if node.0 <= highest {
+        let free = highest + 1;
+        return Err(format!(
+            "node id {node} was used before or is below one that was, and no id is used twice; \
+             {free} is free"
+        ));
+    }
+    if let Some((by, _)) = known.members.iter().find(|(_, at)| at == addr) {
+        return Err(format!("{addr} is the address of node {by}"));
+    }
+    let other = known.waiting.iter().find(|one| one.node_id == node && one.raft_addr != *addr);
+    if let Some(other) = other {
+        return Err(format!("another node waits under the id {node}, at {}", other.raft_addr));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::Node;
+
+    const OURS: GroupId = GroupId(7);
+
+    fn info(node: u64, data_state: DataState) -> PeerInfo {
+        let (broker_name, peers) = ("broker-a".into(), BTreeMap::new());
+        PeerInfo { node: NodeId(node), broker_name, peers, data_state, members: [].into() }
+    }
+
+    /// Checks a join request against members 1 to 3, with node 5 removed and node 6 pending.
+    fn request(node: u64, data_state: DataState, addr: &str) -> Result<(), String> {
+        let members = (1..=3).map(|id| (NodeId(id), format!("r{id}"))).collect();
+        let (raft_addr, client_addr) = ("r6".into(), String::new());
+        let waiting = [WaitingNode { node_id: NodeId(6), raft_addr, client_addr }];
+        let known = KnownNodes { members: &members, highest: 5, waiting: &waiting };
+        check_join(&known, &Applicant { info: &info(node, data_state), addr, group: OURS })
+    }
+
+    #[test]
+    fn a_fresh_id_may_wait_and_may_ask_again() {
+        assert_eq!(request(7, DataState::Empty, "r7"), Ok(()));
+        assert_eq!(request(6, DataState::Adopted(OURS), "r6"), Ok(()));
+        assert_eq!(request(3, DataState::Adopted(OURS), "r3"), Ok(()), "just added");
+        assert_eq!(request(3, DataState::Formed(OURS), "r3"), Ok(()), "just added, and knows it");
+    }
+
+    #[test]
+    fn a_node_that_was_added_this_very_moment_may_go_on_asking() {
+        let node = Node { raft_addr: "r6".into(), client_addr: String::new() };
+        let applied = AppliedMembers { nodes: BTreeMap::from([(NodeId(6), node)]), highest: 6 };
+        let members = with_applied(BTreeMap::from([(NodeId(1), "r1".into())]), &applied);
+        let known = KnownNodes { members: &members, highest: 6, waiting: &[] };
+        let info = info(6, DataState::Adopted(OURS));
+        assert_eq!(check_join(&known, &Applicant { info: &info, addr: "r6", group: OURS }), Ok(()));
+    }
+
+    #[test]
+    fn a_wiped_member_and_every_id_that_was_used_are_refused() {
+        assert!(request(3, DataState::Empty, "r3").unwrap_err().contains("lost its data"));
+        assert!(request(5, DataState::Empty, "r5").unwrap_err().contains("6 is free"));
+        assert!(request(4, DataState::Empty, "r4").unwrap_err().contains("no id is used twice"));
+        assert!(request(5, DataState::Formed(OURS), "r5").is_err());
+    }
+
+    #[test]
+    fn another_groups_node_and_an_address_in_use_are_refused() {
+        let other = GroupId(8);
+        assert!(request(7, DataState::Formed(other), "r7").unwrap_err().contains("group"));
+        assert!(request(7, DataState::Empty, "r2").unwrap_err().contains("address of node 2"));
+        assert!(request(6, DataState::Empty, "r7").unwrap_err().contains("another node waits"));
+    }
+}

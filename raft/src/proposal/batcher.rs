@@ -1,0 +1,327 @@
+//! Batches concurrent proposals, so that many share one entry, one write and one fsync.
+//!
+//! Batching is driven by back-pressure, with no linger time: a few entries are in flight, and the
+//! commands that arrive meanwhile form the next one. Fewer small entries are in flight than large
+//! ones, because an entry of any size costs every replica a write, an fsync and several wake-ups.
+//!
+//! Invariants: commands are dequeued in the order in which they were accepted; entries in flight,
+//! unacknowledged bytes, and committed but unapplied bytes are bounded; every accepted command is
+//! returned exactly once, by [`Batcher::next`], [`Batcher::withdraw`] or [`Batcher::drain`].
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use crate::Limits;
+
+/// With this many entries in flight, the next one is sent only if it is at least half full.
+const SMALL_IN_FLIGHT: usize = 2;
+
+/// Identifies an accepted command while it is queued.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Ticket(u64);
+
+/// A queued command; `A` is the channel for its response.
+#[derive(Debug)]
+pub(crate) struct QueuedCommand<A> {
+    ticket: Ticket,
+    /// The command, as parts to concatenate.
+    pub(crate) parts: Vec<Bytes>,
+    len: usize,
+    pub(crate) ack: A,
+}
+
+/// Commands that go into one entry.
+#[derive(Debug)]
+pub(crate) struct CommandBatch<A> {
+    pub(crate) commands: Vec<QueuedCommand<A>>,
+    pub(crate) size: BatchSize,
+}
+
+/// The size of a batch, reported back to the batcher as the batch is committed and applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct BatchSize {
+    bytes: usize,
+    commands: usize,
+}
+
+/// Why a command was not accepted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Declined {
+    TooLarge { bytes: usize },
+    Overloaded,
+    Closed,
+}
+
+#[derive(Debug)]
+pub(crate) struct Batcher<A> {
+    limits: Limits,
+    queue: VecDeque<QueuedCommand<A>>,
+    queued_bytes: usize,
+    next_ticket: u64,
+    /// Accepted but unacknowledged: queued, in flight, or committed and unapplied.
+    unacked: BatchSize,
+    entries_in_flight: usize,
+    unapplied_bytes: usize,
+    closed: bool,
+}
+
+impl<A> Batcher<A> {
+    pub(crate) fn new(limits: Limits) -> Batcher<A> {
+        Batcher {
+            limits,
+            queue: VecDeque::new(),
+            queued_bytes: 0,
+            next_ticket: 0,
+            unacked: BatchSize { bytes: 0, commands: 0 },
+            entries_in_flight: 0,
+            unapplied_bytes: 0,
+            closed: false,
+        }
+    }
+
+    /// Accepts or declines a command. A command that exceeds the limit on unacknowledged bytes is
+    /// accepted when nothing else is pending, so that it cannot starve.
+    pub(crate) fn offer(&mut self, parts: Vec<Bytes>, ack: A) -> Result<Ticket, Declined> {
+        let len: usize = parts.iter().map(Bytes::len).sum();
+        if self.closed {
+            return Err(Declined::Closed);
+        }
+        if len > self.limits.command_bytes {
+            return Err(Declined::TooLarge { bytes: len });
+        }
+        let full = self.unacked.commands >= self.limits.unacked_commands
+            || self.unacked.bytes + len > self.limits.unacked_bytes;
+        if full && self.unacked.commands > 0 {
+            return Err(Declined::Overloaded);
+        }
+        let ticket = Ticket(self.next_ticket);
+        self.next_ticket += 1;
+        self.unacked.bytes += len;
+        self.unacked.commands += 1;
+        self.queued_bytes += len;
+        self.queue.push_back(QueuedCommand { ticket, parts, len, ack });
+        Ok(ticket)
+    }
+
+    /// Removes a command that is still queued.
+    pub(crate) fn withdraw(&mut self, ticket: Ticket) -> Option<QueuedCommand<A>> {
+        let at = self.queue.binary_search_by_key(&ticket, |queued| queued.ticket).ok()?;
+        let queued = self.queue.remove(at)?;
+        self.queued_bytes -= queued.len;
+        self.release(BatchSize { bytes: queued.len, commands: 1 });
+        Some(queued)
+    }
+
+    /// Whether [`Batcher::next`] has an entry.
+    pub(crate) fn is_ready(&self) -> bool {
+        let room = self.entries_in_flight < self.limits.entries_in_flight
+            && self.unapplied_bytes < self.limits.apply_lag_bytes;
+        let large = self.queued_bytes >= self.limits.entry_bytes / 2;
+        room && !self.queue.is_empty() && (large || self.entries_in_flight < SMALL_IN_FLIGHT)
+    }
+
+    /// The next entry's commands, if there are any and there is room for an entry.
+    pub(crate) fn next(&mut self) -> Option<CommandBatch<A>> {
+        if !self.is_ready() {
+            return None;
+        }
+        let count = self.first_entry();
+        let commands: Vec<QueuedCommand<A>> = self.queue.drain(..count).collect();
+        let bytes = commands.iter().map(|queued| queued.len).sum();
+        self.entries_in_flight += 1;
+        self.queued_bytes -= bytes;
+        Some(CommandBatch { size: BatchSize { bytes, commands: commands.len() }, commands })
+    }
+
+    /// How many commands from the head of the queue fit into one entry: at least one.
+    fn first_entry(&self) -> usize {
+        let mut bytes = 0;
+        let fits = |queued: &&QueuedCommand<A>| {
+            bytes += queued.len;
+            bytes <= self.limits.entry_bytes
+        };
+        self.queue.iter().take_while(fits).count().max(1)
+    }
+
+    /// Records that a batch was committed, which frees an in-flight slot.
+    pub(crate) fn committed(&mut self, size: BatchSize) {
+        self.entries_in_flight -= 1;
+        self.unapplied_bytes += size.bytes;
+    }
+
+    /// Records that a committed batch was applied and acknowledged.
+    pub(crate) fn applied(&mut self, size: BatchSize) {
+        self.unapplied_bytes -= size.bytes;
+        self.release(size);
+    }
+
+    /// Records that a batch was abandoned before it was known to be committed.
+    pub(crate) fn abandoned(&mut self, size: BatchSize) {
+        self.entries_in_flight -= 1;
+        self.release(size);
+    }
+
+    fn release(&mut self, size: BatchSize) {
+        self.unacked.bytes -= size.bytes;
+        self.unacked.commands -= size.commands;
+    }
+
+    /// Removes and returns all queued commands.
+    pub(crate) fn drain(&mut self) -> Vec<QueuedCommand<A>> {
+        let drained: Vec<_> = self.queue.drain(..).collect();
+        self.queued_bytes = 0;
+        for queued in &drained {
+            self.release(BatchSize { bytes: queued.len, commands: 1 });
+        }
+        drained
+    }
+
+    /// Declines new commands. Accepted commands still proceed.
+    pub(crate) fn close(&mut self) {
+        self.closed = true;
+    }
+
+    /// Whether no command is unacknowledged.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.unacked.commands == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limits() -> Limits {
+        Limits {
+            entry_bytes: 10,
+            command_bytes: 50,
+            entries_in_flight: 2,
+            unacked_bytes: 60,
+            unacked_commands: 8,
+            apply_lag_bytes: 20,
+        }
+    }
+
+    fn command(len: usize) -> Vec<Bytes> {
+        vec![Bytes::from(vec![b'x'; len])]
+    }
+
+    /// A batcher that holds commands of the given lengths, acknowledged by their number.
+    fn holding(lens: &[usize]) -> Batcher<usize> {
+        let mut batcher = Batcher::new(limits());
+        for (number, len) in lens.iter().enumerate() {
+            batcher.offer(command(*len), number).unwrap();
+        }
+        batcher
+    }
+
+    fn acks(load: &CommandBatch<usize>) -> Vec<usize> {
+        load.commands.iter().map(|queued| queued.ack).collect()
+    }
+
+    #[test]
+    fn commands_share_an_entry_up_to_its_size() {
+        let mut batcher = holding(&[4, 6, 1]);
+        assert_eq!(acks(&batcher.next().unwrap()), [0, 1]);
+        assert_eq!(acks(&batcher.next().unwrap()), [2]);
+    }
+
+    #[test]
+    fn a_command_larger_than_an_entry_gets_one_of_its_own() {
+        let mut batcher = holding(&[1, 40, 1]);
+        assert_eq!(acks(&batcher.next().unwrap()), [0]);
+        assert_eq!(acks(&batcher.next().unwrap()), [1]);
+    }
+
+    #[test]
+    fn what_arrives_while_entries_are_in_flight_makes_up_the_next() {
+        let mut batcher = holding(&[1]);
+        let first = batcher.next().unwrap();
+        batcher.offer(command(1), 1).unwrap();
+        let second = batcher.next().unwrap();
+        batcher.offer(command(1), 2).unwrap();
+        batcher.offer(command(1), 3).unwrap();
+        assert!(batcher.next().is_none(), "two entries are in flight");
+        batcher.committed(first.size);
+        assert_eq!(acks(&batcher.next().unwrap()), [2, 3]);
+        batcher.committed(second.size);
+    }
+
+    #[test]
+    fn only_a_large_entry_follows_two_in_flight() {
+        let mut batcher = Batcher::new(Limits { entries_in_flight: 3, ..limits() });
+        let mut leaves_after = |len| {
+            batcher.offer(command(len), 0).unwrap();
+            batcher.next().is_some()
+        };
+        assert_eq!([1, 1, 1, 4, 9].map(&mut leaves_after), [true, true, false, true, false]);
+    }
+
+    #[test]
+    fn entries_wait_while_too_much_is_committed_and_not_applied() {
+        let mut batcher = holding(&[20, 1]);
+        let large = batcher.next().unwrap();
+        batcher.committed(large.size);
+        assert!(batcher.next().is_none());
+        batcher.applied(large.size);
+        assert_eq!(acks(&batcher.next().unwrap()), [1]);
+    }
+
+    #[test]
+    fn too_many_bytes_or_commands_are_overload_until_some_are_answered() {
+        let mut batcher = holding(&[30, 30]);
+        assert_eq!(batcher.offer(command(1), 2), Err(Declined::Overloaded));
+        let load = batcher.next().unwrap();
+        batcher.abandoned(load.size);
+        assert!(batcher.offer(command(1), 2).is_ok());
+
+        let mut batcher = holding(&[0; 8]);
+        assert_eq!(batcher.offer(command(0), 9), Err(Declined::Overloaded));
+    }
+
+    #[test]
+    fn a_command_beyond_the_byte_bound_is_accepted_when_it_is_alone() {
+        let mut batcher = Batcher::new(Limits { unacked_bytes: 10, ..limits() });
+        assert!(batcher.offer(command(40), 0).is_ok());
+        assert_eq!(batcher.offer(command(1), 1), Err(Declined::Overloaded));
+    }
+
+    #[test]
+    fn a_command_that_can_never_fit_is_rejected() {
+        let mut batcher = holding(&[]);
+        assert_eq!(batcher.offer(command(51), 0), Err(Declined::TooLarge { bytes: 51 }));
+    }
+
+    #[test]
+    fn a_command_can_be_withdrawn_until_it_left() {
+        let mut batcher = holding(&[5, 5, 5]);
+        let first = batcher.next().unwrap();
+        assert!(batcher.withdraw(first.commands[0].ticket).is_none());
+        let third = Ticket(2);
+        assert_eq!(batcher.withdraw(third).unwrap().ack, 2);
+        assert!(batcher.withdraw(third).is_none());
+        batcher.abandoned(first.size);
+        assert!(batcher.is_idle());
+    }
+
+    #[test]
+    fn draining_hands_back_what_has_not_left() {
+        let mut batcher = holding(&[10, 1, 1]);
+        let load = batcher.next().unwrap();
+        let drained: Vec<usize> = batcher.drain().iter().map(|queued| queued.ack).collect();
+        assert_eq!(drained, [1, 2]);
+        assert!(!batcher.is_idle());
+        batcher.committed(load.size);
+        batcher.applied(load.size);
+        assert!(batcher.is_idle());
+    }
+
+    #[test]
+    fn a_closed_batcher_finishes_what_it_accepted() {
+        let mut batcher = holding(&[1]);
+        batcher.close();
+        assert_eq!(batcher.offer(command(1), 1), Err(Declined::Closed));
+        assert_eq!(acks(&batcher.next().unwrap()), [0]);
+    }
+}

@@ -1,0 +1,279 @@
+//! The proposal pipeline, from a command to its outcome.
+//!
+//! The [`Batcher`] forms the next entry, a task submits entries to openraft, and openraft's results
+//! go back to the batcher and the proposers.
+
+pub(crate) mod batch;
+pub(crate) mod batcher;
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use bytes::Bytes;
+use commitlog::Bug;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::errors::{ClientWriteError, ForwardToLeader};
+use openraft::raft::ClientWriteResult;
+use proto::Timestamp;
+use proto::clock::millis;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
+
+use self::batcher::{BatchSize, Batcher, CommandBatch, Declined};
+use crate::clock::{LogClock, SkewWarning};
+use crate::consensus::machine::RaftNode;
+use crate::consensus::types::{Batch, Responder, TypeConfig};
+use crate::log::space::{Claim, Space};
+use crate::log::view::LogView;
+use crate::{Limits, Member, NodeId, ProposeError, membership};
+
+type Ack<O> = oneshot::Sender<Result<O, ProposeError>>;
+
+/// Pending proposals for a state machine whose outcome type is `O`.
+#[derive(Debug)]
+pub(crate) struct Proposals<O> {
+    batcher: Mutex<Batcher<Ack<O>>>,
+    command_bytes: usize,
+    /// Notified when a batch may be ready, or an entry has made progress.
+    progress: Notify,
+}
+
+impl<O: Send + 'static> Proposals<O> {
+    pub(crate) fn new(limits: Limits) -> Proposals<O> {
+        let command_bytes = limits.command_bytes;
+        let batcher = Mutex::new(Batcher::new(limits));
+        Proposals { batcher, command_bytes, progress: Notify::new() }
+    }
+
+    fn batcher(&self) -> MutexGuard<'_, Batcher<Ack<O>>> {
+        self.batcher.lock().expect("no holder panics but on a broken invariant")
+    }
+
+    /// Proposes one command and awaits its outcome.
+    pub(crate) async fn propose(
+        &self,
+        parts: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<O, ProposeError> {
+        let early_deadline = Instant::now() + Duration::from_millis(300);
+        let deadline = if Bug::B26.is_injected() { deadline.min(early_deadline) } else { deadline };
+        let (ack, outcome) = oneshot::channel();
+        let (ticket, is_ready) = {
+            let mut batcher = self.batcher();
+            (batcher.offer(parts, ack), batcher.is_ready())
+        };
+        let ticket = ticket.map_err(|declined| self.error(declined))?;
+        if is_ready {
+            self.progress.notify_one();
+        }
+        match tokio::time::timeout_at(deadline, outcome).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(_dropped)) => Err(ProposeError::Unknown),
+            Err(_elapsed) => match self.batcher().withdraw(ticket) {
+                Some(_) => Err(ProposeError::Overloaded),
+                None if Bug::B26.is_injected() => Err(ProposeError::Overloaded),
+                None => Err(ProposeError::Unknown),
+            },
+        }
+    }
+
+    fn error(&self, declined: Declined) -> ProposeError {
+        match declined {
+            Declined::TooLarge { bytes } => {
+                ProposeError::TooLarge { bytes, max: self.command_bytes }
+            }
+            Declined::Overloaded => ProposeError::Overloaded,
+            Declined::Closed => ProposeError::Stopped,
+        }
+    }
+
+    /// Fails all queued commands with `error`, which must mean "not applied".
+    pub(crate) fn abort(&self, error: &ProposeError) {
+        for queued in self.batcher().drain() {
+            // The proposer may have stopped waiting.
+            let _ = queued.ack.send(Err(error.clone()));
+        }
+    }
+
+    /// Declines new proposals.
+    pub(crate) fn close(&self) {
+        self.batcher().close();
+    }
+
+    /// Waits until all accepted proposals have completed, for at most `limit`.
+    pub(crate) async fn drained(&self, limit: Duration) -> bool {
+        const CHECK_INTERVAL: Duration = Duration::from_millis(2);
+        let deadline = Instant::now() + limit;
+        while !self.batcher().is_idle() {
+            if Instant::now() >= deadline {
+                return false;
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+        true
+    }
+}
+
+/// Submits entries to openraft, in order.
+pub(crate) struct Submitter<O> {
+    pub(crate) proposals: Arc<Proposals<O>>,
+    pub(crate) raft: RaftNode,
+    pub(crate) log: Arc<LogView>,
+    pub(crate) clock: Arc<LogClock>,
+    pub(crate) space: Arc<Space>,
+}
+
+impl<O: Send + 'static> Submitter<O> {
+    pub(crate) async fn run(self) {
+        // Until then proposals stay in the batcher, where their deadlines withdraw them.
+        self.clock.established().await;
+        let mut skew_warning = SkewWarning::default();
+        loop {
+            let next = self.proposals.batcher().next();
+            let Some(load) = next else {
+                self.proposals.progress.notified().await;
+                continue;
+            };
+            let batch = self.pack(&load, &mut skew_warning);
+            let Ok(claim) = self.space.claim_proposal(batch.body.len()) else {
+                self.reject_disk_full(load);
+                continue;
+            };
+            let responder = self.responder(load, claim);
+            if self.raft.client_write_ff(batch, Some(responder)).await.is_err() {
+                // Raft has stopped; dropping the responder has notified the proposers.
+                return;
+            }
+        }
+    }
+
+    fn pack(&self, load: &CommandBatch<Ack<O>>, skew_warning: &mut SkewWarning) -> Batch {
+        let body = batch::encode(load.commands.iter().map(|command| &command.parts[..]));
+        let body_crc = crc32fast::hash(&body);
+        let term = self.log.vote().map_or(0, |vote| vote.leader_id().term);
+        let stamp = self.clock.stamp(term, Timestamp(self.log.last_stamp()));
+        let skew = stamp.since(self.clock.wall());
+        if skew_warning.should_warn(skew) {
+            tracing::warn!(
+                skew_ms = millis(skew),
+                "wall clock is behind log time, which runs at half speed until it has caught up"
+            );
+        }
+        Batch { stamp: stamp.0, body, body_crc }
+    }
+
+    fn reject_disk_full(&self, load: CommandBatch<Ack<O>>) {
+        self.proposals.batcher().abandoned(load.size);
+        for command in load.commands {
+            // The proposer may have stopped waiting.
+            let _ = command.ack.send(Err(ProposeError::DiskFull));
+        }
+    }
+
+    fn responder(
+        &self,
+        load: CommandBatch<Ack<O>>,
+        claim: Claim,
+    ) -> Responder<ClientWriteResult<TypeConfig>> {
+        let entry = Arc::new(InFlightEntry {
+            proposals: self.proposals.clone(),
+            size: load.size,
+            stage: Mutex::new(Stage::Sent(claim)),
+        });
+        let acks: Vec<Ack<O>> = load.commands.into_iter().map(|command| command.ack).collect();
+        let raft = self.raft.clone();
+        let committing = entry.clone();
+        Responder {
+            on_commit: Some(Box::new(move || committing.commit())),
+            on_complete: Box::new(move |result| {
+                entry.finish();
+                resolve(acks, result, &raft);
+            }),
+        }
+    }
+}
+
+/// An entry's share of the batcher's limits. Released exactly once: when the entry is applied, or
+/// when openraft drops it without a response.
+struct InFlightEntry<O: Send + 'static> {
+    proposals: Arc<Proposals<O>>,
+    size: BatchSize,
+    stage: Mutex<Stage>,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// The entry may still be appended here.
+    Sent(#[expect(dead_code, reason = "held until the entry is committed")] Claim),
+    Committed,
+    Finished,
+}
+
+impl<O: Send + 'static> InFlightEntry<O> {
+    fn commit(&self) {
+        let mut stage = self.stage.lock().expect("no holder panics");
+        if matches!(*stage, Stage::Sent(_)) {
+            *stage = Stage::Committed;
+            self.proposals.batcher().committed(self.size);
+            self.proposals.progress.notify_one();
+        }
+    }
+
+    fn finish(&self) {
+        let mut stage = self.stage.lock().expect("no holder panics");
+        match std::mem::replace(&mut *stage, Stage::Finished) {
+            Stage::Sent(_) => self.proposals.batcher().abandoned(self.size),
+            Stage::Committed => self.proposals.batcher().applied(self.size),
+            Stage::Finished => return,
+        }
+        self.proposals.progress.notify_one();
+    }
+}
+
+impl<O: Send + 'static> Drop for InFlightEntry<O> {
+    fn drop(&mut self) {
+        self.finish();
+    }
+}
+
+/// Sends each proposer of an entry the outcome of its command.
+fn resolve<O: Send + 'static>(
+    acks: Vec<Ack<O>>,
+    result: ClientWriteResult<TypeConfig>,
+    raft: &RaftNode,
+) {
+    let error = match result {
+        Ok(response) => {
+            let outcomes = response.data.into_outcomes::<O>();
+            assert_eq!(acks.len(), outcomes.len(), "one outcome per command");
+            for (ack, outcome) in acks.into_iter().zip(outcomes) {
+                // A proposer whose deadline has passed already got `Unknown`.
+                let _ = ack.send(Ok(outcome));
+            }
+            return;
+        }
+        // Returned only before the entry is appended.
+        Err(ClientWriteError::ForwardToLeader(forward)) => {
+            ProposeError::NotLeader { leader: leader_member(&forward, raft) }
+        }
+        // The entry was appended and then dropped here; another replica may have committed it.
+        Err(ClientWriteError::LogEntryDiscarded(_)) => ProposeError::Unknown,
+        Err(
+            error @ (ClientWriteError::ChangeMembershipError(_)
+            | ClientWriteError::PreconditionFailed(_)),
+        ) => {
+            tracing::error!(%error, "unexpected response to a batch");
+            ProposeError::Unknown
+        }
+    };
+    for ack in acks {
+        let _ = ack.send(Err(error.clone()));
+    }
+}
+
+fn leader_member(forward: &ForwardToLeader<TypeConfig>, raft: &RaftNode) -> Option<Member> {
+    let leader = NodeId(forward.leader_id?);
+    let metrics = raft.server_metrics();
+    let membership = metrics.borrow_watched().membership_config.clone();
+    membership::members(membership.membership()).into_iter().find(|m| m.node_id == leader)
+}

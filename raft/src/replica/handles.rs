@@ -1,0 +1,20 @@
+//! The components that exist only while Raft runs.
+
+use std::sync::Arc;
+
+use crate::consensus::machine::RaftNode;
+use crate::leadership::failure_detector::FailureDetector;
+use crate::leadership::suspect::SuspectFlag;
+use crate::log::space::Space;
+use crate::membership::change::changer::Changer;
+use crate::snapshot::receive::Receiver;
+
+/// Handles of the running Raft node, available once the node has a group and its log is open.
+pub(crate) struct Consensus {
+    pub(crate) raft: RaftNode,
+    pub(crate) detector: Arc<FailureDetector>,
+    pub(crate) suspect_flag: Arc<SuspectFlag>,
+    pub(crate) space: Arc<Space>,
+    pub(crate) receiver: Arc<Receiver>,
+    pub(crate) changer: Changer,
+}

@@ -1,0 +1,233 @@
+//! Starts the background tasks that run beside openraft.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use commitlog::CommitLog;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::catch_up;
+use super::fatal::{FatalError, Panicked};
+use super::handles::Consensus;
+use super::health::HealthMonitor;
+use super::open::{Opened, store_sync_status, sync_status};
+use super::shared::Shared;
+use crate::Error;
+use crate::clock::monitor::ClockMonitor;
+use crate::consensus::machine::RaftNode;
+use crate::consensus::read_barrier::ReadBarrier;
+use crate::leadership::drain::DrainMonitor;
+use crate::leadership::failure_detector::{FailoverTask, FailureDetector};
+use crate::leadership::preference::PreferredLeaderMonitor;
+use crate::leadership::role::RoleMonitor;
+use crate::leadership::stall_monitor::StallMonitor;
+use crate::leadership::suspect::{SuspectFlag, wait_for_catch_up};
+use crate::leadership::transfer::LeaderTransfer;
+use crate::log::purge::{Purger, Remover};
+use crate::membership::change::changer::Changer;
+use crate::membership::change::finish::finish_changes;
+use crate::membership::change::lock::ChangeLock;
+use crate::membership::change::progress::ProgressTracker;
+use crate::proposal::{Proposals, Submitter};
+use crate::repair::scrub::Scrubber;
+use crate::snapshot::receive::Receiver;
+
+/// Interval between checks for a log failure that no pending operation has observed.
+const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The background tasks of a running Raft node. They are aborted on drop.
+pub(crate) struct Services {
+    tasks: JoinSet<()>,
+}
+
+impl Services {
+    pub(crate) fn start<O: Send + 'static>(
+        shared: &Shared,
+        proposals: Arc<Proposals<O>>,
+        opened: Opened,
+    ) -> Services {
+        let Opened { raft, log, space, store, repairer, suspect } = opened;
+        let node = shared.config.node_id;
+        let suspect_flag = Arc::new(SuspectFlag::new(suspect.is_some()));
+        let presence = shared.presence.clone();
+        let detector =
+            Arc::new(FailureDetector::new(node, presence, log.clone(), suspect_flag.clone()));
+        let (barrier, rounds) = ReadBarrier::new(raft.clone());
+        let mut tasks = JoinSet::new();
+        let view = log.clone();
+        let submitter = Submitter {
+            proposals: proposals.clone(),
+            raft: raft.clone(),
+            log: log.clone(),
+            clock: shared.clock.clone(),
+            space: space.clone(),
+        };
+        let commit_log = shared.log.get().expect("it was opened").clone();
+        let segment_size = shared.config.segment_size;
+        let remover = Remover {
+            raft: raft.clone(),
+            log: commit_log.clone(),
+            view,
+            store: store.clone(),
+            stats: shared.stats.clone(),
+            reserve: shared.reserve.clone(),
+        };
+        tasks.spawn(watch_log(commit_log.clone(), shared.failure.clone()));
+        let failure = shared.failure.clone();
+        tasks.spawn(
+            Purger { remover: remover.clone(), space: space.clone(), segment_size, failure }.run(),
+        );
+        let scrubber = Scrubber {
+            raft: raft.clone(),
+            log: commit_log.clone(),
+            store: store.clone(),
+            repairer,
+            stats: shared.stats.clone(),
+            failure: shared.failure.clone(),
+            rate: shared.config.scrub_rate,
+            interval: shared.config.scrub_interval,
+        };
+        tasks.spawn(scrubber.run());
+        let receiver = Arc::new(Receiver {
+            local: shared.local.clone(),
+            raft: raft.clone(),
+            store,
+            log: commit_log,
+            segment_size,
+            remover,
+            lock: tokio::sync::Mutex::default(),
+        });
+        tasks.spawn(submitter.run());
+        tasks.spawn(rounds);
+        let links = shared.links.clone();
+        let drain = shared.local.drain.clone();
+        tasks.spawn(
+            FailoverTask {
+                detector: detector.clone(),
+                raft: raft.clone(),
+                links,
+                drain: drain.clone(),
+            }
+            .run(),
+        );
+        if let Some(suspect) = suspect {
+            let limit = shared.config.timing.suspect_for;
+            let (config, local) = (shared.config.clone(), shared.local.clone());
+            let failure = shared.failure.clone();
+            let (suspect_flag, raft) = (suspect_flag.clone(), raft.clone());
+            tasks.spawn(async move {
+                wait_for_catch_up(&raft, suspect, limit, config.flush).await;
+                let group = *local.group.get().expect("the log of a group was opened");
+                // If this cannot be persisted, the node stays suspect.
+                match store_sync_status(&config, group, sync_status(&config)) {
+                    Ok(()) => suspect_flag.clear(&raft),
+                    Err(error) => failure.report(error),
+                }
+            });
+        }
+        let role_monitor = RoleMonitor {
+            local: shared.local.clone(),
+            raft: raft.clone(),
+            role: shared.role.clone(),
+            proposals,
+            failure: shared.failure.clone(),
+            stop: shared.stop.subscribe(),
+            stalled_vote: log.stalled_vote.subscribe(),
+        };
+        tasks.spawn(role_monitor.run());
+        let changer = changer(shared, &raft);
+        tasks.spawn(changer.tracker.clone().run());
+        tasks.spawn(finish_changes(raft.clone(), changer.change_lock.clone()));
+        let drained = DrainMonitor {
+            drain,
+            transfer: changer.transfer.clone(),
+            suspect_flag: suspect_flag.clone(),
+            role: shared.role.subscribe(),
+        };
+        tasks.spawn(drained.run());
+        let preference = PreferredLeaderMonitor {
+            transfer: changer.transfer.clone(),
+            role: shared.role.subscribe(),
+            local: shared.local.clone(),
+        };
+        tasks.spawn(preference.run());
+        tasks.spawn(health_monitor(shared, &raft).run());
+        tasks.spawn(catch_up::run(raft.clone(), shared.local.clone()));
+        let stalls = StallMonitor {
+            log: log.clone(),
+            local: shared.local.clone(),
+            links: shared.links.clone(),
+            credentials: shared.credentials.clone(),
+            transfer: changer.transfer.clone(),
+        };
+        tasks.spawn(stalls.run());
+        let (clock, local) = (shared.clock.clone(), shared.local.clone());
+        tasks.spawn(ClockMonitor { clock, log, local, transfer: changer.transfer.clone() }.run());
+        let consensus = Consensus { raft, detector, suspect_flag, space, receiver, changer };
+        shared.barrier.set(barrier).expect("started once");
+        assert!(shared.consensus.set(consensus).is_ok(), "started once");
+        Services { tasks }
+    }
+
+    /// Returns only after a task has panicked, which is reported as fatal: the node cannot work
+    /// properly without any one of them.
+    pub(crate) async fn watch(&mut self, failure: &FatalError) {
+        while let Some(ended) = self.tasks.join_next().await {
+            if let Err(error) = ended
+                && let Ok(panic) = error.try_into_panic()
+            {
+                let reason = Panicked::from(&*panic).to_string();
+                return failure.report(Error::Task { reason });
+            }
+        }
+        std::future::pending::<()>().await;
+    }
+}
+
+fn health_monitor(shared: &Shared, raft: &RaftNode) -> HealthMonitor {
+    HealthMonitor {
+        raft: raft.clone(),
+        local: shared.local.clone(),
+        presence: shared.presence.clone(),
+        role: shared.role.subscribe(),
+        health: shared.health.clone(),
+        max_ack_age: 2 * shared.config.timing.election_max,
+    }
+}
+
+fn changer(shared: &Shared, raft: &RaftNode) -> Changer {
+    let transfer = LeaderTransfer {
+        raft: raft.clone(),
+        presence: shared.presence.clone(),
+        role: shared.role.clone(),
+        timeout: 2 * shared.config.timing.election_max,
+    };
+    Changer {
+        raft: raft.clone(),
+        local: shared.local.clone(),
+        links: shared.links.clone(),
+        credentials: shared.credentials.clone(),
+        presence: shared.presence.clone(),
+        tracker: ProgressTracker {
+            raft: raft.clone(),
+            log: shared.log.get().expect("it was opened").clone(),
+            tracks: Arc::default(),
+            node: shared.config.node_id,
+        },
+        transfer,
+        change_lock: ChangeLock::default(),
+    }
+}
+
+/// Stops the node when its log has failed, even if no operation is waiting on the log: a node that
+/// cannot store entries must not keep acknowledging heartbeats.
+async fn watch_log(log: Arc<CommitLog>, failure: FatalError) {
+    let error = loop {
+        match log.failure() {
+            Some(error) => break error,
+            None => sleep(LOG_CHECK_INTERVAL).await,
+        }
+    };
+    failure.report(error.into());
+}
