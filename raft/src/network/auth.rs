@@ -196,16 +196,16 @@ impl Credentials {
     }
 
     /// The HMAC token for `nonce`, which proves that this node knows the secret; empty without one.
-    pub(crate) fn proof(&self, nonce: &[u8]) -> Vec<u8> {
+    pub(crate) fn token(&self, nonce: &[u8]) -> Vec<u8> {
         let Some(secret) = &self.secret else { return Vec::new() };
         self.token_mac(secret, self.node, nonce).finalize().into_bytes().to_vec()
     }
 
-    /// Whether `proof` is `peer`'s valid HMAC token for `nonce`.
-    pub(crate) fn is_valid_token(&self, peer: NodeId, nonce: &[u8], proof: &[u8]) -> bool {
+    /// Whether `token` is `peer`'s valid HMAC token for `nonce`.
+    pub(crate) fn is_valid_token(&self, peer: NodeId, nonce: &[u8], token: &[u8]) -> bool {
         match &self.secret {
-            Some(secret) => self.token_mac(secret, peer, nonce).verify_slice(proof).is_ok(),
-            None => proof.is_empty(),
+            Some(secret) => self.token_mac(secret, peer, nonce).verify_slice(token).is_ok(),
+            None => token.is_empty(),
         }
     }
 
@@ -432,9 +432,9 @@ mod tests {
         let (one, two) = (node(1, Some(SECRET), None), node(2, Some(SECRET), None));
         let liar = node(2, Some(OTHER_SECRET), None);
         let asked = nonce();
-        assert!(one.is_valid_token(NodeId(2), &asked, &two.proof(&asked)));
-        assert!(!one.is_valid_token(NodeId(2), &nonce(), &two.proof(&asked)));
-        assert!(!one.is_valid_token(NodeId(2), &asked, &liar.proof(&asked)));
+        assert!(one.is_valid_token(NodeId(2), &asked, &two.token(&asked)));
+        assert!(!one.is_valid_token(NodeId(2), &nonce(), &two.token(&asked)));
+        assert!(!one.is_valid_token(NodeId(2), &asked, &liar.token(&asked)));
         assert!(!one.is_valid_token(NodeId(2), &asked, b""));
     }
 }

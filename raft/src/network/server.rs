@@ -145,7 +145,7 @@ impl Raft for Server {
         let caller = self.credentials.authenticate(&request, Method::Hello)?;
         let message = request.into_inner();
         self.introduced(caller, message.from.as_ref())?;
-        let proof = self.credentials.proof(&message.nonce).into();
+        let proof = self.credentials.token(&message.nonce).into();
         let from = Some(self.local.introduction());
         let removed = self.has_removed(caller, message.from.as_ref());
         let mut response = Response::new(rpc::HelloResponse { from, proof, removed });
@@ -161,7 +161,7 @@ impl Raft for Server {
     ) -> Result<Response<rpc::JoinResponse>, Status> {
         self.credentials.authenticate(&request, Method::Join)?;
         let message = request.into_inner();
-        let proof = self.credentials.proof(&message.nonce).into();
+        let proof = self.credentials.token(&message.nonce).into();
         let result = self.join_handler.receive(message).await?;
         let node_id = self.local.node.0;
         Ok(Response::new(rpc::JoinResponse { proof, node_id, ..result }))
