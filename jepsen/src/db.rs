@@ -1,5 +1,6 @@
 //! The programs under test: processes, their disks, and what they say of themselves.
 
+pub mod arguments;
 mod boot;
 mod cluster;
 pub mod disk;

@@ -4,11 +4,13 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use futures::future::join_all;
 use jepsen::Verdict;
+use jepsen::db::arguments;
 use proto::{admin, v2};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::SemaphorePermit;
 
 use crate::address::Host;
 use crate::consumer::Consumer;
@@ -20,28 +22,10 @@ use crate::node::{Addresses, Node};
 use crate::producer::Producer;
 use crate::scratch::Scratch;
 use crate::status::Status;
-use crate::{eventually, scaled};
+use crate::{eventually, slots};
 
-/// Slots for the clusters of one test process. Clusters mostly wait, so two cores serve this many.
-const AT_ONCE: u32 = 6;
-static PERMITS: Semaphore = Semaphore::const_new(AT_ONCE as usize);
-
-/// Reserves the machine for a test that loads or measures it: all of it in the long run, a double
-/// share in the short run, which asserts no time limits.
-///
-/// # Panics
-/// Never: the permits are not closed.
-pub async fn alone() -> SemaphorePermit<'static> {
-    PERMITS.acquire_many(scaled(2, AT_ONCE)).await.expect("never closed")
-}
-
-/// How long a group may take to form, or to find a leader after a fault. Generous: a loaded
-/// machine is no failure. What is promised about time is measured by tests of its own.
-pub const ELECTION: Duration = Duration::from_secs(20);
-/// How long replicas may take to apply the same.
-pub const CATCH_UP: Duration = Duration::from_secs(60);
-/// How long reading everything may take.
-pub const DRAIN: Duration = Duration::from_secs(90);
+pub use crate::slots::alone;
+pub use crate::timeouts::{CATCH_UP, DRAIN, ELECTION};
 
 /// The name of all NameServers of a cluster, in the hosts file that [`Cluster::names`] writes.
 pub const NAMESERVERS: &str = "namesrv.raftmq.test";
@@ -115,7 +99,7 @@ impl Plan {
     pub async fn lay_out(self) -> Cluster {
         let permit = match self.alone {
             true => alone().await,
-            false => PERMITS.acquire_many(scaled(1, 2)).await.expect("never closed"),
+            false => slots::shared().await,
         };
         Cluster::new(self, permit)
     }
@@ -192,9 +176,7 @@ impl Cluster {
         };
         let mut settings = plan.settings;
         if plan.network.is_some() {
-            let secret = path("secret".to_owned());
-            std::fs::write(&secret, "replicas that are not on one machine need one\n")
-                .expect("a file for the secret");
+            let secret = arguments::write_secret(scratch.path()).expect("a file for the secret");
             settings.push(("raft_secret_file".to_owned(), secret.display().to_string()));
         }
         let mut cluster = Self {
@@ -227,8 +209,7 @@ impl Cluster {
             0 => self.broker_name.clone(),
             further => format!("broker-{}", char::from(b'a' + further)),
         };
-        let peers = (1..).zip(addresses).map(|(id, a): (u64, _)| format!("{id}={}", a.raft));
-        let peers = peers.collect::<Vec<_>>().join(",");
+        let peers = arguments::peers((1..).zip(addresses.iter().map(|a| a.raft)));
         let node = |(id, addresses): (u64, &Addresses)| {
             let path = |end: &str| self.scratch.path().join(format!("{name}-{id}{end}"));
             Arc::new(Node::new(
@@ -278,15 +259,11 @@ impl Cluster {
         assert!(group.nodes.iter().all(|node| node.id != id), "node {id} exists");
         let addresses = Addresses::beside(self.host.free_port(), self.host);
         let members = group.nodes.iter().filter(|node| node.is_running());
-        let members: Vec<String> = members.map(|node| node.addresses.raft.to_string()).collect();
-        let arrival = ["--join".into(), members.join(",").into(), "--raft-listen".into()];
-        let arrival = arrival.into_iter().chain([addresses.raft.to_string().into()]);
+        let members: Vec<SocketAddr> = members.map(|node| node.addresses.raft).collect();
         let name = group.name.clone();
         let path = |end: &str| self.scratch.path().join(format!("{name}-{id}{end}"));
-        let mut arguments = self.arguments_of(&name, arrival.collect());
-        for (key, value) in settings {
-            arguments.extend(["--set".into(), format!("{key}={value}").into()]);
-        }
+        let mut arguments = self.arguments_of(&name, arguments::join(&members, addresses.raft));
+        arguments.extend(arguments::settings(settings));
         let node = Arc::new(Node::new(id, addresses, path(""), path(".log"), arguments));
         node.start();
         self.groups[0].nodes.push(Arc::clone(&node));
@@ -307,24 +284,15 @@ impl Cluster {
     /// The arguments that all replicas share, with this name and these peers.
     #[must_use]
     pub fn arguments(&self, broker_name: &str, peers: &str) -> Vec<OsString> {
-        self.arguments_of(broker_name, ["--raft-peers".into(), peers.into()].into())
+        self.arguments_of(broker_name, arguments::bootstrap(peers))
     }
 
-    fn arguments_of(&self, broker_name: &str, arrival: Vec<OsString>) -> Vec<OsString> {
-        let mut arguments: Vec<OsString> = vec!["--broker-name".into(), broker_name.into()];
-        arguments.extend(arrival);
-        if !self.nameservers.is_empty() {
-            let all: Vec<String> = self.nameservers.iter().map(|n| n.address.to_string()).collect();
-            arguments.extend(["--namesrv".into(), all.join(",").into()]);
-        }
-        // What else is on the disk of the machine that tests is not what is tested.
-        for bound in ["log.disk_high=100", "log.disk_full=100"] {
-            arguments.extend(["--set".into(), bound.into()]);
-        }
-        for (key, value) in &self.settings {
-            arguments.extend(["--set".into(), format!("{key}={value}").into()]);
-        }
-        arguments
+    fn arguments_of(&self, broker_name: &str, membership: Vec<OsString>) -> Vec<OsString> {
+        let nameservers: Vec<SocketAddr> = self.nameservers.iter().map(|n| n.address).collect();
+        // The disk usage of the machine must not affect a test.
+        let disk = arguments::settings(&[("log.disk_high", 100), ("log.disk_full", 100)]);
+        let group = arguments::group(broker_name, &nameservers);
+        [group, membership, disk, arguments::settings(&self.settings)].concat()
     }
 
     /// The `--raft-peers` of the first group.
@@ -496,9 +464,8 @@ impl Cluster {
     /// # Panics
     /// When that is not so.
     pub async fn finish_with_everything_received(self, topic: &str, groups: &[&str]) -> Verdict {
-        for group in groups {
-            self.consumer(group, topic).receives_everything(DRAIN).await;
-        }
+        let drain = async |group| self.consumer(group, topic).receives_everything(DRAIN).await;
+        join_all(groups.iter().copied().map(drain)).await;
         let verdict = self.ledger.must_hold(groups);
         self.finish().await;
         verdict

@@ -244,10 +244,25 @@ impl Consumer {
     /// # Panics
     /// When that takes longer than `budget`.
     pub async fn receives_everything(&mut self, budget: Duration) {
+        self.drain(budget, true).await;
+    }
+
+    /// Like [`Self::receives_everything`] without the final empty poll, which takes 5 s.
+    ///
+    /// # Panics
+    /// If that takes longer than `budget`.
+    pub async fn catches_up(&mut self, budget: Duration) {
+        self.drain(budget, false).await;
+    }
+
+    async fn drain(&mut self, budget: Duration, until_empty: bool) {
         let start = Instant::now();
         let mut last_failure = None;
         loop {
             let complete = self.ledger.received_all(&self.group);
+            if complete && !until_empty {
+                return;
+            }
             let poll = if complete { Duration::from_secs(5) } else { Duration::from_secs(6) };
             assert!(
                 start.elapsed() < budget,

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::cluster::{CATCH_UP, ELECTION};
 use crate::eventually;
 use crate::node::Node;
 use crate::status::{Role, Status};
+use crate::timeouts::{CATCH_UP, ELECTION};
 
 /// A broker group.
 #[derive(Debug)]
@@ -65,6 +65,22 @@ impl BrokerGroup {
     /// Starts every replica.
     pub fn start(&self) {
         self.nodes.iter().for_each(|node| node.start());
+    }
+
+    /// Waits until every running replica has purged its log down to `bytes`.
+    ///
+    /// # Panics
+    /// If one does not in time.
+    pub async fn logs_shrink_to(&self, bytes: u64) {
+        for node in self.nodes.iter().filter(|node| node.is_active()) {
+            eventually(&format!("{node:?} purges its log"), CATCH_UP, async || {
+                let metric = async |name| node.metric(name).await.map_err(|e| format!("{e:#}"));
+                let start = metric("raftmq_log_start_offset").await?;
+                let size = metric("raftmq_log_end_offset").await? - start;
+                if size <= bytes as f64 { Ok(()) } else { Err(format!("{size} bytes")) }
+            })
+            .await;
+        }
     }
 
     /// Waits until all running replicas have applied everything that the leader committed, and

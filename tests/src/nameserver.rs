@@ -1,6 +1,5 @@
 //! A `namesrv` process.
 
-use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitStatus;
@@ -27,12 +26,7 @@ impl NameServer {
     /// Describes a NameServer; nothing runs yet.
     #[must_use]
     pub fn new(number: usize, address: SocketAddr, metrics: SocketAddr, log: PathBuf) -> Self {
-        let arguments: Vec<OsString> = vec![
-            "--listen".into(),
-            address.to_string().into(),
-            "--metrics".into(),
-            metrics.to_string().into(),
-        ];
+        let arguments = jepsen::db::arguments::nameserver(address, metrics);
         let name = format!("namesrv {number}");
         let process = Process::new(name, binaries::program("namesrv"), arguments, log);
         Self { address, metrics, process: Mutex::new(process) }

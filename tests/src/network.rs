@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use jepsen::net::{Cut, Rules, Switch};
 use rustix::process::geteuid;
 
-use crate::cluster::alone;
+use crate::slots::alone;
 
 /// Set in the process that has the network.
 pub(crate) const INSIDE: &str = "MQTEST_IN_NETWORK";

@@ -10,16 +10,17 @@ use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use jepsen::db::arguments::replica;
 use raftmq_client::Credentials;
 
 use crate::address::Host;
 use crate::binaries;
-use crate::cluster::CATCH_UP;
 use crate::eventually;
 use crate::http;
 use crate::process::Process;
 use crate::rpc::Rpc;
 use crate::status::Status;
+use crate::timeouts::CATCH_UP;
 
 /// How long an orderly stop may take.
 pub const STOP: Duration = Duration::from_secs(15);
@@ -69,7 +70,7 @@ impl Node {
     ) -> Self {
         let name = format!("broker {id}");
         let program = binaries::program("broker");
-        let mut all = Self::own_arguments(id, &addresses, &directory);
+        let mut all = replica(id, addresses.client, addresses.metrics, &directory);
         all.extend(arguments);
         Self {
             id,
@@ -80,20 +81,10 @@ impl Node {
         }
     }
 
-    fn own_arguments(id: u64, addresses: &Addresses, directory: &Path) -> Vec<OsString> {
-        let mut arguments: Vec<OsString> = Vec::new();
-        let mut add = |flag: &str, value: OsString| arguments.extend([flag.into(), value]);
-        add("--node-id", id.to_string().into());
-        add("--listen", addresses.client.to_string().into());
-        add("--advertise", addresses.client.to_string().into());
-        add("--metrics", addresses.metrics.to_string().into());
-        add("--data-dir", directory.into());
-        arguments
-    }
-
     /// Replaces the arguments of the next start, those for id, addresses and directory aside.
     pub fn set_arguments(&self, arguments: Vec<OsString>) {
-        let mut all = Self::own_arguments(self.id, &self.addresses, &self.directory);
+        let Addresses { client, metrics, .. } = self.addresses;
+        let mut all = replica(self.id, client, metrics, &self.directory);
         all.extend(arguments);
         self.process().set_arguments(all);
     }
@@ -250,9 +241,7 @@ impl Node {
     /// The same without mapped files.
     pub fn anonymous_memory(&self) -> Result<u64> {
         let pid = self.process().pid().context("not running")?;
-        let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-        Ok(line.context("no RssAnon")?.trim_end_matches("kB").trim().parse::<u64>()? << 10)
+        crate::process::anonymous_memory(pid)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use raftmq_client::Tls;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
@@ -34,7 +35,7 @@ pub async fn channel(address: SocketAddr) -> Result<Channel> {
 pub async fn certificate_of(address: SocketAddr) -> Result<String> {
     let stream = connect(address).await?;
     let shown = stream.get_ref().1.peer_certificates().and_then(|all| all.first());
-    let text = base64(shown.context("no certificate")?.as_ref());
+    let text = BASE64_STANDARD.encode(shown.context("no certificate")?);
     let lines: Vec<&str> = text
         .as_bytes()
         .chunks(64)
@@ -42,30 +43,4 @@ pub async fn certificate_of(address: SocketAddr) -> Result<String> {
         .collect();
     let body = lines.join("\n");
     Ok(format!("-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n"))
-}
-
-fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::new();
-    for chunk in bytes.chunks(3) {
-        let group = chunk.iter().fold(0_u32, |group, byte| group << 8 | u32::from(*byte));
-        let group = group << (8 * (3 - chunk.len()));
-        for place in 0..4 {
-            let symbol = ALPHABET[(group >> (18 - 6 * place) & 63) as usize];
-            text.push(if place <= chunk.len() { char::from(symbol) } else { '=' });
-        }
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn base64_is_as_everywhere() {
-        for (plain, coded) in
-            [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foobar", "Zm9vYmFy")]
-        {
-            assert_eq!(super::base64(plain.as_bytes()), coded);
-        }
-    }
 }

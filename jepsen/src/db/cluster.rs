@@ -2,15 +2,17 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, Result, ensure};
 use proto::Credentials;
 
+use super::arguments;
 use super::disk::Disk;
-use super::member::Member;
+use super::member::{METRICS, Member};
 use crate::client::Rpc;
 use crate::net::Switch;
 
@@ -70,9 +72,9 @@ pub struct Cluster {
 struct Recipe {
     broker_name: &'static str,
     secret: PathBuf,
-    /// Those that found the group, with their Raft addresses.
-    founders: Vec<String>,
-    namesrv: String,
+    /// The value of `--raft-peers`.
+    peers: String,
+    nameservers: Vec<SocketAddr>,
     settings: Vec<(String, String)>,
 }
 
@@ -82,8 +84,7 @@ impl Cluster {
         // Within this run: a disk that is taken away must not stay in the view of a broker.
         crate::net::run("mount", "--make-rshared /")?;
         fs::create_dir_all(&layout.logs)?;
-        let secret = layout.scratch.join("secret");
-        fs::write(&secret, "replicas that are not on one machine need one\n")?;
+        let secret = arguments::write_secret(&layout.scratch)?;
         let mut settings = layout.settings.clone();
         let mode = settings.iter().rfind(|(key, _)| key == "auth.mode");
         let mut auth: Vec<_> = mode.cloned().into_iter().collect();
@@ -101,13 +102,11 @@ impl Cluster {
                 nameserver(layout, switch, machine, nth + 1, &auth)
             })
             .collect::<Result<_>>()?;
-        let founders = (1..=layout.nodes).map(|id| format!("{id}={}:{RAFT}", switch.address(id)));
-        let access: Vec<String> = nameservers.iter().map(|n| n.client.to_string()).collect();
         let recipe = Recipe {
             broker_name: BROKER,
             secret,
-            founders: founders.collect(),
-            namesrv: access.join(","),
+            peers: peers(switch, 1..=layout.nodes),
+            nameservers: nameservers.iter().map(|nameserver| nameserver.client).collect(),
             settings,
         };
         let mut nodes = Vec::new();
@@ -134,8 +133,8 @@ impl Cluster {
     ) -> Result<Member> {
         let id = layout.nodes + 1;
         self.switch.plug_in(id)?;
-        let founders = vec![format!("{id}={}:{RAFT}", self.switch.address(id))];
-        let recipe = Recipe { broker_name, founders, ..self.recipe.clone() };
+        let recipe =
+            Recipe { broker_name, peers: peers(self.switch, id..=id), ..self.recipe.clone() };
         let node = broker(layout, self.switch, id, &recipe)?;
         node.set_prefix(self.switch.on(id));
         Ok(node)
@@ -148,15 +147,11 @@ impl Cluster {
         node.disk()?.wipe()?;
         let id = self.last_id.fetch_add(1, Ordering::SeqCst) + 1;
         // A port of its own: nobody takes it for the one that was there before.
-        let raft = (node.address, raft_port(id)?);
-        let members = self.nodes.iter().filter(|other| other.id() != node.id());
-        let members = members.map(|other| Ok((other.address, raft_port(other.id())?)));
-        let members: Vec<String> = members
-            .map(|at: Result<(Ipv4Addr, u16)>| at.map(|at| SocketAddr::from(at).to_string()))
-            .collect::<Result<_>>()?;
-        let arrival =
-            [("--join", members.join(",")), ("--raft-listen", SocketAddr::from(raft).to_string())];
-        let arguments = self.recipe.arguments(id, node.client, &node.disk()?.data(), &arrival);
+        let raft = (node.address, raft_port(id)?).into();
+        let others = self.nodes.iter().filter(|other| other.id() != node.id());
+        let members = others.map(|other| Ok((other.address, raft_port(other.id())?).into()));
+        let join = arguments::join(&members.collect::<Result<Vec<_>>>()?, raft);
+        let arguments = self.recipe.arguments(id, node.client, &node.disk()?.data(), join);
         node.become_another(id, arguments);
         Ok(id)
     }
@@ -220,20 +215,18 @@ fn nameserver(
     let address = switch.address(machine);
     let client = SocketAddr::from((address, NAMESRV));
     let name = format!("ns{nth}");
-    let mut arguments: Vec<OsString> = vec![
-        "--listen".into(),
-        client.to_string().into(),
-        "--metrics".into(),
-        format!("{address}:5557").into(),
-    ];
-    for (key, value) in settings {
-        arguments.extend(["--set".into(), format!("{key}={value}").into()]);
-    }
+    let mut arguments = arguments::nameserver(client, (address, METRICS).into());
+    arguments.extend(arguments::settings(settings));
     let log = layout.logs.join(format!("{name}.log"));
     let program = program(layout, "namesrv")?;
     let member = Member::new((name, 0), client, None, &program, arguments, log);
     member.set_prefix(switch.on(machine));
     Ok(member)
+}
+
+/// The `--raft-peers` of a group with these node ids, each on the machine of that number.
+fn peers(switch: Switch, ids: RangeInclusive<u8>) -> String {
+    arguments::peers(ids.map(|id| (id.into(), (switch.address(id), RAFT).into())))
 }
 
 /// Founders are the first to have their ids; each later one has a port of its own.
@@ -254,8 +247,8 @@ fn broker(layout: &Layout, switch: Switch, id: u8, recipe: &Recipe) -> Result<Me
         false => disk,
     };
     let disk = disk.with_context(|| format!("the disk of {name}"))?;
-    let arrival = [("--raft-peers", recipe.founders.join(","))];
-    let arguments = recipe.arguments(id.into(), client, &disk.data(), &arrival);
+    let bootstrap = arguments::bootstrap(&recipe.peers);
+    let arguments = recipe.arguments(id.into(), client, &disk.data(), bootstrap);
     let log = layout.logs.join(format!("{name}.log"));
     let program = program(layout, "broker")?;
     let identity = (name, u64::from(id));
@@ -263,32 +256,21 @@ fn broker(layout: &Layout, switch: Switch, id: u8, recipe: &Recipe) -> Result<Me
 }
 
 impl Recipe {
-    /// The arguments of the node `id`, which comes to the group by `arrival`.
+    /// The command line of node `id`; `membership` makes it bootstrap or join the group.
     fn arguments(
         &self,
         id: u64,
         client: SocketAddr,
         data: &Path,
-        arrival: &[(&str, String)],
+        membership: Vec<OsString>,
     ) -> Vec<OsString> {
-        let mut arguments: Vec<OsString> = Vec::new();
-        let mut add = |flag: &str, value: OsString| arguments.extend([flag.into(), value]);
-        add("--broker-name", self.broker_name.into());
-        add("--node-id", id.to_string().into());
-        for (flag, value) in arrival {
-            add(flag, value.into());
-        }
-        add("--listen", client.to_string().into());
-        add("--advertise", client.to_string().into());
-        add("--metrics", format!("{}:5557", client.ip()).into());
-        add("--data-dir", data.into());
-        add("--raft-secret-file", self.secret.clone().into());
-        if !self.namesrv.is_empty() {
-            add("--namesrv", self.namesrv.clone().into());
-        }
-        for (key, value) in &self.settings {
-            add("--set", format!("{key}={value}").into());
-        }
-        arguments
+        [
+            arguments::replica(id, client, (client.ip(), METRICS).into(), data),
+            arguments::group(self.broker_name, &self.nameservers),
+            membership,
+            vec!["--raft-secret-file".into(), self.secret.clone().into()],
+            arguments::settings(&self.settings),
+        ]
+        .concat()
     }
 }

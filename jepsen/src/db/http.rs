@@ -1,46 +1,61 @@
-//! Just enough of HTTP to read the status page of a node, without waiting for one that hangs.
+//! Reads a node's HTTP endpoints, with a timeout for nodes that hang.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::Duration;
+use std::{panic, thread};
 
 use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Empty};
+use hyper::client::conn::http1;
+use hyper::{Request, StatusCode, header};
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
-/// A page that takes longer comes from a node that is paused or overloaded.
-const TIMEOUT: Duration = Duration::from_millis(1000);
+/// For each of connecting, the response's head and its body. A node that takes longer is paused or
+/// overloaded.
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The body of `GET path`; any status but 200 is an error. Blocks for at most a few seconds.
 pub fn get(address: SocketAddr, path: &str) -> Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT).context("connect")?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).context("read the answer")?;
-    let answer = String::from_utf8_lossy(&answer);
-    let (head, body) = answer.split_once("\r\n\r\n").context("an answer without a body")?;
-    let status = head.lines().next().unwrap_or_default();
-    ensure!(status.split(' ').nth(1) == Some("200"), "{path}: {status}: {body}");
-    if head.to_ascii_lowercase().contains("transfer-encoding: chunked") {
-        return dechunk(body);
-    }
-    Ok(body.to_owned())
+    // The caller may be inside a runtime, where no other one can be started.
+    thread::scope(|scope| scope.spawn(|| get_on_new_runtime(address, path)).join())
+        .unwrap_or_else(|payload| panic::resume_unwind(payload))
 }
 
-fn dechunk(mut rest: &str) -> Result<String> {
-    let mut body = String::new();
-    loop {
-        let (size, after) = rest.split_once("\r\n").context("a chunk without a size")?;
-        let size = usize::from_str_radix(size.trim(), 16).context("a chunk's size")?;
-        if size == 0 {
-            return Ok(body);
-        }
-        body.push_str(after.get(..size).context("a torn chunk")?);
-        rest = after.get(size + 2..).context("a torn chunk")?;
-    }
-}
-
-/// [`get`] without blocking the tests' executor.
+/// [`get`] without blocking the executor. A busy executor cannot make it time out.
 pub async fn get_async(address: SocketAddr, path: &'static str) -> Result<String> {
-    tokio::task::spawn_blocking(move || get(address, path)).await?
+    tokio::task::spawn_blocking(move || get_on_new_runtime(address, path)).await?
+}
+
+fn get_on_new_runtime(address: SocketAddr, path: &str) -> Result<String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        let stream = within_timeout(TcpStream::connect(address)).await.context("connect")?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        let request = Request::get(path)
+            .header(header::HOST, address.to_string())
+            .header(header::CONNECTION, "close")
+            .body(Empty::<Bytes>::new())?;
+        let response = within_timeout(sender.send_request(request)).await;
+        let (head, body) = response.context("read the response")?.into_parts();
+        let body = within_timeout(body.collect()).await.context("read the body")?.to_bytes();
+        let body = String::from_utf8_lossy(&body).into_owned();
+        ensure!(
+            head.status == StatusCode::OK,
+            "{path}: {:?} {}: {body}",
+            head.version,
+            head.status
+        );
+        Ok(body)
+    })
+}
+
+async fn within_timeout<T, E>(step: impl Future<Output = Result<T, E>>) -> Result<T>
+where
+    anyhow::Error: From<E>,
+{
+    timeout(TIMEOUT, step).await.context("timed out")?.map_err(Into::into)
 }

@@ -15,7 +15,7 @@ use super::process::Process;
 use super::status::{self, Status};
 
 /// The ports of a machine of one's own.
-const METRICS: u16 = 5557;
+pub(super) const METRICS: u16 = 5557;
 
 /// Who was let to end by itself may take so long to do it.
 const ENDS_WITHIN: Duration = Duration::from_secs(3);

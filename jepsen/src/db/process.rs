@@ -276,6 +276,11 @@ pub fn peak_memory(pid: u32) -> Result<u64> {
     memory(pid, "VmHWM:")
 }
 
+/// Resident memory of a process without mapped files, in bytes.
+pub fn anonymous_memory(pid: u32) -> Result<u64> {
+    memory(pid, "RssAnon:")
+}
+
 fn memory(pid: u32, which: &'static str) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).context("process status")?;
     let line = status.lines().find_map(|line| line.strip_prefix(which)).context(which)?;

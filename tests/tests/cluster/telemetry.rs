@@ -6,13 +6,14 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
+use hyper::Request;
 use serde_json::Value;
 use tests::address::Host;
 use tests::cluster::ELECTION;
 use tests::process::Process;
 use tests::scratch::Scratch;
-use tests::{Cluster, binaries, eventually};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tests::{Cluster, binaries, eventually, http_server};
 use tokio::net::TcpListener;
 
 /// The events of a node's life and the lines that tell of them.
@@ -50,46 +51,25 @@ async fn a_nodes_life_is_told_in_one_json_object_a_line() {
     cluster.finish().await;
 }
 
-/// The bodies of the requests that came, and the lines that they began with.
+/// A fake OTLP collector that keeps the last request.
 #[derive(Clone, Default)]
-struct Collector(Arc<Mutex<Vec<Request>>>);
-
-/// The line that it begins with, and its body.
-type Request = (String, Vec<u8>);
+struct Collector(Arc<Mutex<Option<Request<Bytes>>>>);
 
 impl Collector {
-    /// Answers every request with 200.
+    /// Returns its port.
     async fn listen(&self) -> u16 {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
-        let all = self.clone();
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                let all = all.clone();
-                tokio::spawn(async move {
-                    let mut stream = BufReader::new(stream);
-                    let (mut head, mut length) = (String::new(), 0);
-                    loop {
-                        let mut line = String::new();
-                        stream.read_line(&mut line).await.expect("a line");
-                        if line.trim().is_empty() {
-                            break;
-                        }
-                        let lower = line.to_lowercase();
-                        if let Some(value) = lower.strip_prefix("content-length:") {
-                            length = value.trim().parse().expect("a number");
-                        }
-                        head.push_str(&lower);
-                    }
-                    let mut body = vec![0; length];
-                    stream.read_exact(&mut body).await.expect("a body");
-                    let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
-                    stream.get_mut().write_all(answer).await.expect("it listens");
-                    all.0.lock().expect("no holder panics").push((head, body));
-                });
-            }
-        });
+        let last = Arc::clone(&self.0);
+        tokio::spawn(http_server::serve(listener, move |request| {
+            *last.lock().expect("no holder panics") = Some(request);
+            String::new()
+        }));
         port
+    }
+
+    fn last(&self) -> Result<Request<Bytes>, &'static str> {
+        self.0.lock().expect("no holder panics").clone().ok_or("no request yet")
     }
 }
 
@@ -126,11 +106,10 @@ async fn metrics_reach_a_collector_as_its_own_classes_read_them() {
     cluster.topic("orders", 2).await;
     assert_eq!(cluster.producer("orders").send(7, 1).await, 7);
     let metrics = eventually("seven messages are told", ELECTION, async || {
-        let last = collector.0.lock().expect("no holder panics").last().cloned();
-        let (head, body) = last.ok_or("nothing came")?;
-        assert!(head.starts_with("post /v1/metrics http/1.1"), "{head}");
-        assert!(head.contains("content-type: application/x-protobuf"), "{head}");
-        let push = decoded(&body);
+        let request = collector.last()?;
+        assert_eq!((request.method().as_str(), request.uri().path()), ("POST", "/v1/metrics"));
+        assert_eq!(request.headers()["content-type"], "application/x-protobuf");
+        let push = decoded(request.body());
         let metrics = push["resourceMetrics"][0].clone();
         let of = |name: &str| {
             let all = metrics["scopeMetrics"][0]["metrics"].as_array().expect("metrics").iter();
@@ -172,9 +151,7 @@ async fn a_nameserver_is_seen_in_the_same_ways() {
     let mut nameserver = Process::new("namesrv".into(), program, arguments, log);
     nameserver.start();
     let metrics = eventually("its metrics arrive", ELECTION, async || {
-        let last = collector.0.lock().expect("no holder panics").last().cloned();
-        let (_, body) = last.ok_or("nothing came")?;
-        Ok::<_, String>(decoded(&body)["resourceMetrics"][0].clone())
+        Ok(decoded(collector.last()?.body())["resourceMetrics"][0].clone())
     })
     .await;
     let attributes = metrics["resource"]["attributes"].to_string();

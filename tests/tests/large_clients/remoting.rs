@@ -1,7 +1,6 @@
 //! Classic clients other than those of `make test`.
 
-use tests::{Cluster, classic};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tests::{Cluster, classic, http_server};
 use tokio::net::TcpListener;
 
 use crate::PATIENCE;
@@ -50,18 +49,6 @@ async fn the_spring_starter_works() {
     cluster.finish().await;
 }
 
-/// RocketMQ's address server: any request gets the list of NameServers.
-async fn serve_addresses(listener: TcpListener, addresses: String) -> std::io::Result<()> {
-    let head =
-        format!("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}", addresses.len());
-    loop {
-        let (mut stream, _) = listener.accept().await?;
-        let mut request = BufReader::new(&mut stream).lines();
-        while request.next_line().await?.is_some_and(|line| !line.is_empty()) {}
-        stream.write_all(format!("{head}\r\n\r\n{addresses}").as_bytes()).await?;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_classic_java_client_finds_name_servers_in_all_four_ways() {
     let class_path = classic::install(classic::CURRENT);
@@ -79,7 +66,8 @@ async fn the_classic_java_client_finds_name_servers_in_all_four_ways() {
     run(&list, &[], &[]).await;
     run("-", &[&format!("NAMESRV_ADDR={list}")], &[]).await;
     run("-", &[], &[&format!("rocketmq.namesrv.addr={list}")]).await;
-    let address_server = tokio::spawn(serve_addresses(listener, list));
+    // RocketMQ's address server responds to any request with the list of NameServers.
+    let address_server = tokio::spawn(http_server::serve(listener, move |_| list.clone()));
     run("-", &[], &[]).await;
     address_server.abort();
     cluster.finish().await;
