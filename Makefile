@@ -15,21 +15,32 @@ RELEASE := $(TARGET)/release
 # The binaries under test: the shipped ones, the fault suite and broker-faults.
 PROGRAMS := $(TARGET)/programs
 SHIPPED := broker namesrv mqadmin mqbench
+# The profile of the binaries that `make test` starts. With ONLY it is `test`, which is incremental.
+PROFILE := $(if $(ONLY),test,release)
+ifeq ($(filter release test,$(PROFILE)),)
+$(error PROFILE must be release or test)
+endif
 
-# Always the same packages, so that cargo selects the same features and builds each dependency once.
+# Compiles the named binaries and their dependencies, nothing else. `-p tests` only makes cargo
+# select the same features as for the demo and the benchmarks, so each dependency is built once.
 BUILD_RELEASE := .ci/cargo build --locked --release -p broker -p namesrv -p cli -p tests $(SHIPPED:%=--bin %)
-TEST := MQTEST_BIN_DIR="$(PROGRAMS)" MQTEST_PYTHON="$(TARGET)/clients/python/bin/python" \
-	.ci/cargo test --locked --workspace --all-features --no-fail-fast
+# `--examples` makes cargo select the features of dev-dependencies, so `cargo test` reuses this build.
+BUILD_TEST := .ci/cargo build --locked --workspace --all-features --profile test --examples
+ENV_release := MQTEST_BIN_DIR="$(PROGRAMS)"
+ENV_test := MQTEST_BIN_DIR="$(PROGRAMS)-test" MQTEST_UNOPTIMISED=1
+ENV_PYTHON := MQTEST_PYTHON="$(TARGET)/clients/python/bin/python"
+TEST := $(ENV_release) $(ENV_PYTHON) .ci/cargo test --locked --workspace --all-features --no-fail-fast
 # `--all-targets` leaves out the tests with `test = false`, the API check among them, even beside
 # `--test '*'`. So lint runs it twice; the second run compiles only those.
 CLIPPY := .ci/cargo clippy --locked --workspace --all-features
 # Tests that need root are reported as ignored, with their reason, for any other user.
-TEST_FLAGS := --test-threads $(TEST_THREADS) $(if $(filter 0,$(shell id -u)),--include-ignored)
+TEST_FLAGS := --test-threads=$(TEST_THREADS) $(if $(filter 0,$(shell id -u)),--include-ignored)
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help demo cluster install test test-long test-clients lint fix check bench bench-clients \
-	bench-acl bench-long bench-peers jepsen api-baseline doc dist package release build programs clients packages packages-clients packages-faults
+	bench-acl bench-long bench-peers jepsen api-baseline doc dist package release build programs \
+	programs-test clients packages packages-clients packages-faults
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 16
@@ -48,8 +59,8 @@ dist: release ## build the release archive, in dist/ of the target directory
 	@.ci/dist check "$(RELEASE)"
 	@.ci/dist pack "$(RELEASE)" "$(TARGET)/dist"
 
-test: programs clients ## unit, property, crash and cluster tests (ONLY=part of a test's name)
-	$(TEST) -- $(TEST_FLAGS) $(ONLY)
+test: $(if $(filter test,$(PROFILE)),programs-test,programs) clients ## unit, property, crash and cluster tests (ONLY=part of a test's name, PROFILE=release|test)
+	$(ENV_$(PROFILE)) $(ENV_PYTHON) .ci/test.py $(TEST_FLAGS) $(ONLY)
 
 test-long: programs clients ## cluster tests at full volume with their time limits, the upgrade from the release, and operator runs
 	MQTEST_RELEASED="$$(.ci/released "$(TARGET)/released")"; export MQTEST_RELEASED; \
@@ -120,10 +131,16 @@ programs: release
 	@install -CDt "$(PROGRAMS)" $(SHIPPED:%="$(RELEASE)/%") "$(TARGET)"/debug/{jepsen,jepsen-sim}
 	@install -C "$(TARGET)/debug/broker" "$(PROGRAMS)/broker-faults"
 
+# Links in a directory of their own, because the dev profile writes to debug/ too.
+programs-test: packages
+	$(BUILD_TEST) $(SHIPPED:%=--bin %) --bin jepsen
+	@mkdir -p "$(PROGRAMS)-test"
+	@cd "$(TARGET)/debug" && ln -f $(SHIPPED) jepsen "$(PROGRAMS)-test"
+
 clients: packages-faults
-	$(BUILD_RELEASE) --bin install_clients
+	$(BUILD_TEST) --bin install_clients
 	@.ci/packages browser
-	@"$(RELEASE)/install_clients"
+	@"$(TARGET)/debug/install_clients"
 	@.ci/promtool "$(TARGET)/clients"
 
 packages:

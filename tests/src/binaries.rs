@@ -7,6 +7,8 @@ use std::sync::OnceLock;
 /// Names a directory with `broker`, `namesrv`, `mqadmin` and `mqbench`, and keeps the tests from
 /// building them.
 const DIRECTORY: &str = "MQTEST_BIN_DIR";
+/// Set by `make test ONLY=NAME`, whose binaries in [`DIRECTORY`] are not the shipped build.
+const UNOPTIMISED: &str = "MQTEST_UNOPTIMISED";
 
 /// The path of the program `name`.
 ///
@@ -17,18 +19,20 @@ const DIRECTORY: &str = "MQTEST_BIN_DIR";
 /// When they do not build, or when the named directory does not hold the program.
 #[must_use]
 pub fn program(name: &str) -> PathBuf {
-    static BUILT: OnceLock<PathBuf> = OnceLock::new();
-    let directory = BUILT.get_or_init(|| match std::env::var_os(DIRECTORY) {
-        Some(directory) => PathBuf::from(directory),
-        None => build(),
-    });
-    let path = directory.join(name);
+    let path = std::env::var_os(DIRECTORY).map_or_else(built, PathBuf::from).join(name);
     assert!(
         path.exists(),
         "{} does not exist: run `make programs`, or name another directory with {DIRECTORY}",
         path.display()
     );
     path
+}
+
+/// Like [`program`], for a test that only holds for the shipped build. Builds that if the other
+/// tests run unoptimised binaries.
+#[must_use]
+pub fn shipped(name: &str) -> PathBuf {
+    if std::env::var_os(UNOPTIMISED).is_some() { built().join(name) } else { program(name) }
 }
 
 /// The root of the repository.
@@ -52,6 +56,11 @@ fn profile_directory() -> PathBuf {
     let in_deps = directory.file_name().is_some_and(|name| name == "deps");
     let profile = if in_deps { directory.parent().unwrap_or(directory) } else { directory };
     profile.to_owned()
+}
+
+fn built() -> PathBuf {
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    BUILT.get_or_init(build).clone()
 }
 
 fn build() -> PathBuf {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use tests::address::Host;
-use tests::binaries::{program, repository};
+use tests::binaries::{program, repository, shipped};
 use tests::eventually;
 use tests::mqadmin::SOON;
 use tests::node::{Addresses, Node};
@@ -31,12 +31,12 @@ fn said(output: &Output) -> String {
 
 #[test]
 fn the_tested_build_can_be_shipped_and_one_with_fault_hooks_cannot() {
-    let programs = program("broker").parent().expect("a directory").to_owned();
+    let programs = shipped("broker").parent().expect("a directory").to_owned();
     let output = dist(&[Path::new("check"), &programs]);
     assert!(output.status.success(), "{}", said(&output));
     for text in ["held by fault.hold", "sown as asked for"] {
         let contains = |name| {
-            let grep = Command::new("grep").args(["-qF", text]).arg(program(name)).status();
+            let grep = Command::new("grep").args(["-qF", text]).arg(shipped(name)).status();
             grep.expect("grep runs").success()
         };
         assert!(contains("broker-faults") && !contains("broker"), "{text}");
@@ -44,7 +44,7 @@ fn the_tested_build_can_be_shipped_and_one_with_fault_hooks_cannot() {
     let faulty = tempfile::tempdir().expect("a directory");
     for name in ["broker-faults", "namesrv", "mqadmin", "mqbench"] {
         let link = faulty.path().join(name.trim_end_matches("-faults"));
-        std::os::unix::fs::symlink(program(name), link).expect("a link");
+        std::os::unix::fs::symlink(shipped(name), link).expect("a link");
     }
     let output = dist(&[Path::new("check"), faulty.path()]);
     let said = said(&output);

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use jepsen::{Action, Fate};
+use tests::binaries::shipped;
 use tests::cluster::DRAIN;
 use tests::node::Node;
 use tests::rpc::Rpc;
@@ -196,7 +197,10 @@ async fn a_replica_writes_hardly_more_than_the_bodies() {
 /// An idle broker and an idle NameServer are small.
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_processes_are_small() {
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(3).lay_out().await;
+    cluster.nodes.iter().for_each(|node| node.process().set_program(shipped("broker")));
+    cluster.nameservers[0].process().set_program(shipped("namesrv"));
+    cluster.heal();
     cluster.topic("orders", 4).await;
     cluster.producer("orders").send(100, 8).await;
     cluster.replicas_agree().await;
