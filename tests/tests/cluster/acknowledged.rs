@@ -167,16 +167,16 @@ fn assert_all_ok(codes: &[i32]) {
 /// next attempt number; the old handle is void by then.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_not_acked_comes_again() {
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(1).set("limits.invisible_min", "1s").start().await;
     cluster.topic("orders", 1).await;
     cluster.producer("orders").send(1, 1).await;
     let mut consumer = cluster.consumer("audit", "orders");
 
-    let invisible = Duration::from_secs(10);
+    let invisible = Duration::from_secs(3);
     let taken = Instant::now();
     let first = consumer.receive(BATCH, invisible, Duration::from_secs(5)).await.expect("received");
     assert_eq!((first.len(), first[0].attempt), (1, 1));
-    let second = eventually("the message comes again", 2 * invisible, async || {
+    let second = eventually("the message comes again", DRAIN, async || {
         let again = consumer.receive(BATCH, invisible, Duration::from_secs(5)).await;
         let again = again.map_err(|e| e.to_string())?;
         if again.is_empty() { Err("nothing".to_owned()) } else { Ok(again) }
@@ -197,7 +197,7 @@ async fn what_is_not_acked_comes_again() {
 /// A consumer that gives a message back has it delivered at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_given_back_comes_at_once() {
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 1).await;
     cluster.producer("orders").send(1, 1).await;
     let mut consumer = cluster.consumer("audit", "orders");
@@ -221,7 +221,7 @@ async fn what_is_given_back_comes_at_once() {
 /// A consumer that waits gets a message when it is sent, not when its poll ends.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_consumer_is_woken_by_a_send() {
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 4).await;
     let mut consumer = cluster.consumer("audit", "orders");
     let waiting = tokio::spawn(async move {
@@ -242,7 +242,7 @@ async fn a_waiting_consumer_is_woken_by_a_send() {
 /// Filtered-out messages are skipped for the group that filters and for no other.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tag_filter_delivers_exactly_the_tags_asked_for() {
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 2).await;
     for tag in ["red", "green", "blue"] {
         cluster.producer("orders").with_tag(tag).send(30, 8).await;

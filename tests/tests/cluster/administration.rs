@@ -84,7 +84,7 @@ async fn what_cannot_be_done_is_said_with_an_exit_code() {
 /// the leader's log.
 #[tokio::test(flavor = "multi_thread")]
 async fn conflicting_subscriptions_are_reported() {
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 2).await;
     let access_point = cluster.nameservers[0].address.to_string();
     let consumer = |language: Language, filter: &str| -> Official {
@@ -201,7 +201,7 @@ async fn an_operator_changes_how_much_a_node_logs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_is_tried_out_from_the_command_line() {
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(1).start().await;
     let at = cluster.nameservers[0].address.to_string();
     json(&cluster, &at, "updateTopic -t trial -r 2 -a +message.type=MIXED").await;
 

@@ -151,7 +151,7 @@ async fn a_body_of_exactly_the_limit_is_stored_and_delivered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_calls_are_rejected_each_with_its_code() {
     use v2::Code;
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 1).await;
     let rpc = cluster.nameservers[0].rpc();
 

@@ -332,7 +332,7 @@ async fn a_body_is_written_once() {
     const BODY: usize = 4096;
     const COUNT: u32 = 8192;
     const BATCH_SIZE: usize = 64;
-    let cluster = Cluster::of(3).alone().start().await;
+    let cluster = Cluster::of(tests::scaled(1, 3)).alone().start().await;
     delay_topic(&cluster, "later", 4).await;
     let written = Written::by(&cluster).await;
     let (leader, _) = cluster.leader().await;

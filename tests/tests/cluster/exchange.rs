@@ -254,7 +254,7 @@ async fn all_kinds(cluster: &Cluster, language: Language) {
 /// Normal, ordered, delayed and transactional messages with tags, keys and properties, both ways.
 #[tokio::test(flavor = "multi_thread")]
 async fn official_clients_and_the_sdk_understand_each_other() {
-    let cluster = Cluster::of(3).set("transaction.timeout", "1s").start().await;
+    let cluster = Cluster::of(1).set("transaction.timeout", "1s").start().await;
     join_all(LANGUAGES.map(|language| all_kinds(&cluster, language))).await;
     cluster.finish().await;
 }

@@ -127,15 +127,23 @@ fn snapshot(node: &Node) -> PathBuf {
     found.pop().unwrap_or_else(|| panic!("{node:?} has no snapshot"))
 }
 
-/// Sends, and has it received before it is forgotten.
+/// Sends in chunks, and consumes each chunk before retention can evict it.
 async fn send_and_receive(cluster: &Cluster, producer: &Producer, count: usize) {
+    let mut consumer = cluster.consumer("audit", "orders");
     let mut left = count;
     while left > 0 {
         let now = left.min(100);
         assert_eq!(producer.send(now, 16).await, now);
-        cluster.consumer("audit", "orders").receives_everything(DRAIN).await;
+        consumer.catches_up(DRAIN).await;
         left -= now;
     }
+    consumer.receives_everything(DRAIN).await;
+}
+
+/// Writes more than a retention of 27 MiB keeps, and waits until every log is purged down to it.
+async fn exceed_retention(cluster: &Cluster, producer: &Producer) {
+    send_and_receive(cluster, producer, 700).await;
+    cluster.groups[0].logs_shrink_to(27 << 20).await;
 }
 
 /// A node is killed, a bit flips in one of its files, and it is started again while messages are
@@ -145,7 +153,7 @@ async fn a_bit_that_flips_while_a_node_is_down_is_repaired_without_anybody() {
     let cluster = scrubbing().set("log.retention_bytes", "27MiB").alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
-    send_and_receive(&cluster, &producer, 700).await;
+    exceed_retention(&cluster, &producer).await;
     for place in Place::ALL {
         let node = cluster.followers().await.remove(0);
         eventually("each node has a snapshot", CATCH_UP, async || {
@@ -270,7 +278,7 @@ async fn a_leader_with_a_damaged_state_hands_over_and_comes_back() {
     let cluster = scrubbing().set("log.retention_bytes", "27MiB").alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
-    send_and_receive(&cluster, &producer, 700).await;
+    exceed_retention(&cluster, &producer).await;
     let (leader, status) = cluster.leader().await;
     let pid = leader.process().pid();
     let (path, at) = Place::Table.find(&leader);
@@ -293,7 +301,7 @@ async fn a_node_that_is_told_to_end_does_not_start_over() {
     let cluster = scrubbing().set("log.retention_bytes", "27MiB").alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
-    send_and_receive(&cluster, &producer, 700).await;
+    exceed_retention(&cluster, &producer).await;
     let (leader, _) = cluster.leader().await;
     let (path, at) = Place::Table.find(&leader);
     let sender = producer.clone();
@@ -313,7 +321,7 @@ async fn a_lost_state_is_rebuilt_from_a_peer_which_sends_no_log_that_is_there() 
     let cluster = plan().set("log.retention_bytes", "27MiB").alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
-    send_and_receive(&cluster, &producer, 700).await;
+    exceed_retention(&cluster, &producer).await;
     // The snapshot of the last purge may end in the oldest segment, and then holds no sealed one.
     let through = cluster.nameservers[0].address.to_string();
     tests::mqadmin::json(&cluster, &through, "snapshotNow -b broker-a").await;
@@ -448,7 +456,7 @@ async fn two_of_three_that_are_damaged_in_different_places_make_each_other_whole
     let cluster = scrubbing().set("log.retention_bytes", "27MiB").alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
-    send_and_receive(&cluster, &producer, 700).await;
+    exceed_retention(&cluster, &producer).await;
     let pairs = [
         [Place::SealedFrame, Place::ActiveFrame],
         [Place::ActiveHeader, Place::SealedHeader],
@@ -525,7 +533,7 @@ async fn a_node_that_waits_to_be_repaired_says_so() {
     let cluster = plan().set("log.retention_bytes", "27MiB").alone().start().await;
     cluster.topic("orders", 4).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
-    send_and_receive(&cluster, &producer, 700).await;
+    exceed_retention(&cluster, &producer).await;
     let node = cluster.followers().await.remove(0);
     let page = async |path: &'static str| {
         let page = tests::http::get_async(node.addresses.metrics, path).await;

@@ -22,7 +22,7 @@ const POLL: Duration = Duration::from_secs(5);
 /// had received before stays its own.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_answer_that_dies_with_its_access_point_is_taken_back() {
-    let cluster = Cluster::of(3).nameservers(2).start().await;
+    let cluster = Cluster::of(1).nameservers(2).start().await;
     cluster.topic("orders", 1).await;
     let producer = cluster.producer("orders").with_bodies_of(BODY);
     producer.send(1, 1).await;

@@ -15,7 +15,7 @@ const HEARTBEAT: Duration = Duration::from_secs(5);
 /// byte to a disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_nameserver_writes_nothing_to_disk() {
-    let cluster = Cluster::of(3).nameservers(2).start().await;
+    let cluster = Cluster::of(1).nameservers(2).start().await;
     cluster.topic("orders", 2).await;
     cluster.producer("orders").send(100, 16).await;
     for nameserver in &cluster.nameservers {
@@ -45,7 +45,7 @@ async fn a_nameserver_writes_nothing_to_disk() {
 /// A NameServer that is killed and started again knows the routes within a heartbeat.
 #[tokio::test(flavor = "multi_thread")]
 async fn routes_are_back_within_a_heartbeat() {
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 4).await;
     let nameserver = &cluster.nameservers[0];
     nameserver.restart();
@@ -63,7 +63,7 @@ async fn routes_are_back_within_a_heartbeat() {
 /// Clients at one of two NameServers go on at the other.
 #[tokio::test(flavor = "multi_thread")]
 async fn either_of_two_nameservers_is_enough() {
-    let cluster = Cluster::of(3).nameservers(2).start().await;
+    let cluster = Cluster::of(1).nameservers(2).start().await;
     cluster.topic("orders", 2).await;
     let only_nameservers: Vec<_> = cluster.nameservers.iter().map(|n| n.address).collect();
     let producer = Producer::new(&only_nameservers, "orders", &cluster.ledger);

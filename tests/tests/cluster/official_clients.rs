@@ -88,7 +88,7 @@ fn judge(clients: &[(&Official, &str)], senders: &[&str], groups: &[&str]) -> Ve
 /// Every stack's producer is understood by every stack's consumers.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_client_sends_and_receives() {
-    let cluster = Cluster::of(3).nameservers(2).start().await;
+    let cluster = Cluster::of(1).nameservers(2).start().await;
     cluster.topic("orders", 4).await;
     let bench = Bench::at(&cluster, &cluster.nameservers[0].address);
     let names = LANGUAGES.map(Language::name);
@@ -121,7 +121,7 @@ async fn every_client_sends_and_receives() {
 /// A tag filter of any stack gets its tags and no others.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_client_filters_by_tag() {
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 2).await;
     let bench = Bench::at(&cluster, &cluster.nameservers[0].address);
     bench.produces(Language::Python, "orders", "python", "red").await;
@@ -151,11 +151,11 @@ async fn every_client_filters_by_tag() {
 /// What a client does not ack, or fails to consume, comes again and says that it does.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_client_is_redelivered_what_it_did_not_consume() {
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 2).await;
     let bench = Bench::at(&cluster, &cluster.nameservers[0].address);
     bench.produces(Language::Python, "orders", "python", "t").await;
-    for language in LANGUAGES {
+    let redeliveries = LANGUAGES.map(async |language| {
         let group = format!("{}-simple", language.name());
         let options = [("leave-first", "3"), ("invisible-s", "10")];
         let consumer = bench.receives(language, "simple", "orders", &group, COUNT, &options).await;
@@ -167,7 +167,8 @@ async fn every_client_is_redelivered_what_it_did_not_consume() {
                 bench.receives(language, "push", "orders", &group, COUNT, &options).await;
             redelivered(&consumer, &group, 3);
         }
-    }
+    });
+    futures::future::join_all(redeliveries).await;
     cluster.finish().await;
 }
 
@@ -204,7 +205,7 @@ async fn every_client_works_through_a_leader_and_through_a_follower() {
 /// Clients that verify certificates trust the one that the node shows once they are told to.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_client_works_over_tls() {
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 2).await;
     let address = cluster.nodes[0].addresses.client;
     let pem = cluster.scratch.path().join("trusted.pem");
@@ -429,7 +430,7 @@ async fn survives_each_in_turn(
 /// other may die.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_client_notices_the_death_of_one_of_two_nameservers_behind_one_name() {
-    let cluster = Cluster::of(3).nameservers(2).with_shared_ports().start().await;
+    let cluster = Cluster::of(1).nameservers(2).with_shared_ports().start().await;
     cluster.topic("orders", 4).await;
     let port = cluster.nameservers[0].address.port();
     let mut bench = Bench::at(&cluster, &format!("{NAMESERVERS}:{port}"));

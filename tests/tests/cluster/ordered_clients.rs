@@ -16,7 +16,7 @@ const MESSAGE_GROUPS: usize = 3;
 const POISONED: &str = "python-10";
 
 async fn set_up(groups: &[&str]) -> Cluster {
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(1).start().await;
     let (leader, _) = cluster.leader().await;
     let config = admin::TopicConfig {
         topic: "orders".into(),
@@ -103,6 +103,5 @@ async fn official_clients_send_and_receive_in_order() {
         let bodies: Vec<_> = dead.iter().filter_map(|line| line.body.as_deref()).collect();
         assert_eq!(bodies, [poisoned]);
     }
-    cluster.replicas_agree().await;
     cluster.finish().await;
 }

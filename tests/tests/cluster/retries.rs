@@ -18,7 +18,7 @@ const INVISIBLE: Duration = Duration::from_secs(300);
 async fn a_body_that_is_retried_and_given_up_is_written_once() {
     const BODY: usize = 64 << 10;
     const COUNT: usize = 600;
-    let cluster = Cluster::of(3).alone().start().await;
+    let cluster = Cluster::of(tests::scaled(1, 3)).alone().start().await;
     cluster.topic("orders", 4).await;
     let config = admin::GroupConfig {
         group: "audit".to_owned(),

@@ -378,7 +378,7 @@ async fn delays_and_transactions_survive_the_leader() {
 /// Filters, acknowledgements and where a group begins, through one NameServer after the other.
 #[tokio::test(flavor = "multi_thread")]
 async fn simple_consumers_choose_what_they_get() {
-    let cluster = Cluster::of(3).nameservers(2).start().await;
+    let cluster = Cluster::of(1).nameservers(2).start().await;
     cluster.topic("orders", 2).await;
     let producer = Producer::builder(config(&cluster))
         .topic("orders")

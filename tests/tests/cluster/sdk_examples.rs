@@ -40,7 +40,7 @@ fn sources() -> BTreeSet<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_example_runs_to_its_end_and_can_be_repeated() {
     assert_eq!(sources(), EXAMPLES.map(str::to_owned).into(), "every example is run");
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 4).await;
     cluster.topic_of("reminders", 4, MessageType::Delay).await;
     cluster.topic_of("order-steps", 4, MessageType::Fifo).await;

@@ -37,7 +37,7 @@ async fn a_poll_at_a_node_that_stops_gets_what_is_there() {
     const MESSAGES: usize = 12_000;
     let cluster = Cluster::of(3).start().await;
     cluster.topic("orders", 1).await;
-    assert_eq!(cluster.producer("orders").send(MESSAGES, 64).await, MESSAGES);
+    cluster.producer("orders").send_batches(MESSAGES, 60, 4).await;
     let follower = cluster.followers().await.remove(0);
     let ended = Arc::new(AtomicBool::new(false));
     let mut polls = JoinSet::new();

@@ -53,15 +53,17 @@ async fn has_arrived(node: &Node, more_than: u64) {
     .await;
 }
 
-/// Sends, and has it received before it is forgotten.
+/// Sends in chunks, and consumes each chunk before retention can evict it.
 async fn send_and_receive(cluster: &Cluster, producer: &Producer, count: usize) {
+    let mut consumer = cluster.consumer("audit", "orders");
     let mut left = count;
     while left > 0 {
         let now = left.min(200);
         assert_eq!(producer.send(now, 16).await, now);
-        cluster.consumer("audit", "orders").receives_everything(DRAIN).await;
+        consumer.catches_up(DRAIN).await;
         left -= now;
     }
+    consumer.receives_everything(DRAIN).await;
 }
 
 /// Takes a follower down until the others have forgotten what it would need next.
@@ -75,6 +77,7 @@ async fn outlive(cluster: &Cluster, producer: &Producer) -> Arc<Node> {
         if status.purged > last { Ok(()) } else { Err(format!("{status}, needed {last:?}")) }
     })
     .await;
+    cluster.groups[0].logs_shrink_to(3 * SEGMENT).await;
     away
 }
 

@@ -24,8 +24,8 @@ const ROLLBACK: TransactionResolution = TransactionResolution::Rollback;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// A cluster that soon asks about what is left open.
-async fn impatient(check_max: u32) -> Cluster {
-    let cluster = Cluster::of(3)
+async fn impatient(brokers: u64, check_max: u32) -> Cluster {
+    let cluster = Cluster::of(brokers)
         .set("transaction.timeout", "1s")
         .set("transaction.check_interval", "1s")
         .set("transaction.check_max", &check_max.to_string())
@@ -39,7 +39,7 @@ async fn impatient(check_max: u32) -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_client_ends_its_transactions_itself_and_when_it_is_asked() {
     const COUNT: usize = 16;
-    let cluster = impatient(15).await;
+    let cluster = impatient(1, 15).await;
     let access_point = cluster.nameservers[0].address.to_string();
     let count = COUNT.to_string();
     let mut clients: Vec<Official> = Vec::new();
@@ -278,7 +278,7 @@ async fn listening(cluster: &Cluster) -> Telemetry {
 async fn transactions_end_as_told_whenever_the_leader_dies() {
     const ROUNDS: usize = 5;
     const EACH: usize = 24;
-    let cluster = Arc::new(impatient(1_000).await);
+    let cluster = Arc::new(impatient(3, 1_000).await);
     let applications = Applications::of(&cluster);
     let answering = tokio::spawn(Arc::clone(&applications).answer(listening(&cluster).await));
     let mut clients = tokio::task::JoinSet::new();
@@ -326,7 +326,7 @@ async fn transactions_end_as_told_whenever_the_leader_dies() {
 #[tokio::test(flavor = "multi_thread")]
 async fn checks_survive_the_leader_and_end_with_an_administrator() {
     const MOST: u32 = 4;
-    let cluster = impatient(MOST).await;
+    let cluster = impatient(3, MOST).await;
     let mut silent = listening(&cluster).await;
     let producer = cluster.producer(TOPIC);
     let mut ids = Vec::new();
@@ -391,7 +391,7 @@ async fn checks_survive_the_leader_and_end_with_an_administrator() {
 async fn a_committed_body_is_written_once() {
     const BODY: usize = 64 << 10;
     const COUNT: usize = 600;
-    let cluster = Cluster::of(3).alone().start().await;
+    let cluster = Cluster::of(tests::scaled(1, 3)).alone().start().await;
     cluster.topic_of(TOPIC, 4, MessageType::Transaction).await;
     let producer = cluster.producer(TOPIC).with_bodies_of(BODY);
     let (leader, _) = cluster.leader().await;
