@@ -1,7 +1,7 @@
-//! A loopback address for each cluster, so that clusters that run side by side cannot meet.
+//! A loopback address for each cluster, so that concurrent clusters cannot collide.
 //!
-//! The port of a node that is down stays free: outgoing connections take their ports on 127.0.0.1,
-//! and no other cluster has this address.
+//! The port of a stopped node stays free: outgoing connections take their ports on 127.0.0.1, and
+//! no other cluster has this address.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
@@ -21,15 +21,15 @@ impl Host {
     pub fn reserve() -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        // Process ids have up to 22 bits and clusters per process are few. What the 24 bits below
-        // 127 cannot tell apart, the choice of free ports does.
+        // Process ids have up to 22 bits, and a process has few clusters. If two clusters still get
+        // the same address, they get different free ports.
         let number = std::process::id().wrapping_mul(61).wrapping_add(count);
         let part = |of: u32, values: u32| u8::try_from(of % values).expect("below 256");
         let last = 1 + SIBLINGS * part(number, 15);
         Self(Ipv4Addr::new(127, 1 + part(number / 3840, 250), part(number / 15, 256), last))
     }
 
-    /// An address that nobody else has, such as one in a network of the test's own.
+    /// An address that is already exclusive, such as one in the test's own network.
     #[must_use]
     pub fn at(address: Ipv4Addr) -> Self {
         Self(address)
@@ -46,8 +46,8 @@ impl Host {
         Self(Ipv4Addr::new(a, b, c, d + number))
     }
 
-    /// A port on this address that nobody listens on now and that was not given before: the probe
-    /// is closed again, so the system may well offer the same port twice.
+    /// A free port on this address that was not returned before. The probe socket is closed again,
+    /// so the kernel may offer the same port twice.
     ///
     /// # Panics
     /// When the address cannot be bound, which on Linux means that the ports are used up.
@@ -62,7 +62,7 @@ impl Host {
         }
     }
 
-    /// Notes that these addresses have an owner; changes nothing when one of them had one.
+    /// Reserves these addresses, unless one of them is reserved already.
     fn give(addresses: &[SocketAddr]) -> bool {
         static GIVEN: Mutex<BTreeSet<SocketAddr>> = Mutex::new(BTreeSet::new());
         let mut given = GIVEN.lock().expect("no holder panics");

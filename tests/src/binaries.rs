@@ -1,4 +1,4 @@
-//! Where the programs under test are.
+//! Paths of the binaries under test.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -10,13 +10,13 @@ const DIRECTORY: &str = "MQTEST_BIN_DIR";
 /// Set by `make test ONLY=NAME`, whose binaries in [`DIRECTORY`] are not the shipped build.
 const UNOPTIMISED: &str = "MQTEST_UNOPTIMISED";
 
-/// The path of the program `name`.
+/// The path of the binary `name`.
 ///
-/// Builds the workspace's programs once per test process, so that `cargo test` never runs stale
+/// Builds the workspace's binaries once per test process, so that `cargo test` never runs stale
 /// ones; after `make test` has built them this takes a fraction of a second.
 ///
 /// # Panics
-/// When they do not build, or when the named directory does not hold the program.
+/// When they do not build, or when the named directory does not hold the binary.
 #[must_use]
 pub fn program(name: &str) -> PathBuf {
     let path = std::env::var_os(DIRECTORY).map_or_else(built, PathBuf::from).join(name);
@@ -42,7 +42,7 @@ pub fn repository() -> PathBuf {
     tests.parent().expect("the tests crate lies in the workspace").to_owned()
 }
 
-/// Cargo's target directory, where tests may keep what they install.
+/// Cargo's target directory, where tests install their clients.
 #[must_use]
 pub fn target() -> PathBuf {
     let profile = profile_directory();

@@ -32,7 +32,7 @@ pub const NAMESERVERS: &str = "namesrv.raftmq.test";
 /// The name of all brokers.
 pub const BROKERS: &str = "brokers.raftmq.test";
 
-/// What a cluster is made of.
+/// Builder of a [`Cluster`].
 #[derive(Debug, Clone)]
 pub struct Plan {
     brokers: u64,
@@ -66,15 +66,15 @@ impl Plan {
         self
     }
 
-    /// Gives all NameServers one port and all brokers one client port, on addresses of their own,
-    /// so that one name can stand for all of them; see [`Cluster::names`].
+    /// Gives all NameServers one port and all brokers one client port, on separate addresses, so
+    /// that one name can resolve to all of them; see [`Cluster::names`].
     #[must_use]
     pub fn with_shared_ports(mut self) -> Self {
         self.shared_ports = true;
         self
     }
 
-    /// So many broker groups of equal size: broker-a, broker-b...
+    /// The number of broker groups, all of equal size: broker-a, broker-b...
     #[must_use]
     pub fn groups(mut self, count: u8) -> Self {
         self.groups = count;
@@ -95,7 +95,7 @@ impl Plan {
         self
     }
 
-    /// Describes all processes and starts none.
+    /// Configures all processes without starting them.
     pub async fn lay_out(self) -> Cluster {
         let permit = match self.alone {
             true => alone().await,
@@ -203,7 +203,7 @@ impl Cluster {
         cluster
     }
 
-    /// Another broker group, with its replicas at these addresses; nothing of it runs yet.
+    /// Adds a broker group with replicas at these addresses, without starting it.
     fn describe_group(&mut self, addresses: &[Addresses]) {
         let name = match u8::try_from(self.groups.len()).expect("few groups") {
             0 => self.broker_name.clone(),
@@ -233,7 +233,7 @@ impl Cluster {
         group
     }
 
-    /// Describes a further broker group and starts nothing.
+    /// Adds a broker group without starting it.
     pub fn lay_out_group(&mut self, brokers: usize) -> &BrokerGroup {
         let beside = |_| Addresses::beside(self.host.free_port(), self.host);
         let addresses: Vec<_> = (0..brokers).map(beside).collect();
@@ -241,8 +241,8 @@ impl Cluster {
         self.groups.last().expect("it was added")
     }
 
-    /// Starts a further replica of the first group, which waits to be added. It is told of every
-    /// running one.
+    /// Starts a new replica of the first group, which waits to be added. Its `--join` lists every
+    /// running replica.
     ///
     /// # Panics
     /// When the id was used before.
@@ -271,8 +271,8 @@ impl Cluster {
         node
     }
 
-    /// A replica of the first group that is none any more: it is not started again, and the others
-    /// need not agree with it.
+    /// Drops a removed replica of the first group: it is not restarted, and its digest is not
+    /// compared.
     pub fn forget(&mut self, id: u64) {
         self.groups[0].nodes.retain(|node| node.id != id);
         let name = self.broker_name.clone();
@@ -301,14 +301,14 @@ impl Cluster {
         &self.groups[0].peers
     }
 
-    /// Where clients may connect: every NameServer and every broker.
+    /// The client addresses of every NameServer and every broker.
     #[must_use]
     pub fn access_points(&self) -> Vec<SocketAddr> {
         let nameservers = self.nameservers.iter().map(|n| n.address);
         nameservers.chain(self.nodes.iter().map(|n| n.addresses.client)).collect()
     }
 
-    /// A hosts file in which [`NAMESERVERS`] stands for all NameServers and [`BROKERS`] for all
+    /// A hosts file in which [`NAMESERVERS`] resolves to all NameServers and [`BROKERS`] to all
     /// brokers of this cluster.
     ///
     /// # Panics
@@ -362,7 +362,7 @@ impl Cluster {
             let mut last = String::new();
             for node in self.nodes.iter().filter(|n| n.is_active()) {
                 match node.rpc().admin().put_topic(request.clone()).await {
-                    Ok(answer) => match answer.into_inner().error {
+                    Ok(response) => match response.into_inner().error {
                         None => return Ok(()),
                         Some(error) => last = format!("{error:?}"),
                     },
@@ -387,11 +387,11 @@ impl Cluster {
     pub async fn consumer_group(&self, config: admin::GroupConfig) {
         let (leader, _) = self.leader().await;
         let put = admin::PutGroupRequest { config: Some(config) };
-        let answer = leader.rpc().admin().put_group(put).await.expect("an answer").into_inner();
-        assert_eq!(answer.error, None);
+        let response = leader.rpc().admin().put_group(put).await.expect("an answer").into_inner();
+        assert_eq!(response.error, None);
     }
 
-    /// The node that leads the first group now, and what it says of itself.
+    /// The current leader of the first group, and its status.
     ///
     /// # Panics
     /// When there is none in time.
@@ -427,11 +427,11 @@ impl Cluster {
     pub async fn in_flight(&self, group: &str) -> Option<u64> {
         let request = admin::GroupProgressRequest { group: group.to_owned(), topic: String::new() };
         let node = self.nodes.iter().find(|n| n.is_active())?;
-        let answer = node.rpc().admin().group_progress(request).await.ok()?.into_inner();
-        Some(answer.queues.iter().map(|q| q.in_flight).sum())
+        let response = node.rpc().admin().group_progress(request).await.ok()?.into_inner();
+        Some(response.queues.iter().map(|q| q.in_flight).sum())
     }
 
-    /// Starts what is down and resumes what is paused.
+    /// Starts stopped processes and resumes paused ones.
     pub fn heal(&self) {
         for nameserver in &self.nameservers {
             if !nameserver.is_running() {
@@ -472,7 +472,7 @@ impl Cluster {
     }
 
     /// # Panics
-    /// When a log tells of a panic.
+    /// When a log contains a panic.
     pub fn no_panics(&self) {
         let mut panics: Vec<String> = Vec::new();
         for node in &self.nodes {

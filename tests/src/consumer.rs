@@ -1,4 +1,4 @@
-//! A simple consumer that writes down what it received and acked.
+//! A simple consumer that records its receives and acks in the ledger.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -13,10 +13,10 @@ use crate::ledger::Ledger;
 use crate::outcome::Failure;
 use crate::rpc::{Rpc, duration, resource};
 
-/// Messages asked for at a time: the most that the protocol allows.
+/// Messages per receive: the protocol's maximum.
 pub const BATCH: i32 = 32;
 /// Long enough that nothing is redelivered in a test that does not ask for it, and short enough
-/// that what a lost answer carried comes again before patience is over.
+/// that the messages of a lost response are redelivered before the test times out.
 pub const INVISIBLE: Duration = Duration::from_secs(30);
 /// Receives in a row at one broker group before the others have a turn.
 const STREAK: usize = 32;
@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// One delivery of a message.
 #[derive(Debug, Clone)]
 pub struct Delivery {
-    /// The message of this test run, unless the body is somebody else's.
+    /// The number of the message; `None` if the body is not one of this test run.
     pub message: Option<Message>,
     pub id: String,
     pub handle: String,
@@ -36,7 +36,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// As an ack names it.
+    /// The entry that acks this delivery.
     #[must_use]
     pub fn entry(&self) -> v2::AckMessageEntry {
         v2::AckMessageEntry {
@@ -47,7 +47,7 @@ impl Delivery {
     }
 }
 
-/// Which message of the run this is, if it is one and nothing of it was changed.
+/// Returns the number of a message, if it belongs to this run and is unchanged.
 pub type Identify = Arc<dyn Fn(&v2::Message) -> Option<Message> + Send + Sync>;
 
 /// A member of a consumer group, reading one topic.
@@ -56,7 +56,7 @@ pub struct Consumer {
     rpcs: Vec<Rpc>,
     at: usize,
     turn: usize,
-    /// Receives in a row that gave something, at one broker group.
+    /// Consecutive non-empty receives from one broker group.
     streak: usize,
     group: String,
     topic: String,
@@ -116,7 +116,7 @@ impl Consumer {
         &self.group
     }
 
-    /// One receive of up to `batch` messages: asks a queue of the route, in turn. An empty answer
+    /// One receive of up to `batch` messages, from the route's queues in turn. An empty result
     /// means that the poll ended without a message.
     pub async fn receive(
         &mut self,
@@ -132,7 +132,7 @@ impl Consumer {
         result
     }
 
-    /// To the next access point, which may know another route.
+    /// Switches to the next access point, which may have another route.
     fn move_on(&mut self) {
         self.at += 1;
         self.route.clear();
@@ -167,8 +167,8 @@ impl Consumer {
         Ok(messages.into_iter().map(|message| self.delivered(began, message)).collect())
     }
 
-    /// The queues in turn, but those of one broker group for a while as long as it has something: a
-    /// poll of another one that has nothing takes its time.
+    /// The queues in turn, but staying with one broker group for a while if it has messages:
+    /// polling an empty one takes the full poll time.
     fn next_queue(&mut self) -> v2::MessageQueue {
         let broker = |queue: &v2::MessageQueue| queue.broker.as_ref().map(|b| b.name.clone());
         let last = broker(&self.route[self.turn % self.route.len()]);
@@ -238,8 +238,8 @@ impl Consumer {
         codes
     }
 
-    /// Receives and acks until everything that was acknowledged so far has been received and a
-    /// poll comes back empty. Errors are part of life; it goes on at the next access point.
+    /// Receives and acks until all acknowledged messages have been received and a poll is empty.
+    /// After an error it continues at the next access point.
     ///
     /// # Panics
     /// When that takes longer than `budget`.
@@ -282,7 +282,7 @@ impl Consumer {
         }
     }
 
-    /// Acks until the server answers for each delivery, or until `deadline`.
+    /// Retries the ack until the server responds for each delivery, or until `deadline`.
     async fn ack_all(&mut self, deliveries: &[Delivery], deadline: Instant) {
         while !deliveries.is_empty() && Instant::now() < deadline {
             match self.ack(deliveries).await {
@@ -292,7 +292,7 @@ impl Consumer {
         }
     }
 
-    /// Receives and acks for about this long; errors are part of life.
+    /// Receives and acks for about this long, ignoring errors.
     pub async fn drain_for(&mut self, time: Duration) {
         let start = Instant::now();
         while start.elapsed() < time {

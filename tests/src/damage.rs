@@ -1,14 +1,14 @@
-//! What disks do to files.
+//! Simulated file corruption.
 
 use std::fs::File;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-/// Flips one bit, as a disk does it: the file stays the same one.
+/// Flips one bit in place, as a faulty disk would.
 ///
 /// # Panics
-/// When the file is not there, or not that long.
+/// When the file is missing or too short.
 pub fn flip(path: &Path, at: u64) {
     let file = File::options().read(true).write(true).open(path).expect("the file is there");
     let mut byte = [0];

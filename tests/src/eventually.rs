@@ -1,14 +1,14 @@
-//! Waiting for a condition, and watching that one never comes, with a name and a budget.
+//! Polling for named conditions, with timeouts.
 
 use std::time::{Duration, Instant};
 
-/// Pause between two looks.
+/// Interval between two probes.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Looks again and again until `probe` finds what it looks for, and returns it.
+/// Calls `probe` until it succeeds, and returns its value.
 ///
 /// # Panics
-/// After `budget`, with `what` and with what the last look said instead.
+/// After `budget`, with `what` and the last error of `probe`.
 pub async fn eventually<T>(
     what: &str,
     budget: Duration,
@@ -27,10 +27,10 @@ pub async fn eventually<T>(
     }
 }
 
-/// Looks again and again for as long as `window`: what must not happen gets the time to happen.
+/// Calls `probe` repeatedly for the duration of `window`, to check that a condition keeps holding.
 ///
 /// # Panics
-/// As soon as `probe` finds it, with `what` and with what it found.
+/// As soon as `probe` fails, with `what` and the error.
 pub async fn throughout(
     what: &str,
     window: Duration,

@@ -1,5 +1,5 @@
-//! Random faults from a seed, bounded: what is broken is healed again, and a majority that was
-//! taken away comes back.
+//! Random faults from a seed. Every fault is healed after a bounded time, including the loss of a
+//! majority.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ pub fn seed(test: &str) -> u64 {
     seed
 }
 
-/// What may happen to a cluster.
+/// A fault that is injected into a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     KillLeader,
@@ -79,7 +79,7 @@ async fn inflict(cluster: &Cluster, fault: Fault) {
     match fault {
         Fault::KillLeader => leader.kill(),
         Fault::PauseLeader => leader.pause(),
-        // Its end is not waited for: an orderly stop is still under way when the next fault comes.
+        // Does not wait for the exit: the shutdown is still in progress when the next fault comes.
         Fault::StopLeader => leader.process().terminate(),
         Fault::KillFollower => with_follower(cluster, &leader, Node::kill),
         Fault::PauseFollower => with_follower(cluster, &leader, Node::pause),

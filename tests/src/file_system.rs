@@ -1,4 +1,4 @@
-//! File systems of their own for parts of a node's directory. They take root.
+//! Separate file systems for parts of a node's directory. They need root.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
@@ -20,7 +20,7 @@ impl Mount {
         Self(point)
     }
 
-    /// Shows a directory a second time, as one into which nobody can write.
+    /// A read-only bind mount of a directory.
     ///
     /// # Panics
     /// When there is no such directory.
@@ -33,10 +33,10 @@ impl Mount {
         mount
     }
 
-    /// Gives a directory that exists, and that nobody uses, a file system with all that is in it.
+    /// Moves an existing, unused directory with its contents onto a new file system.
     ///
     /// # Panics
-    /// When there is no such directory, or no room.
+    /// When there is no such directory, or not enough space.
     #[must_use]
     pub fn instead_of(directory: &Path, bytes: u64) -> Self {
         let aside = directory.with_extension("aside");
@@ -48,25 +48,25 @@ impl Mount {
         mount
     }
 
-    /// Appears at this place, where nothing is yet.
+    /// Links the file system at this path.
     ///
     /// # Panics
-    /// When something is.
+    /// When the path exists.
     pub fn serve(&self, at: &Path) {
         std::fs::create_dir_all(at.parent().expect("a parent")).expect("a data directory");
         symlink(self.0.path(), at).expect("a link");
     }
 
-    /// Where it is mounted.
+    /// The mount point.
     #[must_use]
     pub fn path(&self) -> &Path {
         self.0.path()
     }
 
-    /// Somebody else takes all the space that is left.
+    /// Takes all remaining space with a filler file.
     ///
     /// # Panics
-    /// When the file system answers anything but that it is full.
+    /// On any error other than a full file system.
     pub fn fill(&self) {
         const PIECE: usize = 1 << 20;
         let mut filler = File::create(self.filler()).expect("a file");
@@ -80,10 +80,10 @@ impl Mount {
         }
     }
 
-    /// Gives back what [`Mount::fill`] took.
+    /// Frees the space that [`Mount::fill`] took.
     ///
     /// # Panics
-    /// When it took nothing.
+    /// When it was not filled.
     pub fn empty(&self) {
         std::fs::remove_file(self.filler()).expect("it was filled");
     }
@@ -111,7 +111,7 @@ fn run(command: &[&str], directory: &Path) {
     assert!(status.is_ok_and(|status| status.success()), "{command:?} {}", directory.display());
 }
 
-/// Whether this user may mount; if not, says so.
+/// Whether this user may mount. Prints a note if not.
 #[must_use]
 pub fn may_mount() -> bool {
     let root = rustix::process::geteuid().is_root();

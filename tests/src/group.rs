@@ -1,4 +1,4 @@
-//! One broker group of a cluster: its replicas, and who of them leads.
+//! One broker group of a cluster: its replicas and its leader.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ pub struct BrokerGroup {
 }
 
 impl BrokerGroup {
-    /// The node that leads now, and what it says of itself.
+    /// The current leader and its status.
     ///
     /// # Panics
     /// When there is none in time.
@@ -108,7 +108,7 @@ impl BrokerGroup {
             if low != high {
                 return Err(format!("applied {seen:?}"));
             }
-            // At one index there is no excuse.
+            // At the same index, the digests must be equal.
             assert!(
                 seen.iter().all(|s| s.2 == seen[0].2),
                 "replicas that applied {low} differ: {seen:?}"

@@ -1,4 +1,4 @@
-//! The common book of all clients of one test: one clock, one history.
+//! The history that all clients of one test share, with one clock.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard};
@@ -6,16 +6,16 @@ use std::time::Instant;
 
 use jepsen::{Action, Event, Fate, History, Message, Verdict};
 
-/// What every client of a test did so far.
+/// The operations of all clients of a test.
 #[derive(Debug)]
 pub struct Ledger {
     start: Instant,
-    book: Mutex<Book>,
+    records: Mutex<Records>,
 }
 
-/// The history, and what is asked of it again and again while it grows.
+/// The history, and indexes for the queries that tests repeat while it grows.
 #[derive(Debug, Default)]
-struct Book {
+struct Records {
     history: History,
     acknowledged: HashSet<Message>,
     received: HashMap<String, HashSet<Message>>,
@@ -24,11 +24,11 @@ struct Book {
 impl Ledger {
     #[must_use]
     pub fn new() -> Self {
-        Self { start: Instant::now(), book: Mutex::default() }
+        Self { start: Instant::now(), records: Mutex::default() }
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().expect("no holder panics")
+    fn records(&self) -> MutexGuard<'_, Records> {
+        self.records.lock().expect("no holder panics")
     }
 
     /// Nanoseconds since the ledger was opened.
@@ -37,24 +37,24 @@ impl Ledger {
         u64::try_from(self.start.elapsed().as_nanos()).expect("a test ends within 500 years")
     }
 
-    /// Enters what began at `began` and has just ended.
+    /// Records an operation that began at `began` and has just ended.
     pub fn record(&self, began: u64, action: Action) {
-        let mut book = self.book();
+        let mut records = self.records();
         match &action {
             Action::Send { message, fate: Fate::Done, .. } => {
-                book.acknowledged.insert(*message);
+                records.acknowledged.insert(*message);
             }
             Action::Receive { group, message, .. } => {
-                book.received.entry(group.clone()).or_default().insert(*message);
+                records.received.entry(group.clone()).or_default().insert(*message);
             }
             Action::Send { .. }
             | Action::Ack { .. }
             | Action::Garbage { .. }
             | Action::Fault { .. } => {}
         }
-        // Taken under the lock, so that the history is in the order of its ends.
+        // Taken under the lock, so that the history is ordered by end time.
         let ended = self.now();
-        book.history.record(Event { began, ended, action });
+        records.history.record(Event { began, ended, action });
     }
 
     /// Notes a fault for the reader of the history.
@@ -65,48 +65,48 @@ impl Ledger {
     /// How many messages were acknowledged so far.
     #[must_use]
     pub fn acknowledged(&self) -> usize {
-        self.book().acknowledged.len()
+        self.records().acknowledged.len()
     }
 
     /// How many different messages `group` received so far.
     #[must_use]
     pub fn received(&self, group: &str) -> usize {
-        self.book().received.get(group).map_or(0, HashSet::len)
+        self.records().received.get(group).map_or(0, HashSet::len)
     }
 
     /// Messages that were acknowledged and that `group` did not receive yet.
     #[must_use]
     pub fn missing(&self, group: &str) -> Vec<Message> {
-        let book = self.book();
-        match book.received.get(group) {
-            Some(received) => book.acknowledged.difference(received).copied().collect(),
-            None => book.acknowledged.iter().copied().collect(),
+        let records = self.records();
+        match records.received.get(group) {
+            Some(received) => records.acknowledged.difference(received).copied().collect(),
+            None => records.acknowledged.iter().copied().collect(),
         }
     }
 
     /// Whether [`Ledger::missing`] is empty. Takes constant time while a backlog remains.
     pub(crate) fn received_all(&self, group: &str) -> bool {
-        let book = self.book();
-        match book.received.get(group) {
-            Some(received) => book.acknowledged.is_subset(received),
-            None => book.acknowledged.is_empty(),
+        let records = self.records();
+        match records.received.get(group) {
+            Some(received) => records.acknowledged.is_subset(received),
+            None => records.acknowledged.is_empty(),
         }
     }
 
-    /// Judges what happened so far; `complete` names the groups that read to the end.
+    /// Checks the history so far; `complete` names the groups that read to the end.
     #[must_use]
     pub fn verdict(&self, complete: &[&str]) -> Verdict {
-        jepsen::check(&self.book().history, complete)
+        jepsen::check(&self.records().history, complete)
     }
 
-    /// The whole history, for an artefact.
+    /// A copy of the history, to save as an artefact.
     #[must_use]
     pub fn history(&self) -> History {
-        self.book().history.clone()
+        self.records().history.clone()
     }
 
     /// # Panics
-    /// When anything happened that must not.
+    /// When the history has an anomaly.
     pub fn must_hold(&self, complete: &[&str]) -> Verdict {
         let verdict = self.verdict(complete);
         assert!(verdict.holds(), "{verdict}");

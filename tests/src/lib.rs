@@ -1,12 +1,12 @@
 //! The harness of the end-to-end tests: real `namesrv` and `broker` processes on loopback, clients
-//! that record what they did, and faults as verbs.
+//! that record their operations, and fault injection.
 //!
-//! A test reads like the sentence that it proves. Nouns are clusters, nodes and clients; verbs are
-//! faults (`kill`, `pause`, `stop`, `restart`, `wipe`); waits are conditions with a name and a
-//! budget. What clients did goes into one [`Ledger`], and the `jepsen` crate judges it.
+//! A test starts a [`Cluster`], injects faults into its nodes (`kill`, `pause`, `stop`, `restart`,
+//! `wipe`), and waits for named conditions with timeouts. Its clients record into one [`Ledger`],
+//! which the `jepsen` crate checks.
 //!
 //! When a test fails it prints the role and the positions of each node and the end of each log, and
-//! leaves the data directories where they are.
+//! keeps the data directories.
 
 #![allow(clippy::print_stderr, reason = "a harness reports to the terminal")]
 
@@ -42,7 +42,7 @@ pub mod tls;
 pub mod wall_clock;
 pub mod written;
 
-// Clients without a mind of their own and processes under test: shared with fault runs.
+// Raw RPC clients and process control, shared with the fault runs.
 pub use jepsen::client::{body, outcome, puller, rpc};
 pub use jepsen::db::{http, process, status};
 

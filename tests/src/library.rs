@@ -1,10 +1,10 @@
-//! An official client library, used call by call: the mode `serve` of the programs in
+//! An official client library, driven call by call: the mode `serve` of the programs in
 //! `tests/clients`, which holds any number of the library's clients.
 //!
-//! A call of the library is a line on the program's standard input, and what came of it is a line
-//! that it reports. Calls overlap freely.
+//! A call is a line on the program's standard input, and its result is a line on standard output.
+//! Calls may overlap.
 
-mod words;
+mod types;
 
 use std::collections::HashMap;
 use std::fs;
@@ -24,7 +24,7 @@ use tokio::sync::{Mutex as AsyncMutex, oneshot};
 use crate::eventually;
 use crate::official::{Language, tail};
 
-pub use self::words::{
+pub use self::types::{
     Ending, Incoming, Keys, Options, Outgoing, Part, Receipt, Refusal, Subscription, Verdict,
 };
 
@@ -33,9 +33,9 @@ const CALL: Duration = Duration::from_secs(40);
 /// Interpreters start slowly on a loaded machine.
 const START: Duration = Duration::from_secs(60);
 
-/// What came of a call.
+/// The result of a call.
 #[derive(Debug, Deserialize)]
-struct Answer {
+struct Response {
     n: u64,
     error: Option<String>,
     /// A number or a name.
@@ -46,7 +46,7 @@ struct Answer {
     rest: Value,
 }
 
-impl Answer {
+impl Response {
     fn result(self) -> Result<Value, Refusal> {
         let Some(text) = self.error else { return Ok(self.rest) };
         if self.impossible {
@@ -67,7 +67,7 @@ impl Answer {
     }
 }
 
-/// What a library told its application without being called.
+/// A callback from the library to its application.
 #[derive(Debug, Clone, Deserialize)]
 struct Event {
     event: String,
@@ -76,10 +76,10 @@ struct Event {
 }
 
 #[derive(Debug, Default)]
-struct Heard {
+struct Reports {
     ready: bool,
     ended: bool,
-    waiting: HashMap<u64, oneshot::Sender<Answer>>,
+    waiting: HashMap<u64, oneshot::Sender<Response>>,
     events: Vec<Event>,
 }
 
@@ -88,14 +88,14 @@ struct Heard {
 pub struct Library {
     pub language: Language,
     input: AsyncMutex<ChildStdin>,
-    heard: Arc<Mutex<Heard>>,
+    reports: Arc<Mutex<Reports>>,
     count: AtomicU64,
     errors: PathBuf,
     _child: Child,
 }
 
 impl Library {
-    /// Starts the program; its clients dial `access_point`, and what the library logs goes below
+    /// Starts the program. Its clients connect to `access_point`, and the library logs below
     /// `directory`.
     ///
     /// # Panics
@@ -125,20 +125,20 @@ impl Library {
         let mut child = command.kill_on_drop(true).spawn().expect("the client starts");
         let input = AsyncMutex::new(child.stdin.take().expect("standard input is piped"));
         let output = child.stdout.take().expect("standard output is piped");
-        let heard = Arc::new(Mutex::new(Heard::default()));
-        tokio::spawn(listen(output, Arc::clone(&heard), home.join("stdout")));
+        let reports = Arc::new(Mutex::new(Reports::default()));
+        tokio::spawn(listen(output, Arc::clone(&reports), home.join("stdout")));
         let count = AtomicU64::new(0);
-        let library = Self { language, input, heard, count, errors, _child: child };
+        let library = Self { language, input, reports, count, errors, _child: child };
         eventually(&format!("{} is ready", language.name()), START, async || {
-            let heard = library.heard.lock().expect("no holder panics");
-            assert!(!heard.ended, "it ended:\n{}", library.complaints());
-            if heard.ready { Ok(()) } else { Err("it says nothing".to_owned()) }
+            let reports = library.reports.lock().expect("no holder panics");
+            assert!(!reports.ended, "it ended:\n{}", library.complaints());
+            if reports.ready { Ok(()) } else { Err("it says nothing".to_owned()) }
         })
         .await;
         library
     }
 
-    /// The end of what the library wrote to standard error.
+    /// The tail of the library's standard error.
     #[must_use]
     pub fn complaints(&self) -> String {
         tail(&fs::read_to_string(&self.errors).unwrap_or_default())
@@ -148,13 +148,13 @@ impl Library {
         let n = self.count.fetch_add(1, Ordering::Relaxed);
         arguments["n"] = json!(n);
         arguments["do"] = json!(what);
-        let (sender, answer) = oneshot::channel();
-        self.heard.lock().expect("no holder panics").waiting.insert(n, sender);
+        let (sender, response) = oneshot::channel();
+        self.reports.lock().expect("no holder panics").waiting.insert(n, sender);
         let line = format!("{arguments}\n");
         self.input.lock().await.write_all(line.as_bytes()).await.expect("it reads its input");
-        match tokio::time::timeout(CALL, answer).await {
+        match tokio::time::timeout(CALL, response).await {
             Err(_) => Err(Refusal::Hangs),
-            Ok(Ok(answer)) => answer.result(),
+            Ok(Ok(response)) => response.result(),
             Ok(Err(_)) => {
                 panic!("{}: ended during {what}:\n{}", self.language.name(), self.complaints())
             }
@@ -166,12 +166,12 @@ impl Library {
     }
 
     fn events(&self, event: &str, client: &str) -> Vec<Incoming> {
-        let heard = self.heard.lock().expect("no holder panics");
-        let of = heard.events.iter().filter(|e| e.event == event && e.client == client);
+        let reports = self.reports.lock().expect("no holder panics");
+        let of = reports.events.iter().filter(|e| e.event == event && e.client == client);
         of.map(|e| e.message.clone()).collect()
     }
 
-    /// Starts a producer; with a `verdict` it is asked about its transactions.
+    /// Starts a producer; with a `verdict` it has a transaction checker.
     ///
     /// # Errors
     /// When it does not start.
@@ -183,7 +183,7 @@ impl Library {
         self.producer_with(topics, Options { verdict, ..Options::default() }).await
     }
 
-    /// Starts a producer that is set up otherwise.
+    /// Starts a producer with these options.
     ///
     /// # Errors
     /// When it does not start.
@@ -244,7 +244,7 @@ impl Producer<'_> {
         Ok(serde_json::from_value(sent).expect("a receipt"))
     }
 
-    /// Takes a delayed message back, and returns its id.
+    /// Recalls a delayed message, and returns its id.
     ///
     /// # Errors
     /// When the library or the server refuses.
@@ -254,7 +254,7 @@ impl Producer<'_> {
         Ok(recalled["id"].as_str().unwrap_or_default().to_owned())
     }
 
-    /// The transactions that the server asked about, in order.
+    /// The transaction checks that it received, in order.
     #[must_use]
     pub fn asked(&self) -> Vec<Incoming> {
         self.library.events("asked", &self.name)
@@ -275,7 +275,7 @@ pub struct Simple<'a> {
 }
 
 impl Simple<'_> {
-    /// Nothing, too, when the library gave the poll up at its very end: see [`too_late`].
+    /// Also empty if the library timed out at the very end of the poll: see [`too_late`].
     ///
     /// # Errors
     /// When the library or the server refuses.
@@ -283,7 +283,7 @@ impl Simple<'_> {
         self.receive_as(max, invisible, false).await
     }
 
-    /// The same by the library's call that does not wait.
+    /// The same through the library's asynchronous call.
     ///
     /// # Errors
     /// When the library or the server refuses.
@@ -344,7 +344,7 @@ pub struct Push<'a> {
 }
 
 impl Push<'_> {
-    /// What its listener got so far, in order.
+    /// The messages that its listener has received, in order.
     #[must_use]
     pub fn received(&self) -> Vec<Incoming> {
         self.library.events("received", &self.name)
@@ -357,8 +357,8 @@ impl Push<'_> {
     }
 }
 
-/// The Rust library ends its call when the poll is to end, so that on a busy machine the answer that
-/// there is nothing comes too late.
+/// The Rust library's deadline equals the poll time, so on a busy machine the empty response
+/// arrives too late.
 fn too_late(refusal: &Refusal) -> bool {
     match refusal {
         Refusal::Server { code, .. } => *code == Code::ProxyTimeout,
@@ -367,33 +367,32 @@ fn too_late(refusal: &Refusal) -> bool {
     }
 }
 
-/// Takes in what the program reports, and keeps all that it prints in `file` for the reader of a
-/// failure.
-async fn listen(output: ChildStdout, heard: Arc<Mutex<Heard>>, file: PathBuf) {
+/// Reads the program's reports, and copies all its output to `file` for debugging.
+async fn listen(output: ChildStdout, reports: Arc<Mutex<Reports>>, file: PathBuf) {
     use std::io::Write;
     let mut copy = fs::File::create(file).expect("a file for what the client prints");
     let mut lines = BufReader::new(output).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         let _ = writeln!(copy, "{line}");
-        // Libraries print to standard output too; what is no report of ours is theirs.
+        // Libraries print to standard output too; lines that are not reports are theirs.
         let Ok(report) = serde_json::from_str::<Value>(&line) else { continue };
-        let mut heard = heard.lock().expect("no holder panics");
+        let mut reports = reports.lock().expect("no holder panics");
         match report["event"].as_str() {
-            Some("ready") => heard.ready = true,
+            Some("ready") => reports.ready = true,
             Some("answer") => {
-                let answer: Answer = serde_json::from_value(report).expect("an answer");
-                if let Some(sender) = heard.waiting.remove(&answer.n) {
-                    // Whoever does not wait any more has said that the library hangs.
-                    let _ = sender.send(answer);
+                let response: Response = serde_json::from_value(report).expect("an answer");
+                if let Some(sender) = reports.waiting.remove(&response.n) {
+                    // A caller that no longer waits has already returned `Refusal::Hangs`.
+                    let _ = sender.send(response);
                 }
             }
             Some("received" | "asked") => {
-                heard.events.push(serde_json::from_value(report).expect("an event"));
+                reports.events.push(serde_json::from_value(report).expect("an event"));
             }
             _ => {}
         }
     }
-    let mut heard = heard.lock().expect("no holder panics");
-    heard.ended = true;
-    heard.waiting.clear();
+    let mut reports = reports.lock().expect("no holder panics");
+    reports.ended = true;
+    reports.waiting.clear();
 }

@@ -1,4 +1,4 @@
-//! The `mqadmin` program, as an operator runs it.
+//! Runs the `mqadmin` binary.
 
 use std::time::Duration;
 
@@ -7,10 +7,12 @@ use serde_json::Value;
 use crate::process::run_to_end;
 use crate::{Cluster, binaries};
 
-/// A command that looks or changes one thing.
+/// Timeout of a command that reads or changes one thing.
 pub const SOON: Duration = Duration::from_secs(20);
-/// One that waits for a replica to catch up.
-pub const PATIENCE: Duration = Duration::from_secs(90);
+/// Timeout of a command that waits for a replica to catch up.
+pub const TIMEOUT: Duration = Duration::from_secs(90);
+#[doc(hidden)]
+pub use self::TIMEOUT as PATIENCE;
 
 /// Runs a command through this address. Exit code and output.
 ///
@@ -29,12 +31,12 @@ pub async fn run(
     (status.code().expect("it ends by itself"), output)
 }
 
-/// Runs a command that succeeds, and returns what it says to programs.
+/// Runs a command with `--json`, and returns its output.
 ///
 /// # Panics
 /// When it fails.
 pub async fn json(cluster: &Cluster, through: &str, command: &str) -> Value {
-    let (code, output) = run(cluster, through, &format!("{command} --json"), PATIENCE).await;
+    let (code, output) = run(cluster, through, &format!("{command} --json"), TIMEOUT).await;
     assert_eq!(code, 0, "{command}: {output}");
     serde_json::from_str(&output).unwrap_or_else(|error| panic!("{command}: {error}: {output}"))
 }

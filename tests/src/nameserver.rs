@@ -23,7 +23,7 @@ pub struct NameServer {
 }
 
 impl NameServer {
-    /// Describes a NameServer; nothing runs yet.
+    /// Configures a NameServer without starting it.
     #[must_use]
     pub fn new(number: usize, address: SocketAddr, metrics: SocketAddr, log: PathBuf) -> Self {
         let arguments = jepsen::db::arguments::nameserver(address, metrics);
@@ -73,7 +73,7 @@ impl NameServer {
         self.is_running() && http::get_async(self.metrics, "/ready").await.is_ok()
     }
 
-    /// The status page: groups and leaders.
+    /// The `/status` endpoint: groups and leaders.
     pub async fn status(&self) -> Result<serde_json::Value> {
         let page = http::get_async(self.metrics, "/status").await?;
         serde_json::from_str(&page).with_context(|| page)

@@ -1,10 +1,10 @@
-//! A network that a test has for itself: every node on a machine of its own, so to speak, and
-//! links between them that can be cut.
+//! A private network for one test: each node in its own network namespace, with links between them
+//! that can be cut.
 //!
-//! The test, its clients and the NameServers are one machine on the switch, each node is another.
-//! What is cut is dropped in the switch: nobody is told, connections stay open and dials get no
-//! answer. Nothing of it is seen by the rest of the machine, and everything is gone when the test's
-//! process ends.
+//! The test, its clients and the NameServers are one host on the switch, and each node is another.
+//! The switch drops the packets of a cut link silently: connections stay open, and new ones get no
+//! response. The network is invisible to the rest of the machine, and disappears when the test's
+//! process exits.
 
 use std::future::Future;
 use std::net::Ipv4Addr;
@@ -18,7 +18,7 @@ use crate::slots::alone;
 
 /// Set in the process that has the network.
 pub(crate) const INSIDE: &str = "MQTEST_IN_NETWORK";
-/// The network that everything is in.
+/// The subnet of all hosts.
 const NETWORK: [u8; 3] = [10, 99, 0];
 
 /// The network of the running test.
@@ -29,13 +29,13 @@ pub struct Network {
     cuts: Arc<Mutex<Vec<Cut>>>,
 }
 
-/// Runs `body`, the test called `test` with its modules, in a network of its own.
+/// Runs `body` in a private network. `test` is the name of the calling test, with its modules.
 ///
-/// A process cannot be moved as a whole once it has threads. So the test binary is started once
-/// more for this test alone, and its outcome is this one's.
+/// A process with several threads cannot change its namespace. So the test binary is started again
+/// for this test alone, and its exit status decides the test.
 ///
 /// # Panics
-/// When the test fails, or the machine allows no name spaces.
+/// When the test fails, or the machine allows no namespaces.
 pub fn in_own_network<F: Future<Output = ()>>(test: &str, body: impl FnOnce(Network) -> F) {
     on_loopback_only(test, async { body(Network::build()).await });
 }
@@ -82,13 +82,13 @@ impl Network {
         Self { switch, rules: Arc::new(rules), cuts: Arc::default() }
     }
 
-    /// Where the test, its clients and the NameServers are.
+    /// The address of the test, its clients and the NameServers.
     #[must_use]
     pub fn test(&self) -> Ipv4Addr {
         self.switch.here()
     }
 
-    /// Where a node is.
+    /// The address of a node.
     #[must_use]
     pub fn address(&self, node: u64) -> Ipv4Addr {
         self.switch.address(machine(node))
@@ -102,7 +102,7 @@ impl Network {
         self.switch.plug_in(machine(node)).expect("one more machine");
     }
 
-    /// What has to be put before a program and its arguments to run it on a node's machine.
+    /// The command prefix that runs a binary on a node's machine.
     #[must_use]
     pub fn on(&self, node: u64) -> Vec<String> {
         self.switch.on(machine(node))
@@ -118,7 +118,7 @@ impl Network {
         self.rules.set(0, "cut", cuts.clone()).expect("a cut");
     }
 
-    /// Mends all links.
+    /// Restores all links.
     ///
     /// # Panics
     /// When that is refused.

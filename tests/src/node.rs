@@ -25,7 +25,7 @@ use crate::timeouts::CATCH_UP;
 /// How long an orderly stop may take.
 pub const STOP: Duration = Duration::from_secs(15);
 
-/// Where one replica listens.
+/// The listen addresses of one replica.
 #[derive(Debug, Clone, Copy)]
 pub struct Addresses {
     pub client: SocketAddr,
@@ -48,18 +48,18 @@ impl Addresses {
     }
 }
 
-/// A replica. Its process comes and goes; directory and addresses stay.
+/// A replica. Its directory and addresses stay the same across restarts.
 pub struct Node {
     pub id: u64,
     pub addresses: Addresses,
     directory: PathBuf,
     process: Mutex<Process>,
-    /// For the digest, in a cluster that enforces.
+    /// For the digest request, with `auth.mode = enforce`.
     credentials: OnceLock<Credentials>,
 }
 
 impl Node {
-    /// Describes a replica; `arguments` are all but those for its id, addresses and directory.
+    /// Configures a replica; `arguments` are all but those for its id, addresses and directory.
     #[must_use]
     pub fn new(
         id: u64,
@@ -89,7 +89,7 @@ impl Node {
         self.process().set_arguments(all);
     }
 
-    /// The process, for what has no verb of its own.
+    /// The process, for operations that have no method here.
     ///
     /// # Panics
     /// When another test thread panicked while it held the process.
@@ -129,7 +129,7 @@ impl Node {
     pub async fn exit(&self, budget: Duration) -> Result<ExitStatus> {
         let start = std::time::Instant::now();
         loop {
-            // The lock is not held while waiting, so that others may look at the node.
+            // The lock is not held while waiting, so that other tasks can inspect the node.
             let ended = self.process().exit_now()?;
             match ended {
                 Some(status) => return Ok(status),
@@ -169,7 +169,7 @@ impl Node {
         process.is_running() && !process.is_paused()
     }
 
-    /// What the node says of itself; an error when it is down, paused or not ready.
+    /// The node's status; an error when it is down, paused or not ready.
     pub async fn status(&self) -> Result<Status> {
         anyhow::ensure!(self.is_active(), "not running");
         let metrics = self.addresses.metrics;
@@ -186,7 +186,7 @@ impl Node {
         .await;
     }
 
-    /// Whether `/ready` says so.
+    /// Whether `/ready` succeeds.
     pub async fn is_ready(&self) -> bool {
         self.is_active() && http::get_async(self.addresses.metrics, "/ready").await.is_ok()
     }
@@ -210,8 +210,8 @@ impl Node {
     /// The digest of the state that this node has applied, and up to which index.
     pub async fn digest(&self) -> Result<(u64, String)> {
         let mut admin = self.rpc().signing(self.credentials.get().cloned()).signed_admin();
-        let answer = admin.digest(proto::admin::DigestRequest {}).await?.into_inner();
-        Ok((answer.applied_index, answer.digest))
+        let response = admin.digest(proto::admin::DigestRequest {}).await?.into_inner();
+        Ok((response.applied_index, response.digest))
     }
 
     #[must_use]
@@ -224,7 +224,7 @@ impl Node {
         self.io("write_bytes")
     }
 
-    /// Bytes that the process has passed to write calls since its start: files and sockets.
+    /// A counter of the process's `/proc/PID/io`.
     pub fn io(&self, key: &str) -> Result<u64> {
         let pid = self.process().pid().context("not running")?;
         let io = fs::read_to_string(format!("/proc/{pid}/io")).context("per-process counters")?;

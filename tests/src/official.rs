@@ -18,7 +18,7 @@ use crate::{binaries, eventually};
 /// Interpreters start slowly on a loaded machine.
 const START: Duration = Duration::from_secs(60);
 
-/// A stack with an official client.
+/// A language with an official client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Language {
     Python,
@@ -28,9 +28,9 @@ pub enum Language {
     Go,
 }
 
-/// The stacks that `make test` runs.
+/// The languages that `make test` runs.
 pub const LANGUAGES: [Language; 3] = [Language::Python, Language::Node, Language::Rust];
-/// The stacks that `make test-clients` runs: their toolchains are large.
+/// The languages that `make test-clients` runs: their toolchains are large.
 pub const LARGE: [Language; 2] = [Language::Java, Language::Go];
 
 impl Language {
@@ -125,7 +125,7 @@ fn run(command: &mut Command, hint: &str) {
     assert!(output.status.success(), "{command:?} failed; {hint}\n{text}");
 }
 
-/// Whether `directory` holds what `wanted` describes; and how to say that it does.
+/// Whether the installation in `directory` was made from the requirements `wanted`.
 fn is_current(directory: &Path, wanted: &str) -> bool {
     fs::read_to_string(directory.join("installed")).is_ok_and(|text| text == wanted)
 }
@@ -162,8 +162,8 @@ pub(crate) fn install_node(sources: &Path, directory: PathBuf) -> PathBuf {
     directory
 }
 
-/// The Rust client's program as somebody would build it who wants it fast. Measures it is good for;
-/// tests have the one that is built fast.
+/// A release build of the Rust client's program, for benchmarks. Tests use a debug build, which
+/// compiles faster.
 ///
 /// # Panics
 /// When it cannot be built, with what is missing.
@@ -244,8 +244,8 @@ impl fmt::Display for Official {
 }
 
 impl Official {
-    /// Starts `mode` with `options`, as `[("topic", "orders"), ...]`. What the library logs goes
-    /// below `directory`, which is its home. With `names` it finds that file as `/etc/hosts`.
+    /// Starts `mode` with `options`, as `[("topic", "orders"), ...]`. The library logs below
+    /// `directory`, which is its home. With `names` it sees that file as `/etc/hosts`.
     ///
     /// # Panics
     /// When the client is not installed and cannot be.
@@ -283,7 +283,7 @@ impl Official {
     /// Everything reported so far.
     ///
     /// # Panics
-    /// Never: nobody panics while holding the lines.
+    /// Never: no holder of the lock panics.
     #[must_use]
     pub fn lines(&self) -> Vec<Line> {
         self.lines.lock().expect("no holder panics").clone()
@@ -365,14 +365,13 @@ impl Official {
         sent.windows(2).map(|pair| pair[1].at_ms - pair[0].at_ms).max().unwrap_or(u64::MAX)
     }
 
-    /// Enters what this client did into `history`; bodies are `<prefix>-<number>`, and `senders`
-    /// says which sender a prefix is.
+    /// Records this client's operations in `history`. Bodies are `<prefix>-<number>`, and a
+    /// prefix's position in `senders` is its sender id.
     pub fn enter(&self, history: &mut History, group: &str, senders: &[&str]) {
         Self::enter_lines(&self.lines(), history, group, senders);
     }
 
-    /// Enters the send that may have been under way when a producer was killed: it reported nothing
-    /// about it.
+    /// Records the send that may have been in flight, unreported, when a producer was killed.
     ///
     /// # Panics
     /// When its bodies are not numbered.
@@ -418,8 +417,8 @@ impl Official {
     }
 }
 
-/// The same command in a mount name space of its own, in which `names` is `/etc/hosts`. Neither the
-/// machine's file nor anybody's rights are needed for that.
+/// The same command in its own mount namespace, in which `names` is `/etc/hosts`. That needs no
+/// privileges, and leaves the machine's file alone.
 fn with_hosts(names: &Path, command: &tokio::process::Command) -> tokio::process::Command {
     let inner = command.as_std();
     let mut outer = tokio::process::Command::new("unshare");
@@ -434,15 +433,14 @@ fn with_hosts(names: &Path, command: &tokio::process::Command) -> tokio::process
     outer
 }
 
-/// Collects what a client reports, and keeps all that it prints in `file` for the reader of a
-/// failure.
+/// Collects a client's reports, and copies all its output to `file` for debugging.
 async fn read(output: tokio::process::ChildStdout, lines: Arc<Mutex<Vec<Line>>>, file: PathBuf) {
     let copy = fs::OpenOptions::new().create(true).append(true).open(file);
     let mut copy = copy.expect("a file for what the client prints");
     let mut reader = BufReader::new(output).lines();
     while let Ok(Some(text)) = reader.next_line().await {
         let _ = writeln!(copy, "{text}");
-        // Libraries print to standard output too; what is no report of ours is theirs.
+        // Libraries print to standard output too; lines that are not reports are theirs.
         if let Ok(line) = serde_json::from_str(&text) {
             lines.lock().expect("no holder panics").push(line);
         }

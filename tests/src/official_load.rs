@@ -1,4 +1,4 @@
-//! Official clients that send and receive while something happens to the cluster.
+//! Official clients that send and receive while a test changes the cluster.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -11,9 +11,9 @@ use crate::{Cluster, eventually};
 const SENDERS: [Language; 2] = [Language::Python, Language::Node];
 /// Their consumer group.
 const GROUP: &str = "audit";
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Official producers and a consumer at work.
+/// Running official producers and one consumer.
 #[derive(Debug)]
 pub struct Load {
     producers: Vec<Official>,
@@ -21,7 +21,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// Starts them, and waits until messages are stored. The topic is there.
+    /// Starts them, and waits until messages are stored. The topic must exist.
     pub async fn on(cluster: &Cluster, topic: &str) -> Load {
         let access_point = cluster.nameservers[0].address.to_string();
         let start = |language: Language, mode: &str, more: &[(&str, &str)]| {
@@ -39,11 +39,11 @@ impl Load {
         load
     }
 
-    /// Every producer gets so many further sends acknowledged.
+    /// Waits until every producer has `further` more sends acknowledged.
     pub async fn goes_on(&mut self, further: usize) {
         for producer in &mut self.producers {
             let now = producer.of("sent").len();
-            producer.has("sent", now + further, PATIENCE).await;
+            producer.has("sent", now + further, TIMEOUT).await;
         }
     }
 
@@ -54,7 +54,7 @@ impl Load {
             |client: &Official, event| client.of(event).into_iter().filter_map(|it| it.body);
         let sent: HashSet<String> =
             self.producers.iter().flat_map(|it| bodies(it, "sent")).collect();
-        eventually("the consumer catches up", PATIENCE, async || {
+        eventually("the consumer catches up", TIMEOUT, async || {
             let received = bodies(&self.consumer, "received").collect();
             match sent.difference(&received).count() {
                 0 => Ok(()),
@@ -73,7 +73,7 @@ impl Load {
             producer.kill().await;
         }
         let senders = SENDERS.map(Language::name);
-        let verdict = eventually("everything acknowledged is received", PATIENCE, async || {
+        let verdict = eventually("everything acknowledged is received", TIMEOUT, async || {
             let mut history = History::default();
             for producer in &self.producers {
                 producer.enter(&mut history, "", &senders);
@@ -94,7 +94,8 @@ impl Load {
         cluster.finish().await;
     }
 
-    /// Goes on while the leader is down, which takes all the others where they are three, and ends.
+    /// Continues with the leader down, which needs both other replicas in a group of three, and
+    /// ends.
     ///
     /// # Panics
     /// As [`Load::ends`].

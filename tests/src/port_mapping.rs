@@ -1,4 +1,4 @@
-//! A port that leads to another one, as container runtimes and routers publish them.
+//! A TCP port forwarder, like the published ports of container runtimes and routers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-/// Connections to one address come out at another. It ends when it is dropped.
+/// Forwards connections from one address to another until it is dropped.
 #[derive(Debug)]
 pub struct PortMapping {
-    /// What is dialled.
+    /// The address that clients connect to.
     pub address: SocketAddr,
     connections: Arc<AtomicU64>,
     silence: Arc<Notify>,
@@ -36,7 +36,7 @@ impl PortMapping {
                 count.fetch_add(1, Ordering::Relaxed);
                 let silenced = Arc::clone(&silenced);
                 open.spawn(async move {
-                    // While nobody listens there, the caller sees its connection closed.
+                    // If nothing listens there, the caller sees its connection closed.
                     if let Ok(mut inner) = TcpStream::connect(to).await {
                         tokio::select! {
                             _ = copy_bidirectional(&mut outer, &mut inner) => {}

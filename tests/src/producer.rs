@@ -1,4 +1,4 @@
-//! A producer that writes down what became of each message.
+//! A producer that records the outcome of each send in the ledger.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -16,16 +16,18 @@ use crate::ledger::Ledger;
 use crate::outcome::Failure;
 use crate::rpc::{DEADLINE, Rpc};
 
-/// How long a producer keeps asking before it gives a message up.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+/// How long a producer retries a message.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
+#[doc(hidden)]
+pub use self::TIMEOUT as PATIENCE;
 /// Between two attempts of one message.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Sends numbered messages to one topic. Clones share the numbers and may send at once.
+/// Sends numbered messages to one topic. Clones share the numbers and may send concurrently.
 ///
-/// It asks again, with the same message id, until it knows that the message is stored or rejected:
-/// as official clients do, except that it is more patient. It moves to the next access point when
-/// one does not answer.
+/// It retries with the same message id until the message is known to be stored or rejected, as
+/// official clients do, but for longer. It moves to the next access point when one does not
+/// respond.
 #[derive(Clone)]
 pub struct Producer {
     rpcs: Arc<Vec<Rpc>>,
@@ -38,7 +40,7 @@ pub struct Producer {
     tag: Option<String>,
 }
 
-/// What a message carries.
+/// Makes the body of a message.
 pub type Bodies = Arc<dyn Fn(Message) -> Bytes + Send + Sync>;
 
 impl fmt::Debug for Producer {
@@ -74,7 +76,7 @@ impl Producer {
         self.with_bodies(Arc::new(move |message| body::of(message, bytes)))
     }
 
-    /// Sends what `bodies` makes of each message from now on.
+    /// Makes the bodies with this function from now on.
     #[must_use]
     pub fn with_bodies(mut self, bodies: Bodies) -> Self {
         self.bodies = bodies;
@@ -99,12 +101,12 @@ impl Producer {
         (number, message)
     }
 
-    /// Sends one message and asks until its fate is known or patience is over.
+    /// Sends one message, and retries until its outcome is known or [`TIMEOUT`] has passed.
     pub async fn send_one(&self) -> Fate {
         let (number, message) = self.next_message();
         let start = Instant::now();
         let mut fate = Fate::Refused;
-        while start.elapsed() < PATIENCE {
+        while start.elapsed() < TIMEOUT {
             match self.attempt(number, &message).await {
                 Ok(()) => return Fate::Done,
                 Err(Failure::Rejected { code, message }) => {

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use crate::binaries;
 
-/// Sets another parent directory than the one below the target directory. It should be on a real
-/// disk: the tests measure what is written.
+/// Overrides the parent directory, which is otherwise below the target directory. It should be on a
+/// real disk: the tests measure bytes written.
 const PARENT: &str = "MQTEST_DIR";
 
 /// A temporary directory that outlives a failure.

@@ -15,7 +15,7 @@ use crate::process::run_to_end;
 use crate::rpc::Rpc;
 use crate::{BrokerGroup, Cluster, binaries, eventually, mqadmin};
 
-/// See the module.
+/// A cluster with access control, and its initial user.
 #[derive(Debug)]
 pub struct Secured {
     pub cluster: Cluster,
@@ -112,7 +112,7 @@ impl Secured {
         let flags =
             files.map(|(flag, name)| format!("--{flag}-file {}", self.file(name).display()));
         let command = format!("{command} {}", flags.join(" "));
-        mqadmin::run(&self.cluster, &through.to_string(), &command, mqadmin::PATIENCE).await
+        mqadmin::run(&self.cluster, &through.to_string(), &command, mqadmin::TIMEOUT).await
     }
 
     /// The same through the first NameServer, for a command that succeeds.

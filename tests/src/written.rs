@@ -1,15 +1,15 @@
-//! What replicas write to their disks for the bodies that they store.
+//! Write amplification: the bytes that replicas write to disk for the bodies that they store.
 
 use crate::Cluster;
 
-/// What a replica may write for each byte of a body, all in all: its log, its indexes, its share of
-/// the group's own entries.
+/// Most bytes that a replica may write per byte of body, including its log, its indexes and the
+/// group's own entries.
 const MOST: f64 = 1.25;
-/// Less than this and the counters did not see the writes.
+/// Below this ratio, the counters did not see the writes.
 const LEAST: f64 = 0.9;
 const MIB: u64 = 1 << 20;
 
-/// The kernel's counters of each replica as they were.
+/// The kernel's write counters of each replica at the start of a measurement.
 #[derive(Debug)]
 pub struct Written<'a> {
     cluster: &'a Cluster,
@@ -17,17 +17,17 @@ pub struct Written<'a> {
 }
 
 impl<'a> Written<'a> {
-    /// From now on; whatever is under way is waited for.
+    /// Starts a measurement, once all replicas have applied the entries in flight.
     pub async fn by(cluster: &'a Cluster) -> Self {
         cluster.replicas_agree().await;
         Self { cluster, before: counters(cluster) }
     }
 
-    /// So many bytes of bodies were stored since then, and each was written once on each replica.
-    /// `what` they were is printed with the figure.
+    /// Checks that each replica wrote the `bodies` bytes stored since then only once. `what` labels
+    /// the printed ratio.
     ///
     /// # Panics
-    /// When more was written, or nothing was seen.
+    /// When more was written, or no writes were seen.
     pub async fn holds_each_body_once(self, what: &str, bodies: u64) {
         self.cluster.replicas_agree().await;
         let after = counters(self.cluster);

@@ -32,7 +32,7 @@ use proto::v2::MessageType;
 use tests::official::{LARGE, Language, Official};
 use tests::{Cluster, classic, mqadmin};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const COUNT: usize = 60;
 
 /// Sends, receives through every consumer that the stack has, and goes on when the leader dies.
@@ -48,7 +48,7 @@ async fn works(language: Language) {
 
     let count = COUNT.to_string();
     let mut producer = start("produce", &[("prefix", name), ("count", &count)]);
-    producer.done(PATIENCE).await;
+    producer.done(TIMEOUT).await;
     assert_eq!(producer.of("failed").len(), 0, "{:?}", producer.of("failed"));
     let mut history = History::default();
     producer.enter(&mut history, "", &[name]);
@@ -58,7 +58,7 @@ async fn works(language: Language) {
     }
     for mode in &groups {
         let mut consumer = start(mode, &[("group", mode), ("count", &count)]);
-        consumer.done(PATIENCE).await;
+        consumer.done(TIMEOUT).await;
         consumer.enter(&mut history, mode, &[name]);
     }
     let verdict = jepsen::check(&history, &groups);
@@ -66,11 +66,11 @@ async fn works(language: Language) {
     assert_eq!(verdict.acknowledged, COUNT as u64);
 
     let mut producer = start("produce", &[("prefix", name), ("interval-ms", "10")]);
-    producer.has("sent", 100, PATIENCE).await;
+    producer.has("sent", 100, TIMEOUT).await;
     let (leader, status) = cluster.leader().await;
     let at = producer.of("sent").len();
     leader.kill();
-    producer.has("sent", at + 100, PATIENCE).await;
+    producer.has("sent", at + 100, TIMEOUT).await;
     cluster.leader_after(status.term).await;
     eprintln!(
         "{name}: {verdict}; write gap at the death of the leader {} ms, {} failed",
@@ -147,7 +147,7 @@ fn the_sdk_and_mqbench_work_with_apache_rocketmq() {
             );
             let arguments: Vec<&str> = line.split(' ').collect();
             let (status, output) =
-                tests::process::run_to_end(&mqbench, &arguments, scratch.path(), PATIENCE).await;
+                tests::process::run_to_end(&mqbench, &arguments, scratch.path(), TIMEOUT).await;
             assert!(status.success(), "{line}: {output}");
             let report: serde_json::Value = serde_json::from_str(&output).expect("JSON");
             assert!(report["figures"][0]["messages"].as_u64() > Some(0), "{line}: {output}");

@@ -1,5 +1,5 @@
-//! `make bench`: a cluster of two NameServers and three brokers on this machine, and `mqbench` under
-//! every load whose figures we keep.
+//! `make bench`: a cluster of two NameServers and three brokers on this machine, and `mqbench`
+//! under every load whose results are documented.
 
 #![allow(clippy::print_stdout, reason = "a benchmark talks to its user")]
 
@@ -23,7 +23,7 @@ struct Args {
     seconds: u64,
 }
 
-/// What is measured: a title, and the arguments of `mqbench` besides the address and the duration.
+/// The loads: a title, and the arguments of `mqbench` besides the address and the duration.
 const LOADS: [(&str, &[&str]); 8] = [
     ("unary sends, 256 in flight", &["produce", "--ceiling"]),
     ("one send at a time", &["produce", "--latency"]),
@@ -123,7 +123,8 @@ async fn delays(cluster: &Cluster) -> Result<String> {
     ))
 }
 
-/// What a command of `mqadmin` takes, which scripts call in loops, beside a process that does nothing.
+/// The duration of an `mqadmin` command, which scripts call in loops, compared with a process that
+/// does nothing.
 fn commands(endpoint: &str) -> Result<String> {
     const TIMES: usize = 101;
     let mut ours = Command::new(binaries::program("mqadmin"));

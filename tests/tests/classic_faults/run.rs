@@ -1,4 +1,5 @@
-//! Java clients of each version under load while a test injects faults, and what must always hold.
+//! Java clients of each version under load while a test injects faults, and the invariants that
+//! must hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

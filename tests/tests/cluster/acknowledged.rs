@@ -1,4 +1,4 @@
-//! What an acknowledgement is worth.
+//! The guarantees for acknowledged messages.
 
 use std::time::{Duration, Instant};
 

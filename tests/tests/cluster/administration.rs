@@ -1,4 +1,4 @@
-//! `mqadmin` against a cluster: what an operator sees and changes, and what it says when it cannot.
+//! `mqadmin` against a cluster: queries, changes and errors.
 
 use std::net::{SocketAddr, TcpStream};
 

@@ -1,5 +1,5 @@
-//! Backups: taken while the group serves, small when little is new, and good for a new cluster in
-//! which everything is that was acknowledged before.
+//! Backups: taken under load, incremental, and restorable into a new cluster with every message
+//! that was acknowledged before.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -250,7 +250,7 @@ async fn joins(cluster: &mut Cluster, id: u64, votes: bool) -> Arc<Node> {
     let add = format!("addLearner -b broker-a -i {id} --watch --timeout 60");
     let cluster: &Cluster = cluster;
     eventually("it joins", FORMED, async || {
-        match mqadmin::run(cluster, &through, &add, mqadmin::PATIENCE).await {
+        match mqadmin::run(cluster, &through, &add, mqadmin::TIMEOUT).await {
             (0, _) => Ok(()),
             (_, output) => Err(output),
         }

@@ -1,4 +1,4 @@
-//! What is wrong is refused with a clear text, loses nothing and stops nothing.
+//! Invalid input is refused with a clear error, and causes neither data loss nor an outage.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

@@ -1,4 +1,4 @@
-//! Disks that answer EIO, below the log and below the state.
+//! Disks that return EIO, below the log and below the state.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

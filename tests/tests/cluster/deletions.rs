@@ -1,4 +1,4 @@
-//! Topics and quotas are changed while leaders die: what was answered holds, on all replicas.
+//! Topics and quotas are changed while leaders die: confirmed changes hold on all replicas.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What operators deploy with: the archive, the image, the compose file, the units, the examples.
+//! The deployment artefacts: the archive, the image, the compose file, the units and the examples.
 
 use std::fs;
 use std::path::{Path, PathBuf};

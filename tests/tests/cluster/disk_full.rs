@@ -1,7 +1,7 @@
-//! Disks that fill up: sends are refused before anything was done, what is stored stays readable,
-//! and service goes on by itself when there is space again.
+//! Disks that fill up: sends are refused without being applied, stored messages stay readable, and
+//! service resumes by itself when there is space again.
 //!
-//! Each log directory gets a file system of its own, which needs root.
+//! Each log directory gets its own file system, which needs root.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Official clients and our SDK read what the other has sent: every kind of message, with everything
-//! that a message can carry.
+//! Official clients and our SDK read each other's messages: every type, with every attribute.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

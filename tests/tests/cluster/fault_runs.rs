@@ -1,4 +1,4 @@
-//! `jepsen run` against real clusters: what it records, what it leaves behind, how it ends.
+//! `jepsen run` against real clusters: its record, its clean-up and its exit codes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use tests::{eventually, scratch::Scratch};
 /// A short run with everything around it, on a machine that does other things too.
 const BUDGET: Duration = Duration::from_secs(150);
 
-/// Where the programs under test are.
+/// Paths of the binaries under test.
 fn programs() -> PathBuf {
     program("broker").parent().expect("a directory").to_owned()
 }

@@ -1,5 +1,5 @@
-//! One flipped bit in any file of one node: nothing wrong is ever handed out, nothing is lost, the
-//! group goes on, and the node is whole again without anybody's help.
+//! One flipped bit in any file of one node: nothing corrupt is delivered, nothing is lost, the
+//! group stays available, and the node repairs itself.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;

@@ -1,4 +1,4 @@
-//! Pulls and look-ups that the replica answers which is asked, as far as it has come.
+//! Follower reads: pulls and queries that a replica serves from its applied state.
 
 use std::time::Duration;
 

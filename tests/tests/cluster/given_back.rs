@@ -1,4 +1,4 @@
-//! An access point dies in the middle of an answer.
+//! An access point dies in the middle of a response.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

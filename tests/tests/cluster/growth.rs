@@ -1,4 +1,4 @@
-//! Broker groups come and go: settings and topics over several of them.
+//! Adding and removing broker groups: settings and topics across several of them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

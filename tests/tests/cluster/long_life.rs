@@ -1,7 +1,7 @@
-//! What a cluster lives through in years, in a few minutes and one after the other, while official
-//! clients send and receive: no send fails, nothing is lost, and the replicas stay the same.
+//! Years of operational events in a few minutes, one after the other, while official clients send
+//! and receive: no send fails, nothing is lost, and the replicas stay equal.
 //!
-//! `membership.rs` has replicas that come and go under the same load.
+//! `membership.rs` adds and removes replicas under the same load.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
-//! Real processes, real clients, real faults: every test is a sentence about a cluster.
+//! The cluster tests: real processes, real clients and injected faults.
 //!
-//! One program, because each would be linked with everything again, and because two clusters are
-//! then under way until the last test.
+//! They are one binary, because separate ones would each be linked with everything again, and
+//! because several clusters then keep running until the last test.
 
 #![allow(clippy::print_stderr, reason = "measured figures are printed for the reader")]
 #![allow(clippy::print_stdout, reason = "the figures are what a reader wants to see")]

@@ -1,5 +1,5 @@
-//! Replicas come and go under the load of official clients: no acknowledged message is lost, and in
-//! the end all replicas hold the same.
+//! Replicas are added and removed under the load of official clients: no acknowledged message is
+//! lost, and in the end all replicas are equal.
 
 use std::fs;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use tests::official_load::Load;
 use tests::{Cluster, eventually};
 
 const TOPIC: &str = "orders";
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a node that was removed may take to notice it and to end in good order.
-const FAREWELL: Duration = Duration::from_secs(30);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Messages that make the log drop its oldest files, and their bodies' bytes.
 const NOISE: usize = 800;
 const NOISE_BODY: usize = 64 << 10;
@@ -60,14 +60,14 @@ async fn grow(cluster: &mut Cluster, id: u64) {
 async fn remove(cluster: &mut Cluster, id: u64) {
     let removed = admin(cluster, &format!("removePeer -b broker-a -i {id} --yes")).await;
     assert_eq!(removed["done"], "removed");
-    says_farewell(cluster, id).await;
+    exits_as_removed(cluster, id).await;
 }
 
 /// A removed node ends by itself and says why.
-async fn says_farewell(cluster: &mut Cluster, id: u64) {
+async fn exits_as_removed(cluster: &mut Cluster, id: u64) {
     let group = &cluster.groups[0];
     let node = group.nodes.iter().find(|node| node.id == id).expect("it was a member").clone();
-    let status = node.exit(FAREWELL).await.expect("a removed node ends");
+    let status = node.exit(EXIT_TIMEOUT).await.expect("a removed node ends");
     assert!(!status.success());
     let log = node.process().log();
     assert!(log.contains("was permanently removed from the group"), "{log}");
@@ -107,7 +107,7 @@ async fn a_replica_that_lost_nearly_everything_finds_those_who_are_members_now()
         admin(&cluster, &replace).await;
         // At once, while the NameServer may still list the removed node.
         assert_eq!(admin(&cluster, "verifyReplicas").await["equal"], true);
-        says_farewell(&mut cluster, old).await;
+        exits_as_removed(&mut cluster, old).await;
         load.goes_on(30).await;
     }
     let first = cluster.groups[0].nodes.iter().find(|node| node.id == 1).expect("it stays").clone();
@@ -137,7 +137,7 @@ async fn a_leader_whose_disk_is_lost_is_replaced_under_load() {
 
     // Under its old id it would vote without knowing for whom it voted before.
     lost.start();
-    assert!(!lost.exit(FAREWELL).await.expect("it ends").success());
+    assert!(!lost.exit(EXIT_TIMEOUT).await.expect("it ends").success());
     let log = lost.process().log();
     assert!(log.contains("must come back under a new id"), "{log}");
 
@@ -151,14 +151,14 @@ async fn a_leader_whose_disk_is_lost_is_replaced_under_load() {
     let other = followers.iter().find(|node| node.id != 4).expect("the third voter");
     other.kill();
     let through = cluster.nameservers[0].address.to_string();
-    let vain = mqadmin::run(&cluster, &through, &format!("{replace} 5"), mqadmin::PATIENCE).await;
+    let vain = mqadmin::run(&cluster, &through, &format!("{replace} 5"), mqadmin::TIMEOUT).await;
     assert_ne!(vain.0, 0, "{}", vain.1);
     other.start();
     cluster.leader().await;
     load.goes_on(30).await;
     let replace = format!("{replace} 60");
-    eventually("it is replaced", PATIENCE, async || {
-        let (code, output) = mqadmin::run(&cluster, &through, &replace, mqadmin::PATIENCE).await;
+    eventually("it is replaced", TIMEOUT, async || {
+        let (code, output) = mqadmin::run(&cluster, &through, &replace, mqadmin::TIMEOUT).await;
         if code == 0 && output.contains("tolerates one failure") { Ok(()) } else { Err(output) }
     })
     .await;
@@ -185,7 +185,7 @@ async fn kills_in_the_middle_of_a_change_lose_nothing() {
         let replace = format!("replacePeer -b broker-a -i {gone} --with {id} --yes --timeout 60");
         let (leader, status) = cluster.leader().await;
         let victim = if round == 1 { Arc::clone(&newcomer) } else { Arc::clone(&leader) };
-        let replacing = mqadmin::run(&cluster, &through, &replace, mqadmin::PATIENCE);
+        let replacing = mqadmin::run(&cluster, &through, &replace, mqadmin::TIMEOUT);
         let killing = async {
             tokio::time::sleep(Duration::from_millis(150 + 100 * round as u64)).await;
             victim.kill();
@@ -196,15 +196,14 @@ async fn kills_in_the_middle_of_a_change_lose_nothing() {
         };
         let ((code, output), ()) = tokio::join!(replacing, killing);
         eprintln!("round {round}: {code}: {output}");
-        eventually("the change is made", PATIENCE, async || {
-            let (code, output) =
-                mqadmin::run(&cluster, &through, &replace, mqadmin::PATIENCE).await;
+        eventually("the change is made", TIMEOUT, async || {
+            let (code, output) = mqadmin::run(&cluster, &through, &replace, mqadmin::TIMEOUT).await;
             if code == 0 { Ok(()) } else { Err(output) }
         })
         .await;
         let now = voters(&cluster).await;
         assert!(now.contains(&id) && !now.contains(&gone) && now.len() == 3, "{now:?}");
-        says_farewell(&mut cluster, gone).await;
+        exits_as_removed(&mut cluster, gone).await;
         load.goes_on(30).await;
     }
     load.ends(cluster).await;

@@ -1,4 +1,4 @@
-//! NameServers: stateless, replaceable, and not misled by yesterday's leader.
+//! NameServers: stateless, replaceable, and not misled by a stale leader.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

@@ -13,9 +13,9 @@ use tests::tls::certificate_of;
 use tests::{Cluster, eventually};
 
 /// Between two looks at everything that was sent and received.
-const JUDGE_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a client may take for a hundred messages on a loaded machine.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const COUNT: usize = 60;
 
 /// A client of one test: where it dials and where its library may write.
@@ -50,7 +50,7 @@ impl<'a> Bench<'a> {
         let count = COUNT.to_string();
         let options = [("topic", topic), ("prefix", prefix), ("tag", tag), ("count", &count)];
         let mut producer = self.start(language, "produce", &options);
-        producer.done(PATIENCE).await;
+        producer.done(TIMEOUT).await;
         let failed = producer.of("failed");
         assert!(failed.is_empty(), "{}: {failed:?}", language.name());
         assert_eq!(producer.of("sent").len(), COUNT);
@@ -67,12 +67,12 @@ impl<'a> Bench<'a> {
         count: usize,
         more: &[(&str, &str)],
     ) -> Official {
-        let (count, seconds) = (count.to_string(), PATIENCE.as_secs().to_string());
+        let (count, seconds) = (count.to_string(), TIMEOUT.as_secs().to_string());
         let mut options =
             vec![("topic", topic), ("group", group), ("count", &count), ("seconds", &seconds)];
         options.extend(more);
         let mut consumer = self.start(language, mode, &options);
-        consumer.done(PATIENCE + Duration::from_secs(40)).await;
+        consumer.done(TIMEOUT + Duration::from_secs(40)).await;
         consumer
     }
 }
@@ -310,13 +310,13 @@ async fn leaders_die(mode: &str, kills: usize) {
 async fn kill_one_leader(cluster: &Cluster, producers: &mut [Official], gaps: &mut [Vec<u64>]) {
     for producer in producers.iter_mut() {
         let before = producer.of("sent").len();
-        producer.has("sent", before + 20, PATIENCE).await;
+        producer.has("sent", before + 20, TIMEOUT).await;
     }
     let (leader, status) = cluster.leader().await;
     let at: Vec<usize> = producers.iter().map(|p| p.of("sent").len()).collect();
     leader.kill();
     for (number, producer) in producers.iter_mut().enumerate() {
-        producer.has("sent", at[number] + 40, PATIENCE).await;
+        producer.has("sent", at[number] + 40, TIMEOUT).await;
         let sent = producer.of("sent");
         let around = &sent[at[number].saturating_sub(2)..];
         let gap = around.windows(2).map(|w| w[1].at_ms - w[0].at_ms).max();
@@ -344,7 +344,7 @@ async fn caught_up(cluster: &Cluster, kill: usize) {
 async fn everything_arrives(cluster: &Cluster, producers: &[Official], consumers: &[Official]) {
     let senders = LANGUAGES.map(Language::name);
     let groups: Vec<&str> = consumers.iter().map(|c| c.language.name()).collect();
-    let verdict = eventually("every consumer received everything", PATIENCE, async || {
+    let verdict = eventually("every consumer received everything", TIMEOUT, async || {
         let mut history = History::default();
         for producer in producers {
             producer.enter(&mut history, "", &senders);
@@ -366,7 +366,7 @@ async fn everything_arrives(cluster: &Cluster, producers: &[Official], consumers
             missing.push_str(&format!("{consumer} misses {lost}, in flight {in_flight:?}; "));
         }
         // Judging takes a processor that the clients need.
-        tokio::time::sleep(JUDGE_EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         Err(missing)
     })
     .await;
@@ -394,20 +394,20 @@ async fn survives_each_in_turn(
         .into_iter()
         .collect();
     for producer in &mut producers {
-        producer.has("sent", 50, PATIENCE).await;
+        producer.has("sent", 50, TIMEOUT).await;
     }
     for victim in 0..count {
         let before: Vec<usize> = producers.iter().map(|p| p.of("sent").len()).collect();
         kill(victim);
         for (producer, before) in producers.iter_mut().zip(before) {
-            producer.has("sent", before + 100, PATIENCE).await;
+            producer.has("sent", before + 100, TIMEOUT).await;
         }
         restart(victim).await;
         // gRPC stacks do not try an address again within the second or two after it refused them;
         // the next death comes later than that.
         for producer in &mut producers {
             let now = producer.of("sent").len();
-            producer.has("sent", now + 350, PATIENCE).await;
+            producer.has("sent", now + 350, TIMEOUT).await;
         }
     }
     for producer in &producers {

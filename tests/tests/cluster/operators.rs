@@ -1,8 +1,8 @@
-//! Administration for those who know the operators' secret, and for nobody else.
+//! Administration that requires the operators' secret.
 
 use proto::{admin, hop};
 use tests::cluster::ELECTION;
-use tests::mqadmin::{self, PATIENCE, SOON};
+use tests::mqadmin::{self, SOON, TIMEOUT};
 use tests::{Cluster, eventually};
 
 /// The text of a refusal for want of a proof.
@@ -62,7 +62,7 @@ async fn what_changes_or_copies_takes_the_secret_and_what_looks_does_not() {
         assert_eq!(code, 0, "{command}: {text}");
     }
     let command = format!("backup -b broker-a --to {backup} --secret-file {ours}");
-    let (code, text) = mqadmin::run(&cluster, &nameserver, &command, PATIENCE).await;
+    let (code, text) = mqadmin::run(&cluster, &nameserver, &command, TIMEOUT).await;
     assert_eq!(code, 0, "{text}");
 
     // Who says that another node sent it is no operator either.

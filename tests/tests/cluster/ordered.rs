@@ -43,7 +43,7 @@ fn is_given_up((_, number): Name) -> bool {
 
 /// What consumers may rely on, checked as they go.
 #[derive(Default)]
-struct Book {
+struct OrderChecker {
     /// An ack or a farewell was sent, or the last attempt failed.
     left: BTreeSet<Name>,
     /// The server has confirmed it.
@@ -52,7 +52,7 @@ struct Book {
     repeats: usize,
 }
 
-impl Book {
+impl OrderChecker {
     /// A batch has arrived: nothing that is done comes again, and nothing overtakes.
     fn deliver(&mut self, batch: &[v2::Message]) {
         let mut before = BTreeSet::new();
@@ -84,16 +84,16 @@ fn entry_of(message: &v2::Message) -> v2::AckMessageEntry {
     }
 }
 
-struct Scene {
-    book: Mutex<Book>,
+struct Workload {
+    checker: Mutex<OrderChecker>,
     sent: AtomicUsize,
     stop: AtomicBool,
     finished: AtomicBool,
 }
 
-impl Scene {
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().expect("whoever panics ends the test")
+impl Workload {
+    fn checker(&self) -> MutexGuard<'_, OrderChecker> {
+        self.checker.lock().expect("whoever panics ends the test")
     }
 }
 
@@ -203,9 +203,9 @@ enum End {
     Nack,
 }
 
-async fn produce(mut client: Client, scene: Arc<Scene>, group: u32) {
+async fn produce(mut client: Client, workload: Arc<Workload>, group: u32) {
     let mut number = 0;
-    while !scene.stop.load(Ordering::Relaxed) {
+    while !workload.stop.load(Ordering::Relaxed) {
         let mut message = normal_message(
             "orders",
             Message::new(1000 + group, number),
@@ -215,16 +215,16 @@ async fn produce(mut client: Client, scene: Arc<Scene>, group: u32) {
         system.message_group = Some(format!("group-{group}"));
         system.message_type = v2::MessageType::Fifo.into();
         client.send(&message).await;
-        scene.sent.fetch_add(1, Ordering::Relaxed);
+        workload.sent.fetch_add(1, Ordering::Relaxed);
         number += 1;
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-async fn consume(mut client: Client, scene: Arc<Scene>) {
-    while !scene.finished.load(Ordering::Relaxed) {
-        let batch = client.receive("audit", "orders", &scene.finished).await;
-        scene.book().deliver(&batch);
+async fn consume(mut client: Client, workload: Arc<Workload>) {
+    while !workload.finished.load(Ordering::Relaxed) {
+        let batch = client.receive("audit", "orders", &workload.finished).await;
+        workload.checker().deliver(&batch);
         // What follows a failure in its message group is given back, in reverse: the block is
         // ready again when its first message is.
         let mut failed: BTreeMap<u32, Vec<&v2::Message>> = BTreeMap::new();
@@ -242,14 +242,14 @@ async fn consume(mut client: Client, scene: Arc<Scene>) {
             };
             if matches!(end, End::Nack) {
                 if attempt >= MAX_ATTEMPTS {
-                    scene.book().left.insert(name);
+                    workload.checker().left.insert(name);
                 }
                 failed.insert(name.0, vec![message]);
                 continue;
             }
-            scene.book().left.insert(name);
+            workload.checker().left.insert(name);
             if client.confirmed(&end, message).await {
-                scene.book().done.insert(name);
+                workload.checker().done.insert(name);
             }
         }
         for message in failed.into_values().flat_map(|messages| messages.into_iter().rev()) {
@@ -286,8 +286,8 @@ async fn set_up() -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn order_and_dead_letters_survive_leaders() {
     let cluster = set_up().await;
-    let scene = Arc::new(Scene {
-        book: Mutex::default(),
+    let workload = Arc::new(Workload {
+        checker: Mutex::default(),
         sent: AtomicUsize::new(0),
         stop: AtomicBool::new(false),
         finished: AtomicBool::new(false),
@@ -295,19 +295,19 @@ async fn order_and_dead_letters_survive_leaders() {
     let mut producers = tokio::task::JoinSet::new();
     for group in 0..GROUPS {
         let client = Client::new(&cluster, &format!("producer-{group}"));
-        producers.spawn(produce(client, Arc::clone(&scene), group));
+        producers.spawn(produce(client, Arc::clone(&workload), group));
     }
     let mut consumers = tokio::task::JoinSet::new();
     for number in 0..CONSUMERS {
         let client = Client::new(&cluster, &format!("consumer-{number}"));
-        consumers.spawn(consume(client, Arc::clone(&scene)));
+        consumers.spawn(consume(client, Arc::clone(&workload)));
     }
     for _ in 0..KILLS {
         let (old, status) = cluster.leader().await;
-        let before = scene.book().deliveries;
+        let before = workload.checker().deliveries;
         let moment = Duration::from_millis(proto::clock::wall_now().0 % 700);
         eventually("deliveries go on", ELECTION, async || {
-            let more = scene.book().deliveries - before;
+            let more = workload.checker().deliveries - before;
             if more > 40 { Ok(()) } else { Err(format!("{more} deliveries")) }
         })
         .await;
@@ -316,15 +316,15 @@ async fn order_and_dead_letters_survive_leaders() {
         cluster.leader_after(status.term).await;
         old.start();
     }
-    scene.stop.store(true, Ordering::Relaxed);
+    workload.stop.store(true, Ordering::Relaxed);
     producers.join_all().await;
-    let sent = scene.sent.load(Ordering::Relaxed);
+    let sent = workload.sent.load(Ordering::Relaxed);
     let start = Instant::now();
     eventually("everything is consumed or given up", DRAIN, async || {
         while let Some(ended) = consumers.try_join_next() {
             ended.expect("consumers find nothing wrong");
         }
-        let left = scene.book().left.len();
+        let left = workload.checker().left.len();
         if left == sent { Ok(()) } else { Err(format!("{left} of {sent}")) }
     })
     .await;
@@ -333,7 +333,7 @@ async fn order_and_dead_letters_survive_leaders() {
 
     let mut dead: BTreeMap<Name, usize> = BTreeMap::new();
     let expected: BTreeSet<Name> =
-        scene.book().left.iter().copied().filter(|name| is_poisoned(*name)).collect();
+        workload.checker().left.iter().copied().filter(|name| is_poisoned(*name)).collect();
     let mut undertaker = Client::new(&cluster, "undertaker");
     eventually("the dead letters are read", DRAIN, async || {
         let letters = undertaker.receive("undertaker", "%DLQ%audit", &AtomicBool::new(false)).await;
@@ -351,14 +351,14 @@ async fn order_and_dead_letters_survive_leaders() {
         Err(format!("{} of {}", dead.len(), expected.len()))
     })
     .await;
-    scene.finished.store(true, Ordering::Relaxed);
+    workload.finished.store(true, Ordering::Relaxed);
     while let Some(ended) = consumers.join_next().await {
         ended.expect("consumers find nothing wrong");
     }
     assert_eq!(dead.keys().copied().collect::<BTreeSet<_>>(), expected);
     assert!(dead.values().all(|count| *count == 1), "each of them once: {dead:?}");
-    let book = std::mem::take(&mut *scene.book());
-    assert!(book.repeats > 0, "leaders were killed, so something came again");
+    let checker = std::mem::take(&mut *workload.checker());
+    assert!(checker.repeats > 0, "leaders were killed, so something came again");
     cluster.replicas_agree().await;
     cluster.finish().await;
 }

@@ -9,7 +9,7 @@ use proto::{admin, v2};
 use tests::Cluster;
 use tests::official::{Language, Official};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const COUNT: usize = 30;
 const MESSAGE_GROUPS: usize = 3;
 /// In the middle of its message group.
@@ -76,7 +76,7 @@ async fn official_clients_send_and_receive_in_order() {
             ("message-groups", &groups),
         ];
         let mut producer = start(&cluster, language, "produce", &options);
-        producer.done(PATIENCE).await;
+        producer.done(TIMEOUT).await;
         assert_eq!(producer.of("sent").len(), COUNT, "{:?}", producer.of("failed"));
     }
     let all_but_one = (2 * COUNT - 1).to_string();
@@ -89,7 +89,7 @@ async fn official_clients_send_and_receive_in_order() {
         let mut options = vec![("topic", "orders"), ("group", group), ("count", count.as_str())];
         options.extend(poisoned.map(|body| ("fail-body", body)));
         let mut consumer = start(&cluster, language, mode, &options);
-        consumer.done(PATIENCE).await;
+        consumer.done(TIMEOUT).await;
         in_order(&consumer);
         let Some(poisoned) = poisoned else { continue };
         let received = consumer.of("received");
@@ -98,7 +98,7 @@ async fn official_clients_send_and_receive_in_order() {
         let graves = format!("%DLQ%{group}");
         let options = [("topic", graves.as_str()), ("group", "undertaker"), ("count", "1")];
         let mut undertaker = start(&cluster, Language::Python, "simple", &options);
-        undertaker.done(PATIENCE).await;
+        undertaker.done(TIMEOUT).await;
         let dead = undertaker.of("received");
         let bodies: Vec<_> = dead.iter().filter_map(|line| line.body.as_deref()).collect();
         assert_eq!(bodies, [poisoned]);

@@ -1,4 +1,5 @@
-//! Bursts, backlogs and bytes: what is bounded, and what does not get in each other's way.
+//! Overload, backlogs and write amplification: resource bounds, and isolation of producers from
+//! consumers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -305,7 +305,7 @@ async fn the_share_of_a_member_that_crashed_goes_to_the_others() {
     /// Three heartbeats of the official clients.
     const SESSION: Duration = Duration::from_secs(30);
     /// Access points tell leaders that often whom they have heard of.
-    const TOLD: Duration = Duration::from_secs(5);
+    const REPORT_INTERVAL: Duration = Duration::from_secs(5);
     let cluster = Cluster::of(1).start().await;
     cluster.topic("orders", 4).await;
     let point = cluster.nameservers[0].address;
@@ -332,7 +332,7 @@ async fn the_share_of_a_member_that_crashed_goes_to_the_others() {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let left = (SESSION + TOLD + REBALANCE).saturating_sub(start.elapsed());
+    let left = (SESSION + REPORT_INTERVAL + REBALANCE).saturating_sub(start.elapsed());
     eventually("it has all", left, async || has(&[0, 1, 2, 3]).await).await;
     cluster.finish().await;
 }

@@ -1,5 +1,5 @@
-//! Retention on a real cluster: the log's beginning moves on all replicas alike, and what is still
-//! wanted outlives the files that it was stored in.
+//! Retention on a real cluster: the log's start advances equally on all replicas, and retained
+//! messages outlive the segments that they were stored in.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Messages that are delivered again, and given up: their bodies stay where they are.
+//! Redelivered and dead-lettered messages: their bodies are not written again.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The SDK's examples do what they say, as a reader would run them.
+//! The SDK's examples run successfully, as a reader would run them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 /// What was sent and consumed, by message group.
 #[derive(Default)]
-struct Book {
+struct OrderChecker {
     /// Acknowledged sends; the next number.
     sent: BTreeMap<u32, u32>,
     /// What became of sends that failed.
@@ -33,7 +33,7 @@ struct Book {
     left: BTreeMap<u32, BTreeSet<u32>>,
 }
 
-impl Book {
+impl OrderChecker {
     /// Nothing overtakes in a message group, which stays where it is.
     fn deliver(&mut self, batch: &[v2::Message]) {
         let mut before = BTreeSet::new();
@@ -74,20 +74,20 @@ fn name_of(body: &[u8]) -> (u32, u32) {
 }
 
 #[derive(Default)]
-struct Scene {
-    book: Mutex<Book>,
+struct Workload {
+    checker: Mutex<OrderChecker>,
     stop: AtomicBool,
     finished: AtomicBool,
 }
 
-impl Scene {
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().expect("whoever panics ends the test")
+impl Workload {
+    fn checker(&self) -> MutexGuard<'_, OrderChecker> {
+        self.checker.lock().expect("whoever panics ends the test")
     }
 }
 
 /// Sends the messages of one group, each until it is stored, through these access points.
-async fn produce(rpcs: Vec<Rpc>, scene: Arc<Scene>, group: u32) {
+async fn produce(rpcs: Vec<Rpc>, workload: Arc<Workload>, group: u32) {
     let mut at = 0;
     for number in 0.. {
         let id = Message::new(1000 + group, number);
@@ -96,28 +96,28 @@ async fn produce(rpcs: Vec<Rpc>, scene: Arc<Scene>, group: u32) {
         system.message_type = v2::MessageType::Fifo.into();
         system.message_group = Some(format!("group-{group}"));
         loop {
-            if scene.stop.load(Ordering::Relaxed) {
+            if workload.stop.load(Ordering::Relaxed) {
                 return;
             }
             let rpc: &Rpc = &rpcs[at % rpcs.len()];
             match rpc.send(std::slice::from_ref(&message), DEADLINE).await {
                 Ok(_) => break,
                 Err(failure) => {
-                    scene.book().failures.push((group, failure));
+                    workload.checker().failures.push((group, failure));
                     at += 1;
                     tokio::time::sleep(PAUSE).await;
                 }
             }
         }
-        scene.book().sent.insert(group, number + 1);
+        workload.checker().sent.insert(group, number + 1);
         tokio::time::sleep(PAUSE).await;
     }
 }
 
 /// Consumes in order, asking one broker group.
-async fn consume(rpcs: Vec<Rpc>, scene: Arc<Scene>, broker: String) {
+async fn consume(rpcs: Vec<Rpc>, workload: Arc<Workload>, broker: String) {
     let (mut at, mut calls) = (0, 0);
-    while !scene.finished.load(Ordering::Relaxed) {
+    while !workload.finished.load(Ordering::Relaxed) {
         let rpc = &rpcs[at % rpcs.len()];
         let attempt = format!("{}-{calls}", rpc.client_id());
         let Ok(batch) = receive(rpc, &broker, &attempt).await else {
@@ -126,10 +126,10 @@ async fn consume(rpcs: Vec<Rpc>, scene: Arc<Scene>, broker: String) {
             continue;
         };
         calls += 1;
-        scene.book().deliver(&batch);
+        workload.checker().deliver(&batch);
         for message in &batch {
             let (group, number) = name_of(&message.body);
-            scene.book().left.entry(group).or_default().insert(number);
+            workload.checker().left.entry(group).or_default().insert(number);
             while !acked(&rpcs[at % rpcs.len()], message).await {
                 at += 1;
                 tokio::time::sleep(PAUSE).await;
@@ -171,11 +171,12 @@ async fn acked(rpc: &Rpc, message: &v2::Message) -> bool {
 }
 
 /// Waits until each of these message groups has that many more acknowledged sends.
-async fn all_go_on(scene: &Scene, groups: &[u32], more: u32) {
-    let before: Vec<_> = groups.iter().map(|group| scene.book().acknowledged(*group)).collect();
+async fn all_go_on(workload: &Workload, groups: &[u32], more: u32) {
+    let before: Vec<_> =
+        groups.iter().map(|group| workload.checker().acknowledged(*group)).collect();
     eventually("sends of these message groups go on", ELECTION, async || {
         let behind: Vec<_> = (groups.iter().zip(&before))
-            .filter(|(group, before)| scene.book().acknowledged(**group) < **before + more)
+            .filter(|(group, before)| workload.checker().acknowledged(**group) < **before + more)
             .collect();
         if behind.is_empty() { Ok(()) } else { Err(format!("{behind:?} are behind")) }
     })
@@ -204,60 +205,60 @@ async fn order_holds_while_leaders_and_a_whole_group_are_gone() {
     let cluster = Cluster::of(3).groups(2).start().await;
     cluster.topic_of(TOPIC, 2, v2::MessageType::Fifo).await;
     put_ordered_group(&cluster).await;
-    let scene = Arc::new(Scene::default());
+    let workload = Arc::new(Workload::default());
     let rpcs = |name: &str| -> Vec<Rpc> {
         // Nobody depends on a broker that is about to be killed for more than one attempt.
         cluster.access_points().into_iter().map(|a| Rpc::with_id(a, name)).collect()
     };
     let mut producers = tokio::task::JoinSet::new();
     for group in 0..MESSAGE_GROUPS {
-        producers.spawn(produce(rpcs(&format!("producer-{group}")), Arc::clone(&scene), group));
+        producers.spawn(produce(rpcs(&format!("producer-{group}")), Arc::clone(&workload), group));
     }
     let mut consumers = tokio::task::JoinSet::new();
     for group in &cluster.groups {
         let id = format!("consumer-{}", group.name);
-        consumers.spawn(consume(rpcs(&id), Arc::clone(&scene), group.name.clone()));
+        consumers.spawn(consume(rpcs(&id), Arc::clone(&workload), group.name.clone()));
     }
     let all: Vec<u32> = (0..MESSAGE_GROUPS).collect();
-    all_go_on(&scene, &all, 5).await;
+    all_go_on(&workload, &all, 5).await;
     eventually("every message group was seen", ELECTION, async || {
-        let seen = scene.book().placed.len();
+        let seen = workload.checker().placed.len();
         if seen == all.len() { Ok(()) } else { Err(format!("{seen}")) }
     })
     .await;
-    let of_a = scene.book().of("broker-a");
-    let of_b = scene.book().of("broker-b");
+    let of_a = workload.checker().of("broker-a");
+    let of_b = workload.checker().of("broker-b");
     assert!(!of_a.is_empty() && !of_b.is_empty(), "both groups have some: {of_a:?}, {of_b:?}");
 
     let (old, status) = cluster.groups[0].leader().await;
     old.kill();
-    all_go_on(&scene, &of_b, 5).await;
+    all_go_on(&workload, &of_b, 5).await;
     cluster.groups[0].leader_after(status.term).await;
-    all_go_on(&scene, &all, 5).await;
+    all_go_on(&workload, &all, 5).await;
     old.start();
 
     cluster.groups[1].kill();
     // What was under way when it died may have been stored.
     tokio::time::sleep(DEADLINE).await;
-    scene.book().failures.clear();
-    let stuck: Vec<_> = of_b.iter().map(|group| scene.book().acknowledged(*group)).collect();
-    all_go_on(&scene, &of_a, 20).await;
+    workload.checker().failures.clear();
+    let stuck: Vec<_> = of_b.iter().map(|group| workload.checker().acknowledged(*group)).collect();
+    all_go_on(&workload, &of_a, 20).await;
     cluster.nameservers[0].restart();
-    all_go_on(&scene, &of_a, 40).await;
+    all_go_on(&workload, &of_a, 40).await;
     // Each of them waits for a leader as long as it may, while the others go on.
     eventually("sends of the dead group are given up", 2 * DEADLINE + ELECTION, async || {
-        let book = scene.book();
+        let checker = workload.checker();
         let tried = |group: &u32| {
             let failed = |(of, failure): &(u32, Failure)| of == group && not_done(failure);
-            book.failures.iter().any(failed)
+            checker.failures.iter().any(failed)
         };
         let waiting: Vec<_> = of_b.iter().filter(|group| !tried(group)).collect();
         if waiting.is_empty() { Ok(()) } else { Err(format!("{waiting:?} are not")) }
     })
     .await;
-    let still: Vec<_> = of_b.iter().map(|group| scene.book().acknowledged(*group)).collect();
+    let still: Vec<_> = of_b.iter().map(|group| workload.checker().acknowledged(*group)).collect();
     assert_eq!(still, stuck, "no message group went elsewhere");
-    let failures = std::mem::take(&mut scene.book().failures);
+    let failures = std::mem::take(&mut workload.checker().failures);
     let untold: Vec<_> = failures
         .iter()
         .filter(|(group, failure)| !of_b.contains(group) || !not_done(failure))
@@ -268,23 +269,23 @@ async fn order_holds_while_leaders_and_a_whole_group_are_gone() {
 
     cluster.groups[1].start();
     cluster.groups[1].leader().await;
-    all_go_on(&scene, &all, 10).await;
-    scene.stop.store(true, Ordering::Relaxed);
+    all_go_on(&workload, &all, 10).await;
+    workload.stop.store(true, Ordering::Relaxed);
     producers.join_all().await;
     eventually("everything is consumed", DRAIN, async || {
         while let Some(ended) = consumers.try_join_next() {
             ended.expect("consumers find nothing wrong");
         }
-        let book = scene.book();
+        let checker = workload.checker();
         let missing: Vec<_> = all
             .iter()
-            .map(|group| (*group, book.acknowledged(*group) as usize, book.consumed(*group)))
+            .map(|group| (*group, checker.acknowledged(*group) as usize, checker.consumed(*group)))
             .filter(|(_, sent, consumed)| consumed < sent)
             .collect();
         if missing.is_empty() { Ok(()) } else { Err(format!("{missing:?}")) }
     })
     .await;
-    scene.finished.store(true, Ordering::Relaxed);
+    workload.finished.store(true, Ordering::Relaxed);
     while let Some(ended) = consumers.join_next().await {
         ended.expect("consumers find nothing wrong");
     }

@@ -1,4 +1,4 @@
-//! Clients that are told not to wait.
+//! Receives with a short poll time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -282,7 +282,7 @@ async fn a_snapshot_that_is_damaged_where_it_arrives_is_not_believed() {
 
     // Byte by byte, too.
     let through = cluster.nameservers[0].address.to_string();
-    let (code, text) = mqadmin::run(&cluster, &through, "verifyReplicas", mqadmin::PATIENCE).await;
+    let (code, text) = mqadmin::run(&cluster, &through, "verifyReplicas", mqadmin::TIMEOUT).await;
     assert_eq!(code, 0, "{text}");
     cluster.ledger.must_hold(&["audit"]);
     cluster.finish().await;

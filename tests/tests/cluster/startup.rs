@@ -1,4 +1,4 @@
-//! How a group comes up, and what it refuses.
+//! Bootstrap and startup of a group, and the configurations that it refuses.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a broker tells machines about itself: log lines as JSON, metrics pushed by OTLP.
+//! A broker's telemetry: log lines as JSON, and metrics pushed by OTLP.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -1,5 +1,5 @@
 //! Transactions on a real cluster: official clients, leaders that die at the worst moment, and
-//! what it costs on the disk.
+//! write amplification.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -135,12 +135,12 @@ enum Plan {
 }
 
 /// Asks again until an outcome is known, within bounds.
-struct Patience {
+struct Retry {
     start: Instant,
     last: Option<Failure>,
 }
 
-impl Patience {
+impl Retry {
     fn new() -> Self {
         Self { start: Instant::now(), last: None }
     }
@@ -191,11 +191,11 @@ impl Applications {
         self.plans.lock().expect("no holder panics").insert(number, plan);
         // One client throughout: a send is recognised by its client and its message.
         let id = self.rpc().client_id().to_owned();
-        let mut patience = Patience::new();
+        let mut retry = Retry::new();
         let transaction = loop {
             let rpc = Rpc::with_id(self.rpc().address(), &id);
             let sent = rpc.send(std::slice::from_ref(&message), DEADLINE).await;
-            if let Some(sent) = patience.known(sent).await {
+            if let Some(sent) = retry.known(sent).await {
                 break sent[0].transaction_id.clone();
             }
         };
@@ -211,10 +211,10 @@ impl Applications {
     /// Ends a transaction; a commit is entered into the ledger as a send.
     async fn end(&self, message: Message, transaction: &str, verdict: TransactionResolution) {
         let began = self.cluster.ledger.now();
-        let mut patience = Patience::new();
+        let mut retry = Retry::new();
         loop {
             let ended = self.rpc().end_transaction(TOPIC, transaction, verdict).await;
-            if patience.known(ended).await.is_some() {
+            if retry.known(ended).await.is_some() {
                 break;
             }
         }

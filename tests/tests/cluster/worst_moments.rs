@@ -36,7 +36,7 @@ fn kills() -> usize {
 }
 
 /// A cluster whose processes hold still once each, when they lead.
-struct Scene {
+struct HeldCluster {
     cluster: Cluster,
     random: StdRng,
     moment: &'static str,
@@ -44,7 +44,7 @@ struct Scene {
     before: BTreeMap<u64, usize>,
 }
 
-impl Scene {
+impl HeldCluster {
     async fn of(moment: &'static str, settings: &[(&str, &str)]) -> Self {
         let random = StdRng::seed_from_u64(tests::faults::seed(moment));
         let hold = format!("{moment} {}ms", HOLD.as_millis());
@@ -203,7 +203,7 @@ fn each_at_one_place(seen: &BTreeMap<String, BTreeSet<jepsen::Place>>) {
 
 /// Commits and rollbacks of transactions, whose leaders die at a moment of them.
 async fn transactions_at(moment: &'static str) {
-    let mut scene = Scene::of(moment, &[]).await;
+    let mut scene = HeldCluster::of(moment, &[]).await;
     scene.cluster.topic_of(TOPIC, 2, MessageType::Transaction).await;
     let rpcs = scene.rpcs();
     let mut committed = BTreeSet::new();
@@ -265,7 +265,7 @@ async fn listening(cluster: &Cluster) -> Telemetry {
 #[tokio::test(flavor = "multi_thread")]
 async fn between_check_and_answer() {
     let settings = [("transaction.timeout", "1s"), ("transaction.check_interval", "1s")];
-    let mut scene = Scene::of("before CheckTransactions", &settings).await;
+    let mut scene = HeldCluster::of("before CheckTransactions", &settings).await;
     scene.cluster.topic_of(TOPIC, 2, MessageType::Transaction).await;
     let rpcs = scene.rpcs();
     let mut telemetry = listening(&scene.cluster).await;
@@ -336,7 +336,7 @@ async fn all_fired(cluster: &Cluster, count: usize) {
 /// Delayed messages are due, and the leader dies before it fires them, or before anybody hears of
 /// it: each comes once, none before its time, none long after.
 async fn delayed_at(moment: &'static str) {
-    let mut scene = Scene::of(moment, &[]).await;
+    let mut scene = HeldCluster::of(moment, &[]).await;
     scene.cluster.topic_of(TOPIC, 2, MessageType::Delay).await;
     let rpcs = scene.rpcs();
     let mut due = BTreeMap::new();
@@ -405,7 +405,7 @@ async fn receive_one(consumer: &mut Consumer) -> Delivery {
 /// told so, and the message never comes again.
 #[tokio::test(flavor = "multi_thread")]
 async fn between_received_and_acked() {
-    let mut scene = Scene::of("after Ack", &[]).await;
+    let mut scene = HeldCluster::of("after Ack", &[]).await;
     scene.cluster.topic(TOPIC, 1).await;
     let rpcs = scene.rpcs();
     let mut consumer = scene.cluster.consumer(GROUP, TOPIC);
@@ -440,7 +440,7 @@ async fn put_group(cluster: &Cluster, fifo: bool, max_attempts: u32) {
 }
 
 /// What is in the dead-letter queue, by id, with how often it is there.
-async fn dead_letters(scene: &Scene, expected: usize) -> BTreeMap<String, usize> {
+async fn dead_letters(scene: &HeldCluster, expected: usize) -> BTreeMap<String, usize> {
     let mut undertaker = scene.cluster.consumer("undertaker", "%DLQ%audit");
     let seen = receive_all(&mut undertaker, expected).await;
     assert_eq!(entries(&scene.cluster, "%DLQ%audit").await, expected as u64);
@@ -451,7 +451,7 @@ async fn dead_letters(scene: &Scene, expected: usize) -> BTreeMap<String, usize>
 /// once.
 #[tokio::test(flavor = "multi_thread")]
 async fn between_given_up_and_answer() {
-    let mut scene = Scene::of("after DeadLetter", &[]).await;
+    let mut scene = HeldCluster::of("after DeadLetter", &[]).await;
     scene.cluster.topic(TOPIC, 1).await;
     put_group(&scene.cluster, false, 16).await;
     let rpcs = scene.rpcs();
@@ -479,7 +479,7 @@ async fn between_given_up_and_answer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn between_retry_and_dead_letter() {
     const LETTERS: u32 = 5;
-    let mut scene = Scene::of("after Pop", &[]).await;
+    let mut scene = HeldCluster::of("after Pop", &[]).await;
     scene.cluster.topic(TOPIC, 1).await;
     put_group(&scene.cluster, false, 1).await;
     let rpcs = scene.rpcs();

@@ -3,7 +3,7 @@
 use tests::{Cluster, classic, http_server};
 use tokio::net::TcpListener;
 
-use crate::PATIENCE;
+use crate::TIMEOUT;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_classic_java_client_4_9_works_with_two_broker_groups() {
@@ -24,7 +24,7 @@ async fn the_classic_go_client_works_through_a_follower() {
     }
     let follower = cluster.followers().await[0].addresses.client.to_string();
     let (status, output) =
-        tests::process::run_to_end(&program, &[&follower], cluster.scratch.path(), PATIENCE).await;
+        tests::process::run_to_end(&program, &[&follower], cluster.scratch.path(), TIMEOUT).await;
     assert!(status.success() && output.contains("ok half"), "{output}");
     cluster.finish().await;
 }

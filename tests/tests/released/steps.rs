@@ -1,4 +1,4 @@
-//! What writes a fixture: the released mqadmin, and sends.
+//! The steps that write a fixture: commands of the released mqadmin, and sends.
 
 use std::path::PathBuf;
 

@@ -1,8 +1,8 @@
 //! `make bench-clients`: our SDK and the official Rust client, in turn, against the same cluster.
 //!
-//! Each load runs in a process of its own, so that the processor time is that of the client alone, and
-//! both are measured by the same lines. `BENCH_SECONDS` sets how long each is measured in a round, 5
-//! unless given.
+//! Each load runs in its own process, so that the CPU time is that of the client alone, and both
+//! are measured by the same code. `BENCH_SECONDS` (default 5) sets how long each is measured in a
+//! round.
 
 #![allow(clippy::print_stdout, reason = "a benchmark talks to its user")]
 
@@ -22,14 +22,14 @@ use tests::{Cluster, official};
 /// The clients take turns this often: a busy neighbour then slows both.
 const ROUNDS: u32 = 3;
 
-/// What is compared.
+/// One load, with the arguments and targets for both clients.
 struct Comparison {
     title: &'static str,
     official: &'static [&'static str],
     ours: &'static [&'static str],
     /// Our messages per second over theirs, at least.
     rate: Option<f64>,
-    /// Our processor time per message over theirs, at most.
+    /// Our CPU time per message over theirs, at most.
     processor: Option<f64>,
 }
 
@@ -57,7 +57,7 @@ const COMPARISONS: [Comparison; 3] = [
     },
 ];
 
-/// What a process reports, or several of them together.
+/// The measurements of one process, or the sum of several.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 struct Measured {
     messages: u64,
@@ -85,7 +85,7 @@ impl Measured {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    // As the other process, it is told what to do.
+    // With arguments, this is the child process that runs a load.
     let ended = match std::env::args().len() {
         1 => compare().await,
         _ => ours::run(ours::Options::parse()).await,

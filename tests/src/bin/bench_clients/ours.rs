@@ -1,4 +1,4 @@
-//! The load by our SDK, as the official client's program makes it by its library.
+//! The official client's load, run with our SDK.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ enum By {
     Batch,
 }
 
-/// Sends, and reports what it took.
+/// Runs the load, and prints its measurements.
 pub(crate) async fn run(options: Options) -> Result<()> {
     anyhow::ensure!(options.mode == "load", "unknown mode {:?}: load", options.mode);
     let config = ClientConfig::new(&options.endpoints)?;

@@ -1,4 +1,4 @@
-//! A backlog that nobody consumes, and its end: producers must not notice either.
+//! A large unconsumed backlog, and its drain: neither may slow producers.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use crate::table::Table;
 
 const FULL: u64 = 10_000_000;
 const LEAST: u64 = 10_000;
-/// Bytes of bodies a second, at which the backlog has to go.
+/// Target drain rate, in bytes of bodies per second.
 const DRAIN: f64 = 100e6;
 /// Bytes of a body.
 const BODY: f64 = 1024.0;

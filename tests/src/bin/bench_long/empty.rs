@@ -1,4 +1,4 @@
-//! Processes without data: how soon they serve, and what they take while nobody asks anything.
+//! Processes without data: startup time and idle memory.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use tests::nameserver::NameServer;
 use crate::restart::{ms, ready};
 use crate::table::Table;
 
-/// Of each start, the middle one counts.
+/// Starts of each kind; the median counts.
 const STARTS: usize = 5;
 const READY: Duration = Duration::from_millis(100);
 const FIRST_ACK: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ async fn three() -> Result<Duration> {
     cluster.nameservers.iter().for_each(NameServer::start);
     cluster.groups[0].start();
     let started = Instant::now();
-    // As clients do: a topic that is created on use is created when somebody asks for its route.
+    // As clients do: a route query creates a topic that is created on use.
     while let Err(error) = cluster.nameservers[0].rpc().query_route("first").await {
         ensure!(started.elapsed() < LONGEST, "no route after {LONGEST:?}: {error:?}");
         tokio::time::sleep(LOOK_EVERY).await;

@@ -1,4 +1,4 @@
-//! What safety costs: sends that are on the disk when they are answered, beside sends that are not.
+//! The cost of durability: sends with synchronous and with asynchronous flush.
 
 use anyhow::Result;
 use tests::Cluster;
@@ -7,7 +7,7 @@ use crate::Plan;
 use crate::load;
 use crate::table::Table;
 
-/// Both in turn, because the machine is not as fast all the time.
+/// The two alternate, because the machine's speed varies.
 const ROUNDS: usize = 3;
 const MOST: f64 = 1.3;
 

@@ -15,7 +15,7 @@ const HOPS: f64 = 1.01;
 /// Smaller batches in each of more groups share their headers among fewer messages.
 const GROWTH: f64 = 1.1;
 
-/// What was done for all messages, over all nodes.
+/// The work for all messages, summed over all nodes.
 #[derive(Debug, Clone, Copy)]
 struct Work {
     messages: f64,
@@ -40,7 +40,7 @@ impl Work {
         Ok(work)
     }
 
-    /// What each message took since `before`.
+    /// The work per message since `before`.
     fn each_since(self, before: Work) -> Work {
         let messages = self.messages - before.messages;
         Work {

@@ -59,7 +59,7 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     Ok(())
 }
 
-/// Sends so many more messages, and measures [`COSTS`]. The queries are for the oldest message.
+/// Sends `messages` more, and measures [`COSTS`]. The queries are for the oldest message.
 async fn costs(node: &Node, producer: &Producer, messages: u64, id: &str) -> Result<[f64; 5]> {
     let began = Instant::now();
     send(producer, messages).await?;

@@ -1,4 +1,4 @@
-//! `mqbench` as a load, and what it says.
+//! Runs `mqbench` as a load, and parses its report.
 
 use std::net::SocketAddr;
 use std::process::Stdio;
@@ -13,16 +13,16 @@ use crate::table::Table;
 
 /// Bytes of a message of 1 KiB in the log.
 pub(crate) const STORED: u64 = 1200;
-/// Messages that [`fill`] sends before it looks how long the log is.
+/// Messages that [`fill`] sends between two checks of the log's size.
 const AT_ONCE: std::ops::RangeInclusive<u64> = 4_000..=400_000;
 /// Messages a second that it tries to send.
 const PER_SECOND: u64 = 100_000;
-/// A log that does not grow in so many rounds does not take what is sent.
+/// Filling fails if the log does not grow for this many rounds.
 const IDLE_ROUNDS: u32 = 5;
-/// How often a load is run of which the middle is taken.
+/// Runs of a load from which the median is taken.
 pub(crate) const STEADY_RUNS: usize = 5;
 
-/// A figure of `mqbench`.
+/// A measurement of `mqbench`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Figure {
     pub(crate) per_second: f64,
@@ -50,7 +50,7 @@ pub(crate) fn start_at(cluster: &Cluster, at: SocketAddr, arguments: &[&str]) ->
 }
 
 impl Running {
-    /// What the first figure says, once the load has ended.
+    /// Waits for the load to end, and returns its first measurement.
     pub(crate) async fn figure(self) -> Result<Figure> {
         let json = self.end().await?;
         let figure = &json["figures"][0];
@@ -66,7 +66,7 @@ impl Running {
 }
 
 impl Running {
-    /// All that it says in the end.
+    /// Waits for the load to end, and returns its report.
     async fn end(self) -> Result<Value> {
         let output = self.0.wait_with_output().await.context("wait for mqbench")?;
         ensure!(output.status.success(), "mqbench: {}", output.status);
@@ -79,7 +79,7 @@ pub(crate) async fn figure(cluster: &Cluster, arguments: &[&str]) -> Result<Figu
     start(cluster, arguments).await?.figure().await
 }
 
-/// The run in the middle of some, by its p99: a single one is decided by the disk's longest pause.
+/// The median of several runs, by p99: a single run is decided by the disk's longest pause.
 pub(crate) async fn steady(cluster: &Cluster, arguments: &[&str]) -> Result<Figure> {
     let mut runs = Vec::with_capacity(STEADY_RUNS);
     for _ in 0..STEADY_RUNS {
@@ -89,12 +89,12 @@ pub(crate) async fn steady(cluster: &Cluster, arguments: &[&str]) -> Result<Figu
     Ok(runs.swap_remove(STEADY_RUNS / 2))
 }
 
-/// Sends at a steady rate, well below what the cluster carries: latency is what is asked for.
+/// Sends at a steady rate well below the cluster's capacity, to measure latency.
 pub(crate) fn paced<'a>(topic: &'a str, duration: &'a str) -> [&'a str; 7] {
     ["produce", "--topic", topic, "--rate", "2000", "--duration", duration]
 }
 
-/// Fills the log until it has so many bytes, with batches of 1 KiB messages. Returns the time.
+/// Fills the log up to `bytes` with batches of 1 KiB messages. Returns the duration.
 pub(crate) async fn fill(cluster: &Cluster, topic: &str, bytes: u64) -> Result<Duration> {
     let started = Instant::now();
     let (leader, _) = cluster.leader().await;
@@ -123,8 +123,8 @@ pub(crate) async fn log_end(node: &tests::node::Node) -> Result<u64> {
     Ok(end as u64)
 }
 
-/// Whether so many bytes for each replica fit onto the disk, with some to spare. If not, the table
-/// says so.
+/// Whether `bytes` for each replica fit on the disk, with some to spare. If not, notes that in the
+/// table.
 pub(crate) fn fits(cluster: &Cluster, what: &str, bytes: u64, table: &mut Table) -> Result<bool> {
     const SPARE: u64 = 8 << 30;
     let found = rustix::fs::statvfs(cluster.scratch.path())?;
@@ -142,7 +142,7 @@ pub(crate) fn ms(value: f64) -> String {
     format!("{value:.2} ms")
 }
 
-/// A p99 beside that of another time, which it may exceed so many times.
+/// Adds a row whose target is a p99 of at most `times` that of `before`.
 pub(crate) fn beside(table: &mut Table, what: &str, now: Figure, before: Figure, times: f64) {
     let ratio = now.p99_ms / before.p99_ms;
     let measured = format!("p50 {}, p99 {}: {ratio:.1}x", ms(now.p50_ms), ms(now.p99_ms));

@@ -1,10 +1,10 @@
-//! `make bench-long`: what a broker group does after a long time: restarts over a long log, a backlog
-//! that nobody consumes, very many queues, a snapshot that is sent under load, several groups. And
-//! what it does before that: first starts, idle memory, what synchronous flush costs.
+//! `make bench-long`: a broker group with much data: restarts over a long log, an unconsumed
+//! backlog, very many queues, a snapshot sent under load, several groups. Also first starts, idle
+//! memory and the cost of synchronous flush.
 //!
-//! Each scenario has a cluster of its own. In the end all figures are printed as one Markdown table,
-//! each beside what it has to reach; what does not fit onto the disk is said there and left out.
-//! `--scale 0.01` makes everything a hundredth as large: for a look at whether it works, in a minute.
+//! Each scenario has its own cluster. At the end all measurements are printed as one Markdown
+//! table, each beside its target; a scenario that does not fit on the disk is noted there and left
+//! out. `--scale 0.01` makes everything a hundredth as large, for a smoke test in a minute.
 
 #![allow(clippy::print_stdout, reason = "a benchmark talks to its user")]
 
@@ -65,7 +65,7 @@ enum Scenario {
     Lite,
 }
 
-/// What a scenario is given.
+/// The parameters of a scenario.
 #[derive(Debug, Clone, Copy)]
 struct Plan {
     size: Size,

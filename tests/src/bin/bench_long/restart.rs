@@ -62,7 +62,7 @@ async fn measure(cluster: &Cluster, bytes: u64, over: &str, table: &mut Table) -
     Ok(())
 }
 
-/// Waits until `/ready` says so.
+/// Waits until `/ready` succeeds.
 pub(crate) async fn ready(node: &Node, since: Instant) -> Result<()> {
     while !node.is_ready().await {
         ensure!(since.elapsed() < LONGEST, "{node:?} is not ready after {LONGEST:?}");

@@ -26,7 +26,7 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     let bytes = plan.size.of(FULL, LEAST);
     let rate = RATE.min(bytes / SHORTEST.as_secs());
     let segment = (bytes / SEGMENTS).max(SMALLEST_SEGMENT);
-    // What is kept is a little more than the size; what went before it is gone everywhere.
+    // Retention keeps a little more than the size; older segments are purged everywhere.
     let cluster = Cluster::of(3)
         .set("log.segment_size", &segment.to_string())
         .set("log.retention_bytes", &(bytes + bytes / 8).to_string())

@@ -1,10 +1,10 @@
-//! What was measured, as the Markdown table that `docs/performance.md` has.
+//! The measurements, as the Markdown table of `docs/performance.md`.
 
 use std::fmt;
 
 use crate::size::Size;
 
-/// One figure, and whether it is as good as it has to be, where that is said.
+/// One measurement, and whether it meets its target, if it has one.
 #[derive(Debug)]
 struct Row {
     what: String,
@@ -13,7 +13,7 @@ struct Row {
     missed: bool,
 }
 
-/// Figures in the order in which they were taken. Each is shown at once, too.
+/// Measurements in the order in which they were taken. Each is also printed at once.
 #[derive(Debug)]
 pub(crate) struct Table {
     size: Size,
@@ -25,12 +25,12 @@ impl Table {
         Self { size, rows: Vec::new() }
     }
 
-    /// A figure with nothing to reach.
+    /// Adds a measurement without a target.
     pub(crate) fn note(&mut self, what: impl Into<String>, measured: impl Into<String>) {
         self.push(what.into(), measured.into(), String::new(), false);
     }
 
-    /// A figure that has to reach something, and whether it does.
+    /// Adds a measurement with its target, and whether it is met.
     pub(crate) fn reach(
         &mut self,
         what: impl Into<String>,

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use clap::Parser;
 
-/// What package managers leave behind.
+/// Logs of the package manager.
 const LOGS: [&str; 4] = [
     "/var/log/dpkg.log",
     "/var/log/dpkg.log.1",

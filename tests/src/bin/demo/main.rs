@@ -27,7 +27,7 @@ use crate::show::Show;
 
 const TOPIC: &str = "package-log";
 const GROUP: &str = "readers";
-/// Sends under way at a time.
+/// Sends in flight.
 const IN_FLIGHT: usize = 64;
 const CONSUMERS: usize = 8;
 /// How long the last messages may take to arrive after the last send.
@@ -60,7 +60,7 @@ async fn run(args: &Args) -> Result<bool> {
     let (leader, status) = cluster.leader().await;
     println!("  up after {:.1} s; broker {} leads in term {}", secs(start), leader.id, status.term);
 
-    // Clients know the NameServers alone, and these forward to whoever leads.
+    // Clients know only the NameServers, which forward to the leader.
     let access: Vec<_> = cluster.nameservers.iter().map(|n| n.address).collect();
     let lines = Arc::clone(&input);
     let producer = Producer::new(&access, TOPIC, &cluster.ledger)
@@ -109,7 +109,7 @@ fn secs(start: Instant) -> f64 {
     start.elapsed().as_secs_f64()
 }
 
-/// Starts the consumers, once the topic is there: the first look at its route creates it.
+/// Starts the consumers once the topic exists; the first route query creates it.
 async fn consume(
     cluster: &Cluster,
     access: &[std::net::SocketAddr],
@@ -161,7 +161,7 @@ async fn wait_for_half(cluster: &Cluster, show: &Show) -> usize {
     }
 }
 
-/// When which broker was killed.
+/// The killed broker, and the time of the kill.
 #[derive(Clone, Copy)]
 struct Killed {
     at: u64,

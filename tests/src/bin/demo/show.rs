@@ -8,10 +8,10 @@ use tests::{Cluster, Ledger};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// Between two looks at the ledger.
+/// Interval between two updates from the ledger.
 const TICK: Duration = Duration::from_millis(100);
 
-/// What the user sees while the demo runs.
+/// The demo's progress display.
 pub(crate) struct Show {
     bars: MultiProgress,
     count: usize,

@@ -1,5 +1,6 @@
-//! What every official client may expect of a server, with the defaults: the same scenarios through
-//! each library, all against one cluster. Java and Go run them in `large_clients.rs`.
+//! The behaviour that every official client may expect of a server with default settings: the same
+//! scenarios through each library, all against one cluster. Java and Go run them in
+//! `large_clients.rs`.
 
 mod scenarios;
 

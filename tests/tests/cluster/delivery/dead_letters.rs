@@ -1,4 +1,4 @@
-//! Dead letters: when they appear, how they are found, and who gets them back.
+//! Dead letters: when they appear, how they are found, and which groups get them after a redrive.
 
 use std::time::Duration;
 

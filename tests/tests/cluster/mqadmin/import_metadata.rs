@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 use tests::Cluster;
 use tests::binaries::repository;
-use tests::mqadmin::{self, PATIENCE};
+use tests::mqadmin::{self, TIMEOUT};
 
 /// These fields of each element of a list.
 fn columns(list: &Value, fields: &[&str]) -> Value {
@@ -28,7 +28,7 @@ async fn an_export_of_rocketmq_is_imported_once_and_only_if_valid() {
     let text = fs::read_to_string(&good).expect("the sample");
     fs::write(&bad, text.replace("\"billing\"", "\"bill ing\"")).expect("a file");
     let line = format!("importMetadata {}", bad.display());
-    let (code, output) = mqadmin::run(&cluster, &through, &line, PATIENCE).await;
+    let (code, output) = mqadmin::run(&cluster, &through, &line, TIMEOUT).await;
     assert!(code == 1 && output.contains("group \"bill ing\""), "{code}: {output}");
     let preview = ask(&format!("{import} --dryRun")).await;
     assert_eq!(preview["system"], json!(["%RETRY%billing", "TBW102", "TOOLS_CONSUMER"]));

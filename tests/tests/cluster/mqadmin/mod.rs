@@ -1,9 +1,9 @@
-//! Every command of `mqadmin` against a real cluster: that it works, what it says to programs, and
-//! that operators find it in the manual.
+//! Every command of `mqadmin` against a real cluster: that it works, its JSON output, and its entry
+//! in the manual.
 //!
-//! `schema.txt` holds the keys of each command's JSON. A key that goes or is renamed breaks scripts:
-//! change the file on purpose. `MQADMIN_WRITE=schema` writes it anew, `MQADMIN_WRITE=manual` writes
-//! `docs/operations/mqadmin.md` with what the commands print.
+//! `schema.txt` holds the keys of each command's JSON. Removing or renaming a key breaks scripts:
+//! change the file on purpose. `MQADMIN_WRITE=schema` rewrites it, and `MQADMIN_WRITE=manual`
+//! writes `docs/operations/mqadmin.md` with the commands' output.
 
 mod import_metadata;
 mod local_cluster;

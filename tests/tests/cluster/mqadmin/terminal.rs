@@ -1,8 +1,8 @@
-//! What only those see who sit at a terminal, and those who watch.
+//! Output that appears only on a terminal or with `--watch`.
 
 use std::path::Path;
 
-use tests::mqadmin::{self, PATIENCE, SOON};
+use tests::mqadmin::{self, SOON, TIMEOUT};
 use tests::process::run_to_end;
 use tests::{Cluster, binaries};
 
@@ -20,12 +20,12 @@ pub(crate) async fn people_see_progress(cluster: &Cluster, through: &str) {
     let command = |name: &str| {
         format!("backup -b broker-a --to {}", cluster.scratch.path().join(name).display())
     };
-    let (code, said) = mqadmin::run(cluster, through, &command("unseen"), PATIENCE).await;
+    let (code, said) = mqadmin::run(cluster, through, &command("unseen"), TIMEOUT).await;
     assert!(code == 0 && !said.contains(STEP), "{said}");
     let line = format!("TERM=xterm {}", line(through, &command("seen")));
     let arguments = ["-qec", &line, "/dev/null"];
     let directory = cluster.scratch.path();
-    let (status, said) = run_to_end(Path::new("script"), &arguments, directory, PATIENCE).await;
+    let (status, said) = run_to_end(Path::new("script"), &arguments, directory, TIMEOUT).await;
     assert!(status.success() && said.contains(STEP), "{status}: {said}");
 }
 

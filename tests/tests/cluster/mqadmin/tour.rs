@@ -10,7 +10,7 @@ use raftmq_client::{ClientConfig, FilterExpression, Message, Producer, SimpleCon
 use serde_json::Value;
 use tests::binaries::{program, repository};
 use tests::cluster::ELECTION;
-use tests::mqadmin::{self, PATIENCE, SOON};
+use tests::mqadmin::{self, SOON, TIMEOUT};
 use tests::security::Secured;
 use tests::{Cluster, eventually};
 
@@ -89,7 +89,7 @@ impl Tour {
         let name = line.split_whitespace().next().expect("a command").to_owned();
         let signed = format!("{line} {}", self.credentials);
         if self.purpose == Purpose::WriteManual {
-            let (code, output) = mqadmin::run(&self.cluster, through, &signed, PATIENCE).await;
+            let (code, output) = mqadmin::run(&self.cluster, through, &signed, TIMEOUT).await;
             assert_eq!(code, 0, "{line}: {output}");
             let scratch = self.cluster.scratch.path().display().to_string();
             let tidy = |text: &str| text.replace(&scratch, "/backups");

@@ -1,4 +1,4 @@
-//! What operators rely on: health, alerts, machine limits, and RocketMQ's files and command lines.
+//! Operations: health, alerts, machine limits, and RocketMQ's files and command lines.
 
 mod alerts;
 mod clusters;
@@ -16,8 +16,7 @@ use crate::delivery::{admin, group, receive, send, stored};
 
 /// The exit code and output of an mqadmin command.
 async fn run(cluster: &Cluster, line: &str) -> (i32, String) {
-    mqadmin::run(cluster, &cluster.nameservers[0].address.to_string(), line, mqadmin::PATIENCE)
-        .await
+    mqadmin::run(cluster, &cluster.nameservers[0].address.to_string(), line, mqadmin::TIMEOUT).await
 }
 
 #[track_caller]

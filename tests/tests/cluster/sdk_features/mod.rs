@@ -1,7 +1,8 @@
-//! What the SDK can do, feature by feature, against a group of three brokers: once in peace, and once
-//! with the leader dying when every feature is half way.
+//! The SDK's features against a group of three brokers: once without faults, and once with the
+//! leader killed half way through each feature.
 //!
-//! `sdk.rs` has the longer stories: load, order, transactions and shared queues across the leader.
+//! `sdk.rs` has the longer tests: load, order, transactions and shared queues across a leader
+//! change.
 
 mod features;
 

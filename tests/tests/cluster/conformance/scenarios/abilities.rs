@@ -1,6 +1,6 @@
-//! What libraries cannot do, or do themselves before the server is asked. A scenario asserts each of
-//! these claims where it meets it: a library that changes is noticed. docs/compatibility.md says the
-//! same to readers.
+//! Calls that libraries lack, or refuse without asking the server. The scenarios assert each of
+//! these claims, so a change in a library is noticed. docs/compatibility.md has the same list for
+//! readers.
 
 use tests::library::Part;
 use tests::official::Language::{self, Go, Java, Node, Python, Rust};

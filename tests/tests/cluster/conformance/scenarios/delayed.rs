@@ -1,4 +1,4 @@
-//! Messages with a time: on time, past, too far ahead, taken back.
+//! Delayed messages: on time, in the past, too far ahead, recalled.
 
 use std::time::Instant;
 

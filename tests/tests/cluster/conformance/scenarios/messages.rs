@@ -1,4 +1,4 @@
-//! What may be in a message: limits to the byte, refusals with their codes, any script.
+//! Message contents: limits to the byte, errors with their codes, any script.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Clients that are started without something that they need. Most libraries look at it themselves;
-//! what passes them must not start either, or be of no use.
+//! Clients that are started without a required part. Most libraries check that themselves; a client
+//! that passes their check must fail to start, or be unusable.
 
 use proto::v2::MessageType;
 use tests::library::{Options, Outgoing, Part, Refusal, Subscription};

@@ -30,7 +30,7 @@ use stage::Stage;
 /// Scenarios of one library at a time. Most of them wait most of the time.
 const AT_ONCE: usize = 12;
 /// The longest that one may take, on a loaded machine.
-const PATIENCE: Duration = Duration::from_secs(150);
+const TIMEOUT: Duration = Duration::from_secs(150);
 
 struct Scenario<'a> {
     name: &'static str,
@@ -117,8 +117,7 @@ pub(crate) async fn run(languages: &[Language]) {
 /// Runs one scenario, and returns what went wrong.
 async fn perform(stage: &Stage<'_>, scenario: Scenario<'_>) -> Option<String> {
     let (start, mut what) = (Instant::now(), format!("{} {}", stage.name(), scenario.name));
-    let result =
-        tokio::time::timeout(PATIENCE, AssertUnwindSafe(scenario.run).catch_unwind()).await;
+    let result = tokio::time::timeout(TIMEOUT, AssertUnwindSafe(scenario.run).catch_unwind()).await;
     let problem = match result {
         Ok(Ok(())) => None,
         Ok(Err(panic)) => {
@@ -126,7 +125,7 @@ async fn perform(stage: &Stage<'_>, scenario: Scenario<'_>) -> Option<String> {
             let text = text.or_else(|| panic.downcast_ref::<&str>().map(|t| (*t).to_owned()));
             Some(text.unwrap_or_else(|| "a panic without a text".to_owned()))
         }
-        Err(_) => Some(format!("not done in {PATIENCE:?}")),
+        Err(_) => Some(format!("not done in {TIMEOUT:?}")),
     };
     let _ = write!(what, " ({:.1} s)", start.elapsed().as_secs_f32());
     eprintln!("{what}: {}", if problem.is_some() { "FAILED" } else { "ok" });

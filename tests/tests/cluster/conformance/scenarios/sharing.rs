@@ -1,4 +1,4 @@
-//! Consumers of one group share its messages; what one fails comes again.
+//! Consumers of one group share its messages; a failed message is redelivered.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Bodies of 4 MiB, which some libraries can send and not receive: what is stored is looked at with
-//! raw calls.
+//! Bodies of 4 MiB, which some libraries can send but not receive: the stored messages are checked
+//! with raw calls.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! One library on the cluster: topics and groups of its own, and what scenarios often do.
+//! One library on the cluster: its own topics and groups, and the steps that scenarios share.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Clients that start, and what they are told at once when they ask for what cannot be.
+//! Client startup, and the immediate errors for invalid requests.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
-//! Transactions that producers end, and transactions that they are asked about, with the defaults:
-//! the question comes after six seconds.
+//! Transactions that producers end themselves or on a transaction check. With the defaults, the
+//! check comes after six seconds.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

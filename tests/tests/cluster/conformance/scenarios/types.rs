@@ -1,4 +1,4 @@
-//! A topic takes messages of its own type, whoever finds out.
+//! A topic takes only messages of its type; the library or the server refuses others.
 
 use proto::v2::{Code, MessageType};
 use tests::library::{Ending, Incoming, Outgoing, Refusal, Subscription, Verdict};

@@ -1,4 +1,4 @@
-//! What push and simple consumers can do.
+//! The features of push and simple consumers.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};

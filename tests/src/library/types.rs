@@ -1,4 +1,4 @@
-//! What is said to a library and what it says: messages, subscriptions, receipts, refusals.
+//! The types that are exchanged with a library: messages, subscriptions, receipts and errors.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 /// Why a call of a library did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    /// The server said so, with a code of the protocol.
+    /// The server refused it, with a code of the protocol.
     Server { code: Code, text: String },
-    /// The library said so itself, or gave no code.
+    /// The library refused it itself, or gave no code.
     Library { text: String },
     /// The library has no such call.
     Impossible,
@@ -42,15 +42,15 @@ pub struct Outgoing {
     pub priority: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transaction: Option<Ending>,
-    /// By the library's call that does not wait, if it has one beside the one that does.
+    /// Use the library's asynchronous call, if it has one.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub asynchronous: bool,
 }
 
-/// How a producer is set up.
+/// The options of a producer.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Options {
-    /// It has a checker that says so.
+    /// The result of its transaction checker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verdict: Option<Verdict>,
     /// Of each send.
@@ -59,40 +59,40 @@ pub struct Options {
     /// It signs its calls with these.
     #[serde(flatten)]
     pub keys: Option<Keys>,
-    /// It is not given this.
+    /// A part to leave out of its configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub without: Option<Part>,
 }
 
-/// What the application has to give to the library when it starts a client.
+/// A part that a library requires to start a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Part {
-    /// Where the servers are, and how to reach them.
+    /// The endpoints and connection settings.
     Configuration,
     Group,
     Subscription,
     Listener,
 }
 
-/// What calls are signed with. A part that is missing is given as null.
+/// The keys that sign calls. A missing key is passed as null.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Keys {
     pub access_key: Option<String>,
     pub secret_key: Option<String>,
 }
 
-/// What a producer does with a transaction after its half message was accepted.
+/// How a producer ends a transaction after its half message was accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Ending {
     Commit,
     Rollback,
-    /// Nothing: it waits to be asked.
+    /// It waits for the transaction check.
     Open,
 }
 
-/// What a producer's checker says to every question.
+/// The result of a producer's checker for every transaction check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
@@ -151,7 +151,7 @@ impl Outgoing {
     }
 }
 
-/// What a consumer wants.
+/// The subscription and options of a consumer.
 #[derive(Debug, Clone, Serialize)]
 pub struct Subscription {
     pub group: String,
@@ -160,7 +160,7 @@ pub struct Subscription {
     pub sql: bool,
     /// For simple consumers.
     pub await_ms: u64,
-    /// For push consumers: so many deliveries of each message are not consumed.
+    /// For push consumers: the number of deliveries of each message that fail.
     pub fail_attempts: u32,
     /// For push consumers: only messages with this body fail.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -168,7 +168,7 @@ pub struct Subscription {
     /// It signs its calls with these.
     #[serde(flatten)]
     pub keys: Option<Keys>,
-    /// The consumer is not given this.
+    /// A part to leave out of the consumer's configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub without: Option<Part>,
 }
@@ -221,7 +221,7 @@ impl Subscription {
     }
 }
 
-/// What the library says of a stored message.
+/// The library's receipt for a stored message.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Receipt {
     pub id: String,
