@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use proto::{admin, v2};
 use raftmq_client::{
-    Begin, ClientConfig, ConsumeResult, FilterExpression, MemoryOffsets, Message, MessageQueue,
-    MessageView, Producer, PullConsumer, PushConsumer, QueueSelector, Resolution, SimpleConsumer,
-    StartFrom,
+    ClientConfig, ConsumeResult, FilterExpression, InitialOffset, MemoryOffsets, Message,
+    MessageQueue, MessageView, Producer, PullConsumer, PushConsumer, QueueSelector, Resolution,
+    SimpleConsumer, StartFrom,
 };
 use tests::cluster::{DRAIN, ELECTION};
 use tests::{Cluster, eventually, throughout};
@@ -482,10 +482,10 @@ async fn pulling_goes_on_after_the_leader() {
     let late = member().await;
     assert!(late.poll(Duration::from_secs(2)).await.expect("polled").is_empty(), "all committed");
     late.close().await;
-    for begin in [Begin::First, Begin::Last] {
+    for initial in [InitialOffset::First, InitialOffset::Last] {
         let all = PullConsumer::builder(config(&cluster), "screens")
             .subscribe("audit", "*")
-            .begin(begin)
+            .initial_offset(initial)
             .broadcast(MemoryOffsets::default())
             .build()
             .await
@@ -498,7 +498,7 @@ async fn pulling_goes_on_after_the_leader() {
             }
             seen.extend(polled.iter().map(text));
         }
-        assert_eq!(seen.len(), if begin == Begin::First { MESSAGES } else { 0 });
+        assert_eq!(seen.len(), if initial == InitialOffset::First { MESSAGES } else { 0 });
         all.close().await;
     }
     producer.close().await;

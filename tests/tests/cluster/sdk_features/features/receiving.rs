@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use raftmq_client::{
-    ConsumeResult, FilterExpression, Idempotent, MemoryDone, Message, MessageView, SimpleConsumer,
+    ConsumeResult, FilterExpression, Idempotent, MemoryDedupStore, Message, MessageView,
+    SimpleConsumer,
 };
 use tests::cluster::DRAIN;
 use tests::throughout;
@@ -170,7 +171,7 @@ pub(super) async fn at_most_once_is_once(stage: &Stage<'_>) {
 pub(super) async fn a_payment_is_made_once(stage: &Stage<'_>) {
     let topic = &stage.topic("payments").await;
     let producer = stage.producer(topic).build().await.expect("it starts");
-    let once = Idempotent::new(MemoryDone::new(1000, Duration::from_secs(60)));
+    let once = Idempotent::new(MemoryDedupStore::new(1000, Duration::from_secs(60)));
     let once = Arc::new(once.by(|message| message.property("payment").map(str::to_owned)));
     let (made, seen) = (Arc::new(AtomicUsize::new(0)), Got::default());
     let (make, see) = (Arc::clone(&made), seen.clone());

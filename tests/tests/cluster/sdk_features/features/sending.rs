@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use raftmq_client::{
-    ClientConfig, Discovery, Error, Fate, Message, Producer, Propagation, QueueSelector,
+    ClientConfig, Discovery, Error, Message, Outcome, Producer, Propagation, QueueSelector,
 };
 use tests::cluster::DRAIN;
 use tests::eventually;
@@ -107,7 +107,7 @@ pub(super) async fn a_full_producer_refuses_or_waits(stage: &Stage<'_>) {
             }
         };
         assert!(matches!(refused, Error::Overloaded { in_flight: ROOM }), "{refused}");
-        assert_eq!(refused.fate(), Fate::NotDone);
+        assert_eq!(refused.outcome(), Outcome::NotDone);
         assert!(taken.len() >= ROOM, "only {} had room", taken.len());
         let mut stored = taken.len();
         for n in 0..5 * ROOM {
