@@ -209,15 +209,24 @@ async fn an_operator_sees_a_snapshot_come() {
 
     cluster.replicas_agree().await;
     installed(&away).await;
-    assert_eq!(progress(&cluster, &away).await, None);
+    eventually("the transfer is no longer shown", ELECTION, async || {
+        progress(&cluster, &away).await.map_or(Ok(()), |snapshot| Err(snapshot.to_string()))
+    })
+    .await;
     cluster.consumer("audit", "orders").receives_everything(DRAIN).await;
     cluster.ledger.must_hold(&["audit"]);
     cluster.finish().await;
 }
 
+/// The counter is updated a moment after the state is replaced.
 async fn installed(node: &Node) {
-    let installed = node.metric("raftmq_snapshots_installed_total").await.expect("a metric");
-    assert!(installed >= 1.0, "{node:?} has come back by its log, which proves nothing");
+    eventually("it came back by a snapshot, not by the log", ELECTION, async || {
+        match node.metric("raftmq_snapshots_installed_total").await {
+            Ok(count) if count >= 1.0 => Ok(()),
+            other => Err(format!("{node:?}: {other:?}")),
+        }
+    })
+    .await;
 }
 
 /// Two of three nodes, the one that sends and the one that receives a snapshot, are restarted again
