@@ -133,9 +133,9 @@ programs: release
 
 # Links in a directory of their own, because the dev profile writes to debug/ too.
 programs-test: packages
-	$(BUILD_TEST) $(SHIPPED:%=--bin %) --bin jepsen
+	$(BUILD_TEST) $(SHIPPED:%=--bin %)
 	@mkdir -p "$(PROGRAMS)-test"
-	@cd "$(TARGET)/debug" && ln -f $(SHIPPED) jepsen "$(PROGRAMS)-test"
+	@cd "$(TARGET)/debug" && ln -f $(SHIPPED) "$(PROGRAMS)-test"
 
 clients: packages-faults
 	$(BUILD_TEST) --bin install_clients
