@@ -649,7 +649,7 @@ fn commands_of_level_2() {
         &Command::RedriveToGroup(redrive),
         "18 0001 67 0001 74 00000001 0000000000000002 00000003",
     );
-    assert_eq!([0x17, 0x18].map(level::since), [2, 2]);
+    assert_eq!([0x17, 0x18].map(table::level_of), [2, 2]);
 }
 
 #[test]
@@ -664,5 +664,5 @@ fn commands_of_level_3() {
         &Command::PutUser(PutUser { record, base_version: 8 }),
         "6e 0000000000000008 0e 0a0161 1009 1a07 0a030a0173 1001",
     );
-    assert_eq!(level::since(0x6e), 3);
+    assert_eq!(table::level_of(0x6e), 3);
 }

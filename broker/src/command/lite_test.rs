@@ -10,7 +10,7 @@ fn check(command: LiteCommand, expected: &str) {
     let bytes = Bytes::from(command.encode().concat());
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(hex, expected.replace(' ', ""), "{command:?}");
-    assert_eq!(level::since(bytes[0]), 5);
+    assert_eq!(table::level_of(bytes[0]), 5);
     for end in 0..bytes.len() {
         assert_eq!(Command::decode(bytes.slice(..end)), Err(DecodeError::Short));
     }

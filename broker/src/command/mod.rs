@@ -4,10 +4,9 @@
 //! Its bytes are described in `docs/protocol/commands.md` and never change their meaning: a new
 //! layout is a new tag. Commands from feature level 6 on are in the table of `added`.
 
-mod added;
 mod administration;
 mod classic;
-mod codec;
+pub(crate) mod codec;
 #[cfg(test)]
 mod codec_test;
 mod give_back;
@@ -30,7 +29,8 @@ mod users;
 use bytes::Bytes;
 use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
-pub(crate) use added::{Added, Logged};
+pub use crate::state::table::Command;
+pub(crate) use crate::state::table::{self, Added, tag_named};
 pub use administration::{
     CloseQueues, DeleteGroup, DeleteTopic, Expire, Limited, PutQuota, PutRetention, Quota,
     Retention, RetireTopic, SwitchGroup,
@@ -39,7 +39,7 @@ pub use classic::{AppendDeadLetter, QueueLocks, Retry, SendBack};
 pub use codec::DecodeError;
 pub(crate) use codec::{
     decode_attributes, decode_group_config, decode_limited, decode_topic_config, encode_attributes,
-    encode_group_config, encode_limited, encode_topic_config, tag_named, verdict_byte, verdict_of,
+    encode_group_config, encode_limited, encode_topic_config, verdict_byte, verdict_of,
 };
 pub use give_back::{GiveBack, Returned};
 pub use level::RaiseLevel;
@@ -62,58 +62,6 @@ pub use transactions::{
     AppendHalf, CheckTransactions, EndTransaction, Orphan, ParkTransactions, Resolver, Verdict,
 };
 pub use users::PutUser;
-
-/// A change of the state, as proposed. Whether and how it takes effect is decided when it is
-/// applied, and told by its [`Outcome`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Command {
-    PutTopic(PutTopic),
-    PutGroup(PutGroup),
-    Append(Append),
-    Pop(Pop),
-    Ack(Ack),
-    ChangeInvisible(ChangeInvisible),
-    Renew(Renew),
-    Release(Release),
-    GiveBack(GiveBack),
-    AppendDelayed(AppendDelayed),
-    Fire(Fire),
-    Recall(Recall),
-    CommitOffset(CommitOffset),
-    ResetOffsets(ResetOffsets),
-    FollowReset(FollowReset),
-    PopFifo(PopFifo),
-    DeadLetter(DeadLetter),
-    Redrive(Redrive),
-    AppendHalf(AppendHalf),
-    EndTransaction(EndTransaction),
-    CheckTransactions(CheckTransactions),
-    ParkTransactions(ParkTransactions),
-    DeleteTopic(DeleteTopic),
-    DeleteGroup(DeleteGroup),
-    SwitchGroup(SwitchGroup),
-    PutQuota(PutQuota),
-    PutRetention(PutRetention),
-    Expire(Expire),
-    CloseQueues(CloseQueues),
-    Carry(Carry),
-    ExpireTransactions(ExpireTransactions),
-    PutSetting(PutSetting),
-    RetireTopic(RetireTopic),
-    PutLiveSetting(PutLiveSetting),
-    Mark(Mark),
-    RaiseLevel(RaiseLevel),
-    DeadLetterExpired(DeadLetterExpired),
-    RedriveToGroup(RedriveToGroup),
-    PutUser(PutUser),
-    LockQueues(QueueLocks),
-    UnlockQueues(QueueLocks),
-    /// A commit that may also go back: as a reset that was followed already.
-    RewindOffset(CommitOffset),
-    AppendDeadLetter(AppendDeadLetter),
-    SendBack(SendBack),
-    Lite(LiteCommand),
-}
 
 /// Creates a topic, or replaces its settings. Answered by [`Outcome::TopicPut`].
 ///

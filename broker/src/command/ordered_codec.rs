@@ -2,100 +2,122 @@
 
 use bytes::{BufMut, BytesMut};
 
-use super::codec::{DecodeError, Input, count_u16, handle, tag, text};
+use super::codec::{DecodeError, Encoding, Input, count_u16, handle, text};
 use super::{
     DeadLetter, DeadLetterExpired, FifoAgain, FifoFresh, FifoPick, PopFifo, Redrive, RedriveToGroup,
 };
 
-pub(super) fn pop_fifo(out: &mut BytesMut, c: &PopFifo) {
-    out.put_u8(tag::POP_FIFO);
-    text(out, c.group.as_str());
-    text(out, c.topic.as_str());
-    text(out, c.client.as_str());
-    out.put_u8(c.auto_renew.into());
-    out.put_u64(c.invisible_ms);
-    out.put_u8(c.attempt_id.is_some().into());
-    if let Some(attempt) = c.attempt_id {
-        out.put_u64(attempt);
-    }
-    out.put_u16(count_u16(c.picks.len()));
-    for pick in &c.picks {
-        out.put_u32(pick.queue.0);
-        out.put_u64(pick.from.0);
-        out.put_u64(pick.to.0);
-        out.put_u16(count_u16(pick.again.len()));
-        for again in &pick.again {
-            out.put_u64(again.offset.0);
-            out.put_u64(again.delivery);
-            out.put_u64(again.block);
+impl Encoding for PopFifo {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.group.as_str());
+        text(out, self.topic.as_str());
+        text(out, self.client.as_str());
+        out.put_u8(self.auto_renew.into());
+        out.put_u64(self.invisible_ms);
+        out.put_u8(self.attempt_id.is_some().into());
+        if let Some(attempt) = self.attempt_id {
+            out.put_u64(attempt);
         }
-        out.put_u16(count_u16(pick.fresh.len()));
-        for fresh in &pick.fresh {
-            out.put_u64(fresh.offset.0);
-            out.put_u64(fresh.block);
-            out.put_u8(fresh.deliver.into());
+        out.put_u16(count_u16(self.picks.len()));
+        for pick in &self.picks {
+            out.put_u32(pick.queue.0);
+            out.put_u64(pick.from.0);
+            out.put_u64(pick.to.0);
+            out.put_u16(count_u16(pick.again.len()));
+            for again in &pick.again {
+                out.put_u64(again.offset.0);
+                out.put_u64(again.delivery);
+                out.put_u64(again.block);
+            }
+            out.put_u16(count_u16(pick.fresh.len()));
+            for fresh in &pick.fresh {
+                out.put_u64(fresh.offset.0);
+                out.put_u64(fresh.block);
+                out.put_u8(fresh.deliver.into());
+            }
         }
     }
-}
 
-pub(super) fn dead_letter(out: &mut BytesMut, c: &DeadLetter) {
-    out.put_u8(tag::DEAD_LETTER);
-    text(out, c.group.as_str());
-    text(out, c.topic.as_str());
-    handle(out, &c.handle);
-}
-
-pub(super) fn redrive(out: &mut BytesMut, c: &Redrive) {
-    out.put_u8(tag::REDRIVE);
-    redrive_fields(out, c);
-}
-
-pub(super) fn redrive_to_group(out: &mut BytesMut, c: &RedriveToGroup) {
-    out.put_u8(tag::REDRIVE_TO_GROUP);
-    text(out, c.group.as_str());
-    redrive_fields(out, &c.redrive);
-}
-
-fn redrive_fields(out: &mut BytesMut, c: &Redrive) {
-    text(out, c.topic.as_str());
-    out.put_u32(c.queue.0);
-    out.put_u64(c.from.0);
-    out.put_u32(c.count);
-}
-
-pub(super) fn dead_letter_expired(out: &mut BytesMut, c: &DeadLetterExpired) {
-    out.put_u8(tag::DEAD_LETTER_EXPIRED);
-    text(out, c.group.as_str());
-    text(out, c.topic.as_str());
-    out.put_u16(count_u16(c.handles.len()));
-    c.handles.iter().for_each(|one| handle(out, one));
-}
-
-impl Input {
-    pub(super) fn dead_letter_expired(&mut self) -> Result<DeadLetterExpired, DecodeError> {
-        let (group, topic) = (self.name("consumer group")?, self.name("topic")?);
-        Ok(DeadLetterExpired { group, topic, handles: self.list(20, Self::handle)? })
-    }
-
-    pub(super) fn redrive_to_group(&mut self) -> Result<RedriveToGroup, DecodeError> {
-        Ok(RedriveToGroup { group: self.name("consumer group")?, redrive: self.redrive()? })
-    }
-
-    pub(super) fn pop_fifo(&mut self) -> Result<PopFifo, DecodeError> {
-        Ok(PopFifo {
-            group: self.name("consumer group")?,
-            topic: self.name("topic")?,
-            client: self.name("client id")?,
-            auto_renew: self.flag("auto_renew")?,
-            invisible_ms: self.u64()?,
-            attempt_id: match self.flag("attempt_id")? {
-                true => Some(self.u64()?),
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self {
+            group: input.name("consumer group")?,
+            topic: input.name("topic")?,
+            client: input.name("client id")?,
+            auto_renew: input.flag("auto_renew")?,
+            invisible_ms: input.u64()?,
+            attempt_id: match input.flag("attempt_id")? {
+                true => Some(input.u64()?),
                 false => None,
             },
-            picks: self.list(24, Self::fifo_pick)?,
+            picks: input.list(24, Input::fifo_pick)?,
         })
     }
 
+    fn work(&self) -> usize {
+        self.picks.iter().map(|p| 1 + p.fresh.len() + p.again.len()).sum()
+    }
+}
+
+impl Encoding for DeadLetter {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.group.as_str());
+        text(out, self.topic.as_str());
+        handle(out, &self.handle);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self {
+            group: input.name("consumer group")?,
+            topic: input.name("topic")?,
+            handle: input.handle()?,
+        })
+    }
+}
+
+impl Encoding for Redrive {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.topic.as_str());
+        out.put_u32(self.queue.0);
+        out.put_u64(self.from.0);
+        out.put_u32(self.count);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self {
+            topic: input.name("topic")?,
+            queue: input.queue()?,
+            from: input.offset()?,
+            count: input.u32()?,
+        })
+    }
+}
+
+impl Encoding for RedriveToGroup {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.group.as_str());
+        self.redrive.encode(out);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self { group: input.name("consumer group")?, redrive: Redrive::decode(input)? })
+    }
+}
+
+impl Encoding for DeadLetterExpired {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.group.as_str());
+        text(out, self.topic.as_str());
+        out.put_u16(count_u16(self.handles.len()));
+        self.handles.iter().for_each(|one| handle(out, one));
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let (group, topic) = (input.name("consumer group")?, input.name("topic")?);
+        Ok(Self { group, topic, handles: input.list(20, Input::handle)? })
+    }
+}
+
+impl Input {
     fn fifo_pick(&mut self) -> Result<FifoPick, DecodeError> {
         Ok(FifoPick {
             queue: self.queue()?,
@@ -108,23 +130,6 @@ impl Input {
                 let (offset, block) = (i.offset()?, i.u64()?);
                 Ok(FifoFresh { offset, block, deliver: i.flag("deliver")? })
             })?,
-        })
-    }
-
-    pub(super) fn dead_letter(&mut self) -> Result<DeadLetter, DecodeError> {
-        Ok(DeadLetter {
-            group: self.name("consumer group")?,
-            topic: self.name("topic")?,
-            handle: self.handle()?,
-        })
-    }
-
-    pub(super) fn redrive(&mut self) -> Result<Redrive, DecodeError> {
-        Ok(Redrive {
-            topic: self.name("topic")?,
-            queue: self.queue()?,
-            from: self.offset()?,
-            count: self.u32()?,
         })
     }
 }

@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use prost::Message;
 use proto::users::Record;
 
-use super::codec::{DecodeError, Input, tag};
+use super::codec::{DecodeError, Encoding, Input};
 
 /// Stores a user, or that it was deleted. Answered by [`super::Outcome::Done`].
 ///
@@ -17,14 +17,13 @@ pub struct PutUser {
     pub base_version: u64,
 }
 
-impl PutUser {
-    pub(super) fn encode(&self, out: &mut BytesMut) {
-        out.put_u8(tag::PUT_USER);
+impl Encoding for PutUser {
+    fn encode(&self, out: &mut BytesMut) {
         out.put_u64(self.base_version);
         self.record.encode_length_delimited(out).expect("the buffer grows");
     }
 
-    pub(super) fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
         let base_version = input.u64()?;
         let record =
             Record::decode_length_delimited(&mut input.0).map_err(|_| DecodeError::User)?;

@@ -64,7 +64,7 @@ pub use view::{Head, Signals, View};
 
 use crate::{
     Error,
-    command::{Command, Outcome, level},
+    command::{Command, Outcome, table::level_of},
     config::{Book, Loaded},
     delivery::{Budget, Lanes, Readers, Waiting, plan::Blocks},
     fault::Fault,
@@ -387,7 +387,7 @@ impl Broker {
         parts: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<Outcome, Error> {
-        let (needed, level) = (level::since(parts[0][0]), self.view.level());
+        let (needed, level) = (level_of(parts[0][0]), self.view.level());
         if needed > level {
             return Err(Error::Level { needed, level });
         }

@@ -15,10 +15,9 @@ use crate::kv::dedupe::Seen;
 use crate::kv::key_log::Keyed;
 
 impl State {
-    /// `end` is where the command ends in the log: its messages are its last bytes.
-    pub(super) fn append(&mut self, at: At, c: &Append, end: LogOffset) -> Outcome {
+    pub(super) fn append(&mut self, at: At, c: &Append) -> Outcome {
         match self.writable(&c.topic, c.queue) {
-            Ok(found) => self.append_to(at, found, c, end),
+            Ok(found) => self.append_to(at, found, c),
             Err(rejection) => Outcome::Rejected(rejection),
         }
     }
@@ -29,10 +28,9 @@ impl State {
         at: At,
         (topic, head): (TopicId, QueueOffset),
         c: &Append,
-        end: LogOffset,
     ) -> Outcome {
         let bytes: u64 = c.messages.iter().map(|m| m.bytes.len() as u64).sum();
-        let mut position = LogOffset(end.0 - bytes);
+        let mut position = LogOffset(at.end.0 - bytes);
         let mut messages = Vec::with_capacity(c.messages.len());
         for message in &c.messages {
             messages.push(self.append_once(at.stamp, topic, c.queue, message, position));
@@ -43,7 +41,7 @@ impl State {
             fresh.fold((0, 0), |(count, kept), (m, _)| (count + 1, kept + m.bytes.len() as u64));
         if count > 0 {
             // One frame holds them all, and so does one segment.
-            self.retained.add(topic, LogOffset(end.0 - bytes), count, kept);
+            self.retained.add(topic, LogOffset(at.end.0 - bytes), count, kept);
             self.change.grown.entry((topic, c.queue)).or_insert(head);
             let effect = Effect::Appended { topic: c.topic.clone(), queue: c.queue };
             self.change.effects.push(effect);

@@ -19,8 +19,7 @@ pub(super) const DELAYED: QueueId = QueueId(u32::MAX - 30);
 const _: () = assert!(DELAYED.0 >= limits::QUEUES);
 
 impl State {
-    /// `end` is where the command ends in the log: its messages are its last bytes.
-    pub(super) fn append_delayed(&mut self, at: At, c: &AppendDelayed, end: LogOffset) -> Outcome {
+    pub(super) fn append_delayed(&mut self, at: At, c: &AppendDelayed) -> Outcome {
         let (topic, head) = match self.writable(&c.topic, c.queue) {
             Ok(found) => found,
             Err(rejection) => return Outcome::Rejected(rejection),
@@ -29,7 +28,7 @@ impl State {
             return Outcome::Rejected(Rejection::TooManyTimers { max: limits::TIMERS });
         }
         let bytes: u64 = c.messages.iter().map(|m| m.message.bytes.len() as u64).sum();
-        let mut position = LogOffset(end.0 - bytes);
+        let mut position = LogOffset(at.end.0 - bytes);
         let mut messages = Vec::with_capacity(c.messages.len());
         for delayed in &c.messages {
             messages.push(self.accept(at.stamp, topic, c.queue, delayed, position));

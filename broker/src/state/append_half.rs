@@ -17,8 +17,7 @@ use crate::kv::{self, TopicId};
 pub(super) const HALF: QueueId = QueueId(u32::MAX - 40);
 
 impl State {
-    /// `end` is where the command ends in the log: the message is its last bytes.
-    pub(super) fn append_half(&mut self, at: At, c: &AppendHalf, end: LogOffset) -> Outcome {
+    pub(super) fn append_half(&mut self, at: At, c: &AppendHalf) -> Outcome {
         let topic = match self.writable(&c.topic, c.queue) {
             Ok((topic, _)) => topic,
             Err(rejection) => return Outcome::Rejected(rejection),
@@ -36,7 +35,7 @@ impl State {
             return Outcome::Rejected(Rejection::TooManyTransactions { max: limits::TRANSACTIONS });
         }
         let transaction = at.delivery;
-        let half = half_of(at, topic, c, end);
+        let half = half_of(at, topic, c);
         self.change.effects.push(Effect::Orphaned { at: half.next_check });
         self.retained.add(topic, half.position, 1, half.len.into());
         kv::half::put(&mut self.change.batch, transaction, &half);
@@ -52,12 +51,12 @@ impl State {
     }
 }
 
-fn half_of(at: At, topic: TopicId, c: &AppendHalf, end: LogOffset) -> Half {
+fn half_of(at: At, topic: TopicId, c: &AppendHalf) -> Half {
     let message = &c.message;
     Half {
         topic,
         queue: c.queue,
-        position: LogOffset(end.0 - message.bytes.len() as u64),
+        position: LogOffset(at.end.0 - message.bytes.len() as u64),
         len: u32::try_from(message.bytes.len()).expect("a message is below 4 GiB"),
         tag_hash: message.tag_hash,
         born: at.stamp,

@@ -4,15 +4,14 @@
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset};
 
-use super::{QueueEntry, State};
+use super::{At, QueueEntry, State};
 use crate::command::{Carry, Outcome, Reference};
 use crate::kv::{self, TopicId, consume_queue};
 
 impl State {
-    /// `end` is where the command ends in the log: the messages are its last bytes.
-    pub(super) fn carry(&mut self, c: &Carry, end: LogOffset) -> Result<Outcome, kv::Error> {
+    pub(super) fn carry(&mut self, at: At, c: &Carry) -> Result<Outcome, kv::Error> {
         let bytes: u64 = c.messages.iter().map(|m| m.bytes.len() as u64).sum();
-        let mut to = LogOffset(end.0 - bytes);
+        let mut to = LogOffset(at.end.0 - bytes);
         let (mut references, mut carried) = (0, 0);
         for message in &c.messages {
             let len = u32::try_from(message.bytes.len()).expect("a message is below 4 GiB");

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 
 use commitlog::position::LogIndex;
 
-use super::{Digest, State};
-use crate::command::Outcome;
+use super::{At, Digest, State};
+use crate::command::{Mark, Outcome};
 
 /// As many are remembered.
 const MOST: usize = 16;
@@ -19,9 +19,9 @@ pub(super) struct Marks {
 }
 
 impl State {
-    pub(super) fn mark(&mut self, index: LogIndex) -> Outcome {
+    pub(super) fn mark(&mut self, at: At, _: Mark) -> Outcome {
         self.marks.due = true;
-        Outcome::Marked { index }
+        Outcome::Marked { index: at.index }
     }
 
     /// Whether the entry that was just applied held a mark.

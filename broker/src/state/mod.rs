@@ -51,6 +51,7 @@ mod retire_topic;
 #[cfg(test)]
 mod script;
 mod send_back;
+pub(crate) mod table;
 mod tails;
 mod tickets;
 mod timers;
@@ -70,9 +71,7 @@ use commitlog::position::{LogId, LogIndex, LogOffset};
 use proto::{QueueId, QueueOffset, Timestamp};
 use raft::{Entry, Payload};
 
-use crate::command::{
-    Added, Command, DecodeError, Effect, LiteCommand, Logged, Outcome, Retry, level,
-};
+use crate::command::{DecodeError, Effect, Outcome, Retry, level};
 use crate::kv::{self, Batch, Durable, Frontier, Kv, TopicId};
 
 pub use delivery::{Backlog, Consumption, InFlightAt};
@@ -95,6 +94,7 @@ use message_keys::{KeyCounters, MessageKeys};
 use put_setting::SettingVersions;
 use quotas::Quotas;
 use retained::Retained;
+use table::Logged;
 use tails::Tails;
 use timers::Timers;
 use topics::Topics;
@@ -197,6 +197,8 @@ struct At {
     stamp: Timestamp,
     /// Unique to the command: names the deliveries that it makes.
     delivery: u64,
+    /// Where its bytes end in the log. Its messages come last.
+    end: LogOffset,
 }
 
 /// Why committed entries cannot be applied.
@@ -369,92 +371,22 @@ impl State {
     ) -> Result<Vec<Outcome>, Error> {
         let mut outcomes = Vec::with_capacity(commands.len());
         for (number, command) in commands.into_iter().enumerate() {
-            let at = At { index, stamp: self.stamp, delivery: delivery_id(index, number) };
-            self.change.command = at.delivery;
             let len = command.bytes.len();
             let end = command.position + len as u64;
+            let at = At { index, stamp: self.stamp, delivery: delivery_id(index, number), end };
+            self.change.command = at.delivery;
             let command = Logged::decode(command.bytes).map_err(|source| Error::Command {
                 index,
                 number,
                 source,
             })?;
             self.unflushed.log_bytes += len;
-            outcomes.push(match command {
-                Logged::Released(command) => {
-                    self.unflushed.work += work(&command);
-                    self.apply_command(at, command, end)?
-                }
-                Logged::Added(command) => self.apply_added(command),
-            });
+            self.unflushed.work += command.work();
+            outcomes.push(command.apply(self, at)?);
             self.retained.reached(end, self.stamp);
         }
         self.dedupe.write(&mut self.change.batch, self.stamp);
         Ok(outcomes)
-    }
-
-    fn apply_added(&mut self, command: Added) -> Outcome {
-        self.unflushed.work += 1;
-        let outcome = match command {
-            Added::PutQueues(c) => self.put_queues(c),
-            Added::AddSubscriptions(c) => self.add_subscriptions(&c),
-            Added::RemoveDrainedTopic(c) => self.remove_drained_topic(c),
-        };
-        outcome.unwrap_or_else(Outcome::Rejected)
-    }
-
-    fn apply_command(
-        &mut self,
-        at: At,
-        command: Command,
-        end: LogOffset,
-    ) -> Result<Outcome, kv::Error> {
-        Ok(match command {
-            Command::PutTopic(c) => self.put_topic(c)?,
-            Command::PutGroup(c) => self.put_group(c),
-            Command::Append(c) => self.append(at, &c, end),
-            Command::Pop(c) => self.pop(at, &c)?,
-            Command::Ack(c) => self.ack(at, &c),
-            Command::ChangeInvisible(c) => self.change_invisible(at, &c),
-            Command::Renew(c) => self.renew(at, &c),
-            Command::Release(c) => self.release(at, &c),
-            Command::GiveBack(c) => self.give_back(at, &c),
-            Command::DeleteTopic(c) => self.delete_topic(c),
-            Command::DeleteGroup(c) => self.delete_group(c),
-            Command::SwitchGroup(c) => self.switch_group(c),
-            Command::PutQuota(c) => self.put_quota(c),
-            Command::PutRetention(c) => self.put_retention(&c),
-            Command::Expire(c) => self.expire(at, &c)?,
-            Command::CloseQueues(c) => self.close_queues(c)?,
-            Command::Carry(c) => self.carry(&c, end)?,
-            Command::ExpireTransactions(c) => self.expire_transactions(&c),
-            Command::PutSetting(c) => self.put_setting(c),
-            Command::RetireTopic(c) => self.retire_topic(c),
-            Command::PutLiveSetting(c) => self.put_live_setting(c),
-            Command::PutUser(c) => self.put_user(c),
-            Command::AppendDelayed(c) => self.append_delayed(at, &c, end),
-            Command::Fire(c) => self.fire(at, c)?,
-            Command::Recall(c) => self.recall(at, &c)?,
-            Command::CommitOffset(c) => self.commit_offset(at, &c),
-            Command::RewindOffset(c) => self.rewind_offset(at, &c),
-            Command::LockQueues(c) => self.lock_queues(at, c),
-            Command::UnlockQueues(c) => self.unlock_queues(c),
-            Command::AppendDeadLetter(c) => self.append_dead_letter(at, &c, end),
-            Command::SendBack(c) => self.send_back(at, c)?,
-            Command::Lite(c) => self.apply_lite(at, c, end)?,
-            Command::ResetOffsets(c) => self.reset_offsets(at, &c),
-            Command::FollowReset(c) => self.follow_reset(&c),
-            Command::PopFifo(c) => self.pop_fifo(at, &c)?,
-            Command::DeadLetter(c) => self.dead_letter(at, &c)?,
-            Command::Redrive(c) => self.redrive(at, &c, None)?,
-            Command::RedriveToGroup(c) => self.redrive_to_group(at, &c)?,
-            Command::DeadLetterExpired(c) => self.dead_letter_expired(at, &c)?,
-            Command::AppendHalf(c) => self.append_half(at, &c, end),
-            Command::EndTransaction(c) => self.end_transaction(at, c),
-            Command::CheckTransactions(c) => self.check_transactions(at, &c),
-            Command::ParkTransactions(c) => self.park_transactions(at, &c),
-            Command::Mark(_) => self.mark(at.index),
-            Command::RaiseLevel(c) => self.raise_level(c),
-        })
     }
 
     /// Writes what the call of `apply` has changed, all or nothing; and makes it durable when that
@@ -555,57 +487,4 @@ fn delivery_id(index: LogIndex, number: usize) -> u64 {
     assert!(number < 1 << NUMBER_BITS, "an entry holds fewer commands than {number}");
     assert!(index.0 < 1 << (u64::BITS - NUMBER_BITS), "index {index} is out of reach");
     (index.0 << NUMBER_BITS) | number
-}
-
-/// How many messages a command touches, about.
-fn work(command: &Command) -> usize {
-    match command {
-        Command::Append(c) | Command::Lite(LiteCommand::Append { append: c, .. }) => {
-            c.messages.len()
-        }
-        Command::Lite(LiteCommand::Expire { queues, .. }) => queues.len(),
-        Command::Pop(c) => c.picks.iter().map(|p| 1 + p.fresh.len() + p.again.len()).sum(),
-        Command::PopFifo(c) => c.picks.iter().map(|p| 1 + p.fresh.len() + p.again.len()).sum(),
-        Command::AppendDelayed(c) => c.messages.len(),
-        Command::Fire(c) => c.most as usize,
-        Command::Ack(c) => c.handles.len(),
-        Command::GiveBack(c) => c.deliveries.len(),
-        Command::ResetOffsets(c) => c.queues.len(),
-        Command::LockQueues(c) | Command::UnlockQueues(c) => c.queues.len(),
-        Command::CheckTransactions(c) => c.orphans.len(),
-        Command::ParkTransactions(c) => c.orphans.len(),
-        Command::ExpireTransactions(c) => c.transactions.len(),
-        Command::Carry(c) => c.messages.iter().map(|m| m.references.len()).sum(),
-        Command::PutTopic(_)
-        | Command::PutGroup(_)
-        | Command::ChangeInvisible(_)
-        | Command::Renew(_)
-        | Command::Release(_)
-        | Command::DeleteTopic(_)
-        | Command::DeleteGroup(_)
-        | Command::SwitchGroup(_)
-        | Command::PutQuota(_)
-        | Command::PutRetention(_)
-        | Command::Expire(_)
-        | Command::CloseQueues(_)
-        | Command::PutSetting(_)
-        | Command::RetireTopic(_)
-        | Command::PutLiveSetting(_)
-        | Command::PutUser(_)
-        | Command::Mark(_)
-        | Command::RaiseLevel(_)
-        | Command::Recall(_)
-        | Command::CommitOffset(_)
-        | Command::RewindOffset(_)
-        | Command::AppendDeadLetter(_)
-        | Command::SendBack(_)
-        | Command::Lite(_)
-        | Command::FollowReset(_)
-        | Command::DeadLetter(_)
-        | Command::Redrive(_)
-        | Command::RedriveToGroup(_)
-        | Command::DeadLetterExpired(_)
-        | Command::AppendHalf(_)
-        | Command::EndTransaction(_) => 1,
-    }
 }

@@ -3,69 +3,79 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::Queue;
 
-use super::{DecodeError, Input, count_u16, put_dedupe_and_keys, put_message_header, tag, text};
+use super::{
+    DecodeError, Encoding, Input, count_u16, put_dedupe_and_keys, put_message_header, text,
+};
 use crate::command::{AppendDeadLetter, NewMessage, QueueLocks, Retry, SendBack};
 
-pub(super) fn queue_locks(out: &mut BytesMut, tag: u8, c: &QueueLocks) {
-    out.put_u8(tag);
-    text(out, c.group.as_str());
-    text(out, c.client.as_str());
-    out.put_u16(count_u16(c.queues.len()));
-    for queue in &c.queues {
-        text(out, queue.topic.as_str());
-        out.put_u32(queue.id.0);
-    }
-}
-
-pub(super) fn append_dead_letter(mut out: BytesMut, c: &AppendDeadLetter) -> Vec<Bytes> {
-    out.put_u8(tag::APPEND_DEAD_LETTER);
-    text(&mut out, c.group.as_str());
-    text(&mut out, c.topic.as_str());
-    out.put_u32(c.queue.0);
-    out.put_u32(c.attempts);
-    put_message_header(&mut out, &c.message);
-    vec![out.freeze(), c.message.bytes.clone()]
-}
-
-pub(super) fn send_back(out: &mut BytesMut, c: &SendBack) {
-    out.put_u8(tag::SEND_BACK);
-    text(out, c.group.as_str());
-    text(out, c.topic.as_str());
-    out.put_u32(c.queue.0);
-    out.put_u64(c.offset.0);
-    out.put_u8(c.delay_ms.is_some().into());
-    if let Some(ms) = c.delay_ms {
-        out.put_u64(ms);
-    }
-    out.put_u32(c.retry.reconsume_times);
-    text(out, c.retry.origin_id.as_str());
-    put_dedupe_and_keys(out, c.dedupe, &c.key_hashes);
-}
-
-impl Input {
-    pub(super) fn send_back(&mut self) -> Result<SendBack, DecodeError> {
-        let (group, topic) = (self.name("consumer group")?, self.name("topic")?);
-        let (queue, offset) = (self.queue()?, self.offset()?);
-        let delay_ms = self.flag("delay")?.then(|| self.u64()).transpose()?;
-        let retry = Retry { reconsume_times: self.u32()?, origin_id: self.name("message id")? };
-        let (dedupe, key_hashes) = self.dedupe_and_keys()?;
-        Ok(SendBack { group, topic, queue, offset, delay_ms, retry, dedupe, key_hashes })
+impl Encoding for QueueLocks {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.group.as_str());
+        text(out, self.client.as_str());
+        out.put_u16(count_u16(self.queues.len()));
+        for queue in &self.queues {
+            text(out, queue.topic.as_str());
+            out.put_u32(queue.id.0);
+        }
     }
 
-    pub(super) fn queue_locks(&mut self) -> Result<QueueLocks, DecodeError> {
-        Ok(QueueLocks {
-            group: self.name("consumer group")?,
-            client: self.name("client id")?,
-            queues: self.list(7, |i| Ok(Queue { topic: i.name("topic")?, id: i.queue()? }))?,
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self {
+            group: input.name("consumer group")?,
+            client: input.name("client id")?,
+            queues: input.list(7, |i| Ok(Queue { topic: i.name("topic")?, id: i.queue()? }))?,
         })
     }
 
-    pub(super) fn append_dead_letter(&mut self) -> Result<AppendDeadLetter, DecodeError> {
-        let (group, topic) = (self.name("consumer group")?, self.name("topic")?);
-        let (queue, attempts, len) = (self.queue()?, self.u32()?, self.u32()?);
-        let header = self.message_header()?;
-        let message = NewMessage { bytes: self.take(len as usize)?, ..header };
-        Ok(AppendDeadLetter { group, topic, queue, attempts, message })
+    fn work(&self) -> usize {
+        self.queues.len()
+    }
+}
+
+impl Encoding for AppendDeadLetter {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.group.as_str());
+        text(out, self.topic.as_str());
+        out.put_u32(self.queue.0);
+        out.put_u32(self.attempts);
+        put_message_header(out, &self.message);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let (group, topic) = (input.name("consumer group")?, input.name("topic")?);
+        let (queue, attempts, len) = (input.queue()?, input.u32()?, input.u32()?);
+        let header = input.message_header()?;
+        let message = NewMessage { bytes: input.take(len as usize)?, ..header };
+        Ok(Self { group, topic, queue, attempts, message })
+    }
+
+    fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {
+        std::iter::once(&self.message.bytes)
+    }
+}
+
+impl Encoding for SendBack {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.group.as_str());
+        text(out, self.topic.as_str());
+        out.put_u32(self.queue.0);
+        out.put_u64(self.offset.0);
+        out.put_u8(self.delay_ms.is_some().into());
+        if let Some(ms) = self.delay_ms {
+            out.put_u64(ms);
+        }
+        out.put_u32(self.retry.reconsume_times);
+        text(out, self.retry.origin_id.as_str());
+        put_dedupe_and_keys(out, self.dedupe, &self.key_hashes);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let (group, topic) = (input.name("consumer group")?, input.name("topic")?);
+        let (queue, offset) = (input.queue()?, input.offset()?);
+        let delay_ms = input.flag("delay")?.then(|| input.u64()).transpose()?;
+        let retry = Retry { reconsume_times: input.u32()?, origin_id: input.name("message id")? };
+        let (dedupe, key_hashes) = input.dedupe_and_keys()?;
+        Ok(Self { group, topic, queue, offset, delay_ms, retry, dedupe, key_hashes })
     }
 }
 
@@ -74,7 +84,7 @@ mod tests {
     use proto::{QueueId, QueueOffset};
 
     use super::*;
-    use crate::command::{Command, CommitOffset, level};
+    use crate::command::{Command, CommitOffset, table};
 
     #[test]
     fn golden() {
@@ -120,7 +130,7 @@ mod tests {
         for (command, bytes) in cases {
             assert_eq!(command.encode().concat(), bytes);
             assert_eq!(Command::decode(Bytes::from_static(bytes)), Ok(command));
-            assert_eq!(level::since(bytes[0]), 4);
+            assert_eq!(table::level_of(bytes[0]), 4);
             for end in 0..bytes.len() {
                 let cut = Bytes::from_static(&bytes[..end]);
                 assert_eq!(Command::decode(cut), Err(DecodeError::Short));

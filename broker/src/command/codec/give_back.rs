@@ -3,30 +3,33 @@
 use bytes::{BufMut, BytesMut};
 use proto::Timestamp;
 
-use super::{DecodeError, Input, count_u16, handle, tag, text};
+use super::{DecodeError, Encoding, Input, count_u16, handle, text};
 use crate::command::{GiveBack, Returned};
 
-pub(super) fn give_back(out: &mut BytesMut, c: &GiveBack) {
-    out.put_u8(tag::GIVE_BACK);
-    text(out, c.group.as_str());
-    text(out, c.topic.as_str());
-    out.put_u16(count_u16(c.deliveries.len()));
-    for returned in &c.deliveries {
-        handle(out, &returned.handle);
-        out.put_u64(returned.since.0);
-        out.put_u32(returned.attempt);
+impl Encoding for GiveBack {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.group.as_str());
+        text(out, self.topic.as_str());
+        out.put_u16(count_u16(self.deliveries.len()));
+        for returned in &self.deliveries {
+            handle(out, &returned.handle);
+            out.put_u64(returned.since.0);
+            out.put_u32(returned.attempt);
+        }
     }
-}
 
-impl Input {
-    pub(super) fn give_back(&mut self) -> Result<GiveBack, DecodeError> {
-        Ok(GiveBack {
-            group: self.name("consumer group")?,
-            topic: self.name("topic")?,
-            deliveries: self.list(32, |input| {
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self {
+            group: input.name("consumer group")?,
+            topic: input.name("topic")?,
+            deliveries: input.list(32, |input| {
                 let (handle, since) = (input.handle()?, Timestamp(input.u64()?));
                 Ok(Returned { handle, since, attempt: input.u32()? })
             })?,
         })
+    }
+
+    fn work(&self) -> usize {
+        self.deliveries.len()
     }
 }

@@ -6,34 +6,92 @@ use proto::{
     lite::{GroupAttributes, LiteTopic, TopicAttributes},
 };
 
-use super::{DecodeError, Input, append, change_invisible, count_u16, tag, text};
-use crate::command::{Attributes, LiteAction, LiteCommand, LiteStart, SyncLite};
+use super::{DecodeError, Encoding, Input, count_u16, text};
+use crate::command::{
+    Append, Attributes, ChangeInvisible, LiteAction, LiteCommand, LiteStart, SyncLite,
+};
 
-pub(super) fn encode(mut out: BytesMut, command: &LiteCommand) -> Vec<Bytes> {
-    match command {
-        LiteCommand::Append { lite_topic, append: messages } => {
-            out.put_u8(tag::APPEND_LITE);
-            text(&mut out, lite_topic.as_str());
-            return append(out, messages);
-        }
-        LiteCommand::Sync(c) => sync(&mut out, c),
-        LiteCommand::Expire { topic, queues, idle_before } => {
-            out.put_u8(tag::EXPIRE_LITE);
-            text(&mut out, topic.as_str());
-            out.put_u64(idle_before.0);
-            out.put_u16(count_u16(queues.len()));
-            queues.iter().for_each(|queue| out.put_u32(queue.0));
-        }
-        LiteCommand::Suspend(c) => {
-            out.put_u8(tag::SUSPEND);
-            change_invisible(&mut out, c);
-        }
-        LiteCommand::PutAttributes { version, attributes } => {
-            out.put_u8(tag::PUT_ATTRIBUTES);
-            encode_attributes(&mut out, *version, attributes);
+/// The tags of [`LiteCommand`], and of the commands that two of them wrap. Persisted.
+mod tag {
+    pub(super) const APPEND: u8 = 3;
+    pub(super) const CHANGE_INVISIBLE: u8 = 6;
+    pub(super) const APPEND_LITE: u8 = 130;
+    pub(super) const SYNC_LITE: u8 = 131;
+    pub(super) const EXPIRE_LITE: u8 = 132;
+    pub(super) const SUSPEND: u8 = 133;
+    pub(super) const PUT_ATTRIBUTES: u8 = 134;
+}
+
+impl Encoding for LiteCommand {
+    const HAS_TAGS: bool = true;
+
+    fn encode(&self, out: &mut BytesMut) {
+        match self {
+            Self::Append { lite_topic, append } => {
+                out.put_u8(tag::APPEND_LITE);
+                text(out, lite_topic.as_str());
+                out.put_u8(tag::APPEND);
+                append.encode(out);
+            }
+            Self::Sync(c) => sync(out, c),
+            Self::Expire { topic, queues, idle_before } => {
+                out.put_u8(tag::EXPIRE_LITE);
+                text(out, topic.as_str());
+                out.put_u64(idle_before.0);
+                out.put_u16(count_u16(queues.len()));
+                queues.iter().for_each(|queue| out.put_u32(queue.0));
+            }
+            Self::Suspend(c) => {
+                out.put_u8(tag::SUSPEND);
+                out.put_u8(tag::CHANGE_INVISIBLE);
+                c.encode(out);
+            }
+            Self::PutAttributes { version, attributes } => {
+                out.put_u8(tag::PUT_ATTRIBUTES);
+                encode_attributes(out, *version, attributes);
+            }
         }
     }
-    vec![out.freeze()]
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(match input.u8()? {
+            tag::APPEND_LITE => {
+                let lite_topic = input.lite_topic()?;
+                input.inner_tag(tag::APPEND)?;
+                Self::Append { lite_topic, append: Append::decode(input)? }
+            }
+            tag::SYNC_LITE => Self::Sync(input.sync_lite()?),
+            tag::EXPIRE_LITE => Self::Expire {
+                topic: input.name("topic")?,
+                idle_before: Timestamp(input.u64()?),
+                queues: input.list(4, Input::queue)?,
+            },
+            tag::SUSPEND => {
+                input.inner_tag(tag::CHANGE_INVISIBLE)?;
+                Self::Suspend(ChangeInvisible::decode(input)?)
+            }
+            tag::PUT_ATTRIBUTES => {
+                Self::PutAttributes { version: input.u64()?, attributes: input.attributes()? }
+            }
+            tag => return Err(DecodeError::UnknownTag { tag }),
+        })
+    }
+
+    fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {
+        let messages = match self {
+            Self::Append { append, .. } => &append.messages[..],
+            _ => &[],
+        };
+        messages.iter().map(|message| &message.bytes)
+    }
+
+    fn work(&self) -> usize {
+        match self {
+            Self::Append { append, .. } => append.work(),
+            Self::Expire { queues, .. } => queues.len(),
+            Self::Sync(_) | Self::Suspend(_) | Self::PutAttributes { .. } => 1,
+        }
+    }
 }
 
 fn sync(out: &mut BytesMut, c: &SyncLite) {
@@ -88,30 +146,6 @@ pub(crate) fn decode_attributes(bytes: Bytes) -> Result<(u64, Attributes), Decod
 }
 
 impl Input {
-    pub(super) fn lite(&mut self, tag: u8) -> Result<LiteCommand, DecodeError> {
-        Ok(match tag {
-            tag::APPEND_LITE => {
-                let lite_topic = self.lite_topic()?;
-                self.inner_tag(tag::APPEND)?;
-                LiteCommand::Append { lite_topic, append: self.append()? }
-            }
-            tag::SYNC_LITE => LiteCommand::Sync(self.sync_lite()?),
-            tag::EXPIRE_LITE => LiteCommand::Expire {
-                topic: self.name("topic")?,
-                idle_before: Timestamp(self.u64()?),
-                queues: self.list(4, Self::queue)?,
-            },
-            tag::SUSPEND => {
-                self.inner_tag(tag::CHANGE_INVISIBLE)?;
-                LiteCommand::Suspend(self.change_invisible()?)
-            }
-            tag::PUT_ATTRIBUTES => {
-                LiteCommand::PutAttributes { version: self.u64()?, attributes: self.attributes()? }
-            }
-            tag => return Err(DecodeError::UnknownTag { tag }),
-        })
-    }
-
     fn inner_tag(&mut self, expected: u8) -> Result<(), DecodeError> {
         match self.u8()? {
             value if value == expected => Ok(()),

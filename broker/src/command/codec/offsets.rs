@@ -3,7 +3,7 @@
 use bytes::{BufMut, BytesMut};
 use proto::QueueOffset;
 
-use super::{DecodeError, Input, count_u16, tag, text};
+use super::{DecodeError, Encoding, Input, count_u16, text};
 use crate::command::{CommitOffset, FollowReset, ResetOffsets, ResetTo};
 
 /// How a [`ResetTo`] begins. Persisted.
@@ -13,73 +13,80 @@ mod to {
     pub(super) const OFFSET: u8 = 2;
 }
 
-pub(super) fn commit_offset(out: &mut BytesMut, tag: u8, c: &CommitOffset) {
-    out.put_u8(tag);
-    text(out, c.group.as_str());
-    text(out, c.topic.as_str());
-    out.put_u32(c.queue.0);
-    out.put_u64(c.offset.0);
+impl Encoding for CommitOffset {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.group.as_str());
+        text(out, self.topic.as_str());
+        out.put_u32(self.queue.0);
+        out.put_u64(self.offset.0);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self {
+            group: input.name("consumer group")?,
+            topic: input.name("topic")?,
+            queue: input.queue()?,
+            offset: input.offset()?,
+        })
+    }
 }
 
-pub(super) fn reset_offsets(out: &mut BytesMut, c: &ResetOffsets) {
-    out.put_u8(tag::RESET_OFFSETS);
-    text(out, c.group.as_str());
-    text(out, c.topic.as_str());
-    out.put_u16(count_u16(c.queues.len()));
-    for (queue, reset_to) in &c.queues {
-        out.put_u32(queue.0);
-        match reset_to {
-            ResetTo::Begin => out.put_u8(to::BEGIN),
-            ResetTo::End => out.put_u8(to::END),
-            ResetTo::Offset(offset) => {
-                out.put_u8(to::OFFSET);
-                out.put_u64(offset.0);
+impl Encoding for ResetOffsets {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.group.as_str());
+        text(out, self.topic.as_str());
+        out.put_u16(count_u16(self.queues.len()));
+        for (queue, reset_to) in &self.queues {
+            out.put_u32(queue.0);
+            match reset_to {
+                ResetTo::Begin => out.put_u8(to::BEGIN),
+                ResetTo::End => out.put_u8(to::END),
+                ResetTo::Offset(offset) => {
+                    out.put_u8(to::OFFSET);
+                    out.put_u64(offset.0);
+                }
             }
         }
     }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self {
+            group: input.name("consumer group")?,
+            topic: input.name("topic")?,
+            queues: input.list(5, |i| Ok((i.queue()?, i.reset_to()?)))?,
+        })
+    }
+
+    fn work(&self) -> usize {
+        self.queues.len()
+    }
 }
 
-pub(super) fn follow_reset(out: &mut BytesMut, c: &FollowReset) {
-    out.put_u8(tag::FOLLOW_RESET);
-    text(out, c.group.as_str());
-    text(out, c.topic.as_str());
-    out.put_u32(c.queue.0);
-    out.put_u64(c.reset);
+impl Encoding for FollowReset {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.group.as_str());
+        text(out, self.topic.as_str());
+        out.put_u32(self.queue.0);
+        out.put_u64(self.reset);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self {
+            group: input.name("consumer group")?,
+            topic: input.name("topic")?,
+            queue: input.queue()?,
+            reset: input.u64()?,
+        })
+    }
 }
 
 impl Input {
-    pub(super) fn commit_offset(&mut self) -> Result<CommitOffset, DecodeError> {
-        Ok(CommitOffset {
-            group: self.name("consumer group")?,
-            topic: self.name("topic")?,
-            queue: self.queue()?,
-            offset: self.offset()?,
-        })
-    }
-
-    pub(super) fn reset_offsets(&mut self) -> Result<ResetOffsets, DecodeError> {
-        Ok(ResetOffsets {
-            group: self.name("consumer group")?,
-            topic: self.name("topic")?,
-            queues: self.list(5, |i| Ok((i.queue()?, i.reset_to()?)))?,
-        })
-    }
-
     fn reset_to(&mut self) -> Result<ResetTo, DecodeError> {
         Ok(match self.u8()? {
             to::BEGIN => ResetTo::Begin,
             to::END => ResetTo::End,
             to::OFFSET => ResetTo::Offset(QueueOffset(self.u64()?)),
             value => return Err(DecodeError::UnknownValue { field: "reset_to", value }),
-        })
-    }
-
-    pub(super) fn follow_reset(&mut self) -> Result<FollowReset, DecodeError> {
-        Ok(FollowReset {
-            group: self.name("consumer group")?,
-            topic: self.name("topic")?,
-            queue: self.queue()?,
-            reset: self.u64()?,
         })
     }
 }

@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use commitlog::position::LogOffset;
 use proto::Timestamp;
 
-use super::{DecodeError, Input, count_u16, tag, text};
+use super::{DecodeError, Encoding, Input, count_u16, text};
 use crate::command::{CarriedMessage, Carry, ExpireTransactions, Reference, TimerId};
 
 /// How a [`Reference`] begins. Persisted.
@@ -18,19 +18,38 @@ mod reference {
 const REFERENCE: usize = 9;
 const MESSAGE: usize = 14;
 
-pub(super) fn carry(mut out: BytesMut, c: &Carry) -> Vec<Bytes> {
-    out.put_u8(tag::CARRY);
-    out.put_u16(count_u16(c.messages.len()));
-    for message in &c.messages {
-        out.put_u64(message.from.0);
-        out.put_u32(u32::try_from(message.bytes.len()).expect("a message is below 4 GiB"));
-        out.put_u16(count_u16(message.references.len()));
-        message.references.iter().for_each(|one| put_reference(&mut out, one));
+impl Encoding for Carry {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u16(count_u16(self.messages.len()));
+        for message in &self.messages {
+            out.put_u64(message.from.0);
+            out.put_u32(u32::try_from(message.bytes.len()).expect("a message is below 4 GiB"));
+            out.put_u16(count_u16(message.references.len()));
+            message.references.iter().for_each(|one| put_reference(out, one));
+        }
     }
-    let mut parts = Vec::with_capacity(1 + c.messages.len());
-    parts.push(out.freeze());
-    parts.extend(c.messages.iter().map(|m| m.bytes.clone()));
-    parts
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let mut lens = Vec::new();
+        let mut messages = input.list(MESSAGE, |i| {
+            let from = LogOffset(i.u64()?);
+            lens.push(i.u32()? as usize);
+            let references = i.list(REFERENCE, Input::reference)?;
+            Ok(CarriedMessage { from, references, bytes: Bytes::new() })
+        })?;
+        for (message, len) in messages.iter_mut().zip(lens) {
+            message.bytes = input.take(len)?;
+        }
+        Ok(Self { messages })
+    }
+
+    fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {
+        self.messages.iter().map(|message| &message.bytes)
+    }
+
+    fn work(&self) -> usize {
+        self.messages.iter().map(|m| m.references.len()).sum()
+    }
 }
 
 fn put_reference(out: &mut BytesMut, one: &Reference) {
@@ -53,27 +72,22 @@ fn put_reference(out: &mut BytesMut, one: &Reference) {
     }
 }
 
-pub(super) fn expire_transactions(out: &mut BytesMut, c: &ExpireTransactions) {
-    out.put_u8(tag::EXPIRE_TRANSACTIONS);
-    out.put_u16(count_u16(c.transactions.len()));
-    c.transactions.iter().for_each(|transaction| out.put_u64(*transaction));
+impl Encoding for ExpireTransactions {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u16(count_u16(self.transactions.len()));
+        self.transactions.iter().for_each(|transaction| out.put_u64(*transaction));
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self { transactions: input.list(8, Input::u64)? })
+    }
+
+    fn work(&self) -> usize {
+        self.transactions.len()
+    }
 }
 
 impl Input {
-    pub(super) fn carry(&mut self) -> Result<Carry, DecodeError> {
-        let mut lens = Vec::new();
-        let mut messages = self.list(MESSAGE, |i| {
-            let from = LogOffset(i.u64()?);
-            lens.push(i.u32()? as usize);
-            let references = i.list(REFERENCE, Self::reference)?;
-            Ok(CarriedMessage { from, references, bytes: Bytes::new() })
-        })?;
-        for (message, len) in messages.iter_mut().zip(lens) {
-            message.bytes = self.take(len)?;
-        }
-        Ok(Carry { messages })
-    }
-
     fn reference(&mut self) -> Result<Reference, DecodeError> {
         Ok(match self.u8()? {
             reference::ENTRY => Reference::Entry {
@@ -87,9 +101,5 @@ impl Input {
             reference::HALF => Reference::Half(self.u64()?),
             value => return Err(DecodeError::UnknownValue { field: "reference", value }),
         })
-    }
-
-    pub(super) fn expire_transactions(&mut self) -> Result<ExpireTransactions, DecodeError> {
-        Ok(ExpireTransactions { transactions: self.list(8, Self::u64)? })
     }
 }

@@ -3,42 +3,25 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::Timestamp;
 
-use super::{DecodeError, Input, count_u16, put_message_header, tag, text};
+use super::{DecodeError, Encoding, Input, count_u16, put_message_header, text};
 use crate::command::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId};
 
-pub(super) fn append_delayed(mut out: BytesMut, c: &AppendDelayed) -> Vec<Bytes> {
-    out.put_u8(tag::APPEND_DELAYED);
-    text(&mut out, c.topic.as_str());
-    out.put_u32(c.queue.0);
-    out.put_u16(count_u16(c.messages.len()));
-    for DelayedMessage { due, message } in &c.messages {
-        out.put_u64(due.0);
-        put_message_header(&mut out, message);
+impl Encoding for AppendDelayed {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.topic.as_str());
+        out.put_u32(self.queue.0);
+        out.put_u16(count_u16(self.messages.len()));
+        for DelayedMessage { due, message } in &self.messages {
+            out.put_u64(due.0);
+            put_message_header(out, message);
+        }
     }
-    let mut parts = Vec::with_capacity(1 + c.messages.len());
-    parts.push(out.freeze());
-    parts.extend(c.messages.iter().map(|delayed| delayed.message.bytes.clone()));
-    parts
-}
 
-pub(super) fn fire(out: &mut BytesMut, c: Fire) {
-    out.put_u8(tag::FIRE);
-    out.put_u32(c.most);
-}
-
-pub(super) fn recall(out: &mut BytesMut, c: &Recall) {
-    out.put_u8(tag::RECALL);
-    text(out, c.topic.as_str());
-    out.put_u64(c.timer.due.0);
-    out.put_u64(c.timer.number);
-}
-
-impl Input {
-    pub(super) fn append_delayed(&mut self) -> Result<AppendDelayed, DecodeError> {
-        let topic = self.name("topic")?;
-        let queue = self.queue()?;
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let topic = input.name("topic")?;
+        let queue = input.queue()?;
         let mut lens = Vec::new();
-        let mut messages = self.list(22, |i| {
+        let mut messages = input.list(22, |i| {
             let due = Timestamp(i.u64()?);
             lens.push(i.u32()? as usize);
             Ok(DelayedMessage { due, message: i.message_header()? })
@@ -47,18 +30,44 @@ impl Input {
             return Err(DecodeError::NoMessages);
         }
         for (delayed, len) in messages.iter_mut().zip(lens) {
-            delayed.message.bytes = self.take(len)?;
+            delayed.message.bytes = input.take(len)?;
         }
-        Ok(AppendDelayed { topic, queue, messages })
+        Ok(Self { topic, queue, messages })
     }
 
-    pub(super) fn fire(&mut self) -> Result<Fire, DecodeError> {
-        Ok(Fire { most: self.u32()? })
+    fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {
+        self.messages.iter().map(|delayed| &delayed.message.bytes)
     }
 
-    pub(super) fn recall(&mut self) -> Result<Recall, DecodeError> {
-        let topic = self.name("topic")?;
-        let timer = TimerId { due: Timestamp(self.u64()?), number: self.u64()? };
-        Ok(Recall { topic, timer })
+    fn work(&self) -> usize {
+        self.messages.len()
+    }
+}
+
+impl Encoding for Fire {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u32(self.most);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self { most: input.u32()? })
+    }
+
+    fn work(&self) -> usize {
+        self.most as usize
+    }
+}
+
+impl Encoding for Recall {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.topic.as_str());
+        out.put_u64(self.timer.due.0);
+        out.put_u64(self.timer.number);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let topic = input.name("topic")?;
+        let timer = TimerId { due: Timestamp(input.u64()?), number: input.u64()? };
+        Ok(Self { topic, timer })
     }
 }

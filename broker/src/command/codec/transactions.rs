@@ -2,42 +2,88 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::{DecodeError, Input, count_u16, put_message_header, tag, text};
+use super::{DecodeError, Encoding, Input, count_u16, put_message_header, text};
 use crate::command::{
     AppendHalf, CheckTransactions, EndTransaction, Orphan, ParkTransactions, Resolver, Verdict,
 };
 
 const ORPHAN: usize = 12;
 
-pub(super) fn append_half(mut out: BytesMut, c: &AppendHalf) -> Vec<Bytes> {
-    out.put_u8(tag::APPEND_HALF);
-    text(&mut out, c.topic.as_str());
-    out.put_u32(c.queue.0);
-    text(&mut out, c.client.as_str());
-    out.put_u64(c.first_check_ms);
-    put_message_header(&mut out, &c.message);
-    vec![out.freeze(), c.message.bytes.clone()]
+impl Encoding for AppendHalf {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.topic.as_str());
+        out.put_u32(self.queue.0);
+        text(out, self.client.as_str());
+        out.put_u64(self.first_check_ms);
+        put_message_header(out, &self.message);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let topic = input.name("topic")?;
+        let queue = input.queue()?;
+        let client = input.name("client id")?;
+        let first_check_ms = input.u64()?;
+        let len = input.u32()? as usize;
+        let mut message = input.message_header()?;
+        message.bytes = input.take(len)?;
+        Ok(Self { topic, queue, client, first_check_ms, message })
+    }
+
+    fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {
+        std::iter::once(&self.message.bytes)
+    }
 }
 
-pub(super) fn end_transaction(out: &mut BytesMut, c: &EndTransaction) {
-    out.put_u8(tag::END_TRANSACTION);
-    out.put_u64(c.transaction);
-    out.put_u8(verdict_byte(c.verdict));
-    out.put_u8(match c.by {
-        Resolver::Producer => 0,
-        Resolver::Administrator => 1,
-    });
+impl Encoding for EndTransaction {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u64(self.transaction);
+        out.put_u8(verdict_byte(self.verdict));
+        out.put_u8(match self.by {
+            Resolver::Producer => 0,
+            Resolver::Administrator => 1,
+        });
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let transaction = input.u64()?;
+        let value = input.u8()?;
+        let verdict =
+            verdict_of(value).ok_or(DecodeError::UnknownValue { field: "verdict", value })?;
+        let by = match input.flag("resolver")? {
+            false => Resolver::Producer,
+            true => Resolver::Administrator,
+        };
+        Ok(Self { transaction, verdict, by })
+    }
 }
 
-pub(super) fn check_transactions(out: &mut BytesMut, c: &CheckTransactions) {
-    out.put_u8(tag::CHECK_TRANSACTIONS);
-    out.put_u64(c.next_ms);
-    orphans(out, &c.orphans);
+impl Encoding for CheckTransactions {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u64(self.next_ms);
+        orphans(out, &self.orphans);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self { next_ms: input.u64()?, orphans: input.orphans()? })
+    }
+
+    fn work(&self) -> usize {
+        self.orphans.len()
+    }
 }
 
-pub(super) fn park_transactions(out: &mut BytesMut, c: &ParkTransactions) {
-    out.put_u8(tag::PARK_TRANSACTIONS);
-    orphans(out, &c.orphans);
+impl Encoding for ParkTransactions {
+    fn encode(&self, out: &mut BytesMut) {
+        orphans(out, &self.orphans);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self { orphans: input.orphans()? })
+    }
+
+    fn work(&self) -> usize {
+        self.orphans.len()
+    }
 }
 
 fn orphans(out: &mut BytesMut, orphans: &[Orphan]) {
@@ -66,37 +112,6 @@ pub(crate) fn verdict_of(byte: u8) -> Option<Verdict> {
 }
 
 impl Input {
-    pub(super) fn append_half(&mut self) -> Result<AppendHalf, DecodeError> {
-        let topic = self.name("topic")?;
-        let queue = self.queue()?;
-        let client = self.name("client id")?;
-        let first_check_ms = self.u64()?;
-        let len = self.u32()? as usize;
-        let mut message = self.message_header()?;
-        message.bytes = self.take(len)?;
-        Ok(AppendHalf { topic, queue, client, first_check_ms, message })
-    }
-
-    pub(super) fn end_transaction(&mut self) -> Result<EndTransaction, DecodeError> {
-        let transaction = self.u64()?;
-        let value = self.u8()?;
-        let verdict =
-            verdict_of(value).ok_or(DecodeError::UnknownValue { field: "verdict", value })?;
-        let by = match self.flag("resolver")? {
-            false => Resolver::Producer,
-            true => Resolver::Administrator,
-        };
-        Ok(EndTransaction { transaction, verdict, by })
-    }
-
-    pub(super) fn check_transactions(&mut self) -> Result<CheckTransactions, DecodeError> {
-        Ok(CheckTransactions { next_ms: self.u64()?, orphans: self.orphans()? })
-    }
-
-    pub(super) fn park_transactions(&mut self) -> Result<ParkTransactions, DecodeError> {
-        Ok(ParkTransactions { orphans: self.orphans()? })
-    }
-
     fn orphans(&mut self) -> Result<Vec<Orphan>, DecodeError> {
         self.list(ORPHAN, |i| Ok(Orphan { transaction: i.u64()?, checks: i.u32()? }))
     }

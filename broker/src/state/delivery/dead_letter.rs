@@ -53,13 +53,7 @@ impl State {
         Ok(Outcome::DeadLettered)
     }
 
-    /// `end` is where the command ends in the log: its message is its last bytes.
-    pub(in crate::state) fn append_dead_letter(
-        &mut self,
-        at: At,
-        c: &AppendDeadLetter,
-        end: LogOffset,
-    ) -> Outcome {
+    pub(in crate::state) fn append_dead_letter(&mut self, at: At, c: &AppendDeadLetter) -> Outcome {
         let Some(topic) = self.topics.id(&c.topic) else {
             return Outcome::Rejected(Rejection::TopicNotFound);
         };
@@ -67,7 +61,7 @@ impl State {
             return Outcome::Rejected(Rejection::TooManyTopics { max: limits::TOPICS });
         };
         let len = c.message.bytes.len() as u64;
-        let position = LogOffset(end.0 - len);
+        let position = LogOffset(at.end.0 - len);
         let placed = self.append_once(at.stamp, letters, QUEUE, &c.message, position);
         if !placed.repeated {
             self.retained.add(letters, position, 1, len);

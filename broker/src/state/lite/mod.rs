@@ -11,8 +11,6 @@ mod sync;
 mod tests;
 mod view;
 
-use commitlog::position::LogOffset;
-
 pub(super) use registry::Registry;
 pub(crate) use view::{LiteTopicStats, Next};
 
@@ -34,12 +32,9 @@ impl State {
         &mut self,
         at: At,
         command: LiteCommand,
-        end: LogOffset,
     ) -> Result<Outcome, kv::Error> {
         let outcome = match command {
-            LiteCommand::Append { lite_topic, append } => {
-                self.append_lite(at, lite_topic, append, end)
-            }
+            LiteCommand::Append { lite_topic, append } => self.append_lite(at, lite_topic, append),
             LiteCommand::Sync(c) => return self.sync_lite(at, &c),
             LiteCommand::Expire { topic, queues, idle_before } => {
                 return self.expire_lite(&topic, &queues, idle_before);

@@ -1,6 +1,5 @@
 //! Creates lite topics on their first send, and deletes idle ones.
 
-use commitlog::position::LogOffset;
 use proto::lite::LiteTopic;
 use proto::{QueueId, QueueOffset, Timestamp, Topic, v2::MessageType};
 
@@ -14,7 +13,6 @@ impl State {
         at: At,
         name: LiteTopic,
         mut append: Append,
-        end: LogOffset,
     ) -> Result<Outcome, Rejection> {
         // A parent that is closed in this broker group takes no lite messages either.
         let (topic, _) = self.writable(&append.topic, QueueId(0))?;
@@ -27,7 +25,7 @@ impl State {
             None => self.create_lite(topic, name, at.stamp)?,
         };
         let head = self.topics.get(topic).head(append.queue).expect("it exists").max;
-        Ok(self.append_to(at, (topic, head), &append, end))
+        Ok(self.append_to(at, (topic, head), &append))
     }
 
     fn create_lite(
