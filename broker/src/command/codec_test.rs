@@ -628,7 +628,7 @@ fn golden_administration() {
 }
 
 fn check(command: &Command, expected: &str) {
-    let hex: String = joined(command).iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(joined(command));
     assert_eq!(hex, expected.replace(' ', ""), "{command:?}");
     assert_eq!(Command::decode(joined(command)).as_ref(), Ok(command));
 }

@@ -8,7 +8,7 @@ use super::*;
 fn check(command: LiteCommand, expected: &str) {
     let command = Command::Lite(command);
     let bytes = Bytes::from(command.encode().concat());
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&bytes);
     assert_eq!(hex, expected.replace(' ', ""), "{command:?}");
     assert_eq!(table::level_of(bytes[0]), 5);
     for end in 0..bytes.len() {

@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn golden() {
         let check = |command: &Command, expected: &str| {
-            let hex: String = bytes(command).iter().map(|byte| format!("{byte:02x}")).collect();
+            let hex = hex::encode(bytes(command));
             assert_eq!(hex, expected.replace(' ', ""), "{command:?}");
         };
         check(

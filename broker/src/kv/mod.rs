@@ -40,6 +40,7 @@ mod memory;
 pub mod message_key;
 pub mod next_ids;
 pub(crate) mod offset_page;
+mod prefix;
 pub mod progress;
 pub(crate) mod queue_config;
 pub mod queue_head;
@@ -69,6 +70,7 @@ use std::path::{Path, PathBuf};
 pub use frontier::Frontier;
 pub use ids::{ConsumerGroupId, TopicId};
 pub use memory::Memory;
+pub use prefix::kind;
 pub use rocks::{Rocks, RocksConfig};
 
 /// An ordered key-value store with named families.
@@ -197,93 +199,6 @@ impl Family {
     }
 }
 
-/// First byte of the keys in [`Family::State`]. Persisted: never reuse one.
-mod prefix {
-    pub(super) const FRONTIER: u8 = 0;
-    pub(super) const MEMBERSHIP: u8 = 1;
-    pub(super) const TOPIC: u8 = 2;
-    pub(super) const CONSUMER_GROUP: u8 = 3;
-    pub(super) const QUEUE_HEAD: u8 = 4;
-    pub(super) const PROGRESS: u8 = 5;
-    pub(super) const IN_FLIGHT: u8 = 6;
-    pub(super) const TOPIC_STANDING: u8 = 0x30;
-    pub(super) const GROUP_STANDING: u8 = 0x31;
-    pub(super) const NEXT_IDS: u8 = 0x32;
-    pub(super) const QUOTA: u8 = 0x33;
-    pub(super) const QUEUE_CONFIG: u8 = 0x34;
-    pub(super) const SUBSCRIPTION: u8 = 0x35;
-    pub(super) const RESTORE_POINT: u8 = 0x36;
-    pub(super) const TIMER: u8 = 0x18;
-    pub(super) const TIMER_COUNTERS: u8 = 0x19;
-    pub(super) const TIMER_COUNT: u8 = 0x1a;
-    pub(super) const RECALLED: u8 = 0x1b;
-    pub(super) const RESET: u8 = 0x28;
-    pub(super) const QUEUE_LOCK: u8 = 0x29;
-    pub(super) const DEAD_LETTER: u8 = 0x10;
-    pub(super) const REDRIVE: u8 = 0x11;
-    pub(super) const EXCLUSIVE: u8 = 0x12;
-    pub(super) const RETRY: u8 = 0x13;
-    pub(super) const HALF: u8 = 0x20;
-    pub(super) const RESOLUTION: u8 = 0x21;
-    pub(super) const RETAINED: u8 = 0x3c;
-    pub(super) const SEGMENT_START: u8 = 0x3d;
-    pub(super) const RETAINED_MARK: u8 = 0x3e;
-    pub(super) const SETTING: u8 = 0x44;
-    pub(super) const LIVE_SETTING: u8 = 0x45;
-    pub(super) const USER: u8 = 0x46;
-    pub(super) const LITE_TOPIC: u8 = 0x48;
-    pub(super) const LITE_NEXT_QUEUE: u8 = 0x49;
-    pub(super) const LITE_SUBSCRIPTION: u8 = 0x4a;
-    pub(super) const TOPIC_ATTRIBUTES: u8 = 0x4b;
-    pub(super) const GROUP_ATTRIBUTES: u8 = 0x4c;
-    pub(super) const LEVEL: u8 = 0x5f;
-}
-
-/// What kind of record a key is of, in words.
-#[must_use]
-pub fn kind(family: Family, key: &[u8]) -> &'static str {
-    if family != Family::State {
-        return family.name();
-    }
-    match key.first().copied().unwrap_or(u8::MAX) {
-        prefix::FRONTIER => "frontier",
-        prefix::MEMBERSHIP => "membership",
-        prefix::TOPIC => "topic",
-        prefix::CONSUMER_GROUP => "consumer-group",
-        prefix::QUEUE_HEAD => "queue-head",
-        prefix::PROGRESS => "progress",
-        prefix::EXCLUSIVE => "exclusive-range",
-        prefix::IN_FLIGHT => "in-flight",
-        prefix::TOPIC_STANDING => "topic-standing",
-        prefix::GROUP_STANDING => "group-standing",
-        prefix::NEXT_IDS => "next-ids",
-        prefix::QUOTA => "quota",
-        prefix::TIMER => "timer",
-        prefix::TIMER_COUNTERS => "timer-counters",
-        prefix::TIMER_COUNT => "timer-count",
-        prefix::RECALLED => "recalled",
-        prefix::RESET => "reset",
-        prefix::QUEUE_LOCK => "queue-lock",
-        prefix::DEAD_LETTER => "dead-letter",
-        prefix::REDRIVE => "redrive",
-        prefix::RETRY => "retry",
-        prefix::HALF => "half",
-        prefix::RESOLUTION => "resolution",
-        prefix::RETAINED => "retained",
-        prefix::SEGMENT_START => "segment-start",
-        prefix::RETAINED_MARK => "retained-mark",
-        prefix::SETTING => "setting",
-        prefix::LIVE_SETTING => "live-setting",
-        prefix::USER => "user",
-        prefix::LITE_TOPIC => "lite-topic",
-        prefix::LITE_NEXT_QUEUE => "lite-next-queue",
-        prefix::LITE_SUBSCRIPTION => "lite-subscription",
-        prefix::TOPIC_ATTRIBUTES => "topic-attributes",
-        prefix::GROUP_ATTRIBUTES => "group-attributes",
-        _ => "unknown",
-    }
-}
-
 /// Why the store failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -342,7 +257,7 @@ pub struct Hex(Vec<u8>);
 
 impl fmt::Display for Hex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(&self.0))
     }
 }
 

@@ -167,22 +167,14 @@ impl Broker {
 
 /// The only digest that all official clients understand. It is what costs most of a delivery.
 fn md5(body: &[u8]) -> v2::Digest {
-    let checksum = upper_hex(&Md5::digest(body));
+    let checksum = hex::encode_upper(Md5::digest(body));
     v2::Digest { r#type: v2::DigestType::Md5.into(), checksum }
 }
 
 /// For calls that no official client makes: a twentieth of the work.
 fn crc32(body: &[u8]) -> v2::Digest {
-    let checksum = upper_hex(&crc32fast::hash(body).to_be_bytes());
+    let checksum = hex::encode_upper(crc32fast::hash(body).to_be_bytes());
     v2::Digest { r#type: v2::DigestType::Crc32.into(), checksum }
-}
-
-fn upper_hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    let digit = |value: u8| char::from(DIGITS[usize::from(value)]);
-    let mut text = String::with_capacity(2 * bytes.len());
-    text.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
-    text
 }
 
 #[cfg(test)]
@@ -191,7 +183,7 @@ mod tests {
 
     #[test]
     fn digests_are_32_upper_case_digits() {
-        let digest = upper_hex(&Md5::digest(b"hello"));
+        let digest = md5(b"hello").checksum;
         assert_eq!(digest, "5D41402ABC4B2A76B9719D911017C592");
     }
 }

@@ -15,6 +15,7 @@ use super::{Broker, quota::Load, sown, unexpected};
 use crate::{
     Error,
     command::{Append, Command, Limited, LiteCommand, NewMessage, Outcome, Rejection, TopicConfig},
+    delivery::Lease,
     directory::route,
     error::{Bound, LiteError},
 };
@@ -66,13 +67,7 @@ impl Broker {
         deadline: Instant,
     ) -> Result<Vec<Sent>, Error> {
         self.leading()?;
-        if self.disk.is_full() {
-            return Err(Error::Overloaded(Bound::Disk));
-        }
-        let bytes: usize = request.messages.iter().map(Bytes::len).sum();
-        let Some(_lease) = self.send_budget.take(bytes) else {
-            return Err(Error::Overloaded(Bound::SendBytes));
-        };
+        let _lease = self.admit(&request.messages)?;
         let messages = message::decode(&request)?;
         let topic =
             message::check_all(&messages, &self.tunables().rules, self.view.clock().wall())?;
@@ -92,6 +87,16 @@ impl Broker {
             .map(|(message, bytes)| new_message(client, &topic, message, bytes))
             .collect();
         self.append(client, (topic, queue), messages, new, deadline).await
+    }
+
+    /// Admits a send if the disks and `limits.send_bytes` have room. Its bytes count against that
+    /// limit until the lease is dropped.
+    pub(super) fn admit(&self, messages: &[Bytes]) -> Result<Lease, Error> {
+        if self.disk.is_full() {
+            return Err(Error::Overloaded(Bound::Disk));
+        }
+        let bytes = messages.iter().map(Bytes::len).sum();
+        self.send_budget.take(bytes).ok_or(Error::Overloaded(Bound::SendBytes))
     }
 
     /// Proposes messages that were checked, with the command that their type needs.
@@ -241,10 +246,15 @@ fn group_of(message: &v2::Message) -> Option<&str> {
     message.system_properties.as_ref()?.message_group.as_deref()
 }
 
-fn check_topic(topic: &Topic, config: &TopicConfig, messages: &[v2::Message]) -> Result<(), Error> {
-    if !matches!(config.permission, Permission::Write | Permission::ReadWrite) {
-        return Err(Error::NotWritable(topic.clone()));
+pub(super) fn check_writable(topic: &Topic, config: &TopicConfig) -> Result<(), Error> {
+    match config.permission {
+        Permission::Write | Permission::ReadWrite => Ok(()),
+        _ => Err(Error::NotWritable(topic.clone())),
     }
+}
+
+fn check_topic(topic: &Topic, config: &TopicConfig, messages: &[v2::Message]) -> Result<(), Error> {
+    check_writable(topic, config)?;
     for message in messages {
         message::check_type(message, &config.accepts)?;
         // One byte counts the keys of a message in the log, and its id is one of them.

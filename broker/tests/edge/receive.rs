@@ -41,7 +41,7 @@ async fn a_message_arrives_with_all_that_clients_need() {
     assert!(system.store_timestamp.is_some());
     assert!(!system.receipt_handle.as_ref().unwrap().is_empty());
     let digest = system.body_digest.as_ref().unwrap();
-    let expected: String = Md5::digest(&got.body).iter().map(|b| format!("{b:02X}")).collect();
+    let expected = hex::encode_upper(Md5::digest(&got.body));
     assert_eq!((digest.r#type(), &digest.checksum), (v2::DigestType::Md5, &expected));
     node.stop().await;
 }

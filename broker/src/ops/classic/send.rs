@@ -9,16 +9,16 @@ use proto::{
     ClientId, InvalidMessage, Queue, QueueId, RecallHandle, SendMessageRequest, Topic, classic,
     message,
     remoting::{self, Ticket, properties},
-    v2::{self, MessageType, Permission},
+    v2::{self, MessageType},
 };
 
 use crate::{
     Error,
     command::{NewMessage, TopicConfig},
-    error::{Bound, LiteError},
+    error::LiteError,
     ops::{
         Broker, Sent,
-        send::{new_message, priority_queue},
+        send::{check_writable, new_message, priority_queue},
     },
     state::State,
 };
@@ -47,9 +47,7 @@ impl Broker {
             self.create_on_use(topic, create, deadline).await?;
         }
         let mut config = self.existing_topic(topic, deadline).await?;
-        if !matches!(config.permission, Permission::Write | Permission::ReadWrite) {
-            return Err(Error::NotWritable(topic.clone()));
-        }
+        check_writable(topic, &config)?;
         if config.accepts == [MessageType::Lite] {
             return Err(LiteError::LiteTopic(topic.clone()).into());
         }
@@ -100,11 +98,7 @@ impl Broker {
         deadline: Instant,
     ) -> Result<classic::SendResult, Error> {
         let topic = &queue.topic;
-        if self.disk.is_full() {
-            return Err(Error::Overloaded(Bound::Disk));
-        }
-        let lease = self.send_budget.take(send.messages.iter().map(Bytes::len).sum());
-        let _lease = lease.ok_or(Error::Overloaded(Bound::SendBytes))?;
+        let _lease = self.admit(&send.messages)?;
         let request = SendMessageRequest { messages: send.messages };
         let messages = message::decode(&request)?;
         let (rules, now) = (self.tunables().rules, self.view.clock().wall());
