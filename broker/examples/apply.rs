@@ -1,8 +1,8 @@
-//! What applying commands costs: `cargo run -p broker --example apply [MESSAGES]`.
+//! Benchmarks applying commands: `cargo run -p broker --example apply [MESSAGES]`.
 //!
-//! Prints, per message, the time on the thread that applies, the processor time of the whole
-//! process (flushes and compactions included) and the bytes written to the disk; then how long
-//! opening the state takes. Bodies do not matter: applying never looks at them.
+//! Prints, per message, the time on the apply thread, the CPU time of the whole process (including
+//! flushes and compactions) and the bytes written to disk; then the time to open the state. Message
+//! bodies are irrelevant, because applying never reads them.
 #![allow(clippy::print_stdout, clippy::unwrap_used, reason = "prints its results")]
 
 use std::fs;
@@ -20,7 +20,7 @@ use commitlog::position::{LogId, LogOffset};
 use proto::{QueueId, QueueOffset, Topic, v2};
 use raft::{Entry, Payload};
 
-/// Bytes of a segment, as brokers have by default.
+/// The brokers' default segment size.
 const SEGMENT: u64 = 256 << 20;
 
 fn main() {
@@ -220,7 +220,7 @@ fn size_of(dir: &Path) -> u64 {
     fs::read_dir(dir).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum()
 }
 
-/// A figure of this process in a file of lines `name value`.
+/// Reads a process metric from a file of `name value` lines.
 fn figure(file: &str, name: &str) -> u64 {
     let text = fs::read_to_string(file).unwrap();
     let line = text.lines().find(|line| line.starts_with(name)).unwrap();

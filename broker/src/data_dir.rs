@@ -1,4 +1,4 @@
-//! The data directory: created, and held by one process at a time.
+//! Creates and locks the data directory, which one process uses at a time.
 
 use std::{
     fs::{File, OpenOptions, Permissions, TryLockError},
@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Held as long as the process uses the directory; the kernel lets go when the process ends.
+/// A locked data directory. The kernel releases the lock when the process exits.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
@@ -17,13 +17,13 @@ pub struct DataDir {
 /// The directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// Another process holds it.
+    /// Another process holds the lock.
     #[error("data directory {path} is in use by another broker")]
     InUse {
         /// The directory.
         path: PathBuf,
     },
-    /// It holds files, and none of them are a broker's.
+    /// The directory is not empty and contains no broker files.
     #[error(
         "data directory {path} contains {found}, which is not broker data: use a dedicated \
          directory"
@@ -31,17 +31,17 @@ pub enum DataDirError {
     Foreign {
         /// The directory.
         path: PathBuf,
-        /// One of the files.
+        /// One of the foreign files.
         found: String,
     },
-    /// The operating system refuses.
+    /// An I/O operation failed.
     #[error("{action} {path}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// On what.
+        /// The path it failed on.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -50,14 +50,14 @@ pub(crate) const LOCK_FILE: &str = "lock";
 pub(crate) const RAFT_DIR: &str = "raft";
 pub(crate) const STATE_DIR: &str = "state";
 const ROCKETMQ_FILES: [&str; 4] = ["commitlog", "consumequeue", "checkpoint", "abort"];
-/// The state is not to be used.
+/// Marker file: the state is corrupt and must not be used.
 const CONDEMNED: &str = "state.damaged";
-/// What else may be there: a file system has this one at its root.
+/// Tolerated, because a file system has this directory at its root.
 pub(crate) const LOST_FOUND: &str = "lost+found";
 /// `mqadmin localCluster` keeps its data under the default data directory.
 const LOCAL_CLUSTER: &str = "local-cluster";
 
-/// Lets nobody but the owner into a data directory, which holds secret keys once there are users.
+/// Restricts a data directory to its owner, because it holds secret keys once there are users.
 pub(crate) fn make_private(path: &Path) -> Result<(), DataDirError> {
     let action = "restrict permissions of the data directory";
     std::fs::set_permissions(path, Permissions::from_mode(0o700))
@@ -65,7 +65,7 @@ pub(crate) fn make_private(path: &Path) -> Result<(), DataDirError> {
 }
 
 impl DataDir {
-    /// Creates the directory if need be and locks it.
+    /// Creates the directory if needed and locks it.
     pub fn lock(path: &Path) -> Result<DataDir, DataDirError> {
         let failed = |action, path: &Path| {
             let path = path.to_owned();
@@ -91,12 +91,12 @@ impl DataDir {
         }
     }
 
-    /// The replicated log.
+    /// Directory of the replicated log.
     pub fn raft(&self) -> PathBuf {
         self.path.join(RAFT_DIR)
     }
 
-    /// Remembers that the state is damaged: the next start does without it.
+    /// Marks the state as corrupt, so that the next start discards it.
     pub fn condemn_state(&self) -> io::Result<()> {
         let file = File::create(self.path.join(CONDEMNED))?;
         file.sync_all()?;
@@ -108,7 +108,7 @@ impl DataDir {
         self.path.join(CONDEMNED).exists()
     }
 
-    /// Removes the state, which comes back from a snapshot and the log, or from another replica.
+    /// Removes the state. It is rebuilt from a snapshot and the log, or from another replica.
     pub fn remove_state(&self) -> io::Result<()> {
         let state = self.state();
         match empty(&state) {
@@ -122,13 +122,13 @@ impl DataDir {
         }
     }
 
-    /// What is derived from the log.
+    /// Directory of the state, which is derived from the log.
     pub fn state(&self) -> PathBuf {
         self.path.join(STATE_DIR)
     }
 }
 
-/// Removes what is in a directory, which itself may be where a file system is mounted.
+/// Removes the contents of a directory but not the directory, which may be a mount point.
 pub(crate) fn empty(dir: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
@@ -141,7 +141,7 @@ pub(crate) fn empty(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A file in a directory that no broker has used, and that nobody meant for one.
+/// Returns a file showing that the directory was never used by a broker and is not meant for one.
 fn foreign(path: &Path) -> io::Result<Option<String>> {
     // RocketMQ's store has a lock file too.
     if !path.join(RAFT_DIR).exists()

@@ -1,5 +1,4 @@
-//! Keeps this node's access point informed of this node's own broker group, with or without
-//! NameServers.
+//! Publishes this node's own broker group to its access point, with or without NameServers.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,17 +8,17 @@ use raft::Status;
 
 use crate::{command::TopicConfig, ops::Broker};
 
-/// Members announce their client addresses to each other in their own time.
+/// Poll interval, because members announce their client addresses asynchronously.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Tells the directory what changes, until dropped.
+/// Publishes changes of the group and its topics to the directory. Runs until dropped.
 pub async fn inform(broker: Arc<Broker>, cluster: String, directory: Arc<RemoteDirectory>) {
     let mut role = broker.role();
     let mut topics = broker.view().topics_changed();
     topics.mark_changed();
     loop {
         let status = broker.group.status();
-        // Who waits to be added knows less of the group than anybody else.
+        // A node that is not a member yet knows less about the group than any other source.
         if !status.waits_to_be_added {
             directory.observe_group(group_view(&broker, &cluster, &status));
         }
@@ -37,13 +36,13 @@ pub async fn inform(broker: Arc<Broker>, cluster: String, directory: Arc<RemoteD
     }
 }
 
-/// A topic's settings as a route.
+/// Converts a topic's settings to a route.
 pub fn route(topic: Topic, config: TopicConfig) -> TopicRoute {
     let TopicConfig { permission, accepts, placement, version, .. } = config;
     TopicRoute { topic, permission, accepts, placement, version }
 }
 
-/// A replica as the access point wants it.
+/// Converts a Raft member to the access point's view of it.
 pub fn member(member: &raft::Member) -> MemberView {
     MemberView {
         node_id: member.node_id.0,
@@ -55,8 +54,8 @@ pub fn member(member: &raft::Member) -> MemberView {
     }
 }
 
-/// The group as this node knows it. A leader counts once it says so itself: one that is elected
-/// and has not caught up yet serves nobody.
+/// This node's view of the group. It reports itself as leader only once it has caught up, because
+/// it serves no requests before.
 fn group_view(broker: &Broker, cluster: &str, status: &Status) -> GroupView {
     let own = status.node_id;
     let leader_id = status.leader.filter(|id| *id != own || status.role.is_leader());

@@ -1,4 +1,4 @@
-//! Why an operation did not do what was asked, and what is true afterwards.
+//! Errors of broker operations, and the outcome that each implies.
 
 use std::time::Duration;
 
@@ -12,66 +12,66 @@ use raft::{LogOffset, ProposeError};
 
 use crate::command::{Limited, Rejection};
 
-/// What is true after an error.
+/// The outcome of a failed operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
-    /// It did not happen and will not: the request must change.
+    /// Not applied. The same request would fail again.
     Rejected,
-    /// It did not happen: the same request may be made again.
+    /// Not applied. The request can be retried.
     NotDone,
-    /// It was proposed, and may happen or have happened.
+    /// Proposed, and may or may not be applied.
     Unknown,
 }
 
 /// An operation's failure.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A name that cannot be.
+    /// An invalid name.
     #[error(transparent)]
     Name(#[from] InvalidName),
-    /// Messages that break a rule.
+    /// An invalid message.
     #[error(transparent)]
     Message(#[from] InvalidMessage),
     /// A filter that does not parse.
     #[error(transparent)]
     Filter(#[from] InvalidFilter),
-    /// A receipt handle that is no handle.
+    /// A malformed receipt handle.
     #[error("INVALID_RECEIPT_HANDLE: {0}")]
     Handle(#[from] InvalidReceiptHandle),
     /// A handle of another group, topic or broker.
     #[error("INVALID_RECEIPT_HANDLE: the receipt handle is for another {0}")]
     ForeignHandle(&'static str),
-    /// The delivery ended: its invisible duration passed, or the message was acknowledged.
+    /// The delivery has ended: its invisible duration expired, or the message was acknowledged.
     #[error("INVALID_RECEIPT_HANDLE: the delivery has ended")]
     StaleHandle,
-    /// A transaction id that is no id.
+    /// A malformed transaction id.
     #[error(transparent)]
     TransactionId(#[from] InvalidTransactionId),
     /// A transaction of another topic or broker.
     #[error("the transaction belongs to another {0}")]
     ForeignTransaction(&'static str),
-    /// A recall handle that is no handle.
+    /// A malformed recall handle.
     #[error("recall handle is invalid: {0}")]
     RecallHandle(#[from] InvalidRecallHandle),
     /// A recall handle of another broker or topic.
     #[error("recall handle is invalid: it is for another {0}")]
     ForeignRecallHandle(&'static str),
-    /// Too late: the message to be recalled is in its queue.
+    /// The message to recall has already entered its queue.
     #[error("the message was delivered already")]
     AlreadyDelivered,
-    /// No such delayed message, or one that was due so long ago that nobody remembers.
+    /// The delayed message does not exist, or was due so long ago that its record is gone.
     #[error("there is no such delayed message")]
     NothingToRecall,
-    /// The request does not say who asks.
+    /// The request has no client id.
     #[error("client id cannot be empty")]
     NoClientId,
     /// The topic does not exist.
     #[error("topic {0} does not exist{hint}", hint = .0.namespace_hint())]
     TopicNotFound(Topic),
-    /// The topic takes no messages.
+    /// The topic does not permit sending.
     #[error("no writable queue: topic {0} does not permit sending")]
     NotWritable(Topic),
-    /// The topic gives no messages.
+    /// The topic does not permit receiving.
     #[error("no readable queue: topic {0} does not permit receiving")]
     NotReadable(Topic),
     /// Messages of several message groups in one request.
@@ -80,36 +80,36 @@ pub enum Error {
     /// The message group's queue is in another broker group: the topic's placement is changing.
     #[error("the queue of the message group is on {0}")]
     PlacedElsewhere(BrokerName),
-    /// The topic, or the queue that was chosen, takes no messages in this broker group any more;
-    /// another queue or group does.
+    /// The topic or the chosen queue no longer accepts messages in this broker group; another queue
+    /// or group does.
     #[error("not writable in this broker group")]
     ClosedHere,
-    /// A command that not all replicas understand yet.
+    /// The command needs a feature level that not all replicas support yet.
     #[error(
         "this needs feature level {needed}, and the group stays at {level} until all its replicas \
          run the newer release"
     )]
     Level {
-        /// The command's.
+        /// The command's feature level.
         needed: u32,
-        /// The group's.
+        /// The group's feature level.
         level: u32,
     },
-    /// Something that this version does not do.
+    /// A feature that this version does not support.
     #[error("{0} is not available in this version")]
     Unsupported(&'static str),
-    /// Shorter than consumers may ask for.
+    /// The invisible duration is below the minimum.
     #[error("the invisibleTime is too small: {asked:?} is less than {min:?}")]
     InvisibleTooSmall {
-        /// As asked for.
+        /// The requested duration.
         asked: Duration,
         /// The limit.
         min: Duration,
     },
-    /// Longer than consumers may ask for.
+    /// The invisible duration is above the maximum.
     #[error("the invisibleTime is too large: {asked:?} is more than {max:?}")]
     InvisibleTooLarge {
-        /// As asked for.
+        /// The requested duration.
         asked: Duration,
         /// The limit.
         max: Duration,
@@ -117,23 +117,23 @@ pub enum Error {
     /// A receive call whose deadline leaves no time to wait.
     #[error("the deadline leaves {left:?} for polling, less than {min:?}")]
     NoTimeToPoll {
-        /// Until the deadline.
+        /// Time left until the deadline.
         left: Duration,
         /// The limit.
         min: Duration,
     },
-    /// More entries than one request may hold.
+    /// The request has too many entries.
     #[error("the request holds {found} entries, over the limit of {max}")]
     TooManyEntries {
-        /// In the request.
+        /// Number of entries in the request.
         found: usize,
         /// The limit.
         max: usize,
     },
-    /// More bytes than one command may have.
+    /// The command exceeds the size limit.
     #[error("the request becomes {bytes} bytes in the log, over the limit of {max}")]
     TooLarge {
-        /// Of the command.
+        /// Size of the command.
         bytes: usize,
         /// The limit.
         max: usize,
@@ -141,61 +141,61 @@ pub enum Error {
     /// A request that does not fit lite topics, or an invalid attribute.
     #[error(transparent)]
     Lite(#[from] LiteError),
-    /// The replicated state says no.
+    /// The state machine rejected the command.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// A setting that cannot be.
+    /// An invalid setting or request field.
     #[error("{field}: {why}")]
     BadSetting {
-        /// Which.
+        /// Its identifier.
         field: &'static str,
-        /// What is wrong.
+        /// A description of the problem.
         why: &'static str,
     },
-    /// A setting that cannot be changed so while the broker runs.
+    /// An invalid change of a setting at run time.
     #[error("{why}")]
     LiveSetting {
-        /// What is wrong, and what to do.
+        /// The problem and its remedy.
         why: String,
     },
-    /// An offset that no queue can have.
+    /// An offset outside the valid range.
     #[error("{0} is not an offset")]
     IllegalOffset(i64),
     /// The group has no offset in the queue.
     #[error("the consumer group has committed no offset in this queue")]
     NoOffset,
-    /// A bound is reached; nothing was proposed.
+    /// A limit is reached; nothing was proposed.
     #[error("too many requests: {0}")]
     Overloaded(Bound),
-    /// Its quota is used up; nothing was proposed.
+    /// A quota is exhausted; nothing was proposed.
     #[error("too many requests: the quota of {0} is exceeded")]
     QuotaExceeded(Limited),
-    /// Another node leads, or none.
+    /// This node is not the leader. There may be none.
     #[error("this node is not the leader")]
     NotLeader {
-        /// Client address of the leader, where it is known.
+        /// Client address of the leader, if known.
         leader: Option<String>,
     },
     /// The node is stopping.
     #[error("this node is stopping")]
     Stopped,
-    /// Proposed; nobody can say what became of it.
+    /// The command was proposed, and its outcome is unknown.
     #[error("proposed, outcome unknown")]
     Unknown,
-    /// The state's store failed. The node is about to stop.
+    /// The state store failed. The node is about to stop.
     #[error("read the state: {reason}")]
     Store {
-        /// Why.
+        /// The underlying error.
         reason: String,
     },
-    /// The log did not give back what it holds.
+    /// A read from the log failed.
     #[error("read {len} bytes at {position} of the log: {reason}")]
     Unreadable {
         /// Log offset.
         position: u64,
-        /// Bytes wanted.
+        /// Bytes requested.
         len: u32,
-        /// Why not.
+        /// The underlying error.
         reason: String,
     },
 }
@@ -206,7 +206,7 @@ pub enum Error {
 pub(crate) enum Failure {
     #[error(transparent)]
     Released(#[from] Error),
-    /// Removing the topic would lose these.
+    /// Removing the topic would lose this pending work.
     #[error("the topic is not drained on this broker: {}", listed(.0))]
     NotDrained(Vec<Pending>),
 }
@@ -255,7 +255,7 @@ pub enum LiteError {
         "the consumer group has lite.bind.topic={0}: it takes only lite consumers of that topic"
     )]
     LiteGroup(Topic),
-    /// A client that does not know lite topics.
+    /// A client without lite topic support used a LITE topic.
     #[error(
         "topic {0} has message.type=LITE: it takes only lite producers and consumers, over gRPC"
     )]
@@ -263,18 +263,18 @@ pub enum LiteError {
     /// Messages of several lite topics in one request.
     #[error("the messages of one request must be of one lite topic")]
     MixedLiteTopics,
-    /// An attribute of a topic or consumer group.
+    /// An invalid attribute of a topic or consumer group.
     #[error(transparent)]
     Attribute(#[from] proto::lite::InvalidAttribute),
 }
 
-/// What is full.
+/// The limit that was reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Bound {
     /// Commands accepted and not yet applied.
     #[error("the log's proposal queue is full")]
     Proposals,
-    /// The disk of the leader, or those that a quorum needs.
+    /// The leader's disk, or a disk that the quorum needs.
     #[error("the disk of the leader is full, or that of a replica which the quorum needs")]
     Disk,
     /// Bytes of sends in progress.
@@ -283,10 +283,10 @@ pub enum Bound {
     /// Bytes of deliveries in progress.
     #[error("limits.receive_bytes reached")]
     ReceiveBytes,
-    /// Receive calls that wait.
+    /// Waiting long polls.
     #[error("polling full: limits.long_polls reached")]
     LongPolls,
-    /// Answers that nobody has read yet.
+    /// Responses that consumers have not read yet.
     #[error("too many responses to consumers are in flight")]
     Answers,
 }
@@ -296,7 +296,7 @@ pub(crate) fn store(error: &crate::kv::Error) -> Error {
 }
 
 impl Error {
-    /// What is true after it.
+    /// The outcome that this error implies.
     pub fn fate(&self) -> Fate {
         match self {
             Error::Name(_)
@@ -340,12 +340,12 @@ impl Error {
         }
     }
 
-    /// What lies in the log is no message, or cannot be had.
+    /// The bytes at a log position cannot be read, or are not a message.
     pub(crate) fn unreadable(position: LogOffset, len: u32, why: &dyn std::fmt::Display) -> Error {
         Error::Unreadable { position: position.0, len, reason: why.to_string() }
     }
 
-    /// For a message whose kind nobody handles yet.
+    /// The error for an unsupported message type.
     pub fn unsupported_type(kind: v2::MessageType) -> Error {
         Error::Unsupported(match kind {
             v2::MessageType::Fifo => "sending FIFO messages",

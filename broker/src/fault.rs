@@ -1,8 +1,8 @@
-//! A knob for tests: the leader holds still at a named moment, so that it can be killed there.
+//! Fault injection for tests: pauses the leader at a named point, so that it can be killed there.
 //!
-//! `fault.hold = "after EndTransaction 800ms"` holds the first command of that kind that this
-//! process proposes, just before it is proposed or just after it was applied and before anybody
-//! hears of it. Builds without `fault-injection` refuse the key.
+//! `fault.hold = "after EndTransaction 800ms"` pauses the first command of that kind that this
+//! process proposes, either just before the proposal, or after it is applied and before the
+//! response. Builds without `fault-injection` reject the key.
 
 use std::{
     str::FromStr,
@@ -17,17 +17,17 @@ use tracing::warn;
 
 use crate::command::tag_named;
 
-/// Longer is a slip of the pen.
+/// A longer duration is assumed to be a typo.
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// When to hold.
+/// Whether to pause before the proposal or after the apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Side {
     Before,
     After,
 }
 
-/// Where and how long to hold.
+/// The point and duration of a pause.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hold {
     side: Side,
@@ -59,22 +59,22 @@ impl FromStr for Hold {
     }
 }
 
-/// What is armed, if anything is.
+/// The armed pause, if any.
 #[derive(Debug, Clone, Default)]
 pub struct Fault(Option<Arc<(Hold, AtomicBool)>>);
 
 impl Fault {
-    /// Arms a hold; it happens once.
+    /// Arms a pause that triggers once.
     pub fn holding(hold: Option<Hold>) -> Self {
         Fault(hold.map(|hold| Arc::new((hold, AtomicBool::new(false)))))
     }
 
-    /// About to propose a command with this tag. Does not wait when nothing is armed for it.
+    /// Called before a command with this tag is proposed. Returns at once unless armed for it.
     pub(crate) async fn before(&self, tag: u8) {
         self.reach(Side::Before, tag).await;
     }
 
-    /// A command with this tag was applied.
+    /// Called after a command with this tag was applied.
     pub(crate) async fn after(&self, tag: u8) {
         self.reach(Side::After, tag).await;
     }

@@ -1,5 +1,5 @@
-//! `broker inspect DIR`: what a data directory holds, and whether it is what was written, without a
-//! broker. Reads with the same code as one.
+//! `broker inspect DIR`: prints and verifies a data directory offline, with the same code that a
+//! broker reads it with.
 
 use std::{
     collections::BTreeMap,
@@ -20,9 +20,9 @@ use crate::{
     kv::{self, Family, Frontier, Kv, Rocks, RocksConfig},
 };
 
-/// Damage was found.
+/// Exit code when corruption was found.
 const DAMAGED: u8 = 3;
-/// Bytes of the state that are read in one go.
+/// Bytes of the state read per step.
 const PIECE: u64 = 4 << 20;
 
 /// Prints the contents of a data directory. Exit code: 0 intact, 3 corruption found, 1 the
@@ -52,7 +52,7 @@ impl Inspect {
     /// Prints to standard output.
     ///
     /// # Errors
-    /// The directory is none of a broker's, is in use, or cannot be read.
+    /// The directory is not a broker's, is in use, or cannot be read.
     pub fn run(&self) -> Result<ExitCode> {
         let raft_dir = self.dir.join(RAFT_DIR);
         if !raft_dir.is_dir() {
@@ -74,7 +74,7 @@ impl Inspect {
         Ok(if damaged { ExitCode::from(DAMAGED) } else { ExitCode::SUCCESS })
     }
 
-    /// Keeps a broker from starting meanwhile.
+    /// Prevents a broker from starting during the inspection.
     fn lock(&self) -> Result<Option<File>> {
         let path = self.dir.join(LOCK_FILE);
         let lock = match OpenOptions::new().write(true).open(&path) {

@@ -1,7 +1,7 @@
-//! What changes when this node starts or stops leading: who is served, who waits, what runs.
+//! Starts and stops the leader's tasks and volatile state when this node's role changes.
 //!
-//! The gate itself is the role that consensus publishes: `Leader` appears there once everything
-//! that was committed before is applied. This task tells the rim.
+//! Requests are gated by the role that consensus publishes, which becomes `Leader` once all
+//! previously committed entries are applied. This task only updates the volatile state.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use tracing::info;
 
 use crate::{ops::Broker, tasks};
 
-/// Follows the role until consensus stops.
+/// Follows role changes until consensus stops.
 pub async fn follow(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {
     let mut duties = JoinSet::new();
     let mut leading_term = None;
@@ -22,7 +22,7 @@ pub async fn follow(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {
             stop(&broker, &mut duties).await;
             if let Some(term) = term {
                 info!(%term, broker = %broker.name(), "leading");
-                // What the leader before handed out last may have died with it.
+                // The previous leader's last responses may have been lost with it.
                 broker.doubt_all();
                 broker.meet_all(term);
                 tasks::start(&broker, &mut duties);
@@ -38,7 +38,7 @@ pub async fn follow(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {
     stop(&broker, &mut duties).await;
 }
 
-/// Tasks end, waiting consumers are sent to the new leader, marks of proposals are forgotten.
+/// Stops the tasks, wakes long polls so that they move to the new leader, and clears reservations.
 async fn stop(broker: &Broker, duties: &mut JoinSet<()>) {
     duties.shutdown().await;
     broker.waiting.call_all();

@@ -1,4 +1,4 @@
-//! What the HTTP pages show before there is a node to show: it may have to wait for other replicas.
+//! HTTP endpoints served during startup, which may have to wait for other replicas.
 
 use std::sync::{Arc, OnceLock};
 
@@ -8,10 +8,10 @@ use serde_json::json;
 
 use crate::pages::NodePages;
 
-/// A page of the OpenMetrics text format with nothing on it.
+/// An empty OpenMetrics text exposition.
 const NO_METRICS: &str = "# EOF\n";
 
-/// The pages of a node that starts, and from then on its own.
+/// Serves the startup status, and delegates to the node's endpoints once it has started.
 #[derive(Debug)]
 pub(crate) struct Lobby {
     broker_name: String,
@@ -21,16 +21,16 @@ pub(crate) struct Lobby {
 }
 
 impl Lobby {
-    /// Shows what `startup` says.
+    /// Reports the progress of `startup`.
     pub(crate) fn new(broker_name: &str, node_id: u64, startup: Startup) -> Arc<Self> {
         let broker_name = broker_name.to_owned();
         Arc::new(Lobby { broker_name, node_id, startup, node: OnceLock::new() })
     }
 
-    /// The node has started.
+    /// Switches to the endpoints of the started node.
     ///
     /// # Panics
-    /// When it did before.
+    /// If called twice.
     pub(crate) fn open(&self, node: Arc<NodePages>) {
         assert!(self.node.set(node).is_ok(), "a node starts once");
     }

@@ -1,4 +1,4 @@
-//! The `broker` program.
+//! The `broker` binary.
 
 use std::{
     io,
@@ -24,16 +24,16 @@ use signal_hook::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Requests make many small allocations, which others free: see
+/// Requests make many small allocations that other threads free: see
 /// docs/decisions/0008-an-allocator-of-its-own.md.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// How often this process took its own place, which is passed on to the next one.
+/// Environment variable that counts how often this process has re-executed itself.
 const STARTED_OVER: &str = "BROKER_STARTED_OVER";
-/// A disk that damages the state again and again is not worth another try.
+/// Maximum re-executions: a disk that keeps corrupting the state is not worth another try.
 const START_OVER_MOST: u32 = 16;
-/// Calls that are cut off by the end of the program.
+/// Grace period for tasks that are still running at exit.
 const LAST_TASKS_WAIT: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
@@ -46,14 +46,14 @@ fn main() -> ExitCode {
     ended.unwrap_or_else(|error| end(Err(error)))
 }
 
-/// Ends the process without what was registered for its end: threads that were cut off may still
-/// use the key-value store, whose parts would be destroyed under them.
+/// Exits without running exit handlers: abandoned threads may still use the key-value store, which
+/// the handlers would destroy under them.
 fn end(ended: anyhow::Result<()>) -> ! {
     use std::io::Write;
     let status = match ended {
         Ok(()) => 0,
         Err(error) => {
-            // There is nobody left to tell that this could not be told.
+            // A failure to write to stderr cannot be reported anywhere.
             let _ = writeln!(io::stderr(), "Error: {error:#}");
             1
         }
@@ -85,7 +85,7 @@ fn serve(args: &Args) -> anyhow::Result<()> {
         .context("start threads")?;
     let told_to_end = Arc::new(AtomicBool::new(false));
     let ended = runtime.block_on(run(effective, log, &told_to_end));
-    // Whoever still uses the store lets go of it: it must be closed before the process ends.
+    // Drops the tasks that still use the store, which must be closed before the process exits.
     runtime.shutdown_timeout(LAST_TASKS_WAIT);
     match ended {
         Err(error) if is_damaged_state(&error) && told_to_end.load(Ordering::Relaxed) => {
@@ -101,8 +101,8 @@ fn is_damaged_state(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(ServerError::StateDamaged { .. }))
 }
 
-/// Takes the place of this process by a new one, which does without the damaged state; returns only
-/// if that is not to be done, with the reason to end.
+/// Re-executes the binary, which then discards the corrupt state. Returns only if that fails or the
+/// limit is reached, with the error to exit with.
 fn start_over(error: anyhow::Error) -> anyhow::Error {
     let before = std::env::var(STARTED_OVER).ok().and_then(|times| times.parse().ok()).unwrap_or(0);
     if before >= START_OVER_MOST {
@@ -118,7 +118,8 @@ fn start_over(error: anyhow::Error) -> anyhow::Error {
     error.context(command.exec())
 }
 
-/// Sets `told_to_end` when this process is told so, also while nothing here waits for it.
+/// Runs the server. Sets `told_to_end` on SIGTERM or SIGINT, even while no future awaits the
+/// signal.
 async fn run(
     effective: EffectiveConfig,
     log: LogLevel,
@@ -129,7 +130,7 @@ async fn run(
     for number in [SIGTERM, SIGINT] {
         flag::register(number, Arc::clone(told_to_end)).context("install signal handlers")?;
     }
-    // It may wait for other replicas, and is as good as killed when it is told to end meanwhile.
+    // Startup may wait for other replicas. A signal aborts it, which is equivalent to a kill.
     let started = tokio::select! {
         started = Server::start_with(effective, log) => Some(started?),
         _ = terminate.recv() => None,
@@ -145,7 +146,8 @@ async fn run(
         _ = interrupt.recv() => Ok(()),
     };
     match &ended {
-        // It can still hand over, or is well and was removed: its clients get their answers.
+        // After state corruption or removal the node can still stop gracefully and respond to its
+        // clients.
         Err(error) if !is_damaged_state(error) && !is_removal(error) => {}
         _ => server.stop().await,
     }

@@ -1,5 +1,5 @@
-//! What is counted and timed, one function an event: here under the product's own names, in
-//! [`rocketmq`] and [`standing`] under those that it has in RocketMQ.
+//! The broker's metrics, with one recording function per event. Events are exported under RaftMQ's
+//! own names and under RocketMQ's.
 
 mod evictions;
 mod label;
@@ -41,7 +41,7 @@ pub use self::{
 pub enum Rpc {
     /// SendMessage.
     Send,
-    /// ReceiveMessage; the time of a wait for messages is part of it.
+    /// ReceiveMessage, including the long-polling wait.
     Receive,
     /// AckMessage.
     Ack,
@@ -49,7 +49,7 @@ pub enum Rpc {
     ChangeInvisible,
     /// ForwardMessageToDeadLetterQueue.
     ForwardToDeadLetterQueue,
-    /// PullMessage; the time of a wait for messages is part of it.
+    /// PullMessage, including the long-polling wait.
     Pull,
     /// UpdateOffset.
     UpdateOffset,
@@ -57,7 +57,7 @@ pub enum Rpc {
     EndTransaction,
     /// RecallMessage.
     Recall,
-    /// Our own QueryMessages, answered by this node.
+    /// RaftMQ's QueryMessages, when this node serves it.
     Query,
 }
 
@@ -104,14 +104,14 @@ struct RoleLabel {
     role: &'static str,
 }
 
-/// Where a gauge gets its value from.
+/// Reads a gauge's value from a sample.
 type Source = fn(&Sample) -> u64;
-/// Where a counter gets its value from that others keep.
+/// Reads the value of an externally maintained counter from a sample.
 type Sum = fn(&Sample) -> u64;
 /// A histogram for each RPC.
 type Seconds = Family<Labels, Histogram, fn() -> Histogram>;
 
-/// Positions and counts that are read when a page is asked for.
+/// Positions and counts that are read at scrape time.
 #[derive(Debug, Clone, Default)]
 pub struct Sample {
     /// Role's name.
@@ -126,33 +126,33 @@ pub struct Sample {
     pub committed: u64,
     /// Last index.
     pub last: u64,
-    /// Receive calls that wait.
+    /// Waiting long polls.
     pub long_polls: usize,
     /// Clients registered.
     pub clients: usize,
     /// Bytes of sends in progress.
     pub send_bytes: usize,
-    /// Transactions that have not ended.
+    /// Unresolved transactions.
     pub transactions: Unresolved,
-    /// Delayed messages that wait.
+    /// Number of pending delayed messages.
     pub timers: u64,
-    /// How much of the log is kept.
+    /// Retention statistics of the log.
     pub kept: Kept,
-    /// Where the log begins and ends on this node.
+    /// Start and end offset of the log on this node.
     pub log: Range<u64>,
-    /// What the node's disk takes to keep the log.
+    /// Number and duration of log fsyncs.
     pub syncs: Syncs,
-    /// Milliseconds since the oldest segment that is kept began.
+    /// Age in ms of the oldest retained segment.
     pub oldest_ms: u64,
-    /// Of the node's disk, in use.
+    /// Usage of this node's disk.
     pub disk_percent: u64,
-    /// Calls of clients that were sent on to other nodes.
+    /// Client calls forwarded to other nodes.
     pub forwarded: u64,
-    /// What the node did to stay whole.
+    /// Snapshot, scrub and repair statistics.
     pub upkeep: Upkeep,
-    /// Of the fullest disk of all replicas, in use.
+    /// Usage of the fullest disk among all replicas.
     pub fullest_disk_percent: u64,
-    /// Replicas whose disk is above the bound from which on old messages go.
+    /// Replicas whose disk is above `log.disk_high`.
     pub short_replicas: u64,
     /// The group's feature level.
     pub feature_level: u64,
@@ -191,7 +191,7 @@ fn latency_buckets() -> Histogram {
     Histogram::new(prometheus_client::metrics::histogram::exponential_buckets(0.000_25, 2.0, 17))
 }
 
-/// 1 ms to 65 s in powers of two; what is on time counts as 1 ms.
+/// 1 ms to 65 s in powers of two. On-time deliveries fall into the first bucket.
 fn lateness_buckets() -> Histogram {
     Histogram::new(prometheus_client::metrics::histogram::exponential_buckets(0.001, 2.0, 17))
 }
@@ -246,7 +246,7 @@ const GAUGES: [(&str, &str, Source); 26] = [
     ("send_bytes_in_progress", "Bytes of sends in progress", |s| count(s.send_bytes)),
 ];
 
-/// Name, help and source of each counter that others keep.
+/// Name, help and source of each externally maintained counter.
 const SUMS: [(&str, &str, Sum); 12] = [
     ("log_syncs", "Log fsyncs", |s| s.syncs.count),
     ("log_sync_milliseconds", "Total duration of log fsyncs", |s| millis(s.syncs.took)),
@@ -273,7 +273,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// All zero.
+    /// Creates the metrics, all zero.
     pub fn new(base: Base) -> Self {
         let mut registry = base.prefixed("raftmq");
         let calls = Family::default();
@@ -348,14 +348,14 @@ impl Metrics {
         }
     }
 
-    /// An RPC was answered with this payload status code (0: handed back to the gateway).
+    /// Records an RPC that completed with this RocketMQ status code (0: returned to the gateway).
     pub fn answered(&self, rpc: Rpc, code: i32, took: Duration) {
         self.calls.get_or_create(&Call { rpc: rpc.name(), code }).inc();
         self.seconds.get_or_create(&Labels { rpc: rpc.name() }).observe(took.as_secs_f64());
         self.rocketmq.answered(rpc, code, took);
     }
 
-    /// Messages of one call were stored: bytes of all as received, and of each body.
+    /// Records the stored messages of one call: their total size as received, and each body's size.
     pub fn sent(
         &self,
         (topic, kind): (&Topic, MessageType),
@@ -368,7 +368,7 @@ impl Metrics {
         self.rocketmq.sent((topic, kind), bytes, bodies);
     }
 
-    /// Messages with bodies of so many bytes were handed to a consumer, for the first time or again.
+    /// Records messages delivered to a consumer; with `again`, as redeliveries.
     pub fn delivered(&self, place: (&ConsumerGroup, &Topic), all: Tally, again: bool) {
         if all.messages == 0 {
             return;
@@ -382,32 +382,32 @@ impl Metrics {
         self.rocketmq.delivered(place, all, again);
     }
 
-    /// How much passes.
+    /// Message rates.
     pub fn rates(&self) -> &Rates {
         &self.rates
     }
 
-    /// A message was stored that is to wait for so long.
+    /// Records a stored delayed message and its delay.
     pub fn delayed(&self, topic: &Topic, delay: Duration) {
         self.rocketmq.delayed(topic, delay);
     }
 
-    /// Deliveries were acknowledged.
+    /// Records acknowledged deliveries.
     pub fn acked(&self, deliveries: usize) {
         self.acked_messages.inc_by(count(deliveries));
     }
 
-    /// Deliveries could not be written to the consumer.
+    /// Records deliveries that could not be written to the consumer.
     pub fn undelivered(&self, deliveries: usize) {
         self.undeliverable_messages.inc_by(count(deliveries));
     }
 
-    /// A delayed message entered its queue so long after its time.
+    /// Records how late a delayed message entered its queue.
     pub fn fired(&self, late: Duration) {
         self.timer_lateness.observe(late.as_secs_f64());
     }
 
-    /// A recall ended.
+    /// Records the outcome of a recall.
     pub fn recalled(&self, outcome: RecallOutcome) {
         let outcome = match outcome {
             RecallOutcome::Done => "done",
@@ -417,12 +417,12 @@ impl Metrics {
         self.recalls.get_or_create(&RecallLabel { outcome }).inc();
     }
 
-    /// Producers were asked about so many transactions.
+    /// Records transaction checks sent to producers.
     pub fn transactions_checked(&self, transactions: usize) {
         self.transaction_checks.inc_by(count(transactions));
     }
 
-    /// A transaction of this topic that began at `born` ended `now`.
+    /// Records the end, at `now`, of a transaction that began at `born`.
     pub fn transaction_ended(
         &self,
         topic: &Topic,
@@ -437,7 +437,7 @@ impl Metrics {
         self.rocketmq.transaction_ended(topic, verdict, (born, now));
     }
 
-    /// Prometheus text with `sample` as of now, and how things stand where this node leads.
+    /// Renders the Prometheus text from `sample` and, on the leader, the group's statistics.
     pub fn text(&self, sample: &Sample, standing: Option<&Standing>) -> String {
         self.text_with(sample, standing, &TypeStats::default())
     }
@@ -456,7 +456,7 @@ impl Metrics {
             gauge.set(i64::try_from(source(sample)).unwrap_or(i64::MAX));
         }
         for (source, counter) in &self.sums {
-            // They grow, and pages are asked for one after the other.
+            // The sources are monotonic, and scrapes are sequential.
             let more = source(sample).saturating_sub(counter.get());
             counter.inc_by(more);
         }

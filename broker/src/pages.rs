@@ -1,4 +1,4 @@
-//! What the HTTP pages show of this node.
+//! This node's HTTP endpoints for metrics, readiness and status.
 
 use std::{
     ops::Range,
@@ -15,7 +15,7 @@ use serde_json::json;
 
 use crate::{command, metrics::Sample, ops::Broker};
 
-/// This node's pages.
+/// This node's HTTP endpoints.
 #[derive(Debug)]
 pub struct NodePages {
     broker: Arc<Broker>,
@@ -24,18 +24,18 @@ pub struct NodePages {
 }
 
 impl NodePages {
-    /// Shows `broker`, and what its access point sends on.
+    /// Reports on `broker`, and on the calls that its access point forwards.
     pub fn new(broker: Arc<Broker>, hops: Hops) -> Arc<Self> {
         Arc::new(NodePages { broker, hops, stopping: AtomicBool::new(false) })
     }
 
-    /// Where the log begins and ends on this node; nowhere before there is one.
+    /// Start and end offset of the log on this node; empty before there is a log.
     fn span(&self) -> Range<u64> {
         let span = self.broker.group.log_span();
         span.map_or(0..0, |span| span.start.0..span.end.0)
     }
 
-    /// From now on the node is not ready: balancers send clients elsewhere.
+    /// Marks the node as not ready, so that load balancers send clients elsewhere.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::Relaxed);
     }
@@ -45,7 +45,7 @@ fn index(index: Option<LogIndex>) -> u64 {
     index.map_or(0, |index| index.0)
 }
 
-/// What a replica waits for before it can serve.
+/// Why the replica is not ready to serve, or `None` if it is.
 fn lacks(status: &Status, health: &Health, caught_up: bool) -> Option<String> {
     if status.waits_to_be_added {
         return Some("waiting to be added to the group (mqadmin addLearner)".to_owned());

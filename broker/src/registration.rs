@@ -1,7 +1,7 @@
-//! Tells every NameServer what this node is: every five seconds, and at once when it changes.
+//! Registers this node with every NameServer, every five seconds and immediately after a change.
 //!
-//! NameServers remember nothing across their own restarts and do not talk among themselves, so each
-//! gets everything from here. One that is away costs nothing: its task tries again at the next beat.
+//! NameServers keep no state across restarts and do not talk to each other, so each gets the full
+//! registration. An unreachable one blocks nothing: it has its own task, which retries.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -25,41 +25,42 @@ use tracing::{debug, info, warn};
 
 use crate::{command::TopicConfig, ops::Broker};
 
-/// Between two reports without news.
+/// Interval between registrations without a change.
 const HEARTBEAT: Duration = Duration::from_secs(5);
-/// A NameServer that does not answer within this is tried again at the next beat.
+/// Timeout of a request to a NameServer, after which it is retried.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
-/// After a failed report, so that one NameServer's restart is noticed soon.
+/// Delay after a failed registration; short, so that a restarted NameServer is noticed soon.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// Several changes in a row become one report.
+/// Delay that merges consecutive changes into one registration.
 const CHANGES_MERGE: Duration = Duration::from_millis(5);
-/// A stopping node does not wait longer for NameServers.
+/// Timeout for deregistering at shutdown.
 const GOOD_BYE_WAIT: Duration = Duration::from_secs(1);
 
-/// Of [`Bug::B32`] alone: what was reported first.
+/// For [`Bug::B32`] only: the first status that was reported.
 static FIRST: OnceLock<raft::Status> = OnceLock::new();
 
-/// Who reports to whom.
+/// This node's identity, and the NameServers that it registers with.
 #[derive(Debug, Clone)]
 pub struct Registration {
-    /// What there is to report.
+    /// The broker to register.
     pub broker: Arc<Broker>,
     /// The cluster's name.
     pub cluster: String,
-    /// This replica.
+    /// This replica's node id.
     pub node_id: u64,
-    /// This start of it.
+    /// Identifies this start of the process.
     pub boot_id: u64,
     /// The advertised address of each of its listeners.
     pub client_addresses: Vec<String>,
     /// `host:port` of each NameServer.
     pub name_servers: Vec<String>,
-    /// The way to them.
+    /// Provides the connections to the NameServers.
     pub platform: Arc<dyn Platform>,
 }
 
 impl Registration {
-    /// Reports until dropped. `reached` changes when a NameServer came (back) into reach.
+    /// Registers until the returned tasks are dropped. `reached` changes when a NameServer becomes
+    /// reachable.
     pub fn start(&self, reached: &watch::Receiver<u64>) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         for address in &self.name_servers {
@@ -75,7 +76,8 @@ impl Registration {
         tasks
     }
 
-    /// Takes this node out of all routes. Bounded; whoever is away notices by the silence.
+    /// Removes this node from all routes, with a timeout. An unreachable NameServer times the node
+    /// out instead.
     pub async fn unregister(&self) {
         let mut farewells = JoinSet::new();
         for address in &self.name_servers {
@@ -100,7 +102,7 @@ impl Registration {
         while farewells.join_next().await.is_some() {}
     }
 
-    /// Dials when it is first used, and again whenever the connection broke.
+    /// Connects lazily, and reconnects whenever the connection breaks.
     fn connect(&self, address: &str) -> Result<RegistryClient<Channel>, String> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| error.to_string())?
@@ -168,13 +170,13 @@ impl Registration {
     }
 }
 
-/// The reports to one NameServer.
+/// The registration task for one NameServer.
 struct Reporter {
     registration: Registration,
     address: String,
-    /// The topics' version that it has from us.
+    /// The version of the topics last sent to it.
     told_version: Option<u64>,
-    /// Said once, not every five seconds.
+    /// The last refusal, so that it is logged once and not every five seconds.
     refusal: Option<String>,
     away: bool,
 }
@@ -208,8 +210,8 @@ impl Reporter {
         }
     }
 
-    /// True if the NameServer answered. A node whose group has not formed, or that it does not
-    /// belong to yet, has nothing to report.
+    /// Sends one registration, and returns whether it succeeded. A node whose group has not formed,
+    /// or that is not a member yet, has nothing to register.
     async fn tell(&mut self, client: &mut RegistryClient<Channel>) -> bool {
         let status = self.registration.broker.group.status();
         if status.group_id.is_none() || status.waits_to_be_added {
@@ -224,7 +226,8 @@ impl Reporter {
                 self.told_version = (!response.topics_wanted).then_some(version);
                 self.note_back();
                 self.note_refusal(&response);
-                // Wanted and not sent: send them with the next report, which is due at once.
+                // If the topics were requested, the next registration is due promptly and includes
+                // them.
                 !response.topics_wanted
             }
             Ok(Err(status)) => self.note_away(&status.to_string()),
@@ -273,7 +276,7 @@ fn wire_role(role: &Role, has_quorum: bool) -> registry::Role {
     }
 }
 
-/// Differs when the topics differ. NameServers compare it with what the same node said before.
+/// A hash of the topics. NameServers compare it with the one that the same node sent before.
 fn version_of(topics: &[(proto::Topic, TopicConfig)]) -> u64 {
     let mut hasher = DefaultHasher::new();
     for (topic, config) in topics {

@@ -1,4 +1,4 @@
-//! `broker restore`: a replica of a new group from a backup. Nothing runs meanwhile.
+//! `broker restore`: creates a replica of a new group from a backup, offline.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use raft::{NodeId, RestoreStep};
 use crate::config::{Peers, Size};
 use crate::data_dir::{self, DataDir};
 
-/// Between two lines about how far it is.
+/// Interval between progress lines.
 const TELL_EVERY: Duration = Duration::from_secs(1);
 
 /// Restores a backup into the data directory of one replica of a new group. Run it for each node of
@@ -37,7 +37,7 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// Does it, and says on standard output how to go on.
+    /// Restores the backup, and prints the next steps to standard output.
     ///
     /// # Errors
     /// The backup, the directory or the list of peers cannot be used.
@@ -74,7 +74,7 @@ impl Restore {
     }
 }
 
-/// A line on a terminal.
+/// Prints progress lines if standard error is a terminal.
 struct Told {
     at: Instant,
     shown: bool,
@@ -90,7 +90,7 @@ impl Told {
             RestoreStep::Checking { done, total } => ("checking", done, total),
             RestoreStep::Copying { done, total } => ("copying", done, total),
         };
-        // Who looks on may have gone.
+        // The terminal may be gone.
         let _ = writeln!(io::stderr(), "{what}: {} of {} MiB", done >> 20, total >> 20);
     }
 }

@@ -1,8 +1,9 @@
-//! What a killed broker leaves on the disk: the state as of some entry, and quickly back.
+//! Crash recovery of the store: a killed broker leaves the state as of some entry, and recovers
+//! quickly.
 //!
-//! A kill leaves the files as they are at that moment, so a copy of them is what the next start
-//! finds. The store writes to them from threads of its own while the copy is made, as it would in
-//! the moment of a kill: files that appear later are as good as never written.
+//! A kill leaves the files as they are, so a copy of them is what the next start would find. The
+//! store's background threads keep writing during the copy, as they would at the moment of a kill;
+//! files that appear later count as never written.
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 use std::fs;
@@ -47,7 +48,7 @@ fn put_topic() -> Command {
     Command::PutTopic(PutTopic { topic: topic(), config, create_only: false })
 }
 
-/// 64 messages for a queue, each with a key and a dedupe id.
+/// 64 messages for a queue, each with a key and a dedup id.
 fn append(index: u64) -> Command {
     let message = |n: u64| NewMessage {
         tag_hash: n % 3,
@@ -59,7 +60,7 @@ fn append(index: u64) -> Command {
     Command::Append(Append { topic: topic(), queue: queue(index), messages })
 }
 
-/// Pops what `append` of the same index brought.
+/// Pops the messages of the `append` with the same index.
 fn pop(index: u64) -> Command {
     let first = (index - 1) / 4 * 64;
     let offsets = first..first + 64;
@@ -90,15 +91,16 @@ fn log(entries: u64) -> Vec<Entry> {
     log
 }
 
-/// Copies the files that are there, in the state they are in.
+/// Copies the current files as they are.
 fn copy(from: &Path, to: &Path) {
     for file in fs::read_dir(from).unwrap() {
         let file = file.unwrap();
         let name = file.file_name();
-        // The newest manifest decides; files that it does not name are ignored. It is copied
-        // last, so that what it names has been copied: RocksDB syncs a file before it names it.
+        // The newest manifest is authoritative, and files that it does not list are ignored. It is
+        // copied last, so that the files it lists have been copied: RocksDB syncs a file before
+        // listing it.
         if name != "LOCK" && !is_manifest(&name) {
-            // A file that a compaction removes in this moment is not named any more either.
+            // A file that a compaction has just removed is no longer listed either.
             fs::copy(file.path(), to.join(name)).ok();
         }
     }
@@ -128,7 +130,7 @@ fn a_killed_broker_comes_back_as_it_was_with_little_to_repeat() {
     for entries in log.chunks(4) {
         answers.extend(state.apply(entries.to_vec()).unwrap().outcomes);
     }
-    // Copying a manifest while it grows would tear it: wait until the flushes are through.
+    // Copying a manifest while it grows would tear it, so wait until the flushes complete.
     let deadline = Instant::now() + Duration::from_secs(20);
     while copy_is_unstable(&live, &killed) {
         assert!(Instant::now() < deadline, "the store never comes to rest");
@@ -146,7 +148,7 @@ fn a_killed_broker_comes_back_as_it_was_with_little_to_repeat() {
     check_everything(&state, &again);
 }
 
-/// Copies until two copies in a row are of the same files.
+/// Copies the store, and returns whether its files changed during the copy.
 fn copy_is_unstable(live: &Path, killed: &Path) -> bool {
     let listing = |path: &Path| {
         let files = fs::read_dir(path).unwrap().map(|file| file.unwrap());

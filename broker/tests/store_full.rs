@@ -1,4 +1,4 @@
-//! A store whose disk somebody else fills while it writes a file.
+//! Tests a store whose disk fills up during a flush.
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 use std::thread;
@@ -15,14 +15,14 @@ fn write(store: &Rocks, key: u64, value: &[u8]) -> Result<(), broker::kv::Error>
     store.write(&batch)
 }
 
-/// The write that meets a full disk fails, and the broker ends; one that finds space again waits until
-/// the store has noticed.
+/// A write on a full disk fails, which stops the broker. Once there is space again, a write waits
+/// until the store has recovered.
 #[test]
 #[ignore = "needs root to mount file systems"]
 fn a_store_that_ran_out_of_space_takes_writes_when_there_is_some_again() {
     let mount = Mount::new(200 * MIB);
     let store = Rocks::open(&RocksConfig::new(mount.path().join("state"))).unwrap();
-    // Nothing that a disk could hold in less.
+    // Data that does not compress.
     let value: Vec<u8> = (0..2_500_u32).flat_map(|n| n.pow(2).to_le_bytes()).collect();
     (0..2_000).for_each(|key| write(&store, key, &value).unwrap());
     mount.fill();

@@ -1,57 +1,57 @@
-//! Commands of administrators, besides creating topics and consumer groups.
+//! Admin commands: deletions, group switches, quotas, retention and expiry.
 
 use std::fmt;
 
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
 
-/// Removes a topic with its queues and everything that consumer groups have to do with it.
-/// Answered by [`super::Outcome::Done`].
+/// Deletes a topic, its queues and all consumer group state for it. Returns
+/// [`super::Outcome::Done`].
 ///
-/// A topic that is created under the name later is another one: it starts at offset 0, and receipt
-/// handles of the old one are not valid there.
+/// A topic created later under the same name is a new topic: it starts at offset 0, and receipt
+/// handles of the old one are invalid for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteTopic {
     pub topic: Topic,
 }
 
-/// Removes a topic like [`DeleteTopic`], if it takes no messages here any more and nothing is left
-/// of it: every message is consumed by each group that consumes the topic, and none is delayed or
-/// half. Answered by [`super::Outcome::Done`].
+/// Deletes a topic like [`DeleteTopic`], but only if it no longer accepts messages here and is
+/// drained: every subscribed group has consumed every message, and there are no delayed or half
+/// messages. Returns [`super::Outcome::Done`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetireTopic {
     pub topic: Topic,
 }
 
-/// Removes a consumer group with its progress, its deliveries and its quota. Answered by
-/// [`super::Outcome::Done`]. A group of the same name begins anew.
+/// Deletes a consumer group with its progress, deliveries and quota. Returns
+/// [`super::Outcome::Done`]. A later group of the same name starts from scratch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteGroup {
     pub group: ConsumerGroup,
 }
 
-/// Lets a consumer group consume, or not: then it is handed nothing, and what it holds it can
-/// still acknowledge. The group comes into being. Answered by [`super::Outcome::Done`].
+/// Enables or disables a consumer group, creating it if needed. A disabled group receives nothing,
+/// but can still acknowledge its in-flight messages. Returns [`super::Outcome::Done`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SwitchGroup {
     pub group: ConsumerGroup,
     pub enabled: bool,
 }
 
-/// Bounds how much may pass in a second. Answered by [`super::Outcome::Done`].
+/// Sets a rate limit. Returns [`super::Outcome::Done`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutQuota {
     pub of: Limited,
     pub quota: Quota,
 }
 
-/// Who or what a quota is for.
+/// The target of a quota.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Limited {
-    /// What is sent to it. It need not exist yet; the quota goes when it is deleted.
+    /// Limits sends to the topic. The topic need not exist yet; deleting it deletes the quota.
     Topic(Topic),
-    /// What is delivered to it. The same.
+    /// Limits deliveries to the group. The group need not exist yet; deleting it deletes the quota.
     Group(ConsumerGroup),
-    /// What it sends and what is delivered to it.
+    /// Limits the client's sends and the deliveries to it.
     Client(ClientId),
 }
 
@@ -65,15 +65,14 @@ impl fmt::Display for Limited {
     }
 }
 
-/// How much may pass in a second; 0 is without bound. The default has no bound: it is as if there
-/// were no quota.
+/// Rate limits; 0 means unlimited. The default is unlimited, which equals having no quota.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Quota {
     pub messages_per_second: u64,
     pub bytes_per_second: u64,
 }
 
-/// Sets how long and how much of a topic is kept, beside what holds for the whole log. Answered by
+/// Sets a topic's retention time and size, in addition to the limits of the whole log. Returns
 /// [`super::Outcome::Done`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutRetention {
@@ -81,23 +80,23 @@ pub struct PutRetention {
     pub retention: Retention,
 }
 
-/// How much of a topic is kept.
+/// The retention limits of a topic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// Milliseconds since the message entered its queue; 0 leaves it to the broker's settings,
-    /// [`Retention::FOR_EVER`] is without end.
+    /// Maximum age in milliseconds, counted from when the message entered its queue. 0 uses the
+    /// broker's settings; [`Retention::FOR_EVER`] is unlimited.
     pub ms: u64,
-    /// Bytes of messages of all its queues in this broker group; 0 is without bound.
+    /// Maximum message bytes across the topic's queues in this broker group; 0 means unlimited.
     pub bytes: u64,
 }
 
 impl Retention {
-    /// Messages are kept however old they are.
+    /// Messages are retained regardless of age.
     pub const FOR_EVER: u64 = u64::MAX;
 }
 
-/// Messages of a queue below `to` are kept no longer: they are delivered to nobody any more,
-/// whether they were or not. Answered by [`super::Outcome::Done`].
+/// Expires the messages of a queue below `to`. They are never delivered afterwards, whether or not
+/// they were delivered before. Returns [`super::Outcome::Done`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Expire {
     pub topic: Topic,
@@ -105,10 +104,10 @@ pub struct Expire {
     pub to: QueueOffset,
 }
 
-/// Removes queues that a topic has beyond its number and that are drained, the last ones first.
-/// Answered by [`super::Outcome::Done`]; nothing to remove is nothing to do.
+/// Removes drained queues beyond a topic's queue count, highest id first. Does nothing if there are
+/// none. Returns [`super::Outcome::Done`].
 ///
-/// Leaders no longer propose it; the logs of earlier releases hold it.
+/// Leaders no longer propose it, but logs of earlier releases contain it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CloseQueues {
     pub topic: Topic,

@@ -4,44 +4,42 @@ use proto::{ClientId, ConsumerGroup, MessageId, Queue, QueueId, QueueOffset, Top
 
 use super::NewMessage;
 
-/// Queues that a client locks or unlocks for its consumer group. Both are answered by
-/// [`super::Outcome::Done`]; the state tells which locks the client has then.
+/// Queues that a client locks or unlocks for its consumer group. Both commands return
+/// [`super::Outcome::Done`]; read the state to learn which locks the client holds.
 ///
-/// A lock is granted if it is free, has expired, or is the client's own, and lasts for
-/// [`crate::state::limits::QUEUE_LOCK`] of log time. Only its holder unlocks it.
+/// A lock is granted if it is free, expired or already held by the client, and lasts for
+/// [`crate::state::limits::QUEUE_LOCK`] of log time. Only its holder can unlock it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueLocks {
     pub group: ConsumerGroup,
     pub client: ClientId,
-    /// At most [`QueueLocks::MAX_QUEUES`]. They need not exist.
+    /// At most [`QueueLocks::MAX_QUEUES`]. The queues need not exist.
     pub queues: Vec<Queue>,
 }
 
 impl QueueLocks {
-    /// Queues in one command.
+    /// Maximum number of queues in one command.
     pub const MAX_QUEUES: usize = 8192;
 }
 
-/// Adds a message to the dead letters of a consumer group. Answered by
-/// [`super::Outcome::Appended`].
+/// Appends a message to a consumer group's dead-letter queue. Returns [`super::Outcome::Appended`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppendDeadLetter {
     pub group: ConsumerGroup,
-    /// With `queue`: where a redrive puts the message.
+    /// Together with `queue`, the destination of a redrive.
     pub topic: Topic,
     pub queue: QueueId,
-    /// Deliveries that it had.
+    /// Number of delivery attempts made.
     pub attempts: u32,
     pub message: NewMessage,
 }
 
-/// Delivers a stored message again through the retry topic of a consumer group, which must exist,
-/// or makes it a dead letter of that group. Neither copies the message. Answered by
-/// [`super::Outcome::Done`].
+/// Redelivers a stored message through a consumer group's retry topic, which must exist, or
+/// dead-letters it. Neither copies the message. Returns [`super::Outcome::Done`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SendBack {
     pub group: ConsumerGroup,
-    /// With `queue` and `offset`: the entry that the consumer failed on.
+    /// Together with `queue` and `offset`, the entry that the consumer failed to process.
     pub topic: Topic,
     pub queue: QueueId,
     pub offset: QueueOffset,
@@ -50,16 +48,16 @@ pub struct SendBack {
     pub retry: Retry,
     /// As in [`NewMessage`].
     pub dedupe: Option<u128>,
-    /// Index the entry in the retry topic. At most [`NewMessage::MAX_KEYS`].
+    /// Key hashes that index the entry in the retry topic. At most [`NewMessage::MAX_KEYS`].
     pub key_hashes: Vec<u64>,
 }
 
 impl SendBack {
-    /// The queue of a retry topic that takes the retries.
+    /// The queue of a retry topic that receives the retries.
     pub const QUEUE: QueueId = QueueId(0);
 }
 
-/// What a message that was sent back is delivered with, beyond its stored bytes.
+/// Retry metadata that is delivered with a sent-back message, in addition to its stored bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Retry {
     pub reconsume_times: u32,
@@ -68,7 +66,7 @@ pub struct Retry {
 }
 
 impl Retry {
-    /// Whether entries of this topic can have one.
+    /// Whether entries of this topic can have a retry record.
     pub(crate) fn may_be_in(topic: &Topic) -> bool {
         topic.is_dead_letters() || proto::remoting::retrying_group(topic).is_some()
     }

@@ -1,8 +1,8 @@
-//! Commands as bytes. `docs/protocol/commands.md` has the pictures.
+//! Binary encoding of commands. `docs/protocol/commands.md` shows the layouts.
 //!
-//! Integers are big-endian. Whatever is variable in size comes with its size before it, so that
-//! decoding never looks further than the bytes at hand, and arbitrary bytes give an error, never a
-//! panic. Message bytes come last and are neither copied in nor copied out.
+//! Integers are big-endian. Variable-size fields are length-prefixed, so decoding never reads past
+//! its input, and arbitrary bytes yield an error, never a panic. Message bytes come last and are
+//! copied neither when encoding nor when decoding.
 
 mod administration;
 mod classic;
@@ -31,7 +31,7 @@ mod backoff {
     pub(super) const EXPONENTIAL: u8 = 1;
 }
 
-/// Bytes that are no command.
+/// Why bytes cannot be decoded as a command.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     #[error("command is truncated")]
@@ -63,14 +63,14 @@ impl From<TryGetError> for DecodeError {
     }
 }
 
-/// Reads what [`encode_topic_config`] wrote.
+/// Decodes the output of [`encode_topic_config`].
 pub(crate) fn decode_topic_config(bytes: Bytes) -> Result<TopicConfig, DecodeError> {
     let mut input = Input(bytes);
     let config = input.topic_config()?;
     input.end(config)
 }
 
-/// Reads what [`encode_group_config`] wrote.
+/// Decodes the output of [`encode_group_config`].
 pub(crate) fn decode_group_config(bytes: Bytes) -> Result<GroupConfig, DecodeError> {
     let mut input = Input(bytes);
     let config = input.group_config()?;
@@ -91,7 +91,7 @@ impl Encoding for PutTopic {
     }
 }
 
-/// A topic's settings, the same in a command and in the key-value store.
+/// Encodes a topic's settings. Commands and the key-value store share this encoding.
 pub(crate) fn encode_topic_config(out: &mut BytesMut, c: &TopicConfig) {
     out.put_u32(c.queues);
     out.put_u8(enum_byte(c.permission.into()));
@@ -118,7 +118,7 @@ impl Encoding for PutGroup {
     }
 }
 
-/// A consumer group's settings, the same in a command and in the key-value store.
+/// Encodes a consumer group's settings. Commands and the key-value store share this encoding.
 pub(crate) fn encode_group_config(out: &mut BytesMut, c: &GroupConfig) {
     out.put_u8(c.fifo.into());
     out.put_u32(c.max_attempts);
@@ -173,7 +173,7 @@ impl Encoding for Append {
     }
 }
 
-/// Everything about a message but its bytes.
+/// Encodes a message's metadata, without its bytes.
 fn put_message_header(out: &mut BytesMut, message: &NewMessage) {
     out.put_u32(u32::try_from(message.bytes.len()).expect("a message is below 4 GiB"));
     out.put_u64(message.tag_hash);
@@ -355,11 +355,11 @@ pub(crate) trait Encoding: Sized {
     }
 }
 
-/// What is left of the bytes.
+/// The bytes that remain to be decoded.
 pub(crate) struct Input(pub(crate) Bytes);
 
 impl Input {
-    /// `done`, if nothing is left.
+    /// Returns `done` if no bytes remain.
     pub(crate) fn end<T>(self, done: T) -> Result<T, DecodeError> {
         match self.0.len() {
             0 => Ok(done),
@@ -395,7 +395,7 @@ impl Input {
         Ok(QueueOffset(self.u64()?))
     }
 
-    /// A name, checked again: the log must not be able to bring in what the edge refuses.
+    /// Decodes and revalidates a name: the log must not introduce names that the API layer rejects.
     pub(super) fn name<T>(&mut self, field: &'static str) -> Result<T, DecodeError>
     where
         T: std::str::FromStr<Err = InvalidName>,
@@ -417,8 +417,8 @@ impl Input {
         Ok(self.0.split_to(len))
     }
 
-    /// As many items as the `u16` before them says. Room is made for what the bytes at hand could
-    /// hold at most, so that a corrupt count cannot ask for more.
+    /// Decodes a list with a `u16` count prefix. The capacity is capped by the remaining input, so
+    /// a corrupt count cannot cause a large allocation.
     pub(super) fn list<T>(
         &mut self,
         item_size: usize,

@@ -1,4 +1,4 @@
-//! The codec: what is encoded is decoded, what is damaged is refused, and bytes never change.
+//! Command codec tests: round trips, rejection of corrupt input, and golden bytes.
 
 use bytes::{Bytes, BytesMut};
 use commitlog::position::LogOffset;
@@ -293,7 +293,7 @@ proptest! {
         let _either_way = Command::decode([&[tag], &bytes[..]].concat().into());
     }
 
-    /// Whatever still decodes means what it says: it encodes to the same bytes.
+    /// Any input that still decodes is canonical: it re-encodes to the same bytes.
     #[test]
     fn a_flipped_byte_does_no_harm(command in command(), place: prop::sample::Index, flip in 1..=255_u8) {
         let mut bytes = joined(&command).to_vec();
@@ -339,7 +339,7 @@ fn a_name_that_the_edge_refuses_is_refused_in_the_log_too() {
     assert!(matches!(Command::decode(bytes), Err(DecodeError::Name(_))));
 }
 
-/// A changed byte would make logs unreadable that were written before: it needs a new tag.
+/// Changing a byte would make existing logs unreadable: a new layout needs a new tag.
 #[test]
 fn golden() {
     let (topic, group): (Topic, ConsumerGroup) = ("t".parse().unwrap(), "g".parse().unwrap());

@@ -1,13 +1,14 @@
-//! Messages go back whose answer did not reach its client.
+//! The command that requeues messages whose receive response did not reach the client.
 
 use proto::{ConsumerGroup, Timestamp, Topic};
 
 use super::Handle;
 
-/// Takes back what an answer carried that did not reach its client: visible again at once. Answered
-/// by [`super::Outcome::GivenBack`].
+/// Requeues the messages of a response that did not reach its client, making them visible
+/// immediately. Returns [`super::Outcome::GivenBack`].
 ///
-/// What was delivered again since, also by a repeat of the same receive call, is left alone.
+/// Messages redelivered in the meantime are unaffected, including those delivered by a retry of the
+/// same receive call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GiveBack {
     pub group: ConsumerGroup,
@@ -17,18 +18,18 @@ pub struct GiveBack {
 }
 
 impl GiveBack {
-    /// Deliveries in one command.
+    /// Maximum number of deliveries in one command.
     pub const MAX_DELIVERIES: usize = u16::MAX as usize;
 }
 
-/// A delivery that goes back.
+/// A delivery to requeue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Returned {
     pub handle: Handle,
-    /// When it was handed out, as granted: a repeat of the call that got it is another hand-out of
-    /// the same delivery.
+    /// The delivery time, as granted. A retry of the receive call gets the same delivery with a
+    /// different time.
     pub since: Timestamp,
-    /// What the count of attempts goes back to: less than it is when the client cannot have seen
+    /// The attempt count to restore. Lower than the current count if the client cannot have seen
     /// the message.
     pub attempt: u32,
 }

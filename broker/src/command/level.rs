@@ -14,7 +14,8 @@ use bytes::{BufMut, BytesMut};
 
 use super::codec::{DecodeError, Encoding, Input};
 
-/// What this release understands. `docs/protocol/commands.md` lists the commands of each level.
+/// The highest feature level that this release supports. `docs/protocol/commands.md` lists the
+/// commands of each level.
 pub const LEVEL: u32 = 6;
 
 /// From this level on, messages share in-flight records, and each consumer group has its own budget.
@@ -23,7 +24,7 @@ pub(crate) const SHARED_RECORDS: u32 = 2;
 /// From this level on, classic clients are served.
 pub(crate) const CLASSIC: u32 = 4;
 
-/// Raises the group's level, unless it is there already. Answered by `Done`.
+/// Raises the group's feature level, unless it is already that high. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaiseLevel {
     pub level: u32,
@@ -43,15 +44,17 @@ impl Encoding for RaiseLevel {
     }
 }
 
-/// A property of the build, as the code is; tests pretend to be another build.
+/// The supported level. Global because it is a property of the build; tests override it to simulate
+/// another release.
 static UNDERSTOOD: AtomicU32 = AtomicU32::new(LEVEL);
 
-/// The highest level that this process understands.
+/// The highest feature level that this process supports.
 pub fn understood() -> u32 {
     UNDERSTOOD.load(Ordering::Relaxed)
 }
 
-/// For tests, before anything starts: this process is of a release that understands `level`.
+/// Makes this process behave like a release that supports `level`. For tests; call it before
+/// anything starts.
 pub fn pretend(level: u32) {
     UNDERSTOOD.store(level, Ordering::Relaxed);
 }

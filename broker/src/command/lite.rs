@@ -12,16 +12,16 @@ use super::{Append, ChangeInvisible};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LiteCommand {
     /// Appends to a lite topic, which is created if it does not exist. The queue of `append` is
-    /// ignored. Answered by [`super::Outcome::Appended`].
+    /// ignored. Returns [`super::Outcome::Appended`].
     Append { lite_topic: LiteTopic, append: Append },
-    /// Answered by [`super::Outcome::LiteSynced`].
+    /// Returns [`super::Outcome::LiteSynced`].
     Sync(SyncLite),
     /// Deletes those of `queues` that are empty, or whose last message was stored before
-    /// `idle_before`. Answered by [`super::Outcome::Done`].
+    /// `idle_before`. Returns [`super::Outcome::Done`].
     Expire { topic: Topic, queues: Vec<QueueId>, idle_before: Timestamp },
     /// A [`ChangeInvisible`] after which the delivery does not count as an attempt.
     Suspend(ChangeInvisible),
-    /// The higher version wins, as for [`super::PutSetting`]. Answered by [`super::Outcome::Done`].
+    /// The higher version wins, as for [`super::PutSetting`]. Returns [`super::Outcome::Done`].
     PutAttributes { version: u64, attributes: Attributes },
 }
 
@@ -50,7 +50,7 @@ pub enum LiteAction {
     /// repeated command does not move the group twice.
     Add(LiteStart),
     Remove,
-    /// Replaces all subscriptions of the client. It takes none over from another client.
+    /// Replaces all subscriptions of the client. Never takes one over from another client.
     Replace,
     /// Ends all subscriptions of the client.
     Clear,
@@ -68,7 +68,7 @@ pub enum LiteStart {
     Time(Timestamp),
 }
 
-/// Why a command on lite topics changed nothing.
+/// Why a lite topic command was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LiteRejection {
     #[error("the topic's message.type is not LITE")]

@@ -1,11 +1,11 @@
-//! A place in the log at which replicas are compared.
+//! The command that marks a log position at which replicas are compared.
 
 use bytes::BytesMut;
 
 use super::codec::{DecodeError, Encoding, Input};
 
-/// Has each replica remember the digest of its state as of the entry that holds this. Changes
-/// nothing. Answered by [`Outcome::Marked`](super::Outcome::Marked).
+/// Makes each replica record its state digest as of the entry that contains this command. Does not
+/// change the state. Returns [`Outcome::Marked`](super::Outcome::Marked).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Mark;
 

@@ -1,8 +1,8 @@
-//! What the log may hold: every change of a broker group's state is one [`Command`].
+//! Replicated commands: every change to a broker group's state is one [`Command`].
 //!
-//! A command is proposed by the leader, replicated, and applied by every replica in log order.
-//! Its bytes are described in `docs/protocol/commands.md` and never change their meaning: a new
-//! layout is a new tag. Commands from feature level 6 on are in the table of `added`.
+//! The leader proposes a command, Raft replicates it, and every replica applies it in log order.
+//! Its encoding is described in `docs/protocol/commands.md` and never changes meaning: a new layout
+//! gets a new tag.
 
 mod administration;
 mod classic;
@@ -63,54 +63,55 @@ pub use transactions::{
 };
 pub use users::PutUser;
 
-/// Creates a topic, or replaces its settings. Answered by [`Outcome::TopicPut`].
+/// Creates a topic, or replaces its settings. Returns [`Outcome::TopicPut`].
 ///
-/// An existing topic takes only a higher version (or exactly what it already has). Queues beyond a
-/// lower number take no messages from then on, and are erased once they are drained, see
-/// [`CloseQueues`]. Leaders therefore no longer propose it with a lower number.
+/// An existing topic accepts only a higher version, or identical settings. If the queue count is
+/// lowered, the surplus queues stop accepting messages and are erased once drained; see
+/// [`CloseQueues`]. Leaders therefore no longer propose it with a lower count.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutTopic {
     pub topic: Topic,
     pub config: TopicConfig,
-    /// Leave an existing topic as it is, whatever it looks like.
+    /// Leave an existing topic unchanged, whatever its settings.
     pub create_only: bool,
 }
 
 /// Settings of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicConfig {
-    /// Queues in this broker group that take messages: ids `0..queues`. None where the topic is only
-    /// read any more, see [`RetireTopic`].
+    /// Number of queues in this broker group that accept messages: ids `0..queues`. 0 if the topic
+    /// is only being drained; see [`RetireTopic`].
     pub queues: u32,
     pub permission: v2::Permission,
-    /// Message types that may be sent, ascending. The edge checks; the state only keeps them.
+    /// Message types that may be sent, ascending. The API layer enforces them; the state only
+    /// stores them.
     pub accepts: Vec<v2::MessageType>,
-    /// The whole placement: every broker group that hosts the topic, this one included, with its
-    /// number of queues. Ascending by name.
+    /// Every broker group that hosts the topic, including this one, with its queue count. Sorted by
+    /// name.
     pub placement: Vec<(BrokerName, u32)>,
-    /// Chosen by who administers, the same in all broker groups. The higher one wins.
+    /// Chosen by the admin client, and equal in all broker groups. The higher version wins.
     pub version: u64,
 }
 
-/// Creates a consumer group, or replaces its settings. Answered by [`Outcome::Done`].
+/// Creates a consumer group, or replaces its settings. Returns [`Outcome::Done`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutGroup {
     pub group: ConsumerGroup,
     pub config: GroupConfig,
 }
 
-/// Settings of a consumer group. A group that came into being by its first [`Pop`] has the default.
+/// Settings of a consumer group. A group created implicitly by its first [`Pop`] has the defaults.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupConfig {
     /// Deliver the messages of each message group in order, see [`PopFifo`].
     pub fifo: bool,
-    /// Deliveries after which a message is a dead letter; 0 counts as 1.
+    /// Delivery attempts after which a message is dead-lettered; 0 counts as 1.
     pub max_attempts: u32,
     pub backoff: Backoff,
 }
 
 impl GroupConfig {
-    /// Whether a message that was delivered so often is given up rather than delivered again.
+    /// Whether a message with this many attempts is dead-lettered instead of redelivered.
     #[must_use]
     pub fn is_exhausted(&self, attempt: u32) -> bool {
         attempt >= self.max_attempts.max(1)
@@ -118,18 +119,18 @@ impl GroupConfig {
 }
 
 impl Default for GroupConfig {
-    /// RocketMQ's: concurrent, 16 retries, pauses of 1 s to 2 h.
+    /// RocketMQ's defaults: concurrent consumption, 16 retries, backoff from 1 s to 2 h.
     fn default() -> Self {
         Self { fifo: false, max_attempts: 17, backoff: Backoff::default() }
     }
 }
 
-/// How long a consumer that failed should wait before the next attempt.
+/// The delay between a failed delivery attempt and the next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Backoff {
     /// Milliseconds before the second attempt, the third, and so on; the last one repeats.
     Customized { steps_ms: Vec<u64> },
-    /// The first pause, and each further one longer by a factor, up to a longest.
+    /// An initial delay that is multiplied after each attempt, up to a maximum.
     Exponential { initial_ms: u64, max_ms: u64, multiplier: u32 },
 }
 
@@ -149,9 +150,9 @@ impl Default for Backoff {
     }
 }
 
-/// Adds messages to the end of a queue, in this order. Answered by [`Outcome::Appended`].
+/// Appends messages to a queue, in order. Returns [`Outcome::Appended`].
 ///
-/// The entry that carries the command is where the messages are stored; nothing copies them.
+/// The messages are stored in the log entry that contains the command, and are not copied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Append {
     pub topic: Topic,
@@ -161,7 +162,7 @@ pub struct Append {
 }
 
 impl Append {
-    /// Messages in one command.
+    /// Maximum number of messages in one command.
     pub const MAX_MESSAGES: usize = u16::MAX as usize;
 }
 
@@ -172,28 +173,28 @@ pub struct NewMessage {
     pub tag_hash: u64,
     /// Hashes of its keys, for queries by key. At most [`NewMessage::MAX_KEYS`].
     pub key_hashes: Vec<u64>,
-    /// Names the send across its retries. A message whose key was seen before, within the window,
-    /// is not appended again: the first result is answered.
+    /// Identifies the send across its retries. If the id was seen within the dedup window, the
+    /// message is not appended again and the first result is returned.
     pub dedupe: Option<u128>,
     /// The `v2.Message` as received.
     pub bytes: Bytes,
 }
 
 impl NewMessage {
-    /// Keys of one message.
+    /// Maximum number of keys of one message.
     pub const MAX_KEYS: usize = u8::MAX as usize;
 }
 
-/// Hands messages out to a client. Answered by [`Outcome::Popped`] with what was still free.
+/// Delivers messages to a client. Returns [`Outcome::Popped`] with those that were still available.
 ///
-/// The leader has looked at the queues and proposes; a concurrent pop may have been faster. The
-/// consumer group comes into being with its first pop.
+/// The leader scans the queues before it proposes, so a concurrent pop may take the messages first.
+/// The first pop creates the consumer group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pop {
     pub group: ConsumerGroup,
     pub topic: Topic,
     pub client: ClientId,
-    /// The leader renews the delivery while the client lives, see [`Renew`].
+    /// The leader renews the delivery while the client is alive; see [`Renew`].
     pub auto_renew: bool,
     pub invisible_ms: u64,
     /// At most [`Pop::MAX_PICKS`].
@@ -201,35 +202,36 @@ pub struct Pop {
 }
 
 impl Pop {
-    /// Queues in one command.
+    /// Maximum number of queues in one command.
     pub const MAX_PICKS: usize = u16::MAX as usize;
 }
 
-/// What a [`Pop`] wants from one queue.
+/// The messages that a [`Pop`] requests from one queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pick {
     pub queue: QueueId,
-    /// The leader has evaluated the offsets `from..to`. The group's progress moves to `to`, unless
-    /// it stands before `from`: what was not evaluated cannot be skipped, and then nothing new is
-    /// granted.
+    /// The leader has evaluated the offsets `from..to`. The group's progress advances to `to`,
+    /// unless it is below `from`: unevaluated offsets must not be skipped, so no new message is
+    /// granted then.
     pub from: QueueOffset,
     pub to: QueueOffset,
     /// Strictly ascending offsets within `from..to` that pass the filter. The others of the range
     /// count as consumed.
     pub fresh: Vec<QueueOffset>,
-    /// Deliveries whose invisible duration has ended, to be delivered again.
+    /// Deliveries whose invisible duration has expired, to be redelivered.
     pub again: Vec<Again>,
 }
 
-/// A delivery to be repeated.
+/// A message to redeliver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Again {
     pub offset: QueueOffset,
-    /// The delivery that ended without an ack; another one means that somebody was faster.
+    /// The id of the delivery that expired without an ack. A mismatch means that a concurrent pop
+    /// has redelivered the message.
     pub delivery: u64,
 }
 
-/// Names one delivery of one message within a consumer group and a topic.
+/// Identifies one delivery of one message within a consumer group and a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Handle {
     pub queue: QueueId,
@@ -237,7 +239,8 @@ pub struct Handle {
     pub delivery: u64,
 }
 
-/// Ends deliveries: the messages are consumed. Answered by [`Outcome::Acked`], one per handle.
+/// Acknowledges deliveries, marking the messages as consumed. Returns [`Outcome::Acked`], with one
+/// result per handle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ack {
     pub group: ConsumerGroup,
@@ -247,14 +250,14 @@ pub struct Ack {
 }
 
 impl Ack {
-    /// Handles in one command.
+    /// Maximum number of handles in one command.
     pub const MAX_HANDLES: usize = u16::MAX as usize;
 }
 
-/// Moves the end of one delivery's invisible duration to `invisible_ms` after log time, and takes
-/// it out of automatic renewal. Answered by [`Outcome::InvisibleChanged`].
+/// Sets one delivery's deadline to `invisible_ms` after log time, and stops its automatic renewal.
+/// Returns [`Outcome::InvisibleChanged`].
 ///
-/// The delivery keeps its id, so handles given out before stay valid until it is delivered again.
+/// The delivery keeps its id, so existing handles stay valid until the message is redelivered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeInvisible {
     pub group: ConsumerGroup,
@@ -263,12 +266,12 @@ pub struct ChangeInvisible {
     pub invisible_ms: u64,
 }
 
-/// Extends every auto-renewed delivery of one client in one queue to `invisible_ms` after log
-/// time, but not past [`proto::limits::AUTO_RENEW_TOTAL`] after it was handed out. Answered by
+/// Extends every auto-renewed delivery of one client in one queue to `invisible_ms` after log time,
+/// but at most to [`proto::limits::AUTO_RENEW_TOTAL`] after it was delivered. Returns
 /// [`Outcome::Renewed`].
 ///
-/// What was handed out before `trusted_since` and never renewed yet is left as it is: the answer
-/// that carried it may have died on its way, and then nobody would ever acknowledge it.
+/// Deliveries made before `trusted_since` and never renewed are skipped: their response may have
+/// been lost, in which case they would never be acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Renew {
     pub group: ConsumerGroup,
@@ -279,8 +282,8 @@ pub struct Renew {
     pub invisible_ms: u64,
 }
 
-/// Lets go of every auto-renewed delivery of a client that is gone: visible again `after_ms` after
-/// log time, or earlier if it was due earlier. Answered by [`Outcome::Released`].
+/// Releases every auto-renewed delivery of a departed client. Each becomes visible `after_ms` after
+/// log time, or at its deadline if that is earlier. Returns [`Outcome::Released`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
     pub client: ClientId,

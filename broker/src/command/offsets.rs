@@ -1,14 +1,13 @@
-//! Commands about how far a consumer group has come in a queue.
+//! Commands that commit and reset consumer offsets.
 
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
-/// Everything of a queue below `offset` is consumed by the group. Answered by
+/// Marks all messages of a queue below `offset` as consumed by the group. Returns
 /// [`super::Outcome::OffsetCommitted`].
 ///
-/// Never takes anything back: an offset at or below what is committed already changes nothing. The
-/// group's offset is one, whether its members pull or pop: deliveries in flight below `offset` end
-/// as if they were acknowledged, and pops go on at `offset` or after. The consumer group comes into
-/// being with its first commit.
+/// Never moves back: an offset at or below the committed one changes nothing. Pull and pop share
+/// the group's offset: in-flight deliveries below `offset` count as acknowledged, and pops continue
+/// at `offset` or later. The first commit creates the consumer group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitOffset {
     pub group: ConsumerGroup,
@@ -17,12 +16,12 @@ pub struct CommitOffset {
     pub offset: QueueOffset,
 }
 
-/// Puts a consumer group somewhere else in queues of a topic, ahead or back; all of them or none.
-/// Answered by [`super::Outcome::OffsetsReset`].
+/// Moves a consumer group's offsets in queues of a topic, forward or back, atomically. Returns
+/// [`super::Outcome::OffsetsReset`].
 ///
-/// Deliveries in flight in these queues end, and receipt handles given out before are not valid any
-/// more. Commits are refused until a pull of the group has started where it was put, see
-/// [`FollowReset`]: what a running consumer had in hand before must not undo the reset.
+/// In-flight deliveries in these queues end, and their receipt handles become invalid. Commits are
+/// rejected until the group has pulled from the new offset (see [`FollowReset`]), so that a running
+/// consumer cannot undo the reset by committing messages it fetched earlier.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResetOffsets {
     pub group: ConsumerGroup,
@@ -32,28 +31,28 @@ pub struct ResetOffsets {
 }
 
 impl ResetOffsets {
-    /// Queues in one command.
+    /// Maximum number of queues in one command.
     pub const MAX_QUEUES: usize = u16::MAX as usize;
 }
 
-/// Where a consumer group is to go on in a queue.
+/// The target of an offset reset in one queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResetTo {
-    /// The first message that the queue holds.
+    /// The first retained message of the queue.
     Begin,
-    /// The next message that the queue gets.
+    /// The end of the queue: the next message to be appended.
     End,
-    /// A message that the queue holds, or its end.
+    /// The offset of a retained message, or of the queue's end.
     Offset(QueueOffset),
 }
 
-/// A pull of the group has started where a reset put it: commits count again. Answered by
+/// Records that the group has pulled from a reset's offset, so commits are accepted again. Returns
 /// [`super::Outcome::Done`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FollowReset {
     pub group: ConsumerGroup,
     pub topic: Topic,
     pub queue: QueueId,
-    /// The reset that was followed; a later one still has to be.
+    /// The id of the reset that was followed. A later reset stays pending.
     pub reset: u64,
 }

@@ -1,57 +1,58 @@
-//! Commands that keep order and that give messages up: FIFO deliveries and dead letters.
+//! Commands for FIFO delivery and dead letters.
 
 use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
 
 use super::Handle;
 
-/// Hands messages out in the order of their message groups. Answered by
-/// [`super::Outcome::Popped`], with each message group's messages in order.
+/// Delivers messages in message group order. Returns [`super::Outcome::Popped`], with each message
+/// group's messages in order.
 ///
-/// Messages of one message group in one queue make a *block*. A block is delivered from its first
-/// unacknowledged message on, and only when no other delivery of it lasts: whoever holds one of its
-/// messages holds them all back. Messages of a held block that stand before others are passed over:
-/// they are kept as waiting, and delivered once the block is free.
+/// The messages of one message group in one queue form a *block*. A block is delivered from its
+/// first unacknowledged message, and only while it has no active delivery: one in-flight message
+/// blocks all the others. Messages of a held block are skipped to reach later ones; they are
+/// recorded as waiting, and delivered once the block is free.
 ///
-/// For a consumer group that does not keep order it grants nothing: its settings changed on the
-/// way.
+/// Grants nothing if the consumer group is not FIFO, which means that its settings changed after
+/// the proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PopFifo {
     pub group: ConsumerGroup,
     pub topic: Topic,
     pub client: ClientId,
-    /// The leader renews the delivery while the client lives, see [`super::Renew`].
+    /// The leader renews the delivery while the client is alive; see [`super::Renew`].
     pub auto_renew: bool,
     pub invisible_ms: u64,
-    /// Names the receive call across its retries. What an earlier attempt was granted, and is
-    /// still unacknowledged with its client, is granted again as it was, and nothing else.
+    /// Identifies the receive call across its retries. If an earlier attempt's messages are still
+    /// unacknowledged and held by this client, only those are granted again, unchanged.
     pub attempt_id: Option<u64>,
     /// At most [`PopFifo::MAX_PICKS`].
     pub picks: Vec<FifoPick>,
 }
 
 impl PopFifo {
-    /// Queues in one command.
+    /// Maximum number of queues in one command.
     pub const MAX_PICKS: usize = u16::MAX as usize;
 }
 
-/// What a [`PopFifo`] wants from one queue.
+/// The messages that a [`PopFifo`] requests from one queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FifoPick {
     pub queue: QueueId,
     /// The leader has evaluated the offsets `from..to`, as in [`super::Pick`].
     pub from: QueueOffset,
     pub to: QueueOffset,
-    /// Messages that ended without an ack or wait, to be delivered; each block ascending.
+    /// Expired or waiting messages to deliver, ascending within each block.
     pub again: Vec<FifoAgain>,
     /// Strictly ascending offsets within `from..to` that pass the filter.
     pub fresh: Vec<FifoFresh>,
 }
 
-/// A message to be delivered that was delivered, or passed over, before.
+/// A message to deliver that was delivered or skipped before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FifoAgain {
     pub offset: QueueOffset,
-    /// The delivery that ended; another one means that somebody was faster.
+    /// The id of the expired delivery. A mismatch means that a concurrent pop has redelivered the
+    /// message.
     pub delivery: u64,
     /// Hash of the message group; 0 for messages without one.
     pub block: u64,
@@ -63,11 +64,11 @@ pub struct FifoFresh {
     pub offset: QueueOffset,
     /// Hash of the message group; 0 for messages without one.
     pub block: u64,
-    /// Deliver it, if its block is free; otherwise it waits.
+    /// Whether to deliver the message if its block is free. Otherwise it waits.
     pub deliver: bool,
 }
 
-/// A consumer gives a message up: it goes to the consumer group's dead-letter queue. Answered by
+/// Moves a message to the consumer group's dead-letter queue at the consumer's request. Returns
 /// [`super::Outcome::DeadLettered`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadLetter {
@@ -76,21 +77,22 @@ pub struct DeadLetter {
     pub handle: Handle,
 }
 
-/// Puts dead letters back into the queues that they come from, in order, each once. Answered by
+/// Returns dead letters to their original queues, in order and once each. Returns
 /// [`super::Outcome::Redriven`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Redrive {
     /// The dead-letter topic.
     pub topic: Topic,
     pub queue: QueueId,
-    /// Where the last one ended; anything else is refused, so that repeating it does no harm.
+    /// The offset at which the previous redrive ended. Any other value is rejected, which makes
+    /// retries safe.
     pub from: QueueOffset,
-    /// At most so many.
+    /// Maximum number of dead letters to redrive.
     pub count: u32,
 }
 
 /// Moves messages whose last attempt has timed out to the dead-letter queue; other handles are
-/// ignored. Answered by [`super::Outcome::Done`].
+/// ignored. Returns [`super::Outcome::Done`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadLetterExpired {
     pub group: ConsumerGroup,
@@ -105,13 +107,13 @@ pub struct RedriveToGroup {
     pub redrive: Redrive,
 }
 
-/// What the topics of dead letters begin with; the consumer group follows.
+/// The prefix of dead-letter topic names, followed by the consumer group's name.
 pub const DEAD_LETTER_PREFIX: &str = "%DLQ%";
 
-/// The topic of a consumer group's dead letters.
+/// The dead-letter topic of a consumer group.
 ///
 /// # Panics
-/// Never: the name of a group fits behind the prefix.
+/// Never: every valid group name fits after the prefix.
 #[must_use]
 pub fn dead_letter_topic(group: &ConsumerGroup) -> Topic {
     let name = format!("{DEAD_LETTER_PREFIX}{group}");
@@ -124,8 +126,8 @@ pub fn is_dead_letter_topic(topic: &Topic) -> bool {
     topic.as_str().starts_with(DEAD_LETTER_PREFIX)
 }
 
-/// Where the dead letters of a topic's consumers are: one queue in each broker group that hosts
-/// the topic.
+/// The placement of the dead-letter topic for a topic's consumers: one queue in each broker group
+/// that hosts the topic.
 pub(crate) fn dead_letter_placement(origin: &[(BrokerName, u32)]) -> Vec<(BrokerName, u32)> {
     origin.iter().map(|(broker, _)| (broker.clone(), 1)).collect()
 }

@@ -1,4 +1,5 @@
-//! The bytes of [`super::PopFifo`], [`super::DeadLetter`] and [`super::Redrive`].
+//! Binary encoding of the FIFO and dead-letter commands: [`super::PopFifo`], [`super::DeadLetter`]
+//! and [`super::Redrive`].
 
 use bytes::{BufMut, BytesMut};
 

@@ -1,212 +1,213 @@
-//! What became of a command, and what the leader should do about it.
+//! The outcomes of applied commands, and the effects that the leader reacts to.
 
 use commitlog::position::{LogIndex, LogOffset};
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, lite::LiteTopic};
 
 use super::{LiteRejection, TimerId};
 
-/// The answer to a command, equal on all replicas.
+/// The result of applying a command, equal on all replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// To `PutTopic`.
+    /// Result of `PutTopic`.
     TopicPut {
         /// The topic is new.
         created: bool,
-        /// The version in force now.
+        /// The current version.
         version: u64,
     },
-    /// To `Append`: one per message, in order.
+    /// Result of `Append`: one item per message, in order.
     Appended {
-        /// Log time of the entry that carries the command.
+        /// Log time of the entry that contains the command.
         stamp: Timestamp,
         messages: Vec<Placed>,
     },
-    /// To `Pop`: what was granted; by pick, redeliveries first, then ascending offsets.
+    /// Result of `Pop`: the granted messages by pick, redeliveries first, then by ascending offset.
     Popped { granted: Vec<Granted> },
-    /// To `Ack`: one per handle, in order.
+    /// Result of `Ack`: one item per handle, in order.
     Acked(Vec<AckOutcome>),
-    /// To `ChangeInvisible`.
+    /// Result of `ChangeInvisible`.
     InvisibleChanged { due: Timestamp },
-    /// To `Renew`.
+    /// Result of `Renew`.
     Renewed {
         /// Deliveries that were extended.
         count: u32,
     },
-    /// To `Release`.
+    /// Result of `Release`.
     Released {
-        /// Deliveries that were let go of.
+        /// Deliveries that were released.
         count: u32,
     },
-    /// To `Mark`.
+    /// Result of `Mark`.
     Marked {
-        /// Of the entry that carries the command.
+        /// Index of the entry that contains the command.
         index: LogIndex,
     },
-    /// To `GiveBack`.
+    /// Result of `GiveBack`.
     GivenBack {
-        /// Deliveries that were taken back.
+        /// Deliveries that were requeued.
         count: u32,
     },
-    /// To `AppendDelayed`: one per message, in order.
+    /// Result of `AppendDelayed`: one item per message, in order.
     Delayed {
-        /// Log time of the entry that carries the command.
+        /// Log time of the entry that contains the command.
         stamp: Timestamp,
         messages: Vec<Accepted>,
     },
-    /// To `Fire`.
+    /// Result of `Fire`.
     Fired {
-        /// Log time of the entry that carries the command: when the messages became visible.
+        /// Log time of the entry that contains the command, at which the messages became visible.
         stamp: Timestamp,
         /// When each message was due, in the order in which they entered their queues.
         due: Vec<Timestamp>,
-        /// Messages whose topic was deleted meanwhile: they went with it.
+        /// Messages dropped because their topic was deleted.
         dropped: u32,
     },
-    /// To `Recall`.
+    /// Result of `Recall`.
     Recalled(RecallOutcome),
-    /// To `CommitOffset`.
+    /// Result of `CommitOffset`.
     OffsetCommitted {
-        /// What is committed now; higher than asked for when that was old news.
+        /// The committed offset. Higher than the requested one if the commit was stale.
         offset: QueueOffset,
     },
-    /// To `ResetOffsets`: one per queue, in order.
+    /// Result of `ResetOffsets`: one item per queue, in order.
     OffsetsReset { queues: Vec<QueueReset> },
-    /// To `DeadLetter`: it is in the dead-letter queue, now or by an earlier command, or it was
-    /// acknowledged before.
+    /// Result of `DeadLetter`: the message was dead-lettered by this or an earlier command, or was
+    /// already acknowledged.
     DeadLettered,
-    /// To `Redrive`.
+    /// Result of `Redrive`.
     Redriven {
-        /// Messages put back.
+        /// Messages that were redriven.
         count: u32,
-        /// Where the next one goes on.
+        /// The offset at which the next redrive starts.
         next: QueueOffset,
     },
-    /// To `AppendHalf`.
+    /// Result of `AppendHalf`.
     HalfAppended {
-        /// Log time of the entry that carries the command.
+        /// Log time of the entry that contains the command.
         stamp: Timestamp,
-        /// Names the transaction within the broker group, for ever.
+        /// Identifies the transaction within the broker group. Never reused.
         transaction: u64,
-        /// It had been appended before, by an earlier attempt of the same send.
+        /// An earlier attempt of the same send had already appended the message.
         repeated: bool,
     },
-    /// To `EndTransaction`.
+    /// Result of `EndTransaction`.
     TransactionEnded {
-        /// It had ended so before.
+        /// The transaction had already ended with the same verdict.
         repeated: bool,
     },
-    /// To `CheckTransactions`.
+    /// Result of `CheckTransactions`.
     TransactionsChecked {
-        /// Checks that count.
+        /// Checks that were recorded.
         count: u32,
     },
-    /// To `ParkTransactions`.
+    /// Result of `ParkTransactions`.
     TransactionsParked {
-        /// Transactions that were given up.
+        /// Transactions that were parked.
         count: u32,
     },
-    /// To `Carry`.
+    /// Result of `Carry`.
     Carried {
-        /// References that point to the new place now.
+        /// References that now point to the new position.
         references: u32,
-        /// Bytes of messages that any of them pointed to.
+        /// Total size of the messages that those references point to.
         bytes: u64,
     },
-    /// To `ExpireTransactions`.
+    /// Result of `ExpireTransactions`.
     TransactionsExpired {
-        /// Transactions that were forgotten.
+        /// Transactions that were deleted.
         count: u32,
     },
-    /// To `SyncLite`.
+    /// Result of `SyncLite`.
     LiteSynced {
         /// Exclusive subscriptions that these clients no longer have.
         revoked: Vec<(ClientId, LiteTopic)>,
     },
-    /// To `PutGroup` and `FollowReset`.
+    /// Result of commands that return no data, such as `PutGroup` and `FollowReset`.
     Done,
-    /// To any command: it changed nothing.
+    /// Result of any command that was rejected and changed nothing.
     Rejected(Rejection),
 }
 
-/// Where a message ended up.
+/// The queue and offset assigned to a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Placed {
     pub queue: QueueId,
     pub offset: QueueOffset,
-    /// It had been appended before, by an earlier attempt of the same send; this is where.
+    /// An earlier attempt of the same send had already appended the message, at this queue and
+    /// offset.
     pub repeated: bool,
 }
 
-/// What became of a message of an `AppendDelayed`.
+/// The result for one message of an `AppendDelayed`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Accepted {
-    /// It waits for its time.
+    /// The message has a timer.
     Waits {
         timer: TimerId,
         /// An earlier attempt of the same send had stored it. It may have been delivered since.
         repeated: bool,
     },
-    /// Its time had come already.
+    /// The message was already due, and entered its queue.
     Queued(Placed),
 }
 
-/// What a recall did.
+/// The result of a recall.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecallOutcome {
-    /// The message will never be delivered: it was taken back, now or by an earlier recall.
+    /// The message was recalled, by this or an earlier command, and will never be delivered.
     Done,
-    /// It had entered its queue.
+    /// The message had already entered its queue.
     Delivered,
-    /// No message of this topic waits or waited under this id, or it was due so long ago that
-    /// nobody remembers.
+    /// The topic has no timer with this id, or the timer was due so long ago that its record has
+    /// expired.
     Unknown,
 }
 
-/// One message handed to the client of a `Pop`.
+/// One message delivered to the client of a `Pop`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Granted {
     pub queue: QueueId,
     pub offset: QueueOffset,
-    /// Where the `v2.Message` lies in the log.
+    /// Position of the `v2.Message` in the log.
     pub position: LogOffset,
     pub len: u32,
     /// 1 for the first delivery.
     pub attempt: u32,
-    /// The attempts before this one; as many as `attempt` when this one does not count.
+    /// Number of earlier attempts. Equals `attempt` if this delivery does not count as one.
     pub before: u32,
-    /// An earlier answer to the same call carried it, too, and may have arrived.
+    /// An earlier response to the same call also contained the message, and may have arrived.
     pub repeated: bool,
-    /// When it was handed out. Each hand-out of a delivery has its own.
+    /// The delivery time. Differs each time the same delivery is granted.
     pub since: Timestamp,
-    /// Names this delivery; goes into the receipt handle.
+    /// The delivery id, which is part of the receipt handle.
     pub delivery: u64,
-    /// When it may be delivered again, in log time.
+    /// The deadline in log time, from which the message may be redelivered.
     pub due: Timestamp,
 }
 
-/// A queue in which a consumer group was put somewhere else.
+/// The result of an offset reset in one queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueReset {
     pub queue: QueueId,
-    /// What was committed before.
+    /// The committed offset before the reset.
     pub from: QueueOffset,
-    /// Where the group goes on.
+    /// The offset at which the group continues.
     pub to: QueueOffset,
-    /// Deliveries that ended.
+    /// In-flight deliveries that the reset ended.
     pub ended: u32,
 }
 
-/// What an ack did.
+/// The result of one ack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AckOutcome {
     /// Consumed, now or by an earlier ack.
     Acked,
-    /// The invisible duration has ended, the message was delivered again since, or it was never
+    /// The invisible duration has expired, the message has been redelivered, or it was never
     /// delivered.
     InvalidHandle,
 }
 
-/// Why a command changed nothing.
+/// Why a command was rejected. A rejected command changes nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     #[error("no such topic")]
@@ -268,26 +269,26 @@ pub enum Rejection {
     Lite(LiteRejection),
 }
 
-/// Something that happened to the state, for the leader's rim to react to. Followers ignore it.
+/// A state change that the leader reacts to outside the state machine. Followers ignore it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Messages are new in a queue.
+    /// Messages were appended to a queue.
     Appended { topic: Topic, queue: QueueId },
-    /// A delivery of this consumer group ends at `at` unless it is acknowledged.
+    /// A delivery to this consumer group expires at `at` unless it is acknowledged.
     Visible { group: ConsumerGroup, topic: Topic, queue: QueueId, at: Timestamp },
-    /// A consumer group was put somewhere else in a queue.
+    /// A consumer group's offset in a queue was reset.
     Reset { group: ConsumerGroup, topic: Topic, queue: QueueId, at: Timestamp },
-    /// A transaction is to be asked about at `at` unless it has ended by then.
+    /// A transaction check is due at `at` unless the transaction has ended by then.
     Orphaned { at: Timestamp },
-    /// A message waits until `due`.
+    /// A timer was set for `due`.
     Scheduled { due: Timestamp },
     /// A topic was created, changed or deleted.
     TopicChanged { topic: Topic },
     /// A consumer group was created, changed or deleted.
     GroupChanged { group: ConsumerGroup },
-    /// A setting of the brokers was changed. Followers do not ignore it.
+    /// A live setting was changed. Followers handle this too.
     LiveSettingChanged,
-    /// A user was changed, or a snapshot replaced them all. Followers do not ignore it.
+    /// A user was changed, or a snapshot replaced all users. Followers handle this too.
     UsersChanged,
     /// A lite topic that this client subscribes to may have messages for it.
     LiteChanged { group: ConsumerGroup, client: ClientId, queue: QueueId },

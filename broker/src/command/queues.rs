@@ -8,7 +8,7 @@ use super::{
     codec::{Encoding, Input, count_u16, encode_topic_config, enum_byte, text},
 };
 
-/// What an administrator has set for a topic on this broker group.
+/// A topic's queue counts and permission on this broker group, as set by an administrator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct QueueCounts {
     pub(crate) read: u32,
@@ -16,7 +16,7 @@ pub(crate) struct QueueCounts {
     pub(crate) permission: Permission,
 }
 
-/// Creates or changes a topic like `PutTopic`, but never removes a queue. Answered by `TopicPut`.
+/// Creates or changes a topic like `PutTopic`, but never removes a queue. Returns `TopicPut`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PutQueues {
     pub(crate) topic: Topic,
@@ -25,20 +25,20 @@ pub(crate) struct PutQueues {
     pub(crate) counts: QueueCounts,
 }
 
-/// A consumer group reads a topic.
+/// A consumer group's subscription to a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Subscribe {
     pub(crate) group: ConsumerGroup,
     pub(crate) topic: Topic,
-    /// When it started at the topic's end; 0 if it started at the beginning.
+    /// When the group started at the topic's end; 0 if it started at the beginning.
     pub(crate) since: Timestamp,
 }
 
-/// Creates the subscriptions that do not exist, to topics that do. Answered by `Done`.
+/// Creates the missing subscriptions, ignoring unknown topics. Returns `Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AddSubscriptions(pub(crate) Vec<Subscribe>);
 
-/// Deletes a topic that is closed or internal, if nothing of it is pending. Answered by `Done`.
+/// Deletes a closed or internal topic, if it has no pending data. Returns `Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RemoveDrainedTopic {
     pub(crate) topic: Topic,

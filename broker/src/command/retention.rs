@@ -1,4 +1,4 @@
-//! Commands that keep the log from growing for ever.
+//! Retention commands: message relocation and expiry of parked transactions.
 
 use bytes::Bytes;
 use commitlog::position::LogOffset;
@@ -6,11 +6,11 @@ use proto::{QueueId, QueueOffset, Topic};
 
 use super::TimerId;
 
-/// Stores messages again, so that the segments in which they were can go. Answered by
+/// Rewrites messages at the end of the log, so that their old segments can be deleted. Returns
 /// [`super::Outcome::Carried`].
 ///
-/// Changes nothing but positions: every reference that still points to where its message was
-/// points into the entry that carries the command.
+/// Only positions change: every reference that still points to a message's old position is moved
+/// into the entry that contains this command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Carry {
     /// At most [`Carry::MAX_MESSAGES`].
@@ -18,39 +18,39 @@ pub struct Carry {
 }
 
 impl Carry {
-    /// Messages in one command.
+    /// Maximum number of messages in one command.
     pub const MAX_MESSAGES: usize = u16::MAX as usize;
 }
 
-/// A message that is stored again.
+/// A message to relocate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CarriedMessage {
-    /// Where it was.
+    /// The old position.
     pub from: LogOffset,
     /// At most [`CarriedMessage::MAX_REFERENCES`].
     pub references: Vec<Reference>,
-    /// What is stored there.
+    /// The bytes stored at the old position.
     pub bytes: Bytes,
 }
 
 impl CarriedMessage {
-    /// References to one message in one command.
+    /// Maximum number of references to one message in one command.
     pub const MAX_REFERENCES: usize = u16::MAX as usize;
 }
 
-/// What keeps a message.
+/// A reference that keeps a message in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reference {
     /// An entry of a queue.
     Entry { topic: Topic, queue: QueueId, offset: QueueOffset },
-    /// A message that waits for its time.
+    /// A pending timer.
     Timer(TimerId),
     /// A half message, by the number of its transaction.
     Half(u64),
 }
 
-/// Forgets transactions that were given up: what they would have sent is kept no longer. Answered
-/// by [`super::Outcome::TransactionsExpired`]. Others are left alone.
+/// Deletes parked transactions and their half messages; other transactions are ignored. Returns
+/// [`super::Outcome::TransactionsExpired`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExpireTransactions {
     /// At most [`super::CheckTransactions::MAX_ORPHANS`].

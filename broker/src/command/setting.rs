@@ -1,36 +1,36 @@
-//! Settings that are the same in several broker groups, each under a version.
+//! Commands for versioned settings that several broker groups share.
 
 use super::{Limited, PutGroup, PutQuota, PutRetention, SwitchGroup};
 
-/// Sets something under a version. Answered by [`super::Outcome::Done`].
+/// Changes a versioned setting. Returns [`super::Outcome::Done`].
 ///
-/// Whoever administers sets the same in every broker group under one version. The higher one wins,
-/// so that a late call cannot take back a later one; the same again changes nothing.
+/// The admin client sends the same value and version to every broker group. The higher version
+/// wins, so a delayed call cannot undo a newer one. Repeating a call changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutSetting {
     pub version: u64,
     pub setting: Setting,
 }
 
-/// Sets a broker's setting while it runs, for all replicas. Answered by [`super::Outcome::Done`].
+/// Changes a broker setting at run time, on all replicas. Returns [`super::Outcome::Done`].
 ///
-/// What a key and a value mean is not the state's business: each replica lays them over its own
-/// settings. Versions as for [`PutSetting`].
+/// Keys and values are opaque to the state: each replica overlays them on its own configuration.
+/// Versions work as for [`PutSetting`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutLiveSetting {
     pub version: u64,
     /// As in the configuration file. At most [`PutLiveSetting::MAX_BYTES`], like the value.
     pub key: String,
-    /// `None`: each node has its own again.
+    /// `None` removes the override, so each node uses its own configuration.
     pub value: Option<String>,
 }
 
 impl PutLiveSetting {
-    /// Bytes of a key or a value.
+    /// Maximum size of a key or a value.
     pub const MAX_BYTES: usize = 1024;
 }
 
-/// What is set.
+/// A versioned setting with its value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Setting {
     Group(PutGroup),
@@ -40,7 +40,7 @@ pub enum Setting {
 }
 
 impl Setting {
-    /// What its version is kept under.
+    /// The key under which the setting's version is stored.
     #[must_use]
     pub fn of(&self) -> SettingOf {
         match self {
@@ -54,11 +54,11 @@ impl Setting {
     }
 }
 
-/// A setting without its value.
+/// Identifies a versioned setting.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SettingOf {
     pub kind: SettingKind,
-    /// Of the topic, the consumer group or the client.
+    /// The name of the topic, consumer group or client.
     pub name: String,
 }
 

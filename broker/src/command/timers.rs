@@ -1,50 +1,48 @@
-//! Commands about messages that are delivered later.
+//! Commands for delayed messages.
 
 use proto::{QueueId, Timestamp, Topic};
 
 use super::NewMessage;
 
-/// Stores messages of which at least one is to be delivered later. Answered by
-/// [`super::Outcome::Delayed`].
+/// Stores messages of which at least one is delayed. Returns [`super::Outcome::Delayed`].
 ///
-/// A message that is due by log time when the command is applied enters its queue at once, like one
-/// of an [`super::Append`]; the others get a timer and are in no queue until a [`Fire`] finds them
-/// due.
+/// A message that is already due in log time enters its queue immediately, as with
+/// [`super::Append`]. The others get a timer, and enter their queue when a [`Fire`] finds them due.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppendDelayed {
     pub topic: Topic,
-    /// Where the messages go when their time has come.
+    /// The queue that the messages enter when they are due.
     pub queue: QueueId,
     /// At least one, at most [`super::Append::MAX_MESSAGES`].
     pub messages: Vec<DelayedMessage>,
 }
 
-/// A message and when it is to be delivered.
+/// A message and its delivery time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DelayedMessage {
-    /// Not before this, in log time. 0 for a message that is not delayed.
+    /// The earliest delivery time, in log time. 0 for a message that is not delayed.
     pub due: Timestamp,
     pub message: NewMessage,
 }
 
-/// Delivers messages whose time has come by the command's own log time, the earliest first and
-/// those of one time as they were sent. Answered by [`super::Outcome::Fired`].
+/// Enqueues the messages that are due at the command's log time, ordered by due time and then by
+/// send order. Returns [`super::Outcome::Fired`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fire {
-    /// How many at most.
+    /// Maximum number of timers to fire.
     pub most: u32,
 }
 
-/// Names one timer of a broker group.
+/// Identifies one timer of a broker group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TimerId {
-    /// When it fires, in log time. First, because timers fire in this order.
+    /// When the timer fires, in log time. The first field, so that ids sort in firing order.
     pub due: Timestamp,
-    /// Unique within the broker group, ascending as messages were sent.
+    /// Unique within the broker group, ascending in send order.
     pub number: u64,
 }
 
-/// Takes a message back that was not delivered yet. Answered by [`super::Outcome::Recalled`].
+/// Cancels a delayed message that has not been delivered yet. Returns [`super::Outcome::Recalled`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recall {
     pub topic: Topic,

@@ -1,48 +1,48 @@
-//! Commands about half messages: stored, resolved, asked about, given up.
+//! Commands that store, resolve, check and park half messages.
 
 use proto::{ClientId, QueueId, Topic};
 
 use super::NewMessage;
 
-/// Stores a transactional message that nobody is handed before its transaction is committed.
-/// Answered by [`super::Outcome::HalfAppended`], which numbers the transaction.
+/// Stores a half message, which is invisible to consumers until its transaction is committed.
+/// Returns [`super::Outcome::HalfAppended`] with the transaction's number.
 ///
-/// Like an [`super::Append`], the entry that carries the command is where the message is stored;
-/// the commit will point there.
+/// As with [`super::Append`], the message is stored in the log entry that contains the command; the
+/// commit will point there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppendHalf {
     pub topic: Topic,
     /// The queue that it enters when it is committed.
     pub queue: QueueId,
-    /// The producer, to be asked first about an orphan.
+    /// The producer, which is the first choice for transaction checks.
     pub client: ClientId,
-    /// How long after log time the producer is left alone.
+    /// The delay from log time to the first transaction check.
     pub first_check_ms: u64,
     pub message: NewMessage,
 }
 
-/// What a transaction ended with.
+/// The resolution of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// The message enters its queue.
     Commit,
-    /// The message is never handed to anybody.
+    /// The message is never delivered.
     Rollback,
 }
 
-/// On whose word a transaction ends.
+/// The party that resolves a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resolver {
-    /// A producer, asked or not.
+    /// A producer, on its own or in response to a transaction check.
     Producer,
-    /// Only his word ends a parked transaction.
+    /// The only party that can resolve a parked transaction.
     Administrator,
 }
 
-/// Ends a transaction. Answered by [`super::Outcome::TransactionEnded`].
+/// Resolves a transaction. Returns [`super::Outcome::TransactionEnded`].
 ///
-/// The first verdict holds. The same one again changes nothing and is answered alike; another one
-/// is rejected.
+/// The first verdict wins. Repeating it succeeds and changes nothing; a conflicting verdict is
+/// rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EndTransaction {
     pub transaction: u64,
@@ -54,13 +54,13 @@ pub struct EndTransaction {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Orphan {
     pub transaction: u64,
-    /// Checks made before. Another number means that somebody was faster.
+    /// Number of checks so far. A mismatch means that another command has recorded a check in the
+    /// meantime.
     pub checks: u32,
 }
 
-/// Records that producers were asked about these transactions, and that they will be asked again
-/// `next_ms` after log time at the earliest. Answered by
-/// [`super::Outcome::TransactionsChecked`].
+/// Records that these transactions were checked with their producers, and schedules the next check
+/// no earlier than `next_ms` after log time. Returns [`super::Outcome::TransactionsChecked`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckTransactions {
     pub next_ms: u64,
@@ -69,12 +69,12 @@ pub struct CheckTransactions {
 }
 
 impl CheckTransactions {
-    /// Transactions in one command.
+    /// Maximum number of transactions in one command.
     pub const MAX_ORPHANS: usize = u16::MAX as usize;
 }
 
-/// Gives transactions up: nobody is asked about them any more, and only an administrator ends
-/// them. Answered by [`super::Outcome::TransactionsParked`].
+/// Parks transactions: they are no longer checked, and only an administrator can resolve them.
+/// Returns [`super::Outcome::TransactionsParked`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ParkTransactions {
     /// At most [`CheckTransactions::MAX_ORPHANS`].

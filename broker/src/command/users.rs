@@ -1,4 +1,4 @@
-//! Users and their policies.
+//! The command that stores users and their policies.
 
 use bytes::{BufMut, BytesMut};
 use prost::Message;
@@ -6,7 +6,7 @@ use proto::users::Record;
 
 use super::codec::{DecodeError, Encoding, Input};
 
-/// Stores a user, or that it was deleted. Answered by [`super::Outcome::Done`].
+/// Stores a user, or a tombstone for a deleted one. Returns [`super::Outcome::Done`].
 ///
 /// A record that is not newer than the stored one changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]

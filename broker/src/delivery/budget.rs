@@ -1,18 +1,18 @@
-//! A bound on bytes in progress.
+//! A limit on in-flight bytes.
 
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering},
 };
 
-/// So many bytes may be in progress at a time.
+/// Limits the number of bytes in flight at a time.
 #[derive(Debug)]
 pub struct Budget {
     used: AtomicUsize,
     bound: usize,
 }
 
-/// Bytes taken from a budget; dropping it gives them back.
+/// Bytes reserved from a budget, released on drop.
 #[derive(Debug)]
 pub struct Lease {
     budget: Arc<Budget>,
@@ -20,18 +20,18 @@ pub struct Lease {
 }
 
 impl Budget {
-    /// Nothing is in progress.
+    /// Creates an unused budget of `bound` bytes.
     pub fn new(bound: usize) -> Arc<Self> {
         Arc::new(Budget { used: AtomicUsize::new(0), bound })
     }
 
-    /// In progress now.
+    /// Bytes currently reserved.
     pub fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// Takes `bytes`, or nothing if that would pass the bound. One that alone is larger than the
-    /// bound gets its turn when nothing else is in progress.
+    /// Reserves `bytes`, or returns `None` if that would exceed the limit. A request larger than
+    /// the whole budget succeeds when nothing else is in flight.
     pub fn take(self: &Arc<Self>, bytes: usize) -> Option<Lease> {
         self.used
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {

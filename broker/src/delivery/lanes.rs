@@ -1,11 +1,11 @@
-//! What this leader has proposed to hand out and does not know the outcome of yet.
+//! Reservations for the deliveries that this leader has proposed and whose outcome is pending.
 //!
-//! Two receive calls that look at one queue at the same time would both propose its first
-//! messages, and one would get nothing. So each marks what it proposes, and the next looks behind
-//! it. The marks are volatile and only save work: what is granted is decided when the proposal is
-//! applied.
+//! Two receive calls that scan one queue concurrently would both propose its first messages, and
+//! one would get nothing. So each reserves the offsets it proposes, and the next starts after them.
+//! Reservations are volatile and only an optimisation: the state machine decides what is granted
+//! when it applies the proposal.
 //!
-//! Invariant: a mark stands as long as its [`Reservation`] lives.
+//! Invariant: offsets stay reserved as long as their [`Reservation`] lives.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -16,19 +16,19 @@ use proto::{QueueId, QueueOffset};
 
 use super::long_poll::Place;
 
-/// The marks of every group and topic.
+/// The reservations of all consumer groups and topics.
 #[derive(Debug, Default)]
 pub struct Lanes {
     lanes: Mutex<HashMap<Place, Arc<Lane>>>,
 }
 
-/// The marks of one group in one topic.
+/// The reservations of one consumer group in one topic.
 #[derive(Debug, Default)]
 pub struct Lane {
     marks: Mutex<Marks>,
 }
 
-/// What is marked, and where the next call starts looking.
+/// The reserved offsets, and the queue at which the next call starts.
 #[derive(Debug, Default)]
 pub struct Marks {
     queues: BTreeMap<QueueId, QueueMarks>,
@@ -37,22 +37,22 @@ pub struct Marks {
 
 #[derive(Debug, Default)]
 struct QueueMarks {
-    /// Everything before is proposed; `None` when the group's own progress says where to start.
+    /// All earlier offsets are proposed. `None`: start at the group's own progress.
     fresh_to: Option<QueueOffset>,
     again: BTreeSet<QueueOffset>,
     pending: usize,
 }
 
-/// Offsets of one queue to be marked.
+/// Offsets to reserve in one queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Marked {
     /// End of the range of new messages; `None` when the proposal takes none.
     pub fresh_to: Option<QueueOffset>,
-    /// Deliveries to be repeated.
+    /// Offsets to redeliver.
     pub again: Vec<QueueOffset>,
 }
 
-/// Marks that stand until dropped.
+/// Holds offsets reserved until it is dropped.
 #[derive(Debug)]
 pub struct Reservation {
     lane: Arc<Lane>,
@@ -61,7 +61,7 @@ pub struct Reservation {
 }
 
 impl Lanes {
-    /// The marks at `place`.
+    /// Returns the reservations of a subscription.
     pub fn at(&self, place: &Place) -> Arc<Lane> {
         let mut lanes = self.lanes.lock().expect("no holder panics");
         if let Some(lane) = lanes.get(place) {
@@ -72,19 +72,19 @@ impl Lanes {
         lane
     }
 
-    /// Forgets everything: another node leads now. Reservations that still stand keep their own.
+    /// Clears everything on loss of leadership. Live reservations keep their own state.
     pub fn clear(&self) {
         self.lanes.lock().expect("no holder panics").clear();
     }
 }
 
 impl Lane {
-    /// Looking and marking happen under one lock.
+    /// Locks the reservations. Planning and reserving must happen under the same lock.
     pub fn lock(&self) -> MutexGuard<'_, Marks> {
         self.marks.lock().expect("no holder panics")
     }
 
-    /// Marks what was found while `marks`, this lane's own, was held.
+    /// Reserves the offsets that were planned while `marks`, the guard of `self`, was held.
     pub fn reserve(
         self: &Arc<Self>,
         marks: &mut Marks,
@@ -101,28 +101,29 @@ impl Lane {
 }
 
 impl Marks {
-    /// Where new messages of the queue start that nobody proposed, given the group's progress.
+    /// The first offset of the queue that is neither delivered nor proposed, given the group's
+    /// progress.
     pub fn fresh_from(&self, queue: QueueId, next: QueueOffset) -> QueueOffset {
         let marked = self.queues.get(&queue).and_then(|marks| marks.fresh_to);
         marked.map_or(next, |to| to.max(next))
     }
 
-    /// Whether somebody proposed to deliver this one again.
+    /// Whether a redelivery of this offset is already proposed.
     pub fn is_marked_again(&self, queue: QueueId, offset: QueueOffset) -> bool {
         self.queues.get(&queue).is_some_and(|marks| marks.again.contains(&offset))
     }
 
-    /// Whether anything is proposed from the queue.
+    /// Whether a proposal for the queue is in flight.
     pub fn is_pending(&self, queue: QueueId) -> bool {
         self.queues.contains_key(&queue)
     }
 
-    /// How many repeats are marked.
+    /// Number of reserved redeliveries.
     pub fn again_count(&self) -> usize {
         self.queues.values().map(|marks| marks.again.len()).sum()
     }
 
-    /// Queues take turns in being looked at first.
+    /// Advances the round-robin counter that selects the first queue to scan.
     pub fn next_turn(&mut self) -> u32 {
         self.turn = self.turn.wrapping_add(1);
         self.turn
@@ -130,8 +131,8 @@ impl Marks {
 }
 
 impl Reservation {
-    /// Everything that was proposed was granted: the group's progress has moved past the marks,
-    /// and whoever looked behind them looked at the right place.
+    /// Records that the whole proposal was granted: the group's progress has passed the reserved
+    /// offsets, so calls that started after them skipped nothing.
     pub fn fulfilled(mut self) {
         self.kept = true;
     }
@@ -149,7 +150,8 @@ impl Drop for Reservation {
             if queue.pending == 0 {
                 marks.queues.remove(id);
             } else if !self.kept {
-                // What was not granted must be looked at again, although others look behind it.
+                // Offsets that were not granted must be scanned again, although other calls started
+                // after them.
                 queue.fresh_to = None;
             }
         }

@@ -1,31 +1,31 @@
-//! Who waits for messages of which topic on behalf of which consumer group. Decides whom to call;
-//! knows no clock, no channel and no task.
+//! Wait queues of long polls, by consumer group and topic. Decides which waiters to wake, and uses
+//! no clock, channel or task.
 //!
-//! A call says "look again", not "there is something for you": the called one looks, and either
-//! takes what it finds or waits again. One append calls one waiter of each group. A waiter that
-//! fills its batch passes the call on, so a burst wakes as many as it feeds and no more.
+//! A wake-up only means "check again": the waiter either takes the messages it finds or waits
+//! again. An append wakes one waiter per group. A waiter that fills its batch wakes the next, so a
+//! burst wakes only as many waiters as it can serve.
 //!
-//! Invariants: a waiter is in one line or in none; a line that stands is not empty; the number of
-//! waiters never exceeds the bound.
+//! Invariants: a waiter is in at most one wait queue; no stored wait queue is empty; the number of
+//! waiters never exceeds the limit.
 
 use std::collections::{BTreeSet, HashMap};
 
 use proto::{ConsumerGroup, Timestamp, Topic};
 
-/// Where a consumer waits: everything of one topic that this node leads, for one group.
+/// Identifies a subscription: one consumer group and all queues of one topic that this node leads.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Place {
-    /// On whose behalf.
+    /// The consumer group.
     pub group: ConsumerGroup,
-    /// For what.
+    /// The topic.
     pub topic: Topic,
 }
 
-/// Names one wait.
+/// Identifies one waiter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WaitId(u64);
 
-/// As many waiters as the bound allows are waiting already.
+/// The limit on waiters is reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Full;
 
@@ -37,20 +37,20 @@ pub struct LongPolls {
     places: HashMap<WaitId, Place>,
     lines: HashMap<Place, Line>,
     groups: HashMap<Topic, BTreeSet<ConsumerGroup>>,
-    /// The lines' due times in order. Entries of lines that changed since are skipped.
+    /// Due times of the wait queues, in order. Stale entries are skipped.
     dues: BTreeSet<(Timestamp, Place)>,
 }
 
 #[derive(Debug, Default)]
 struct Line {
-    /// Ids grow, so their order is the order of arrival.
+    /// Ids increase, so this is in arrival order.
     waiters: BTreeSet<WaitId>,
-    /// When something that is held by another consumer becomes visible again, at the earliest.
+    /// The earliest time at which a message in flight to another consumer becomes visible again.
     due: Option<Timestamp>,
 }
 
 impl LongPolls {
-    /// Nobody waits; at most `bound` will.
+    /// Creates an empty registry for at most `bound` waiters.
     pub fn new(bound: usize) -> Self {
         LongPolls {
             bound,
@@ -62,22 +62,22 @@ impl LongPolls {
         }
     }
 
-    /// How many wait.
+    /// Number of waiters.
     pub fn len(&self) -> usize {
         self.places.len()
     }
 
-    /// True if nobody waits.
+    /// True if there are no waiters.
     pub fn is_empty(&self) -> bool {
         self.places.is_empty()
     }
 
-    /// True if somebody waits at `place`.
+    /// True if the subscription has waiters.
     pub fn has_line(&self, place: &Place) -> bool {
         self.lines.contains_key(place)
     }
 
-    /// Joins the end of the line at `place`.
+    /// Appends a waiter to the subscription's wait queue.
     pub fn wait(&mut self, place: &Place) -> Result<WaitId, Full> {
         if self.places.len() >= self.bound {
             return Err(Full);
@@ -90,8 +90,8 @@ impl LongPolls {
         Ok(id)
     }
 
-    /// Something at `place` becomes visible at `at`. Without a waiter there is nothing to remember:
-    /// whoever comes looks for himself.
+    /// Records that a message of the subscription becomes visible at `at`. Ignored if there are no
+    /// waiters, because a new poll scans the queues itself.
     pub fn due_at(&mut self, place: &Place, at: Timestamp) {
         let Some(line) = self.lines.get_mut(place) else { return };
         if line.due.is_some_and(|known| known <= at) {
@@ -103,12 +103,12 @@ impl LongPolls {
         self.dues.insert((at, place.clone()));
     }
 
-    /// When [`LongPolls::call_due`] has something to do.
+    /// The next time at which [`LongPolls::call_due`] has work.
     pub fn next_due(&self) -> Option<Timestamp> {
         self.dues.first().map(|(at, _)| *at)
     }
 
-    /// Messages were appended to `topic`: the first of each group's line is called.
+    /// Wakes the first waiter of each group after an append to `topic`.
     pub fn call_topic(&mut self, topic: &Topic) -> Vec<WaitId> {
         let Some(groups) = self.groups.get(topic) else { return Vec::new() };
         let groups: Vec<ConsumerGroup> = groups.iter().cloned().collect();
@@ -118,14 +118,14 @@ impl LongPolls {
             .collect()
     }
 
-    /// The first in the line at `place` is called.
+    /// Wakes the subscription's first waiter.
     pub fn call(&mut self, place: &Place) -> Option<WaitId> {
         let id = *self.lines.get(place)?.waiters.first()?;
         self.leave(id);
         Some(id)
     }
 
-    /// The first of each line whose due time has come is called.
+    /// Wakes the first waiter of each wait queue whose due time has passed.
     pub fn call_due(&mut self, now: Timestamp) -> Vec<WaitId> {
         let mut called = Vec::new();
         while let Some((at, place)) = self.dues.pop_first_if(|(at, _)| *at <= now) {
@@ -139,7 +139,7 @@ impl LongPolls {
         called
     }
 
-    /// Everybody is called: this node cannot serve them any more, or all must look again.
+    /// Wakes all waiters, because this node can no longer serve them or all must check again.
     pub fn call_all(&mut self) -> Vec<WaitId> {
         let called = self.places.keys().copied().collect();
         self.places.clear();
@@ -149,7 +149,7 @@ impl LongPolls {
         called
     }
 
-    /// Steps out of line. False if the waiter was called before.
+    /// Removes a waiter. Returns false if it was already woken.
     pub fn leave(&mut self, id: WaitId) -> bool {
         let Some(place) = self.places.remove(&id) else { return false };
         let line = self.lines.get_mut(&place).expect("a waiter's line stands");

@@ -1,5 +1,4 @@
-//! The leader's volatile side of delivery: long polls, reservations, and the choice of messages
-//! (`plan`). The replicated side is `state::delivery`, and the requests are in `ops::consume`.
+//! The leader's volatile delivery state: long polls, reservations and the selection of messages.
 
 mod budget;
 mod lanes;

@@ -1,5 +1,5 @@
-//! Pulls that wait at the end of a queue. They take nothing from each other, so every one of them
-//! is called when there is news; a call says "look again".
+//! Pulls that wait at the end of a queue. Pulls do not compete for messages, so a change wakes all
+//! of them to check again.
 
 use std::{
     collections::HashMap,
@@ -24,7 +24,7 @@ struct Inner {
     waiting: usize,
 }
 
-/// Who waits at one queue. A line that stands is not empty.
+/// The waiters of one queue. Removed when the last one leaves.
 #[derive(Debug)]
 struct Line {
     bell: watch::Sender<()>,
@@ -32,12 +32,12 @@ struct Line {
 }
 
 impl Readers {
-    /// Nobody waits; at most `bound` will.
+    /// Creates an empty registry for at most `bound` waiters.
     pub fn new(bound: usize) -> Arc<Self> {
         Arc::new(Readers { bound, inner: Mutex::default() })
     }
 
-    /// Join first and look afterwards: what arrives in between then calls.
+    /// Registers a waiter. Register before reading the queue, so that no wake-up is missed.
     pub fn join(self: &Arc<Self>, topic: &Topic, queue: QueueId) -> Result<Reader, Full> {
         let mut inner = self.lock();
         if inner.waiting >= self.bound {
@@ -52,7 +52,7 @@ impl Readers {
         Ok(Reader { readers: Arc::clone(self), topic: topic.clone(), queue, called })
     }
 
-    /// There is news in a queue.
+    /// Wakes the waiters of a queue.
     pub fn call(&self, topic: &Topic, queue: QueueId) {
         let inner = self.lock();
         if let Some(line) = inner.topics.get(topic).and_then(|lines| lines.get(&queue)) {
@@ -60,19 +60,19 @@ impl Readers {
         }
     }
 
-    /// Everybody looks again.
+    /// Wakes all waiters.
     pub fn call_all(&self) {
         for line in self.lock().topics.values().flat_map(HashMap::values) {
             line.bell.send_replace(());
         }
     }
 
-    /// How many wait.
+    /// Number of waiters.
     pub fn len(&self) -> usize {
         self.lock().waiting
     }
 
-    /// True if nobody waits.
+    /// True if there are no waiters.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -82,7 +82,7 @@ impl Readers {
     }
 }
 
-/// A place at the end of a queue. Dropping it leaves.
+/// A waiter at the end of a queue, deregistered on drop.
 #[derive(Debug)]
 pub struct Reader {
     readers: Arc<Readers>,
@@ -92,9 +92,9 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Returns when called, also for a call since the last one was answered.
+    /// Waits for a wake-up. Returns at once if one arrived since the last call.
     pub async fn called(&mut self) {
-        // The line stands as long as somebody is in it.
+        // The sender lives as long as the queue has a waiter.
         let _ = self.called.changed().await;
     }
 }

@@ -1,4 +1,4 @@
-//! Waiting consumers as tasks: [`LongPolls`] decides whom to call, this wakes them.
+//! Wakes the tasks of the long polls that [`LongPolls`] selects.
 
 use std::{
     collections::HashMap,
@@ -11,10 +11,10 @@ use tokio::sync::{Notify, oneshot};
 
 use super::long_poll::{Full, LongPolls, Place, WaitId};
 
-/// A due timer sleeps at most so long before it looks at the clock again, which may jump.
+/// Maximum sleep before the clock, which may jump, is read again.
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 
-/// The waiting consumers of this node.
+/// The long polls waiting on this node.
 #[derive(Debug)]
 pub struct Waiting {
     inner: Mutex<Inner>,
@@ -28,13 +28,13 @@ struct Inner {
 }
 
 impl Waiting {
-    /// Nobody waits; at most `bound` will.
+    /// Creates an empty registry for at most `bound` waiters.
     pub fn new(bound: usize) -> Self {
         let inner = Inner { polls: LongPolls::new(bound), bells: HashMap::new() };
         Waiting { inner: Mutex::new(inner), due_changed: Notify::new() }
     }
 
-    /// Joins the line. Join first and look afterwards: what arrives in between then rings.
+    /// Registers a waiter. Register before scanning the queues, so that no wake-up is missed.
     pub fn join(self: &Arc<Self>, place: &Place) -> Result<Wait, Full> {
         let mut inner = self.lock();
         let id = inner.polls.wait(place)?;
@@ -43,17 +43,17 @@ impl Waiting {
         Ok(Wait { waiting: Arc::clone(self), place: place.clone(), id, heard })
     }
 
-    /// Messages were appended to `topic`.
+    /// Wakes one waiter per group after an append to `topic`.
     pub fn appended(&self, topic: &Topic) {
         self.ring(|polls| polls.call_topic(topic));
     }
 
-    /// There is, or may be, more at `place`: the next in line looks.
+    /// Wakes the subscription's next waiter, because more messages may be available.
     pub fn pass_on(&self, place: &Place) {
         self.ring(|polls| polls.call(place).into_iter().collect());
     }
 
-    /// Something at `place` becomes visible at `at`.
+    /// Records that a message of the subscription becomes visible at `at`.
     pub fn due_at(&self, place: &Place, at: Timestamp) {
         let sooner = {
             let mut inner = self.lock();
@@ -66,27 +66,27 @@ impl Waiting {
         }
     }
 
-    /// Everybody looks again.
+    /// Wakes all waiters.
     pub fn call_all(&self) {
         self.ring(LongPolls::call_all);
     }
 
-    /// True if somebody waits at `place`.
+    /// True if the subscription has waiters.
     pub fn has_line(&self, place: &Place) -> bool {
         self.lock().polls.has_line(place)
     }
 
-    /// How many wait.
+    /// Number of waiters.
     pub fn len(&self) -> usize {
         self.lock().polls.len()
     }
 
-    /// True if nobody waits.
+    /// True if there are no waiters.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Calls waiters as due times come by the log's clock. Runs until dropped.
+    /// Wakes waiters as their due times pass in log time. Runs until dropped.
     pub async fn watch_due_times(&self, clock: impl Fn() -> Timestamp) {
         loop {
             let now = clock();
@@ -97,7 +97,7 @@ impl Waiting {
                 None => changed.await,
                 Some(at) => {
                     let sleep = Duration::from_millis(at.0.saturating_sub(now.0));
-                    // Either way the next round looks at the clock; which one it was is no matter.
+                    // Timeout or notification: the next iteration reads the clock either way.
                     let _ = tokio::time::timeout(sleep.min(LONGEST_SLEEP), changed).await;
                 }
             }
@@ -108,7 +108,7 @@ impl Waiting {
         let mut inner = self.lock();
         for id in decide(&mut inner.polls) {
             if let Some(bell) = inner.bells.remove(&id) {
-                // A waiter that is just leaving passes the call on in its `Drop`.
+                // A waiter that is being dropped forwards the wake-up in its `Drop`.
                 let _ = bell.send(());
             }
         }
@@ -119,7 +119,7 @@ impl Waiting {
     }
 }
 
-/// A place in line. Dropping it leaves; a call that was not answered goes to the next.
+/// A registered waiter. Dropping it deregisters it and forwards an unconsumed wake-up to the next.
 #[derive(Debug)]
 pub struct Wait {
     waiting: Arc<Waiting>,
@@ -129,9 +129,9 @@ pub struct Wait {
 }
 
 impl Wait {
-    /// Returns when called. The call counts as answered then.
+    /// Waits for a wake-up and consumes it.
     pub async fn called(mut self) {
-        // A bell that vanished unheard is a call as well: look again.
+        // A dropped sender counts as a wake-up too.
         let _ = (&mut self.heard).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Expressions that were parsed before: consumers send theirs with every receive call.
+//! A cache of parsed SQL filter expressions, which consumers send with every receive call.
 
 use std::{
     collections::HashMap,
@@ -11,10 +11,10 @@ use proto::{
     v2::{FilterExpression, FilterType},
 };
 
-/// Expressions kept, as many as RocketMQ keeps. A consumer group has one for each topic.
+/// Cache capacity, the same as RocketMQ's. A consumer group has one expression per topic.
 const KEPT: usize = 100;
 
-/// SQL expressions, parsed once each while they are in use.
+/// An LRU cache of parsed SQL expressions.
 #[derive(Debug, Default)]
 pub struct Compiled {
     kept: Mutex<Kept>,
@@ -29,15 +29,15 @@ struct Kept {
 #[derive(Debug)]
 struct Used {
     expression: Arc<Expression>,
-    /// Number of its last use.
+    /// Sequence number of its last use.
     last: u64,
 }
 
 impl Compiled {
-    /// The filter that the wire carries.
+    /// Parses the filter of a request.
     ///
     /// # Errors
-    /// As [`Filter::from_expression`]. What is wrong is not kept.
+    /// As [`Filter::from_expression`]. Invalid expressions are not cached.
     pub fn filter(&self, wire: Option<&FilterExpression>) -> Result<Filter, InvalidFilter> {
         match wire {
             Some(sql) if sql.r#type == i32::from(FilterType::Sql) => self.sql(&sql.expression),
@@ -49,7 +49,7 @@ impl Compiled {
         if let Some(known) = self.find(text) {
             return Ok(Filter::Sql(known));
         }
-        // Not under the lock: it takes a while, and two that do it twice do no harm.
+        // Parsed outside the lock: parsing is slow, and a concurrent duplicate is harmless.
         let expression: Arc<Expression> = Arc::new(text.parse()?);
         self.keep(text, &expression);
         Ok(Filter::Sql(expression))
@@ -64,7 +64,7 @@ impl Compiled {
         Some(Arc::clone(&found.expression))
     }
 
-    /// In place of the one whose last use was longest ago, if there is no room.
+    /// Inserts an expression, evicting the least recently used one if the cache is full.
     fn keep(&self, text: &str, expression: &Arc<Expression>) {
         let mut kept = self.kept.lock().expect("no holder panics");
         if kept.by_text.len() >= KEPT {

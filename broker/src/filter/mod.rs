@@ -1,4 +1,4 @@
-//! Filters at work on the leader. What they mean is in `proto::filter`.
+//! Evaluation of message filters on the leader. `proto::filter` defines their semantics.
 
 mod cache;
 mod sieve;

@@ -1,32 +1,32 @@
-//! What a receive call knows about the messages of a queue before they are handed out.
+//! The filter state of a receive call: which queue entries are known to match before delivery.
 
 use std::collections::HashMap;
 
 use commitlog::position::LogOffset;
 
-/// Tells which entries of a queue are worth handing out.
+/// Decides which queue entries match a receive call's filter.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sieve<'a> {
-    /// Everything.
+    /// Matches every entry.
     All,
-    /// Tags with these hashes.
+    /// Matches tags with these hashes.
     Tags(&'a [u64]),
-    /// What was read and found to match.
+    /// Results of evaluating an expression on the messages read so far.
     Judged(&'a Verdicts),
 }
 
-/// Whether a message is wanted.
+/// Whether a message matches the filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Wanted,
-    /// It counts as consumed.
+    /// No match: the message counts as consumed.
     Unwanted,
-    /// Nobody has looked: it must neither be handed out nor passed over.
+    /// Not evaluated yet: the message must be neither delivered nor skipped.
     Unknown,
 }
 
-/// What an expression said about messages, by where they lie in the log: that names a message for
-/// ever, whatever becomes of its topic meanwhile.
+/// Results of an expression by log position, which keeps identifying a message even if its topic
+/// changes.
 #[derive(Debug, Default)]
 pub(crate) struct Verdicts(HashMap<LogOffset, bool>);
 
@@ -37,7 +37,7 @@ impl Verdicts {
 }
 
 impl Sieve<'_> {
-    /// Whether the message at `position`, whose tag has this hash, is wanted.
+    /// Whether the message at `position` with this tag hash matches.
     pub(crate) fn verdict(&self, position: LogOffset, tag_hash: u64) -> Verdict {
         let wanted = match self {
             Self::All => Some(true),
@@ -51,7 +51,7 @@ impl Sieve<'_> {
         }
     }
 
-    /// Whether every entry looked at is handed out.
+    /// Whether every entry matches.
     pub(crate) fn takes_all(&self) -> bool {
         matches!(self, Self::All)
     }

@@ -24,7 +24,7 @@ impl Edge {
         };
         let statuses: Vec<Status> = match outcome.await {
             Ok(acknowledged) => acknowledged.iter().map(status_of).collect(),
-            // The whole request failed: each of its entries did.
+            // If the request fails, every entry reports that failure.
             Err(error) => vec![status::answer(&error)?; entries.len()],
         };
         Ok(response(request.entries, statuses))

@@ -1,5 +1,4 @@
-//! Administration of this broker group, on this node alone: sending calls to the right leaders is
-//! the gateway's part.
+//! The admin service of this node's broker group. The gateway routes each call to the right leader.
 
 use std::{
     sync::Arc,
@@ -51,20 +50,20 @@ use crate::{
     sessions::Client,
 };
 
-/// An administrator waits longer than a producer, but not for ever.
+/// Timeout of an admin call, longer than a producer's.
 const CALL_WAIT: Duration = Duration::from_secs(10);
 
-/// This node's administration.
+/// This node's admin service.
 #[derive(Debug, Clone)]
 pub struct LocalAdmin {
     broker: Arc<Broker>,
     cluster: String,
-    /// How writes are flushed, for the record.
+    /// The flush mode, for status reports.
     flush: &'static str,
 }
 
 impl LocalAdmin {
-    /// Administers `broker`, a member of `cluster`.
+    /// Creates the service for `broker`, a member of `cluster`.
     pub fn new(broker: Arc<Broker>, cluster: String, flush: &'static str) -> Self {
         LocalAdmin { broker, cluster, flush }
     }
@@ -73,7 +72,7 @@ impl LocalAdmin {
         &self.broker
     }
 
-    /// How much of a topic is kept, and the version of that.
+    /// A topic's retention setting and its version.
     fn retention(&self, topic: &Topic) -> (command::Retention, u64) {
         let version = self.version(SettingKind::Retention, topic.as_str());
         (self.broker.view().retention(topic), version)
@@ -83,7 +82,7 @@ impl LocalAdmin {
         self.broker.view().setting_version(&SettingOf { kind, name: name.to_owned() })
     }
 
-    /// This node has led until a moment ago.
+    /// The status for a call during which this node lost leadership.
     fn elsewhere(&self) -> Status {
         match self.leading() {
             Err(status) => status,
@@ -91,13 +90,13 @@ impl LocalAdmin {
         }
     }
 
-    /// Only the leader can answer: others say so to the node that asked.
+    /// Fails unless this node is the leader, with a status that the calling node understands.
     fn leading(&self) -> Result<(), Status> {
         self.broker.leading().map_err(|error| gateway::status::refusal(&miss(&error)))
     }
 }
 
-/// What the caller is told of a failure. `Err` for what another node may do better.
+/// Converts an error for the response. Returns `Err` if another node may be able to serve the call.
 pub(super) fn told(error: &Error) -> Result<WireError, Status> {
     if let Err(missed) = status::answer(error) {
         return Err(gateway::status::refusal(&missed));
@@ -662,7 +661,7 @@ impl Admin for LocalAdmin {
     }
 }
 
-/// The policy that a request names, if it names one.
+/// The backoff policy of a request, if it has one.
 fn backoff(
     steps_ms: Vec<u64>,
     exponential: Option<ExponentialBackoff>,

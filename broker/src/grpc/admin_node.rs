@@ -1,5 +1,4 @@
-//! Administration of this very node: what it counts, what it is set to, its snapshots; and what it
-//! has delivered.
+//! The admin RPCs for this node's statistics, settings and snapshots, and for in-flight deliveries.
 
 use std::time::Instant;
 

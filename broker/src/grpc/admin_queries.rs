@@ -1,4 +1,4 @@
-//! Administration of offsets and messages: what comes over the wire and what goes back.
+//! Wire conversions of the admin RPCs for offsets, message queries and timers.
 
 use proto::{
     BrokerName, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic,
@@ -126,12 +126,12 @@ fn reading(wire: WireReading) -> Option<Reading> {
     }
 }
 
-/// 0 is for no end.
+/// 0 means no upper bound.
 fn end(until_ms: u64) -> Timestamp {
     Timestamp(if until_ms == 0 { u64::MAX } else { until_ms })
 }
 
-/// 0 is for no limit of the caller's.
+/// 0 means that the caller sets no limit.
 fn most(max: u32) -> usize {
     if max == 0 { usize::MAX } else { max as usize }
 }

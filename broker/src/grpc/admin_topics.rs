@@ -1,4 +1,4 @@
-//! Topics as the admin service carries them.
+//! Wire conversions of topics for the admin service.
 
 use proto::{
     BrokerName, Topic,

@@ -1,4 +1,4 @@
-//! Changes by administrators, as they come over the wire.
+//! The admin `Change` RPC: deletions, switches, quotas, retention and live settings.
 
 use std::time::Instant;
 
@@ -11,8 +11,8 @@ use crate::{
     ops::Broker,
 };
 
-/// Performs one change; false if there is nothing to delete. Then the outcome is the one that was
-/// asked for: whoever repeats a deletion of which the answer was lost must not be told otherwise.
+/// Performs one change. Returns false if there was nothing to delete. That is not an error, because
+/// a deletion retried after a lost response must still succeed.
 pub(super) async fn change(
     broker: &Broker,
     request: ChangeRequest,
@@ -79,7 +79,7 @@ fn limited(wire: &admin::Quota) -> Result<Limited, Error> {
     })
 }
 
-/// A quota as it is listed, with its version.
+/// Converts a quota and its version for a listing.
 pub(super) fn quota((of, quota): (Limited, Quota), version: u64) -> admin::Quota {
     let (kind, name) = match of {
         Limited::Topic(topic) => (LimitedKind::Topic, topic.to_string()),

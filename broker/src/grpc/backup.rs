@@ -1,4 +1,4 @@
-//! Backups: this replica's copy, to whoever keeps it.
+//! The backup service, which streams this replica's data to a backup client.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,22 +18,22 @@ use tracing::info;
 use super::local::miss;
 use crate::{Error, ops::Broker};
 
-/// Bytes per message, at the most and at the least.
+/// Minimum and maximum bytes per chunk.
 const CHUNK: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 20;
-/// Messages per second, if they are slow: a keeper must not take the pause for silence.
+/// Chunks per second under a low rate limit, so that the client does not time out between them.
 const PER_SECOND: u64 = 4;
-/// Messages on their way from the disk to the network.
+/// Chunks buffered between the disk and the network.
 const AHEAD: usize = 4;
-/// How often this node says that it is at work.
+/// Interval between `Busy` keep-alive messages.
 const BUSY_EVERY: Duration = Duration::from_secs(1);
-/// For the confirmation that this node leads.
+/// Timeout for confirming that this node is the leader.
 const MARK_WAIT: Duration = Duration::from_secs(10);
-/// For a replica that lags to reach what is asked for.
+/// Timeout for a lagging replica to reach the requested index.
 const REACH_WAIT: Duration = Duration::from_secs(60);
-/// A keeper that is silent for so long is given up.
+/// Timeout for an unresponsive backup client.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// This node's backups.
+/// This node's backup service.
 #[derive(Debug, Clone)]
 pub struct BackupService {
     broker: Arc<Broker>,
@@ -43,7 +43,7 @@ pub struct BackupService {
 type Answers = mpsc::Sender<Result<TakeResponse, Status>>;
 
 impl BackupService {
-    /// Copies of `broker`, a member of `cluster`.
+    /// Creates the service for `broker`, a member of `cluster`.
     pub fn new(broker: Arc<Broker>, cluster: String) -> Self {
         BackupService { broker, cluster }
     }
@@ -72,7 +72,7 @@ impl BackupService {
                 Err(status)
             }
         };
-        // A keeper that has gone needs no answer.
+        // The client may have disconnected.
         let _ = answers.send(last).await;
     }
 
@@ -147,7 +147,7 @@ fn wish(begin: &Begin, rate: Option<u64>) -> Wish {
     Wish { reach, rate, deadline: Instant::now() + REACH_WAIT }
 }
 
-/// Sends what is wanted of a file, and returns how many bytes that was.
+/// Sends the requested part of a file, and returns its size in bytes.
 async fn feed(
     backup: &raft::Backup,
     part: Part,
@@ -157,7 +157,7 @@ async fn feed(
     let number = usize::try_from(part.file).expect("indexes fit");
     let no_file = || Status::invalid_argument("a file or a part that was not offered");
     let len = backup.len(number).filter(|len| part.from <= *len).ok_or_else(no_file)?;
-    // First of all, so that nothing damaged leaves this node.
+    // Checksum first, so that no corrupt data leaves this node.
     let crc = backup.checksum(number).await.map_err(|error| refusal(&error))?;
     let mut at = part.from;
     while at < len {
@@ -175,7 +175,7 @@ async fn busy(answers: Answers) {
     let mut ticks = interval(BUSY_EVERY);
     loop {
         ticks.tick().await;
-        // While the keeper has not read what is there, it knows that this node is at work.
+        // If the channel is full, the unread messages serve as the keep-alive.
         let _ = answers.try_send(answer(Step::Busy(Busy {})));
     }
 }
@@ -199,7 +199,7 @@ async fn next(requests: &mut Streaming<TakeRequest>) -> Result<take_request::Ste
     message.and_then(|message| message.step).ok_or_else(ended)
 }
 
-/// Nothing of a backup changes anything here.
+/// Converts a backup error to a status. A failed backup changes nothing on this node.
 fn refusal(error: &BackupError) -> Status {
     let mut text = error.to_string();
     let mut source = std::error::Error::source(error);

@@ -1,4 +1,4 @@
-//! ChangeInvisibleDuration: renews a delivery or gives it back.
+//! ChangeInvisibleDuration: renews or releases a delivery.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ impl Edge {
         let outcome = async {
             let group = ConsumerGroup::from_resource(group.as_ref())?;
             let topic = Topic::from_resource(topic.as_ref())?;
-            // Absent means at once; what cannot be a duration is negative.
+            // An absent duration means zero; one that does not convert is negative.
             let negative = Error::InvisibleTooSmall { asked: Duration::ZERO, min: Duration::ZERO };
             let wait = wait.unwrap_or(Some(Duration::ZERO)).ok_or(negative)?;
             let delivery = (group, topic, receipt_handle.as_str());
@@ -34,8 +34,8 @@ impl Edge {
             Ok(()) => status::ok(),
             Err(error) => status::answer(&error)?,
         };
-        // The delivery keeps its name, so old and new handle are one; after a refusal the client
-        // goes on with the one that it has.
+        // The delivery keeps its id, so the new handle equals the old one. After a rejection the
+        // client also continues with its old handle.
         let receipt_handle = request.receipt_handle;
         Ok(ChangeInvisibleDurationResponse { status: Some(status), receipt_handle })
     }

@@ -175,7 +175,7 @@ fn groups_of(broker: &Broker, topic: &Topic) -> Vec<String> {
     groups.into_iter().collect()
 }
 
-/// If one send must go to another leader, all do: their nonces keep them from being stored twice.
+/// If one send must be retried at another leader, all are: their nonces prevent duplicates.
 async fn send(
     broker: &Broker,
     sends: classic::Sends,

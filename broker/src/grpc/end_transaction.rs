@@ -1,4 +1,4 @@
-//! EndTransaction: a producer says what became of its transaction.
+//! EndTransaction: a producer commits or rolls back its transaction.
 
 use std::time::Instant;
 
@@ -33,7 +33,7 @@ impl Edge {
     }
 }
 
-/// A client that does not know yet says so: it is asked again.
+/// `None` if the client does not know the outcome yet; the transaction is checked again later.
 fn verdict_of(resolution: i32) -> Result<Option<Verdict>, Error> {
     match TransactionResolution::try_from(resolution) {
         Ok(TransactionResolution::Commit) => Ok(Some(Verdict::Commit)),

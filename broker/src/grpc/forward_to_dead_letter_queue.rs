@@ -1,4 +1,4 @@
-//! ForwardMessageToDeadLetterQueue: a consumer that keeps order gives a message up.
+//! ForwardMessageToDeadLetterQueue: a FIFO consumer moves a message to the dead-letter queue.
 
 use gateway::{Caller, Miss};
 use proto::{

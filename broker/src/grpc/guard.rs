@@ -1,8 +1,8 @@
-//! Which calls take an operator, where `admin.secret_file` is set: those that change what others
-//! rely on, and those that copy everything.
+//! Requires the operator's HMAC token, if `admin.secret_file` is set, for calls that change shared
+//! state or copy all data.
 //!
-//! It sits before all services, so that no call goes past it: neither one that came from another
-//! node nor one that only says so.
+//! The layer wraps all services, so no call bypasses it, including calls that come from another
+//! node or claim to.
 
 use std::{
     sync::Arc,
@@ -15,20 +15,20 @@ use tonic::{Status, body::Body};
 use tower::{Layer, Service};
 use tracing::warn;
 
-/// Lets everything pass while there is no secret.
+/// The layer that checks the token. Admits every call if no secret is set.
 #[derive(Debug, Clone)]
 pub struct Guard {
     secret: Option<Arc<OperatorSecret>>,
 }
 
 impl Guard {
-    /// Asks for a proof of this secret.
+    /// Requires a token made with this secret.
     pub fn new(secret: Option<OperatorSecret>) -> Self {
         Guard { secret: secret.map(Arc::new) }
     }
 
     /// # Errors
-    /// UNAUTHENTICATED: the call takes an operator, and this is none.
+    /// UNAUTHENTICATED if the call requires an operator and has no valid token.
     #[allow(clippy::result_large_err, reason = "tonic's own error type")]
     fn admit(&self, request: &http::Request<Body>) -> Result<(), Status> {
         let Some(secret) = &self.secret else { return Ok(()) };
@@ -103,7 +103,7 @@ mod tests {
         "/apache.rocketmq.v2.Admin/ResetGroupOffset",
     ];
 
-    /// Calls of these services that anybody may make: they only look, or do what any consumer can.
+    /// Calls of these services that need no token: they only read, or do what any consumer can.
     const OPEN: [&str; 25] = [
         "AddSubscriptions",
         "ListQueueConfigs",

@@ -1,4 +1,4 @@
-//! What the gateway in this process asks of the broker.
+//! The broker's implementation of [`Local`], which the gateway in this process calls.
 
 use std::{sync::Arc, time::Instant};
 
@@ -28,19 +28,19 @@ use crate::{
     ops::{Broker, LONGEST_LOOK_UP},
 };
 
-/// The broker as the gateway sees it.
+/// Adapts the broker to the gateway.
 #[derive(Debug, Clone)]
 pub struct Edge {
     pub(super) broker: Arc<Broker>,
 }
 
 impl Edge {
-    /// Translates for `broker`.
+    /// Creates the adapter for `broker`.
     pub fn new(broker: Arc<Broker>) -> Self {
         Edge { broker }
     }
 
-    /// Counts an RPC that began at `start`; 0 is the code of what goes back to the gateway.
+    /// Records an RPC that began at `start`. A call that is returned to the gateway has code 0.
     pub(super) fn count<T>(
         &self,
         rpc: Rpc,
@@ -53,7 +53,7 @@ impl Edge {
     }
 }
 
-/// The miss that an error of a look-up is. A rejection cannot come of looking.
+/// Converts the error of a lookup to a [`Miss`]. A lookup is not expected to be rejected.
 pub(super) fn miss(error: &Error) -> Miss {
     match status::answer(error) {
         Err(miss) => miss,

@@ -1,4 +1,4 @@
-//! Members of this broker group, as administrators see and change them over the wire.
+//! The admin RPCs that show and change the members of this broker group.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use raft::{Change, ChangeError, ChangeRefusal, Member, MemberProgress, NodeId, R
 use super::admin::deadline;
 use crate::ops::Broker;
 
-/// Another node may do better.
+/// This node is not the leader; another may be able to serve the call.
 pub(super) struct NotLeading;
 
 pub(super) async fn change(
@@ -45,7 +45,7 @@ pub(super) async fn change(
         ChangeError::Busy(_) | ChangeError::NotHandedOver(_) | ChangeError::Stopped => {
             Fate::NotDone
         }
-        // It comes by itself.
+        // These conditions are transient.
         ChangeError::Refused(ChangeRefusal::Lags { .. } | ChangeRefusal::NotConnected { .. }) => {
             Fate::NotDone
         }
@@ -91,7 +91,7 @@ fn id(node: u64) -> Result<NodeId, String> {
     Ok(NodeId(node))
 }
 
-/// Where a node said that it waits, or is a member already.
+/// The Raft address of a node that is waiting to join or is already a member.
 fn waits_at(broker: &Broker, node: NodeId) -> Result<String, String> {
     let replication = broker.group.replication();
     let waiting = replication.map(|replication| replication.waiting).unwrap_or_default();
@@ -110,7 +110,7 @@ fn waits_at(broker: &Broker, node: NodeId) -> Result<String, String> {
     })
 }
 
-/// `None` unless this node leads.
+/// `None` unless this node is the leader.
 pub(super) fn status(broker: &Broker) -> Option<RaftStatusResponse> {
     let Replication { term, leader, last, members, waiting, change, survives } =
         broker.group.replication()?;

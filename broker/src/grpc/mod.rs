@@ -1,4 +1,4 @@
-//! The edge: translation between the wire and the operations, one file an RPC.
+//! gRPC adapters: translation between wire messages and the broker's operations.
 
 mod ack_message;
 mod admin;

@@ -67,7 +67,7 @@ fn answered(outcome: Result<QueueOffset, Error>) -> Result<(proto::v2::Status, i
     })
 }
 
-/// The topic, and one of its queues by number.
+/// Parses the topic and the id of a message queue.
 pub(super) fn queue(wire: Option<&MessageQueue>) -> Result<(Topic, QueueId), Error> {
     let topic = Topic::from_resource(wire.and_then(|queue| queue.topic.as_ref()))?;
     let id = wire.map_or(0, |queue| queue.id);
@@ -88,7 +88,7 @@ fn spot(request: &QueryOffsetRequest) -> Result<Spot, Error> {
         Ok(QueryOffsetPolicy::Timestamp) => {
             let time = request.timestamp.as_ref();
             let time = time.ok_or(bad("timestamp", "must be set for this policy"))?;
-            // Whatever is before 1970 is before the first message.
+            // A time before 1970 precedes the first message, so it is clamped.
             let seconds = u64::try_from(time.seconds).unwrap_or(0);
             let millis = u64::try_from(time.nanos).unwrap_or(0) / 1_000_000;
             Ok(Spot::Time(Timestamp(seconds.saturating_mul(1000).saturating_add(millis))))

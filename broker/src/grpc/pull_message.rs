@@ -1,5 +1,5 @@
-//! PullMessage: answers at once with a stream and waits in it. Nothing is taken, so whoever goes away
-//! leaves nothing behind.
+//! PullMessage: returns a stream at once and long-polls inside it. A pull takes no messages, so a
+//! disconnect needs no cleanup.
 
 use std::{sync::Arc, time::Instant};
 
@@ -65,13 +65,13 @@ fn parse(
 
 type Parts = std::pin::Pin<Box<dyn Stream<Item = Result<PullMessageResponse, Status>> + Send>>;
 
-/// The status, the messages, and where to go on.
+/// The response stream: status, messages, next offset.
 fn answer(broker: &Broker, pulled: Result<Pulled, Error>, start: Instant) -> Parts {
     let status = match &pulled {
         Ok(pulled) => told(pulled),
         Err(error) => match status::answer(error) {
             Ok(status) => status,
-            // Nothing was told yet: the gateway asks whoever leads now.
+            // Nothing has been sent yet, so the gateway retries at the current leader.
             Err(miss) => return Box::pin(stream::iter([Err(refusal(&miss))])),
         },
     };
@@ -82,7 +82,7 @@ fn answer(broker: &Broker, pulled: Result<Pulled, Error>, start: Instant) -> Par
     let next = i64::try_from(pulled.next.0).unwrap_or(i64::MAX);
     let rest =
         messages.into_iter().map(|m| Content::Message(m.bytes)).chain([Content::NextOffset(next)]);
-    // What is being written counts as in progress.
+    // Hold the lease: bytes count as in flight until they are written.
     let rest = rest.map(move |content| {
         let _lease = &pulled;
         Ok(part(content))

@@ -1,4 +1,4 @@
-//! RecallMessage: a producer takes a delayed message back.
+//! RecallMessage: a producer cancels a delayed message.
 
 use std::time::Instant;
 

@@ -1,4 +1,5 @@
-//! ReceiveMessage: answers at once with a stream, waits in it, and takes back what nobody reads.
+//! ReceiveMessage: returns a stream at once, long-polls inside it, and releases the messages that
+//! the client does not read.
 
 use std::{
     collections::VecDeque,
@@ -85,14 +86,15 @@ fn parse(
     })
 }
 
-/// The client makes it up, so that its hash is as good.
+/// The id is an opaque string chosen by the client, so its hash serves equally well.
 fn attempt_id(text: Option<&str>) -> Option<u64> {
     text.filter(|text| !text.is_empty()).map(tag_hash)
 }
 
 type Outcome = Result<Batch, Error>;
 
-/// Waits, pops and hands over. A client that goes away while it waits takes nothing along.
+/// Waits for messages, pops them and passes them to the stream. Nothing is popped for a client that
+/// disconnects while it waits.
 async fn serve(broker: Arc<Broker>, poll: Poll, crc32: bool, mut result: oneshot::Sender<Outcome>) {
     let start = Instant::now();
     let outcome = loop {
@@ -110,8 +112,8 @@ async fn serve(broker: Arc<Broker>, poll: Poll, crc32: bool, mut result: oneshot
                     false => broker.take(&poll, taking).await,
                 };
                 match taken {
-                    // Others were faster, or the leader before: that says nothing about what is ready
-                    // now. So there is another look, also when the time to wait is over.
+                    // Other calls or the previous leader won these messages, but others may be
+                    // available. So try again, even if the polling time has elapsed.
                     Ok(delivery) if delivery.messages.is_empty() && !is_last && poll.has_time() => {
                     }
                     other => break other,
@@ -126,12 +128,12 @@ async fn serve(broker: Arc<Broker>, poll: Poll, crc32: bool, mut result: oneshot
     };
     broker.metrics.answered(Rpc::Receive, status.code, start.elapsed());
     let outcome = outcome.map(|delivery| Batch::new(broker, poll, delivery));
-    // Whoever does not want it any more drops it, and that gives the messages back.
+    // If the receiver is gone, dropping the batch releases its messages.
     let _ = result.send(outcome);
 }
 
-/// Messages on their way to a client. An access point that named the call says what became of
-/// them; otherwise they are taken back if this is dropped before all were written.
+/// Messages being written to a client. If the access point gave the call an id, it reports the
+/// outcome. Otherwise the messages are released if this is dropped before all are written.
 struct Batch {
     broker: Arc<Broker>,
     rest: VecDeque<ReceiveMessageResponse>,
@@ -183,7 +185,7 @@ fn item(content: Content) -> ReceiveMessageResponse {
     ReceiveMessageResponse { content: Some(content) }
 }
 
-/// The stream that the client reads: status, messages, time of delivery.
+/// The response stream: status, messages, delivery timestamp.
 struct Answer {
     state: State,
 }
@@ -219,7 +221,7 @@ impl Stream for Answer {
                     Ready::Ready(Ok(batch)) => State::Writing(Box::new(batch)),
                     Ready::Ready(Err(error)) => match status::answer(&error) {
                         Ok(status) => State::telling(status),
-                        // Nothing was told yet: the gateway asks whoever leads now.
+                        // Nothing has been sent yet, so the gateway retries at the current leader.
                         Err(miss) => {
                             self.state = State::Done;
                             return Ready::Ready(Some(Err(refusal(&miss))));
@@ -246,7 +248,7 @@ trait PollOutcome {
 }
 
 impl PollOutcome for oneshot::Receiver<Outcome> {
-    /// A server that vanished is one that stops.
+    /// A dropped sender means that the server is stopping.
     fn poll_outcome(self: Pin<&mut Self>, context: &mut Context<'_>) -> Ready<Outcome> {
         self.poll(context).map(|result| result.unwrap_or(Err(Error::Stopped)))
     }

@@ -1,4 +1,5 @@
-//! What of this replica is compared with the others.
+//! The service that returns this replica's digest and segment checksums, for comparison with other
+//! replicas.
 
 use std::{
     sync::Arc,
@@ -22,13 +23,13 @@ use crate::{
     ops::{Broker, unexpected},
 };
 
-/// How long a replica may take to come as far as the mark.
+/// Timeout for a replica to apply the log up to the mark.
 const CATCH_UP: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(10);
-/// Segments that were read and not taken yet.
+/// Segment results buffered ahead of the client.
 const AHEAD: usize = 4;
 
-/// Compares this node's replica.
+/// Serves comparisons of this node's replica.
 #[derive(Debug, Clone)]
 pub struct ReplicaService {
     broker: Arc<Broker>,
@@ -37,7 +38,7 @@ pub struct ReplicaService {
 type Parts = mpsc::Sender<Result<ReadResponse, Status>>;
 
 impl ReplicaService {
-    /// Of `broker`.
+    /// Creates the service for `broker`.
     pub fn new(broker: Arc<Broker>) -> ReplicasServer<Self> {
         ReplicasServer::new(ReplicaService { broker })
     }
@@ -106,7 +107,7 @@ impl Replicas for ReplicaService {
         let node_id = self.broker.group.status().node_id.0;
         let (sender, parts) = mpsc::channel(AHEAD);
         let first = ReadResponse { part: Some(Part::Digest(Digest { node_id, digest })) };
-        // There is room for the first.
+        // The channel is new, so it has capacity.
         let _ = sender.try_send(Ok(first));
         if !digest_only {
             let this = self.clone();

@@ -1,4 +1,4 @@
-//! SendMessage: one answer for each message, in order; all stored or none.
+//! SendMessage: stores all messages or none, and returns one result per message, in order.
 
 use gateway::{Caller, Miss};
 use proto::{
@@ -28,7 +28,7 @@ impl Edge {
 
 fn stored(sent: Vec<Sent>) -> SendMessageResponse {
     let entry = |sent: Sent| SendResultEntry {
-        // The text is in the answer's own status; here it would be one for each message.
+        // The response's own status has the text; it is not repeated for each message.
         status: Some(Status { code: Code::Ok.into(), message: String::new() }),
         message_id: sent.message_id,
         offset: sent.offset.map_or(0, |offset| i64::try_from(offset.0).unwrap_or(i64::MAX)),

@@ -1,4 +1,5 @@
-//! What access points tell this leader about their clients, and what they are told.
+//! The session service: access points report their clients to this leader, and receive settings and
+//! commands.
 
 use std::{collections::HashSet, pin::Pin, sync::Arc, time::Instant};
 
@@ -24,7 +25,7 @@ use crate::{
     sessions::SessionId,
 };
 
-/// Messages on their way to an access point that does not read.
+/// Maximum messages queued for an access point that is not reading.
 const DOWN_MAX: usize = 64;
 
 /// Serves access points, this node's own included.
@@ -34,18 +35,18 @@ pub struct SessionService {
 }
 
 impl SessionService {
-    /// Serves for `broker`.
+    /// Creates the service for `broker`.
     pub fn new(broker: Arc<Broker>) -> Self {
         SessionService { broker }
     }
 }
 
-/// Access points are nodes: they are told the fate, not a RocketMQ code.
+/// Access points are nodes, so they get the outcome instead of a RocketMQ code.
 pub(super) fn refuse(error: &Error) -> Status {
     gateway::status::refusal(&miss(error))
 }
 
-/// A name that no node of ours would send.
+/// An invalid name, which no RaftMQ node would send.
 fn bad_name(error: &proto::InvalidName) -> Status {
     Status::invalid_argument(error.to_string())
 }
@@ -120,15 +121,15 @@ impl Sessions for SessionService {
     }
 }
 
-/// What is known of an access point that speaks.
+/// The state of one access point's session.
 struct Session {
     id: SessionId,
-    /// Its boot id, once it has introduced itself.
+    /// Its boot id, once it has sent `Hello`.
     access_point: Option<u64>,
     clients: HashSet<ClientId>,
 }
 
-/// One access point, until it goes or another node leads.
+/// Serves one access point until it disconnects or this node loses leadership.
 async fn converse(
     broker: Arc<Broker>,
     incoming: Streaming<Up>,
@@ -142,7 +143,8 @@ async fn converse(
         broker.access_point_closed(access_point, id);
     }
     if !session.clients.is_empty() && broker.leading().is_ok() && !*broker.stopping().borrow() {
-        // If it died, so did its connections to them, perhaps with answers that seemed to be read.
+        // If it crashed, its client connections broke too, possibly losing responses reported as
+        // read.
         broker.doubt(session.clients);
     }
 }
@@ -163,7 +165,7 @@ async fn follow(
                     if let Err(mismatch) = understood(&up) {
                         warn!(%mismatch, "access point has an incompatible protocol version");
                         let end = Status::failed_precondition(mismatch.to_string());
-                        // It may have gone itself.
+                        // The access point may already have disconnected.
                         let _ = down.try_send(Err(end));
                         return;
                     }
@@ -179,7 +181,7 @@ async fn follow(
                 Ok(group) => {
                     let settings = broker.group_settings(&group);
                     let event = Down { event: Some(down::Event::Settings(settings)) };
-                    // An access point that does not read so much is better off with a new session.
+                    // An access point that is this far behind is better served by a new session.
                     if down.try_send(Ok(event)).is_err() {
                         return;
                     }
@@ -194,7 +196,7 @@ async fn follow(
                     _ => None,
                 };
                 let end = hop::not_done("no longer the leader", leader.as_deref());
-                // It may have gone itself.
+                // The access point may already have disconnected.
                 let _ = down.try_send(Err(end));
                 return;
             }
@@ -205,7 +207,7 @@ async fn follow(
     }
 }
 
-/// Whether an access point that introduces itself speaks a version of ours.
+/// Checks that a `Hello` names a protocol version that this node supports.
 fn understood(up: &Up) -> Result<(), wire::Mismatch> {
     let Some(up::Event::Hello(hello)) = &up.event else { return Ok(()) };
     let theirs = wire::Versions::told(hello.wire_oldest, hello.wire_newest);
@@ -228,7 +230,7 @@ fn hear(broker: &Arc<Broker>, session: &mut Session, up: Up) {
             for conflict in broker.clients().announce(&client, now) {
                 warn!(%conflict, "conflicting subscriptions");
             }
-            // A producer can be asked about transactions.
+            // A new producer may be able to take transaction checks.
             broker.view().check_alarm().ring();
         }
         Some(up::Event::Receipt(receipt)) => {
@@ -259,7 +261,7 @@ fn hear(broker: &Arc<Broker>, session: &mut Session, up: Up) {
 fn depart(broker: &Arc<Broker>, gone: &Gone, now: Instant) {
     let Ok(id) = gone.client_id.parse::<ClientId>() else { return };
     if !gone.terminated {
-        // Its connection broke, perhaps with an answer that seemed to be read.
+        // Its connection broke, possibly losing a response reported as read.
         broker.doubt([id.clone()]);
     }
     let departed = broker.clients().gone(&id, gone.terminated, now);

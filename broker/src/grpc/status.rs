@@ -1,4 +1,4 @@
-//! The one place of this crate where an outcome becomes a RocketMQ code.
+//! Maps errors to RocketMQ status codes. No other module of this crate names a code.
 #![deny(clippy::wildcard_enum_match_arm)]
 
 use gateway::Miss;
@@ -13,8 +13,8 @@ use crate::{
     error::LiteError,
 };
 
-/// What the client is told. `Err` for what is not the client's business: the gateway asks another
-/// node, or says that nobody knows.
+/// The status for the client. Returns `Err` for errors that the gateway handles, by trying another
+/// node or reporting an unknown outcome.
 pub fn answer(error: &Error) -> Result<v2::Status, Miss> {
     if let Error::NotLeader { leader } = error {
         return Err(Miss::NotLeader { leader: leader.clone() });
@@ -28,27 +28,27 @@ pub fn answer(error: &Error) -> Result<v2::Status, Miss> {
     Ok(of(error))
 }
 
-/// The same, with a code for every case.
+/// Like [`answer`], but with a status for every error.
 pub fn of(error: &Error) -> v2::Status {
     v2::Status { code: code(error).into(), message: error.to_string() }
 }
 
-/// All went well.
+/// The success status.
 pub fn ok() -> v2::Status {
     v2::Status { code: Code::Ok.into(), message: "OK".to_owned() }
 }
 
-/// A poll that ended without a message.
+/// The status of a poll that ended without a message.
 pub fn no_new_message() -> v2::Status {
     v2::Status { code: Code::MessageNotFound.into(), message: "no new message".to_owned() }
 }
 
-/// A pull from an offset that is none to pull from.
+/// The status of a pull from an illegal offset.
 pub fn misplaced(why: crate::ops::Misplaced) -> v2::Status {
     v2::Status { code: Code::IllegalOffset.into(), message: why.to_string() }
 }
 
-/// The status of a request whose entries ended so: theirs if they ended alike.
+/// The overall status of a request: that of its entries if they all have the same code.
 pub fn common(entries: &[v2::Status]) -> v2::Status {
     let told =
         |code: Code, message: &str| v2::Status { code: code.into(), message: message.into() };
@@ -168,7 +168,7 @@ fn rejection_code(rejection: Rejection) -> Code {
         | Rejection::TransactionRolledBack
         | Rejection::TransactionParked => Code::InvalidTransactionId,
         Rejection::TooManyTransactions { .. } => Code::TooManyRequests,
-        // Some will fire; until then there is no room.
+        // Transient: capacity frees up as timers fire.
         Rejection::TooManyTimers { .. } => Code::TooManyRequests,
         Rejection::Lite(LiteRejection::NotLite) => Code::IllegalTopic,
         Rejection::Lite(LiteRejection::NotBound) => Code::IllegalConsumerGroup,
@@ -180,7 +180,7 @@ fn rejection_code(rejection: Rejection) -> Code {
             | LiteRejection::GroupLimit { .. }
             | LiteRejection::TooManySubscriptions { .. },
         ) => Code::LiteSubscriptionQuotaExceeded,
-        // The leader made the command: its fault, not the client's.
+        // The leader built the command, so this is not a client error.
         Rejection::BadPick => Code::InternalServerError,
     }
 }

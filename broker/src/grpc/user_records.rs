@@ -32,7 +32,7 @@ impl UserRecordService {
     }
 }
 
-/// In every mode: the others let any caller pass for a node.
+/// Checked in every auth mode, because some modes let any caller pose as a node.
 fn from_node<T>(request: Request<T>) -> Result<T, Status> {
     match request.extensions().get::<Arrival>() {
         Some(arrival) if arrival.node => Ok(request.into_inner()),

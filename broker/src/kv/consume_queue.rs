@@ -1,13 +1,13 @@
-//! Consume queues: what a queue's offsets refer to.
+//! Consume queue records, which map queue offsets to log positions.
 //!
 //! ```text
 //! key    topic id 4 | queue 4 | last offset of the run 8
 //! value  entry 28 * n:  position 8 | length 4 | tag hash 8 | visible time 8
 //! ```
-//! Entries that were appended together share a record, a run of up to [`RUN_MAX`]. A run's key is
-//! its last offset, so that the first key at or after an offset is the run that holds it. Runs of
-//! a queue follow each other without a gap. How entries are grouped into runs depends on how
-//! commands were batched, and nobody can observe it.
+//! Entries appended together share a record: a run of up to [`RUN_MAX`]. A run is keyed by its last
+//! offset, so the first key at or after an offset belongs to the run that contains it. The runs of
+//! a queue are contiguous. Run boundaries depend on how commands were batched, and are not
+//! observable.
 
 use std::ops::ControlFlow;
 
@@ -17,16 +17,16 @@ use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::{Batch, Error, Family, Kv, TopicId, corrupt};
 
-/// Entries in one record: 3.5 KiB, a block of the store.
+/// Maximum entries per record: 3.5 KiB, about one block of the store.
 pub const RUN_MAX: usize = 128;
 
 const ENTRY: usize = 28;
 const RECORD: &str = "consume queue";
 
-/// What a queue offset refers to.
+/// A consume queue entry: the location and metadata of one message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry {
-    /// Where the message lies in the log.
+    /// Position of the message in the log.
     pub position: LogOffset,
     pub len: u32,
     /// 0 for a message without a tag.
@@ -55,7 +55,7 @@ impl Run<'_> {
     }
 }
 
-/// Writes entries that follow each other from `first` on.
+/// Writes consecutive entries, starting at offset `first`.
 pub fn put<'a>(
     batch: &mut Batch,
     topic: TopicId,
@@ -78,10 +78,10 @@ pub fn put<'a>(
     }
 }
 
-/// Shows the runs of a queue from the one that holds `from` on, until `visit` breaks.
+/// Visits the runs of a queue, starting with the one that contains `from`, until `visit` breaks.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn scan(
     kv: &dyn Kv,
     topic: TopicId,
@@ -96,7 +96,7 @@ pub fn scan(
     })
 }
 
-/// Deletes each run of a queue that the store holds.
+/// Deletes every stored run of a queue.
 pub(crate) fn delete_all(
     kv: &dyn Kv,
     batch: &mut Batch,
@@ -110,11 +110,11 @@ pub(crate) fn delete_all(
     })
 }
 
-/// Writes the run that holds the first of `offsets` anew, with the positions that entries in it
-/// have now, and says how many of `offsets` lie in it. They ascend.
+/// Rewrites the run that contains the first of `offsets` with the entries' new positions. Returns
+/// how many of `offsets` are in that run. `offsets` must ascend.
 ///
 /// # Errors
-/// The store cannot be read, holds a damaged record, or no run holds the offset.
+/// The store cannot be read, holds a corrupt record, or no run holds the offset.
 pub fn carry(
     kv: &dyn Kv,
     batch: &mut Batch,
@@ -146,7 +146,7 @@ pub fn carry(
     Ok(done)
 }
 
-/// Where the run lies that ends with this offset.
+/// The key of the run that ends at this offset.
 pub(super) fn key(topic: TopicId, queue: QueueId, last: QueueOffset) -> [u8; 16] {
     let mut key = [0; 16];
     key[..4].copy_from_slice(&topic.0.to_be_bytes());

@@ -1,10 +1,10 @@
-//! Consumer groups.
+//! Consumer group records: name and settings.
 //!
 //! ```text
 //! key    03 | consumer group id 4
 //! value  name length 2, name | settings as in the PutGroup command
 //! ```
-//! Changed by PutGroup, removed by DeleteGroup.
+//! Written by PutGroup, deleted by DeleteGroup.
 
 use std::ops::ControlFlow;
 
@@ -21,7 +21,7 @@ pub fn put(batch: &mut Batch, id: ConsumerGroupId, name: &ConsumerGroup, config:
 /// Every consumer group, in the order of ids.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv) -> Result<Vec<(ConsumerGroupId, ConsumerGroup, GroupConfig)>, Error> {
     const RECORD: &str = "consumer group";
     let mut groups = Vec::new();

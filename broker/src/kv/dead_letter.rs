@@ -1,10 +1,10 @@
-//! Where dead letters come from.
+//! Origin records of dead letters.
 //!
 //! ```text
 //! key    10 | topic id 4 | queue 4 | offset 8       of the dead-letter queue
 //! value  topic id 4 | queue 4 | offset 8 | attempts 4
 //! ```
-//! Written when a message becomes a dead letter, read when it is put back, deleted when the dead
+//! Written when a message is dead-lettered, read when it is redriven, and deleted when the dead
 //! letter expires.
 
 use bytes::{Buf, BufMut};
@@ -12,16 +12,16 @@ use proto::{QueueId, QueueOffset};
 
 use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 
-/// A message of a queue.
+/// One entry of a queue.
 pub type Place = (TopicId, QueueId, QueueOffset);
 
-/// What a dead letter was before.
+/// The original queue entry of a dead letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Origin {
     pub topic: TopicId,
     pub queue: QueueId,
     pub offset: QueueOffset,
-    /// Deliveries that it had.
+    /// Number of delivery attempts made.
     pub attempts: u32,
 }
 
@@ -32,7 +32,7 @@ pub fn put(batch: &mut Batch, place: Place, origin: &Origin) {
 /// The origin of the message at `place`, if it is a dead letter.
 ///
 /// # Errors
-/// The store cannot be read, or the record is damaged.
+/// The store cannot be read, or the record is corrupt.
 pub fn get(kv: &dyn Kv, place: Place) -> Result<Option<Origin>, Error> {
     let key = key(place);
     let Some(value) = kv.get(Family::State, &key)? else { return Ok(None) };

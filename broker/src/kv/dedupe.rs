@@ -1,11 +1,11 @@
-//! Sends seen lately, so that a repeated one is not stored twice.
+//! Dedup records of recent sends, so that a retried send is not stored twice.
 //!
 //! ```text
 //! key    number of the first 8
 //! value  stamp 8 | seen 32 * n:  id 16 | topic id 4 | queue 4 | offset 8
 //! ```
-//! Numbers count every remembered send of the broker group. A record holds what one log entry
-//! brought; old records are trimmed.
+//! Recorded sends are numbered consecutively within the broker group. A record holds the sends of
+//! one log entry; old records are trimmed.
 
 use std::ops::ControlFlow;
 
@@ -16,7 +16,7 @@ use super::{Batch, Error, Family, Kv, TopicId, corrupt};
 
 const SEEN: usize = 32;
 
-/// A send and where its message went.
+/// A send's dedup id and the location of its message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seen {
     pub id: u128,
@@ -30,10 +30,11 @@ pub fn put(batch: &mut Batch, first: u64, stamp: Timestamp, sends: &[Seen]) {
     batch.put(Family::Dedupe, &first.to_be_bytes(), &value(stamp, sends));
 }
 
-/// Shows every record from number `from` on: number of its first send, stamp, sends.
+/// Visits every record from number `from` on, with the number of its first send, its stamp and its
+/// sends.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn load(
     kv: &dyn Kv,
     from: u64,
@@ -48,7 +49,7 @@ pub fn load(
     })
 }
 
-/// Sends below `number` are not needed any more.
+/// Allows the store to drop the sends below `number`.
 ///
 /// # Errors
 /// The store cannot be written.

@@ -1,9 +1,9 @@
-//! The list of the store's files, `MANIFEST-*`: looked at before RocksDB reads it.
+//! Validates RocksDB's `MANIFEST-*` file before RocksDB reads it.
 //!
-//! It is written like a write-ahead log: blocks of records, each with a checksum, a length and a type.
-//! Types that only logs have make RocksDB 11 read the same record for ever, at full speed and without a
-//! word, so that one flipped bit keeps a broker from starting. Everything else that is wrong with the
-//! list RocksDB notices by itself.
+//! The manifest has the format of a write-ahead log: blocks of records, each with a checksum, a
+//! length and a type. Record types that only occur in logs make RocksDB 11 spin silently on the
+//! same record, so one flipped bit could keep a broker from starting. RocksDB detects all other
+//! manifest corruption itself.
 
 use std::fs;
 use std::path::Path;
@@ -13,17 +13,17 @@ use super::Error;
 const BLOCK: usize = 32 << 10;
 /// Four bytes of checksum, two of length, one of type.
 const HEADER: usize = 7;
-/// A whole record, or its first, middle or last part.
+/// Valid record types: a full record, or its first, middle or last fragment.
 const TYPES: std::ops::RangeInclusive<u8> = 1..=4;
-/// Space that was set aside.
+/// The record type of preallocated space.
 const NOTHING: u8 = 0;
 
-/// Checks the list of the store in this directory, if there is one.
+/// Checks the manifest of the store in this directory, if there is one.
 ///
 /// # Errors
 /// `Damaged`.
 pub(super) fn check(directory: &Path) -> Result<(), Error> {
-    // What cannot be read RocksDB cannot read either, and says why.
+    // If a file is unreadable, RocksDB fails on it too and reports the cause.
     let Ok(name) = fs::read_to_string(directory.join("CURRENT")) else { return Ok(()) };
     let path = directory.join(name.trim_end());
     let Ok(list) = fs::read(&path) else { return Ok(()) };
@@ -42,7 +42,7 @@ fn has_known_types(mut block: &[u8]) -> bool {
         if !TYPES.contains(&kind) {
             return false;
         }
-        // One that reaches beyond its block ends it.
+        // A record that extends beyond its block is the block's last.
         block = rest.get(usize::from(u16::from_le_bytes([low, high]))..).unwrap_or_default();
     }
     true

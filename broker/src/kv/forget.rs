@@ -1,8 +1,8 @@
-//! Removing everything that belongs to something deleted.
+//! Range deletion of the records that belong to a deleted topic, consumer group or offset range.
 //!
-//! Records whose keys begin with a prefix and an id go by ranges of keys. A new kind of record with
-//! such a key must be added to the list of its shape, or it stays behind for ever: ids are not
-//! given again, so nobody would look at it.
+//! Records whose keys start with a prefix and an id are deleted by key range. A new record kind
+//! with such a key must be added to the matching list, or its records leak: ids are never reused,
+//! so nothing would read them again.
 
 use proto::{QueueId, QueueOffset};
 
@@ -24,7 +24,7 @@ const BY_TOPIC: [u8; 13] = [
     prefix::REDRIVE,
     prefix::RETAINED,
 ];
-/// Keys `prefix | consumer group id 4 ..`, those by subscription among them.
+/// Keys `prefix | consumer group id 4 ..`, including the per-subscription keys.
 const BY_GROUP: [u8; 8] = [
     prefix::SUBSCRIPTION,
     prefix::LITE_SUBSCRIPTION,
@@ -39,7 +39,7 @@ const BY_GROUP: [u8; 8] = [
 const BY_SUBSCRIPTION: [u8; 4] =
     [prefix::SUBSCRIPTION, prefix::PROGRESS, prefix::IN_FLIGHT, prefix::RESET];
 
-/// A topic with its queues; not what consumer groups have to do with it.
+/// Deletes a topic and its queues, but not the consumer groups' state for it.
 pub fn topic(batch: &mut Batch, topic: TopicId) {
     for prefix in BY_TOPIC {
         remove(batch, Family::State, &[&[prefix], &topic.0.to_be_bytes()]);
@@ -47,14 +47,14 @@ pub fn topic(batch: &mut Batch, topic: TopicId) {
     remove(batch, Family::Queue, &[&topic.0.to_be_bytes()]);
 }
 
-/// A consumer group with everything that it has to do with topics.
+/// Deletes a consumer group and its state for all topics.
 pub fn group(batch: &mut Batch, group: ConsumerGroupId) {
     for prefix in BY_GROUP {
         remove(batch, Family::State, &[&[prefix], &group.0.to_be_bytes()]);
     }
 }
 
-/// What one consumer group has to do with one topic.
+/// Deletes one consumer group's state for one topic.
 pub fn subscription(batch: &mut Batch, group: ConsumerGroupId, topic: TopicId) {
     for prefix in BY_SUBSCRIPTION {
         let parts: [&[u8]; 3] = [&[prefix], &group.0.to_be_bytes(), &topic.0.to_be_bytes()];
@@ -62,36 +62,36 @@ pub fn subscription(batch: &mut Batch, group: ConsumerGroupId, topic: TopicId) {
     }
 }
 
-/// The lite subscriptions of a consumer group.
+/// Deletes the lite subscriptions of a consumer group.
 pub(crate) fn lite_subscriptions(batch: &mut Batch, group: ConsumerGroupId) {
     remove(batch, Family::State, &[&[prefix::LITE_SUBSCRIPTION], &group.0.to_be_bytes()]);
 }
 
-/// Consume-queue entries below an offset, as far as whole runs of them are.
+/// Deletes the consume queue runs that are entirely below an offset.
 pub fn entries(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOffset) {
     let from = consume_queue::key(topic, queue, QueueOffset(0));
     batch.delete_range(Family::Queue, &from, &consume_queue::key(topic, queue, below));
 }
 
-/// Where the dead letters of a queue below an offset came from.
+/// Deletes the origin records of a queue's dead letters below an offset.
 pub fn origins(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOffset) {
     let from = dead_letter::key((topic, queue, QueueOffset(0)));
     batch.delete_range(Family::State, &from, &dead_letter::key((topic, queue, below)));
 }
 
-/// The retry records of a queue below an offset.
+/// Deletes the retry records of a queue below an offset.
 pub(crate) fn retries(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOffset) {
     let from = retry::key((topic, queue, QueueOffset(0)));
     batch.delete_range(Family::State, &from, &retry::key((topic, queue, below)));
 }
 
-/// Every key that begins with these parts.
+/// Deletes every key that starts with these parts.
 fn remove(batch: &mut Batch, family: Family, parts: &[&[u8]]) {
     let from = parts.concat();
     batch.delete_range(family, &from, &after(&from));
 }
 
-/// The first key that is behind all that begin with `front`.
+/// The smallest key that sorts after every key with the prefix `front`.
 fn after(front: &[u8]) -> Vec<u8> {
     let mut below = front.to_vec();
     while let Some(last) = below.last_mut() {

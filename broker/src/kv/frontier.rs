@@ -1,4 +1,4 @@
-//! How far the state has come: one record, rewritten with every batch.
+//! The frontier record: the last applied entry and global counters, rewritten with every batch.
 //!
 //! ```text
 //! key    00
@@ -12,12 +12,13 @@ use proto::Timestamp;
 
 use super::{Batch, Error, Family, Kv, corrupt, prefix};
 
-/// Layout of the whole store. A store with another one is refused.
+/// The schema version of the store. A store with a different version is rejected.
 const SCHEMA: u8 = 1;
 
 const KEY: [u8; 1] = [prefix::FRONTIER];
 
-/// What the other records are as of, and the counters that have no record of their own.
+/// The log position that all other records reflect, and the counters that have no record of their
+/// own.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Frontier {
     /// The last entry applied.
@@ -26,7 +27,7 @@ pub struct Frontier {
     pub stamp: Timestamp,
     /// Changes with every change of a topic.
     pub topics_version: u64,
-    /// Dedupe ids taken so far, and a digest of them in order.
+    /// Number of dedup ids recorded so far, and an order-dependent digest of them.
     pub dedupe_next: u64,
     pub dedupe_digest: u64,
     /// Message keys indexed so far; those below `keys_sealed` are in `key_blocks` sealed blocks.

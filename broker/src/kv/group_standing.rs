@@ -1,21 +1,21 @@
-//! What a consumer group is beside its settings.
+//! Consumer group metadata records, stored apart from the group's settings.
 //!
 //! ```text
 //! key    31 | consumer group id 4
 //! value  born 8 | enabled flag
 //! ```
-//! One per consumer group. `born` names the command that created it: deliveries named below it
-//! were made to another group of the name.
+//! One per consumer group. `born` is the id of the command that created it: deliveries with a lower
+//! id belong to an earlier group of the same name.
 
 use std::ops::ControlFlow;
 
 use super::{Batch, ConsumerGroupId, Error, Family, Kv, corrupt, prefix};
 
-/// What there is to know about a consumer group that its settings do not tell.
+/// Consumer group metadata that is not part of its settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupStanding {
     pub born: u64,
-    /// It is handed messages.
+    /// Whether the group may receive messages.
     pub enabled: bool,
 }
 
@@ -23,10 +23,10 @@ pub fn put(batch: &mut Batch, group: ConsumerGroupId, standing: &GroupStanding) 
     batch.put(Family::State, &key(group), &value(standing));
 }
 
-/// Shows the standing of every consumer group, by id.
+/// Visits the metadata of every consumer group, by id.
 ///
 /// # Errors
-/// The store cannot be read, holds a damaged record, or `visit` failed.
+/// The store cannot be read, holds a corrupt record, or `visit` failed.
 pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(ConsumerGroupId, GroupStanding) -> Result<(), &'static str>,

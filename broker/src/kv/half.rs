@@ -1,4 +1,4 @@
-//! Half messages: transactions that have not ended.
+//! Half message records, one per unresolved transaction.
 //!
 //! ```text
 //! key    20 | transaction 8
@@ -16,23 +16,23 @@ use proto::{ClientId, QueueId, Timestamp};
 
 use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 
-/// A stored message that waits for its transaction to end.
+/// The stored message of an unresolved transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Half {
     pub topic: TopicId,
     /// The queue that it enters when it is committed.
     pub queue: QueueId,
-    /// Where the `v2.Message` lies in the log.
+    /// Position of the `v2.Message` in the log.
     pub position: LogOffset,
     pub len: u32,
     pub tag_hash: u64,
     /// When it was stored, in log time.
     pub born: Timestamp,
-    /// When its producer is to be asked next, in log time; when it was given up, if it was.
+    /// The log time of the next transaction check or, if parked, of parking.
     pub next_check: Timestamp,
-    /// How often producers were asked.
+    /// Number of transaction checks so far.
     pub checks: u32,
-    /// Given up: only an administrator ends it.
+    /// Whether the transaction is parked, so that only an administrator can resolve it.
     pub parked: bool,
     pub key_hashes: Vec<u64>,
     pub client: ClientId,
@@ -46,10 +46,10 @@ pub fn delete(batch: &mut Batch, transaction: u64) {
     batch.delete(Family::State, &key(transaction));
 }
 
-/// Shows every half message, in the order of transactions.
+/// Visits every half message, in the order of transactions.
 ///
 /// # Errors
-/// The store cannot be read, holds a damaged record, or `visit` failed.
+/// The store cannot be read, holds a corrupt record, or `visit` failed.
 pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(u64, Half) -> Result<(), &'static str>,

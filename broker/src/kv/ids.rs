@@ -1,12 +1,12 @@
-//! Numbers that stand for names in keys.
+//! Numeric ids that replace topic and consumer group names in store keys.
 
 use std::fmt;
 
-/// A topic within one broker group. Given out in the order of creation, never reused.
+/// Identifies a topic within one broker group. Assigned in creation order, never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicId(pub u32);
 
-/// A consumer group within one broker group. Given out in the order of creation, never reused.
+/// Identifies a consumer group within one broker group. Assigned in creation order, never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConsumerGroupId(pub u32);
 

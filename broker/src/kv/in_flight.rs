@@ -1,4 +1,4 @@
-//! Messages delivered and not acknowledged yet.
+//! In-flight records: delivered messages that are not acknowledged yet.
 //!
 //! ```text
 //! key    06 | consumer group id 4 | topic id 4 | queue 4 | offset 8
@@ -6,8 +6,8 @@
 //!        [| mask 8] | client, to the end
 //! flags  1 auto renew, 2 block, 4 attempt id, 8 mask
 //! ```
-//! From feature level 2 on, one record can stand for several messages of a page of 64 offsets: those
-//! in the mask, of which the key names the last.
+//! From feature level 2 on, one record can cover several messages of a page of 64 offsets. The mask
+//! lists them, and the key holds the last one's offset.
 
 use std::ops::ControlFlow;
 
@@ -17,7 +17,7 @@ use proto::{ClientId, QueueId, QueueOffset, Timestamp};
 use super::offset_page::Page;
 use super::{Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt, prefix};
 
-/// A message in the hands of a consumer group.
+/// Identifies an in-flight message of a consumer group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     pub group: ConsumerGroupId,
@@ -33,23 +33,22 @@ pub struct Delivery {
     pub due: Timestamp,
     /// When this delivery was made.
     pub since: Timestamp,
-    /// Names this delivery among all of the message.
+    /// Distinguishes this delivery from other deliveries of the message.
     pub id: u64,
-    /// 1 for the first delivery of the message; 0 for one that was passed over and waits for its
-    /// message group.
+    /// 1 for the message's first delivery; 0 if it was skipped and waits for its message group.
     pub attempt: u32,
-    /// The leader renews it while the client lives.
+    /// The leader renews the delivery while the client is alive.
     pub auto_renew: bool,
-    /// `None` where order does not matter.
+    /// `None` for unordered deliveries.
     pub order: Option<Order>,
 }
 
-/// Where a delivery stands in the order of its message group.
+/// The FIFO metadata of a delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Order {
     /// Hash of the message group; 0 for messages without one.
     pub block: u64,
-    /// Names the receive call that got it across its retries.
+    /// Identifies, across its retries, the receive call that got the delivery.
     pub attempt_id: Option<u64>,
 }
 
@@ -61,8 +60,8 @@ mod flag {
     pub(super) const ALL: u8 = AUTO_RENEW | BLOCK | ATTEMPT_ID | MASK;
 }
 
-/// The attempt id of a suspended delivery. No receive call may be given it again as it is, so it
-/// needs none of its own.
+/// The attempt id of a suspended delivery. Such a delivery is never replayed to a retried receive
+/// call, so it needs no real attempt id.
 pub(crate) const SUSPENDED: u64 = u64::MAX;
 
 impl Delivery {
@@ -72,8 +71,8 @@ impl Delivery {
         self.attempt.saturating_sub(suspended.into())
     }
 
-    /// Made before `trusted_since`, renewed automatically, and never renewed yet: whether it ever
-    /// reached its client is not known.
+    /// Whether the delivery may not have reached its client: it is auto-renewed, was made before
+    /// `trusted_since`, and has never been renewed.
     pub fn is_doubtful(&self, trusted_since: Timestamp) -> bool {
         let first_end = self.since.plus(proto::limits::AUTO_RENEW_INVISIBLE);
         self.auto_renew && self.since < trusted_since && self.due <= first_end
@@ -100,10 +99,10 @@ pub fn delete(batch: &mut Batch, place: &Place) {
     batch.delete(Family::State, &key(place));
 }
 
-/// Shows every delivery in flight, record by record.
+/// Visits every delivery in flight, record by record.
 ///
 /// # Errors
-/// The store cannot be read, holds a damaged record, or `visit` failed.
+/// The store cannot be read, holds a corrupt record, or `visit` failed.
 pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(Place, Delivery, ClientId) -> Result<(), &'static str>,

@@ -1,12 +1,12 @@
-//! Message keys that are not in a sealed block yet, in the order in which they came.
+//! The key log: message keys that are not in a sealed block yet, in arrival order.
 //!
 //! ```text
 //! key    number of the first 8
 //! value  24 * n:  topic id 4 | key hash 8 | queue 4 | offset 8
 //! ```
-//! Numbers count every key of the broker group. Sorting them into the store one by one would be
-//! the most expensive part of an append, so they are collected here and sorted by the block, see
-//! [`super::message_key`]. Records below the last block are trimmed.
+//! Keys are numbered consecutively within the broker group. Inserting them into a sorted index one
+//! by one would be the most expensive part of an append, so they are buffered here and sorted per
+//! block; see [`super::message_key`]. Records that sealed blocks cover are trimmed.
 
 use std::ops::ControlFlow;
 
@@ -17,7 +17,7 @@ use super::{Batch, Error, Family, Kv, TopicId, corrupt};
 
 const KEYED: usize = 24;
 
-/// A message's place under one of its keys. Sorts by topic, then hash.
+/// A key index entry: a key hash and its message's location. Sorts by topic, then hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Keyed {
     pub topic: TopicId,
@@ -34,7 +34,7 @@ pub fn put(batch: &mut Batch, first: u64, keys: &[Keyed]) {
 /// Every key from number `from` on, in order.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv, from: u64) -> Result<Vec<Keyed>, Error> {
     let mut keys = Vec::new();
     kv.scan(Family::KeyLog, &from.to_be_bytes(), &u64::MAX.to_be_bytes(), &mut |key, bytes| {
@@ -46,7 +46,7 @@ pub fn load(kv: &dyn Kv, from: u64) -> Result<Vec<Keyed>, Error> {
     Ok(keys)
 }
 
-/// Keys below `number` are not needed any more.
+/// Allows the store to drop the keys below `number`.
 ///
 /// # Errors
 /// The store cannot be written.

@@ -1,11 +1,11 @@
-//! Summaries of the index by message key: one look-up tells which of [`RUN`] blocks may hold a key.
+//! Summaries of the message key index: one lookup finds which of [`RUN`] blocks may contain a key.
 //!
 //! ```text
 //! key    block 8 | ffffffff | highest entry 8 | chunk 4
 //! value  4 * n, sorted:  27 bits of the key's fingerprint | 5 bits of its block's place in the run
 //! ```
-//! A summary takes the block number after its run, and its values are padded to a multiple of 20
-//! bytes. To a release that does not know summaries it is a block of a deleted topic.
+//! A summary uses the block number after its run, and its values are padded to a multiple of 20
+//! bytes. A release without summaries reads it as a block of a deleted topic.
 
 use std::ops::ControlFlow;
 
@@ -21,7 +21,7 @@ const CHUNK_ENTRIES: usize = 640;
 /// Entries in 20 bytes.
 const PADDED_TO: usize = 5;
 
-/// The entry for a key in the block at this place of its run.
+/// The summary entry for a key in the block at this index of its run.
 pub(crate) fn entry(topic: TopicId, hash: u64, place: u32) -> u32 {
     let mixed = (hash ^ u64::from(topic.0)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     u32::try_from(mixed >> 37).expect("27 bits") * RUN + place
@@ -41,7 +41,7 @@ pub(crate) fn put(batch: &mut Batch, block: u64, mut entries: Vec<u32>) {
     }
 }
 
-/// A bit for each place in the run whose block may hold the key.
+/// A bitmap of the run's blocks that may contain the key.
 pub(crate) fn places(kv: &dyn Kv, block: u64, topic: TopicId, hash: u64) -> Result<u32, Error> {
     let (lowest, highest) = (entry(topic, hash, 0), entry(topic, hash, RUN - 1));
     let from = message_key::key(block, SUMMARY_TOPIC, lowest.into(), 0);

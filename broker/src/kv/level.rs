@@ -1,10 +1,10 @@
-//! The feature level of the group, see `command::level`.
+//! The record of the group's feature level; see `command::level`.
 //!
 //! ```text
 //! key    5f
 //! value  level 4
 //! ```
-//! No record stands for level 1.
+//! A missing record means level 1.
 
 use super::{Batch, Error, Family, Kv, corrupt, prefix};
 
@@ -15,10 +15,10 @@ pub fn put(batch: &mut Batch, level: u32) {
     batch.put(Family::State, &KEY, &level.to_be_bytes());
 }
 
-/// The level, if a process that understands up to `understood` may use this store.
+/// Loads the feature level, and checks that it is at most `understood`.
 ///
 /// # Errors
-/// `Level` if it may not. The store cannot be read or holds a damaged record.
+/// `Level` if it is higher. Also fails if the store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv, understood: u32) -> Result<u32, Error> {
     let Some(value) = kv.get(Family::State, &KEY)? else { return Ok(FIRST) };
     let damaged = |_| corrupt("level", "value has a wrong length", &KEY);

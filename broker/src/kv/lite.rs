@@ -1,4 +1,4 @@
-//! Lite topics, their subscriptions, and attributes. All are of feature level 5.
+//! Records of lite topics, their subscriptions, and attributes. Feature level 5.
 //!
 //! ```text
 //! 48 | topic id 4 | queue 4     min offset 8 | max offset 8 | digest 8 | first 8 | last 8 | name

@@ -1,11 +1,11 @@
-//! Settings of brokers that were changed while they ran.
+//! Live setting records: broker settings changed at run time.
 //!
 //! ```text
 //! key    45 | key of the setting
 //! value  version 8 | set 1 | value
 //! ```
-//! `set` is 0 where each node has its own again; the version stays, so that a late call cannot bring
-//! the value back. Written by PutLiveSetting.
+//! `set` is 0 if the override was removed. The version is kept, so that a delayed call cannot
+//! restore the value. Written by PutLiveSetting.
 
 use std::ops::ControlFlow;
 
@@ -15,7 +15,7 @@ use super::{Batch, Error, Family, Kv, corrupt, prefix};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiveSetting {
     pub version: u64,
-    /// `None`: each node has its own again.
+    /// `None` removes the override, so each node uses its own configuration.
     pub value: Option<String>,
 }
 
@@ -23,10 +23,10 @@ pub fn put(batch: &mut Batch, key: &str, setting: &LiveSetting) {
     batch.put(Family::State, &key_bytes(key), &value_bytes(setting));
 }
 
-/// Shows every setting, by key.
+/// Visits every setting, by key.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv, mut visit: impl FnMut(String, LiveSetting)) -> Result<(), Error> {
     let range = ([prefix::LIVE_SETTING], [prefix::LIVE_SETTING + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {

@@ -1,4 +1,4 @@
-//! Who belongs to the Raft group, in the encoding of the `raft` crate.
+//! The Raft membership record, in the encoding of the `raft` crate.
 //!
 //! ```text
 //! key    01

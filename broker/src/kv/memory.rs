@@ -1,4 +1,4 @@
-//! The store in memory: for simulation and for tests.
+//! An in-memory key-value store, for simulation and tests.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -12,7 +12,8 @@ use super::{Batch, Durable, Edit, Error, Family, Kv, Look, Visit};
 
 type Records = [BTreeMap<Vec<u8>, Vec<u8>>; Family::ALL.len()];
 
-/// Ordered maps. Remembers what a crash would leave: everything up to the last flush.
+/// A store of ordered maps. Also tracks the state that would survive a crash: everything up to the
+/// last flush.
 #[derive(Debug, Default)]
 pub struct Memory {
     inner: Mutex<Inner>,
@@ -25,7 +26,7 @@ struct Inner {
     unflushed: Vec<Step>,
 }
 
-/// What happened since the last flush.
+/// An operation since the last flush.
 #[derive(Debug)]
 enum Step {
     Write(Batch),
@@ -38,7 +39,7 @@ impl Memory {
         Self::default()
     }
 
-    /// The store as it is found after a crash.
+    /// A copy of the store as it would be after a crash.
     #[must_use]
     pub fn crashed(&self) -> Self {
         let durable = self.lock().durable.clone();
@@ -132,7 +133,7 @@ impl Kv for Memory {
     }
 }
 
-/// Name of the one file of a copy.
+/// Name of a checkpoint's only file.
 const COPY: &str = "records";
 
 /// `family 1 | key length 4 | value length 4 | key | value`, for each record.

@@ -1,13 +1,13 @@
-//! The index by message key: sorted blocks.
+//! The message key index, stored as sorted blocks.
 //!
 //! ```text
 //! key    block 8 | topic id 4 | highest hash 8 | chunk 4
 //! value  20 * n:  key hash 8 | queue 4 | offset 8
 //! ```
-//! A block holds the keys of a stretch of the log, sorted by topic and hash, in chunks of up to
-//! [`CHUNK_MAX`]. Blocks are written with ascending keys, so that the store never has to merge
-//! them; one is written again, or deleted, when most of its messages are kept no longer. A query
-//! looks into the blocks that their summaries (`key_summary`) do not rule out.
+//! A block holds the keys of a range of the log, sorted by topic and hash, in chunks of up to
+//! [`CHUNK_MAX`]. Blocks are written with ascending keys, so the store never has to merge them. A
+//! block is rewritten or deleted when most of its messages have expired. A query reads the blocks
+//! that their summaries (`key_summary`) do not rule out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -21,7 +21,7 @@ use super::{Batch, Error, Family, Kv, TopicId, corrupt};
 /// Keys in one record: 2.5 KiB.
 pub const CHUNK_MAX: usize = 128;
 
-/// No topic has this id: a block that names it is a summary.
+/// No topic has this id; it marks a block as a summary.
 pub(super) const SUMMARY_TOPIC: TopicId = TopicId(u32::MAX);
 
 const ENTRY: usize = 20;
@@ -53,15 +53,15 @@ pub fn delete(batch: &mut Batch, block: u64) {
     batch.delete_range(Family::Keys, &lowest(block), &lowest(block + 1));
 }
 
-/// The blocks that are there. Costs a look-up each.
+/// The numbers of the stored blocks. Costs one lookup per block.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn blocks(kv: &dyn Kv) -> Result<BTreeSet<u64>, Error> {
     Ok(blocks_and_summaries(kv)?.into_keys().collect())
 }
 
-/// The same, each with whether it is a summary.
+/// The numbers of the stored blocks, each with whether it is a summary.
 pub(crate) fn blocks_and_summaries(kv: &dyn Kv) -> Result<BTreeMap<u64, bool>, Error> {
     let mut found = BTreeMap::new();
     let mut next = Some(0);
@@ -80,7 +80,7 @@ pub(crate) fn blocks_and_summaries(kv: &dyn Kv) -> Result<BTreeMap<u64, bool>, E
 /// The keys of a block, sorted.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv, block: u64) -> Result<Vec<Keyed>, Error> {
     let (from, below) = (key(block, TopicId(0), 0, 0), key(block + 1, TopicId(0), 0, 0));
     let mut keys = Vec::new();
@@ -106,11 +106,11 @@ fn parse_key(key: &[u8]) -> Result<(u64, TopicId), Error> {
     Ok((rest.get_u64(), TopicId(rest.get_u32())))
 }
 
-/// Appends to `found` the messages that one block has under a key and that are wanted, until it
-/// holds `limit`.
+/// Appends to `found` the messages of one block that have this key hash and pass `wanted`, until
+/// `found` holds `limit` items.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn find(
     kv: &dyn Kv,
     block: u64,
@@ -157,7 +157,7 @@ mod tests {
     use crate::kv::Memory;
 
     proptest! {
-        /// Few different hashes, so that equal ones spread over chunks.
+        /// Uses few distinct hashes, so that equal ones span chunks.
         #[test]
         fn every_message_under_a_key_is_found(
             keys in prop::collection::vec((0..3_u32, 0..4_u64), 0..900),

@@ -1,9 +1,9 @@
-//! Where derived state is kept: an ordered key-value store, and the schema in it.
+//! The ordered key-value store for derived state, and its schema.
 //!
-//! The log is the truth; everything here can be rebuilt from a checkpoint and the log after it.
-//! What one call of `apply` changes is written as one [`Batch`] together with the [`Frontier`]
-//! that says how far it reaches, so that after a crash the store is as of some applied entry, and
-//! the log from there on is applied again.
+//! The log is the source of truth: everything here can be rebuilt from a checkpoint and the log
+//! after it. The changes of one call of `apply` are written as one [`Batch`], together with the
+//! [`Frontier`] that names the last applied entry. After a crash the store therefore reflects some
+//! applied entry, and the log is replayed from there.
 //!
 //! | family | records |
 //! |---|---|
@@ -13,8 +13,8 @@
 //! | [`Family::KeyLog`] | [`key_log`] |
 //! | [`Family::Keys`] | [`message_key`], `key_summary` |
 //!
-//! One file per kind of record; `docs/protocol/keys.md` has the pictures. Integers are big-endian,
-//! so that bytes sort as numbers, and must remain so.
+//! `docs/protocol/keys.md` shows the record layouts. Integers must stay big-endian, so that keys
+//! sort numerically.
 
 pub mod consume_queue;
 pub mod consumer_group;
@@ -83,7 +83,7 @@ pub trait Kv: fmt::Debug + Send + Sync + 'static {
     /// The store cannot be read.
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>, Error>;
 
-    /// Shows the records with keys in `from..below` in ascending order, until `visit` breaks.
+    /// Visits the records with keys in `from..below` in ascending order, until `visit` breaks.
     ///
     /// # Errors
     /// The store cannot be read, or `visit` failed.
@@ -95,45 +95,45 @@ pub trait Kv: fmt::Debug + Send + Sync + 'static {
         visit: &mut Visit<'_>,
     ) -> Result<(), Error>;
 
-    /// Performs the whole batch or nothing. Visible when this returns; durable with the next
-    /// [`Kv::flush`]. After a crash the store holds every batch up to some point and none after.
+    /// Applies the batch atomically. It is visible on return, and durable after the next
+    /// [`Kv::flush`]. After a crash the store holds a prefix of the batches.
     ///
     /// # Errors
-    /// The store cannot be written. What it holds then is unknown: stop using it.
+    /// The store cannot be written. Its contents are then unknown: stop using it.
     fn write(&self, batch: &Batch) -> Result<(), Error>;
 
-    /// Makes every batch written so far durable, at once or soon.
+    /// Makes every batch written so far durable, synchronously or in the background.
     ///
     /// # Errors
     /// The store cannot be written.
     fn flush(&self, when: Durable) -> Result<(), Error>;
 
-    /// Whether there is space for a flush and for a copy. Without, neither may be asked for: the store
-    /// would take no more writes. Quick.
+    /// Whether there is disk space for a flush and a checkpoint. If not, do not request either: the
+    /// store would stop accepting writes. Cheap to call.
     fn has_room(&self) -> bool {
         true
     }
 
-    /// The records of `family` below `key` are not needed any more. They may disappear now, later
-    /// or never.
+    /// Allows the store to drop the records of `family` below `key`. It may do so now, later or
+    /// never.
     ///
     /// # Errors
     /// The store cannot be written.
     fn trim(&self, family: Family, key: &[u8]) -> Result<(), Error>;
 
-    /// Writes a durable copy into the directory `into`, which is created: every batch up to some
-    /// point, at least those written before the call, and none after. Shows `look` what the copy
-    /// holds. Writes go on meanwhile.
+    /// Creates the directory `into` and writes a durable checkpoint there: a prefix of the batches,
+    /// including all written before the call. Calls `look` with the checkpoint's contents. Does not
+    /// block writes.
     ///
     /// # Errors
-    /// The copy cannot be written or read, or `look` failed; the store itself is as it was.
+    /// The checkpoint cannot be written or read, or `look` failed. The store itself is unaffected.
     fn checkpoint(&self, into: &Path, look: &mut Look<'_>) -> Result<(), Error>;
 
-    /// Reads about `bytes` bytes of `family` from the key `from` on, and compares what is on the disk
-    /// with its checksums. Returns how many were read, and where to go on, if there is more.
+    /// Reads about `bytes` bytes of `family` from the key `from` on, and verifies their checksums
+    /// on disk. Returns the number of bytes read, and the key to resume from if there is more.
     ///
     /// # Errors
-    /// The store cannot be read, or is damaged.
+    /// The store cannot be read, or is corrupt.
     fn reread(
         &self,
         family: Family,
@@ -141,30 +141,30 @@ pub trait Kv: fmt::Debug + Send + Sync + 'static {
         bytes: u64,
     ) -> Result<(u64, Option<Vec<u8>>), Error>;
 
-    /// Puts the copy in the directory `from` in the place of everything in the store. Nobody may
-    /// use the store meanwhile. If a crash interrupts it, the store may be empty.
+    /// Replaces the store's contents with the checkpoint in the directory `from`. The store must
+    /// not be used concurrently. A crash during the call may leave it empty.
     ///
     /// # Errors
-    /// What the store holds then is unknown: stop using it.
+    /// On failure the store's contents are unknown: stop using it.
     fn restore(&self, from: &Path) -> Result<(), Error>;
 }
 
-/// Is shown a key and a value, and says whether to go on.
+/// A scan callback: receives a key and a value, and returns whether to continue.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, Error> + 'a;
 
-/// Is shown a copy of a store.
+/// A callback that reads a checkpoint of a store.
 pub type Look<'a> = dyn FnMut(&dyn Kv) -> Result<(), Error> + 'a;
 
-/// When a flush has to be through.
+/// When a flush must complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durable {
-    /// When the call returns.
+    /// Before the call returns.
     Now,
     /// In the background.
     Soon,
 }
 
-/// Parts of the store that differ in how they are written.
+/// The column families of the store, which differ in their write patterns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Family {
     /// Small records that change in place.
@@ -182,7 +182,7 @@ pub enum Family {
 impl Family {
     pub const ALL: [Self; 5] = [Self::State, Self::Queue, Self::Dedupe, Self::KeyLog, Self::Keys];
 
-    /// Persisted.
+    /// The column family's name. Persisted.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -225,15 +225,14 @@ pub enum Error {
 }
 
 impl Error {
-    /// What the store holds is not what was written to it. What a full disk or a failed write did
-    /// is no damage.
+    /// Whether the error indicates data corruption. A full disk or a failed write does not.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         match self {
             Error::Store { source, .. } => {
                 let text = source.as_ref();
                 source.kind() == rocksdb::ErrorKind::Corruption
-                    // What a disk answers that cannot read any more, or a name that damage changed.
+                    // An unreadable disk, or a file name altered by corruption.
                     || (source.kind() == rocksdb::ErrorKind::IOError
                         && ["Input/output error", "No such file"].iter().any(|why| text.contains(why)))
             }
@@ -244,14 +243,14 @@ impl Error {
         }
     }
 
-    /// The disk has no space for what the store has to write.
+    /// Whether the store ran out of disk space.
     #[must_use]
     pub fn is_full(&self) -> bool {
         matches!(self, Error::Store { source, .. } if source.as_ref().contains("No space left"))
     }
 }
 
-/// Bytes for an error message.
+/// Bytes that display as hex, for error messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hex(Vec<u8>);
 
@@ -265,7 +264,7 @@ fn corrupt(record: &'static str, problem: &'static str, key: &[u8]) -> Error {
     Error::Corrupt { record, problem, key: Hex(key.to_vec()) }
 }
 
-/// Changes that happen together, in order.
+/// An ordered list of changes that are applied atomically.
 #[derive(Debug, Default, Clone)]
 pub struct Batch {
     bytes: Vec<u8>,
@@ -280,12 +279,12 @@ struct Change {
     what: What,
 }
 
-/// What happens to a key, and how many bytes follow it.
+/// The operation on a key, with the length of the bytes that follow the key.
 #[derive(Debug, Clone, Copy)]
 enum What {
     Put(usize),
     Delete,
-    /// The key is where the range begins; what follows is where it ends.
+    /// The key is the start of the range, and the following bytes are its end.
     DeleteRange(usize),
 }
 
@@ -336,7 +335,7 @@ impl Batch {
         self.changes.is_empty()
     }
 
-    /// Forgets the changes and keeps the memory for the next ones, up to a bound.
+    /// Removes all changes, keeping a bounded amount of capacity for reuse.
     pub fn clear(&mut self) {
         const KEPT_BYTES: usize = 1 << 20;
         const KEPT_CHANGES: usize = 1 << 14;
@@ -346,7 +345,7 @@ impl Batch {
         self.changes.shrink_to(KEPT_CHANGES);
     }
 
-    /// Each change and where it happens.
+    /// Each change with its column family.
     fn changes(&self) -> impl Iterator<Item = (Family, Edit<'_>)> {
         self.changes.iter().map(|c| {
             let (key, rest) = self.bytes[c.start..].split_at(c.key_len);

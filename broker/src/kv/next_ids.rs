@@ -1,17 +1,16 @@
-//! The ids that the next topic and the next consumer group get.
+//! The record of the next topic id and consumer group id.
 //!
 //! ```text
 //! key    32
 //! value  topic id 4 | consumer group id 4
 //! ```
-//! Ids are never given twice: what is left of something deleted must not become part of something
-//! new.
+//! Ids are never reused, so leftovers of a deleted topic or group cannot become part of a new one.
 
 use super::{Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt, prefix};
 
 const KEY: [u8; 1] = [prefix::NEXT_IDS];
 
-/// Ids that nobody has had.
+/// The next unassigned ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NextIds {
     pub topic: TopicId,
@@ -22,10 +21,10 @@ pub fn put(batch: &mut Batch, next: NextIds) {
     batch.put(Family::State, &KEY, &value(next));
 }
 
-/// The ids; the first ones in a store that is empty.
+/// Loads the next ids; the initial ones if the store is empty.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv) -> Result<NextIds, Error> {
     match kv.get(Family::State, &KEY)? {
         None => Ok(NextIds { topic: TopicId(0), group: ConsumerGroupId(0) }),

@@ -1,11 +1,11 @@
-//! How far each consumer group has been given each queue.
+//! Progress records: the next offset to deliver, per consumer group and queue.
 //!
 //! ```text
 //! key    05 | consumer group id 4 | topic id 4 | queue 4
 //! value  next offset 8
 //! ```
-//! Every offset below `next` was delivered or filtered out; the in-flight records say which of
-//! them are not acknowledged yet. No record means 0.
+//! Every offset below `next` was delivered or filtered out; the in-flight records list those that
+//! are not acknowledged yet. A missing record means 0.
 
 use std::ops::ControlFlow;
 
@@ -14,7 +14,7 @@ use proto::{QueueId, QueueOffset};
 
 use super::{Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt, prefix};
 
-/// The queue of a consumer group.
+/// Identifies a queue as consumed by one consumer group.
 pub type Place = (ConsumerGroupId, TopicId, QueueId);
 
 pub fn put(batch: &mut Batch, place: Place, next: QueueOffset) {
@@ -25,10 +25,10 @@ pub(crate) fn delete(batch: &mut Batch, place: Place) {
     batch.delete(Family::State, &key(place));
 }
 
-/// Shows the progress of every consumer group, by group, topic and queue.
+/// Visits the progress of every consumer group, by group, topic and queue.
 ///
 /// # Errors
-/// The store cannot be read, holds a damaged record, or `visit` failed.
+/// The store cannot be read, holds a corrupt record, or `visit` failed.
 pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(Place, QueueOffset) -> Result<(), &'static str>,

@@ -1,10 +1,10 @@
-//! The read count, write count and permission of a topic on this broker group.
+//! The record of a topic's read count, write count and permission on this broker group.
 //!
 //! ```text
 //! key    34 | topic id 4
 //! value  read 4 | write 4 | permission 1 | last write 4 | opened 8 | closed queues 4 | closed 8
 //! ```
-//! Written by PutQueues. A topic without this record has those of its settings.
+//! Written by PutQueues. Without this record, the values come from the topic's settings.
 
 use std::ops::ControlFlow;
 
@@ -21,7 +21,7 @@ pub(crate) struct QueueConfig {
     pub(crate) last_write: u32,
     /// When a queue last became readable or writable.
     pub(crate) opened: Timestamp,
-    /// The write count that routes from before `closed` have.
+    /// The write count in routes from before `closed`.
     pub(crate) stale_write: u32,
     /// When a queue last stopped being writable.
     pub(crate) closed: Timestamp,

@@ -1,11 +1,11 @@
-//! Where each queue begins and ends.
+//! Queue head records: the offset range of each queue.
 //!
 //! ```text
 //! key    04 | topic id 4 | queue 4
 //! value  min offset 8 | max offset 8 | digest 8
 //! ```
 //! One per queue that ever held a message; rewritten when messages are appended. The digest covers
-//! every consume-queue entry that the queue ever had, in order.
+//! every consume queue entry that the queue ever had, in order.
 
 use std::ops::ControlFlow;
 
@@ -14,7 +14,7 @@ use proto::{QueueId, QueueOffset};
 
 use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 
-/// The ends of a queue: it holds the offsets `min..max`.
+/// The offset range `min..max` of a queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct QueueHead {
     pub min: QueueOffset,
@@ -27,10 +27,10 @@ pub fn put(batch: &mut Batch, topic: TopicId, queue: QueueId, head: &QueueHead) 
     batch.put(Family::State, &key(topic, queue), &value(head));
 }
 
-/// Shows every head, by topic and queue.
+/// Visits every head, by topic and queue.
 ///
 /// # Errors
-/// The store cannot be read, holds a damaged record, or `visit` failed.
+/// The store cannot be read, holds a corrupt record, or `visit` failed.
 pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(TopicId, QueueId, QueueHead) -> Result<(), &'static str>,

@@ -1,10 +1,10 @@
-//! Quotas.
+//! Quota records.
 //!
 //! ```text
 //! key    33 | kind 1 | name length 2, name
 //! value  messages per second 8 | bytes per second 8
 //! ```
-//! Kind and name as in the PutQuota command. One for each that has a bound.
+//! Kind and name are encoded as in the PutQuota command. Only quotas that set a limit are stored.
 
 use std::ops::ControlFlow;
 
@@ -21,10 +21,10 @@ pub fn delete(batch: &mut Batch, of: &Limited) {
     batch.delete(Family::State, &key(of));
 }
 
-/// Shows every quota, by kind and name.
+/// Visits every quota, by kind and name.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv, mut visit: impl FnMut(Limited, Quota)) -> Result<(), Error> {
     let range = ([prefix::QUOTA], [prefix::QUOTA + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {

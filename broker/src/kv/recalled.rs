@@ -1,10 +1,10 @@
-//! Delayed messages that were taken back.
+//! Records of recalled delayed messages.
 //!
 //! ```text
 //! key    1b | due 8 | number 8
 //! value  topic id 4
 //! ```
-//! Written by Recall. Deleted a while after the message would have been due.
+//! Written by Recall. Deleted some time after the message would have been due.
 
 use std::ops::ControlFlow;
 
@@ -24,10 +24,10 @@ pub fn delete(batch: &mut Batch, id: TimerId) {
     batch.delete(Family::State, &id_bytes(prefix::RECALLED, id));
 }
 
-/// The topic of a message that was taken back.
+/// The topic of a recalled message.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn get(kv: &dyn Kv, id: TimerId) -> Result<Option<TopicId>, Error> {
     let key = id_bytes(prefix::RECALLED, id);
     let read = |value: Vec<u8>| match value.try_into() {
@@ -37,10 +37,10 @@ pub fn get(kv: &dyn Kv, id: TimerId) -> Result<Option<TopicId>, Error> {
     kv.get(Family::State, &key)?.map(read).transpose()
 }
 
-/// The first ones that were due before a time, at most `limit`.
+/// The first `limit` recalled timers that were due before `time`.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn due_before(kv: &dyn Kv, time: Timestamp, limit: usize) -> Result<Vec<TimerId>, Error> {
     let mut found = Vec::with_capacity(limit);
     let below = id_bytes(prefix::RECALLED, TimerId { due: time, number: 0 });

@@ -1,10 +1,10 @@
-//! How far the dead letters of a queue were put back.
+//! Redrive records: the next offset to redrive in each dead-letter queue.
 //!
 //! ```text
 //! key    11 | topic id 4 | queue 4
 //! value  next offset 8
 //! ```
-//! No record means 0.
+//! A missing record means 0.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -17,10 +17,10 @@ pub fn put(batch: &mut Batch, topic: TopicId, queue: QueueId, next: QueueOffset)
     batch.put(Family::State, &key(topic, queue), &next.0.to_be_bytes());
 }
 
-/// Every queue of which something was put back.
+/// Loads the redrive offset of every queue that has one.
 ///
 /// # Errors
-/// The store cannot be read, or holds a damaged record.
+/// The store cannot be read, or holds a corrupt record.
 pub fn load(kv: &dyn Kv) -> Result<BTreeMap<(TopicId, QueueId), QueueOffset>, Error> {
     let range = ([prefix::REDRIVE], [prefix::REDRIVE + 1]);
     let mut all = BTreeMap::new();

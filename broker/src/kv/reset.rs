@@ -1,10 +1,10 @@
-//! The latest reset of a consumer group in a queue.
+//! Reset records: the latest offset reset of a consumer group in a queue.
 //!
 //! ```text
 //! key    28 | consumer group id 4 | topic id 4 | queue 4
 //! value  reset 8 | to 8 | pending 1
 //! ```
-//! Written by ResetOffsets, rewritten when a pull has followed it.
+//! Written by ResetOffsets, rewritten when a pull has followed the reset.
 
 use std::ops::ControlFlow;
 
@@ -17,9 +17,9 @@ use super::{Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt, prefix}
 /// A reset of one queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reset {
-    /// Names the reset; higher than every delivery made before it.
+    /// Identifies the reset; higher than the id of every earlier delivery.
     pub id: u64,
-    /// Where the group was put.
+    /// The offset that the group was reset to.
     pub to: QueueOffset,
     /// No pull has followed it yet.
     pub pending: bool,
@@ -33,10 +33,10 @@ pub(crate) fn delete(batch: &mut Batch, place: Place) {
     batch.delete(Family::State, &key(place));
 }
 
-/// Shows the resets of every consumer group, by group, topic and queue.
+/// Visits the resets of every consumer group, by group, topic and queue.
 ///
 /// # Errors
-/// The store cannot be read, holds a damaged record, or `visit` failed.
+/// The store cannot be read, holds a corrupt record, or `visit` failed.
 pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(Place, Reset) -> Result<(), &'static str>,

@@ -1,10 +1,10 @@
-//! How transactions ended that ended lately, so that a repeated answer is recognised.
+//! Resolution records of recently ended transactions, which detect a repeated verdict.
 //!
 //! ```text
 //! key    21 | when it ended 8 | transaction 8
 //! value  topic id 4 | verdict 1
 //! ```
-//! Written by EndTransaction, which also deletes the ones that are old enough.
+//! Written by EndTransaction, which also deletes expired ones.
 
 use std::ops::ControlFlow;
 
@@ -14,7 +14,7 @@ use proto::Timestamp;
 use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 use crate::command::{Verdict, verdict_byte, verdict_of};
 
-/// The end of a transaction.
+/// The time and verdict with which a transaction ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Resolution {
     /// In log time.
@@ -31,10 +31,10 @@ pub fn delete(batch: &mut Batch, at: Timestamp, transaction: u64) {
     batch.delete(Family::State, &key(at, transaction));
 }
 
-/// Shows every resolution, by time and transaction.
+/// Visits every resolution, by time and transaction.
 ///
 /// # Errors
-/// The store cannot be read, holds a damaged record, or `visit` failed.
+/// The store cannot be read, holds a corrupt record, or `visit` failed.
 pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(u64, Resolution) -> Result<(), &'static str>,

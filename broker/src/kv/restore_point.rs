@@ -1,11 +1,12 @@
-//! Where each queue ended in the backup that this broker group was last restored from.
+//! Restore point records: each queue's end offset in the backup that this broker group was last
+//! restored from.
 //!
 //! ```text
 //! key    36 | topic id 4 | queue 4
 //! value  end 8 | log time 8
 //! ```
-//! Written by the entry that a restore appends. No command reads it, and it is not in the digest:
-//! a replica of an earlier release applies that entry without it.
+//! Written by the entry that a restore appends. No command reads it, and it is not in the digest: a
+//! replica of an earlier release applies that entry without it.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -19,7 +20,7 @@ use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 pub(crate) struct RestorePoint {
     /// Offsets from here on were assigned twice: before the restore, and after it.
     pub(crate) end: QueueOffset,
-    /// Of the backup's last entry.
+    /// Log time of the backup's last entry.
     pub(crate) time: Timestamp,
 }
 

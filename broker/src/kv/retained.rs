@@ -1,13 +1,14 @@
-//! What still refers into each segment of the log, by topic.
+//! Retention records: live references into each log segment, by topic.
 //!
 //! ```text
 //! key    3c | topic id 4 | segment base 8     value  references 8 | bytes 8
 //! key    3d | segment base 8                  value  stamp 8
 //! key    3e                                   value  segment size 8 | end 8 | carried bytes 8
 //! ```
-//! References are consume-queue entries that are kept, timers and half messages; bytes are those of
-//! the messages that they refer to. A row without references is deleted. `3d` says when a segment
-//! began, in log time. `end` is where the segment begins in which the last command ended.
+//! References are retained consume queue entries, timers and half messages; `bytes` is the size of
+//! their messages. A row without references is deleted. `3d` holds the log time at which a segment
+//! started. `end` is the base of the segment in which the last command ended. `carried bytes` is
+//! the total of relocated bytes.
 
 use std::ops::ControlFlow;
 
@@ -17,26 +18,26 @@ use proto::Timestamp;
 
 use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 
-/// What refers into a segment.
+/// The live references into a segment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Live {
     pub references: u64,
-    /// Of the messages referred to; one that is referred to twice counts twice.
+    /// Total size of the referenced messages. A message with two references counts twice.
     pub bytes: u64,
 }
 
-/// What there is to know beside the rows.
+/// Log-wide retention counters, stored alongside the rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Mark {
-    /// The rows were counted by segments of this size.
+    /// The segment size that the rows were computed for.
     pub segment: u64,
-    /// Where the segment begins in which the last command ended.
+    /// The base of the segment in which the last command ended.
     pub end: LogOffset,
-    /// Bytes of messages carried forward, ever.
+    /// Total bytes of messages ever relocated.
     pub carried: u64,
 }
 
-/// Writes a row; without references, deletes it.
+/// Writes a row, or deletes it if it has no references.
 pub fn put(batch: &mut Batch, topic: TopicId, base: LogOffset, live: Live) {
     match live.references {
         0 => batch.delete(Family::State, &key(topic, base)),
@@ -60,10 +61,10 @@ pub fn put_mark(batch: &mut Batch, mark: &Mark) {
     batch.put(Family::State, &[prefix::RETAINED_MARK], &value);
 }
 
-/// The mark; `None` in a store that was never counted.
+/// Loads the counters; `None` if references were never counted in this store.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn mark(kv: &dyn Kv) -> Result<Option<Mark>, Error> {
     let key = [prefix::RETAINED_MARK];
     let Some(value) = kv.get(Family::State, &key)? else { return Ok(None) };
@@ -77,10 +78,10 @@ pub fn mark(kv: &dyn Kv) -> Result<Option<Mark>, Error> {
     }))
 }
 
-/// Shows every row, by topic and segment.
+/// Visits every row, by topic and segment.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv, mut visit: impl FnMut(TopicId, LogOffset, Live)) -> Result<(), Error> {
     let range = ([prefix::RETAINED], [prefix::RETAINED + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
@@ -93,10 +94,10 @@ pub fn load(kv: &dyn Kv, mut visit: impl FnMut(TopicId, LogOffset, Live)) -> Res
     })
 }
 
-/// Shows when each segment began, ascending.
+/// Visits the start time of each segment, ascending.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn load_starts(kv: &dyn Kv, mut visit: impl FnMut(LogOffset, Timestamp)) -> Result<(), Error> {
     let range = ([prefix::SEGMENT_START], [prefix::SEGMENT_START + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {

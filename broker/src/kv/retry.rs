@@ -1,10 +1,11 @@
-//! Entries of retry and dead-letter queues whose message was sent back by a classic consumer.
+//! Retry records of the retry and dead-letter queue entries that a classic consumer sent back.
 //!
 //! ```text
 //! key    13 | topic id 4 | queue 4 | offset 8
 //! value  reconsume times 4 | length 2 | origin message id
 //! ```
-//! Written with the entry, deleted when it expires. Until then, its timer holds the value.
+//! Written with the entry, and deleted when it expires. Before the entry exists, its timer holds
+//! the value.
 
 use bytes::{Buf, BufMut};
 

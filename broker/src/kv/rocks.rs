@@ -1,7 +1,7 @@
-//! The store on a disk: RocksDB.
+//! The on-disk key-value store, backed by RocksDB.
 //!
-//! There is no write-ahead log, because the CommitLog is one. Memtables of all families are
-//! flushed atomically, so what a crash leaves is a prefix of the batches.
+//! The write-ahead log is disabled, because the CommitLog serves as one. Memtables of all families
+//! are flushed atomically, so a crash leaves a prefix of the batches.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -21,22 +21,23 @@ use crate::data_dir::empty;
 
 use super::{Batch, Durable, Edit, Error, Family, Kv, Look, Visit, file_list};
 
-/// Space that a flush or a copy takes beside what is in memory: lists of files, filters, indexes.
+/// Disk space that a flush or checkpoint needs in addition to the memtables: manifests, filters and
+/// indexes.
 const ROOM_BESIDE: u64 = 16 << 20;
 
-/// After a flush that found no space the store takes writes again when it has tried once more, which it
-/// does every 5 s. So long a write waits for that, where there is space again.
+/// How long a write waits for RocksDB to recover once disk space is available again. After a flush
+/// runs out of space, RocksDB accepts writes only after its next retry, which happens every 5 s.
 const RECOVERS: Duration = Duration::from_secs(8);
 const RECOVERY_LOOK: Duration = Duration::from_millis(50);
 
-/// Where and how large.
+/// The location and memory limits of the store.
 #[derive(Debug, Clone)]
 pub struct RocksConfig {
     /// Directory of the store. Created when missing.
     pub path: PathBuf,
-    /// Memory for blocks read from files, in all. Default 16 MiB.
+    /// Total size of the block cache. Default 16 MiB.
     pub cache_bytes: usize,
-    /// All memtables together are flushed before this size even if nobody asks. Default 64 MiB.
+    /// Combined memtable size at which RocksDB flushes on its own. Default 64 MiB.
     pub memtable_bytes: usize,
 }
 
@@ -50,21 +51,21 @@ impl RocksConfig {
 /// A RocksDB database.
 pub struct Rocks {
     config: RocksConfig,
-    /// Closed only while it is replaced.
+    /// `None` only during a restore.
     db: RwLock<Option<Open>>,
     trims: Mutex<Trims>,
-    /// Somebody has met damage.
+    /// Set once any operation has detected corruption.
     damaged: watch::Sender<bool>,
 }
 
 struct Open(DB);
 
-/// Removing files is durable at once, while the batches that made them superfluous are not: so a
-/// trim waits until a flush that was asked for after it is through.
+/// Pending trims. Deleting files is durable immediately, but the batches that made them obsolete
+/// are not, so a trim waits until a flush requested after it has completed.
 #[derive(Debug, Default)]
 struct Trims {
     asked: Vec<(Family, Vec<u8>)>,
-    /// Covered by the last flush asked for.
+    /// Trims that the last requested flush covers.
     covered: Vec<(Family, Vec<u8>)>,
 }
 
@@ -72,22 +73,22 @@ impl Rocks {
     /// Opens the store, or creates an empty one.
     ///
     /// # Errors
-    /// The directory cannot be used, is in use, or holds a damaged store.
+    /// The directory cannot be used, is in use, or holds a corrupt store.
     pub fn open(config: &RocksConfig) -> Result<Self, Error> {
         let db = RwLock::new(Some(Open::new(config)?));
         let damaged = watch::Sender::new(false);
         Ok(Self { config: config.clone(), db, trims: Mutex::default(), damaged })
     }
 
-    /// Opens a store to look at it. Nothing is written to its directory.
+    /// Opens a store read-only. Nothing is written to its directory.
     ///
     /// # Errors
-    /// There is no store, or it is damaged.
+    /// There is no store, or it is corrupt.
     pub fn open_read_only(config: &RocksConfig) -> Result<Self, Error> {
         let mut options = options(config.memtable_bytes);
         options.create_if_missing(false);
         options.create_missing_column_families(false);
-        // Its own notes go elsewhere.
+        // Keep RocksDB's info log out of the store's directory.
         options.set_db_log_dir(std::env::temp_dir());
         file_list::check(&config.path)?;
         let opened =
@@ -98,7 +99,7 @@ impl Rocks {
         Ok(Self { config: config.clone(), db, trims: Mutex::default(), damaged })
     }
 
-    /// Turns true when anybody meets damage, whatever they then do.
+    /// Becomes true when any operation detects corruption, however its caller handles the error.
     pub fn damaged(&self) -> watch::Receiver<bool> {
         self.damaged.subscribe()
     }
@@ -129,7 +130,7 @@ impl Open {
         self.0.cf_handle(family.name()).expect("every family is opened")
     }
 
-    /// Every flush asked for so far is through.
+    /// Whether every flush requested so far has completed.
     fn is_flushed(&self) -> Result<bool, Error> {
         for family in Family::ALL {
             let waiting = self
@@ -143,7 +144,7 @@ impl Open {
         Ok(true)
     }
 
-    /// Bytes that are not in files yet, or only just.
+    /// Bytes in memtables: unflushed, or flushed very recently.
     fn in_memory(&self) -> u64 {
         let size = |family: Family| {
             let name = "rocksdb.cur-size-all-mem-tables";
@@ -152,9 +153,9 @@ impl Open {
         Family::ALL.into_iter().filter_map(size).sum()
     }
 
-    /// Whether there is space at `path` for what is in memory.
+    /// Whether `path` has enough free space to flush the memtables.
     fn has_room(&self, path: &Path) -> bool {
-        // A disk that does not say how full it is has to be tried.
+        // If the free space is unknown, assume that there is enough.
         rustix::fs::statvfs(path).map_or(true, |found| {
             found.f_bavail.saturating_mul(found.f_frsize) >= self.in_memory() + ROOM_BESIDE
         })
@@ -218,7 +219,7 @@ impl Kv for Rocks {
 
     fn trim(&self, family: Family, key: &[u8]) -> Result<(), Error> {
         let mut trims = self.trims.lock().unwrap_or_else(PoisonError::into_inner);
-        // Keys of trimmed families ascend, so the newest trim of a family says it all.
+        // Keys of trimmed families ascend, so a family's newest trim supersedes the earlier ones.
         trims.asked.retain(|(other, _)| *other != family);
         trims.asked.push((family, key.to_vec()));
         Ok(())
@@ -230,7 +231,7 @@ impl Kv for Rocks {
         }
         let store = |action| move |source| Error::Store { action, source };
         self.with(|open| {
-            // Flushes what is in memory, and links the files.
+            // Flushes the memtables and hard-links the files.
             let copy = Checkpoint::new(&open.0).map_err(store("copy"))?;
             copy.create_checkpoint(into).map_err(store("copy"))
         })?;
@@ -246,7 +247,7 @@ impl Kv for Rocks {
                 damaged: watch::Sender::new(false),
             })?;
         }
-        // Notes that opening it has left.
+        // Remove the log and lock files that opening the checkpoint created.
         for path in plain_files(into)? {
             if name(&path).starts_with("LOG") || name(&path) == "LOCK" {
                 std::fs::remove_file(&path).map_err(io("remove", &path))?;
@@ -266,7 +267,7 @@ impl Kv for Rocks {
 
     fn restore(&self, from: &Path) -> Result<(), Error> {
         let mut db = self.db.write().unwrap_or_else(PoisonError::into_inner);
-        // Whoever opens the directory must be the only one.
+        // Close the database first: the directory can be open only once.
         *db = None;
         *self.trims.lock().unwrap_or_else(PoisonError::into_inner) = Trims::default();
         let path = &self.config.path;
@@ -274,7 +275,8 @@ impl Kv for Rocks {
         empty(path).map_err(io("empty", path))?;
         for file in plain_files(from)? {
             let to = path.join(&*name(&file));
-            // Tables never change; everything else is written to, and must stay as it is in the copy.
+            // SST files are immutable and can be linked. The others get modified, so copy them to
+            // keep the checkpoint intact.
             let is_table = file.extension().is_some_and(|extension| extension == "sst");
             if !is_table || !linked(&file, &to)? {
                 std::fs::copy(&file, &to).map_err(io("copy", &to))?;
@@ -294,7 +296,7 @@ fn io<'a>(action: &'static str, path: &'a Path) -> impl FnOnce(std::io::Error) -
     move |source| Error::Io { action, path: path.to_owned(), source }
 }
 
-/// False where the names are on different file systems: the state may have one of its own.
+/// Hard-links a file. Returns false across file systems, since the state may be on its own.
 fn linked(from: &Path, to: &Path) -> Result<bool, Error> {
     match std::fs::hard_link(from, to) {
         Err(error) if error.kind() == ErrorKind::CrossesDevices => Ok(false),
@@ -312,7 +314,7 @@ fn plain_files(dir: &Path) -> Result<Vec<PathBuf>, Error> {
     paths.filter(|path| !path.as_ref().is_ok_and(|path| path.is_dir())).collect()
 }
 
-/// Makes a file, or the names in a directory, durable.
+/// Fsyncs a file or a directory.
 fn sync(path: &Path) -> Result<(), Error> {
     let opened = std::fs::File::open(path).map_err(io("open", path))?;
     opened.sync_all().map_err(io("sync", path))
@@ -345,7 +347,7 @@ impl Open {
         records.status().map_err(|source| Error::Store { action: "scan", source })
     }
 
-    /// The block cache is passed by: it holds what was whole when it was read.
+    /// Bypasses the block cache, whose blocks were intact when they were read.
     fn reread(
         &self,
         family: Family,
@@ -416,12 +418,12 @@ fn options(memtable_bytes: usize) -> Options {
     options.set_atomic_flush(true);
     options.set_max_background_jobs(2);
     options.set_bytes_per_sync(1 << 20);
-    // All memtables together, those being flushed included.
+    // Limits all memtables together, including those being flushed.
     options.set_db_write_buffer_size(memtable_bytes);
-    // One thread writes, so nothing is gained by the machinery for several.
+    // There is a single writer thread, so concurrent write support gains nothing.
     options.set_allow_concurrent_memtable_write(false);
     options.set_enable_write_thread_adaptive_yield(false);
-    // Small and quick to open.
+    // Keep the footprint small and opening fast.
     options.set_max_open_files(256);
     options.set_table_cache_num_shard_bits(2);
     options.set_skip_stats_update_on_db_open(true);
@@ -439,7 +441,7 @@ fn family_options(family: Family, config: &RocksConfig, cache: &Cache) -> Option
     table.set_block_cache(cache);
     table.set_block_size(8 << 10);
     table.set_format_version(5);
-    // Bounds what open files hold in memory.
+    // Bounds the memory that open files use.
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
 
@@ -447,15 +449,15 @@ fn family_options(family: Family, config: &RocksConfig, cache: &Cache) -> Option
     options.set_block_based_table_factory(&table);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_write_buffer_size(config.memtable_bytes);
-    // Room for flushes that fall behind for a moment.
+    // Absorbs flushes that briefly fall behind.
     options.set_max_write_buffer_number(4);
-    // Memtables grow by this much: an idle broker holds little.
+    // Memtables grow in steps of this size, so an idle broker uses little memory.
     options.set_arena_block_size(128 << 10);
     options.set_target_file_size_base(16 << 20);
     options.set_max_bytes_for_level_base(64 << 20);
     match family {
-        // Each queue grows at its end, all of them at once: every flush overlaps every other.
-        // Merging files of like size costs the fewest rewrites.
+        // All queues grow at their ends concurrently, so every flush overlaps every other. Merging
+        // files of similar size minimises write amplification.
         Family::Queue => {
             let mut universal = UniversalCompactOptions::default();
             universal.set_min_merge_width(4);
@@ -531,14 +533,14 @@ mod tests {
                 std::fs::copy(file.path(), bad.join(file.file_name())).unwrap();
             }
             let mut bytes = std::fs::read(bad.join(list.trim())).unwrap();
-            // In a type, this bit makes RocksDB read for ever.
+            // In a record type, this bit makes RocksDB loop forever.
             bytes[at] ^= 4;
             std::fs::write(bad.join(list.trim()), bytes).unwrap();
             let (sender, opened) = std::sync::mpsc::channel();
             let config = RocksConfig::new(&bad);
             std::thread::spawn(move || sender.send(Rocks::open(&config).map(drop)));
             let opened = opened.recv_timeout(Duration::from_secs(10));
-            // Where a length is damaged the list may seem to end: that is a state from before.
+            // A corrupt length can look like the end of the manifest, which yields an older state.
             if let Err(error) = opened.expect("it opens or it does not") {
                 assert!(error.is_damage(), "byte {at} of {len}: {error}");
                 damaged += 1;
@@ -621,7 +623,7 @@ mod tests {
             assert_eq!(other.get(Family::State, &1_u64.to_be_bytes()).unwrap().unwrap(), b"one");
             assert_eq!(keys(&other, Family::State), [1]);
             assert_eq!(keys(&other, Family::Queue), [2]);
-            // The copy stays as it is, whatever happens to the store.
+            // Writes to the store must not affect the checkpoint.
             put(&other, Family::State, 1, b"changed");
             put(&other, Family::Queue, 5, b"five");
             other.flush(Durable::Now).unwrap();

@@ -1,12 +1,12 @@
-//! Versions of settings that are the same in several broker groups.
+//! Version records of the settings that several broker groups share.
 //!
 //! ```text
 //! key    44 | kind 1 | name
 //! value  version 8
 //! ```
-//! Kinds: 0 a consumer group's settings, 1 whether it may consume, 2 to 4 the quota of a topic, a
-//! consumer group and a client, 5 how much of a topic is kept. Changed by PutSetting; a record goes
-//! with what it is about.
+//! Kinds: 0 a consumer group's settings; 1 whether it is enabled; 2 to 4 the quota of a topic, a
+//! consumer group and a client; 5 a topic's retention. Written by PutSetting, and deleted with the
+//! setting's subject.
 
 use std::ops::ControlFlow;
 
@@ -21,10 +21,10 @@ pub fn delete(batch: &mut Batch, of: &SettingOf) {
     batch.delete(Family::State, &key(of));
 }
 
-/// Shows every version, by kind and name.
+/// Visits every version, by kind and name.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv, mut visit: impl FnMut(SettingOf, u64)) -> Result<(), Error> {
     let range = ([prefix::SETTING], [prefix::SETTING + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {

@@ -1,4 +1,5 @@
-//! Consumer groups that read a topic, whether or not they have an offset in it here.
+//! Subscription records: the consumer groups that read a topic, whether or not they have an offset
+//! here.
 //!
 //! ```text
 //! key    35 | consumer group id 4 | topic id 4

@@ -1,4 +1,4 @@
-//! Names inside values.
+//! Length-prefixed strings and names in store records.
 
 use bytes::{Buf, BufMut};
 
@@ -11,7 +11,7 @@ pub(super) fn put(out: &mut Vec<u8>, text: &str) {
     out.put_slice(text.as_bytes());
 }
 
-/// Takes a length and a text off the front.
+/// Consumes a length-prefixed string from `input`.
 pub(super) fn take(input: &mut &[u8]) -> Result<String, &'static str> {
     let len = usize::from(input.try_get_u16().map_err(|_| "text is truncated")?);
     let (text, rest) = input.split_at_checked(len).ok_or("text is truncated")?;
@@ -19,7 +19,7 @@ pub(super) fn take(input: &mut &[u8]) -> Result<String, &'static str> {
     Ok(str::from_utf8(text).map_err(|_| "text is not UTF-8")?.to_owned())
 }
 
-/// Takes a name off the front and checks it.
+/// Consumes a name from `input` and validates it.
 pub(super) fn name<T: std::str::FromStr>(input: &mut &[u8]) -> Result<T, &'static str> {
     take(input)?.parse().map_err(|_| "name is not valid")
 }

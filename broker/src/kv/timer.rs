@@ -1,12 +1,12 @@
-//! Messages that wait for their time.
+//! Timer records of pending delayed messages.
 //!
 //! ```text
 //! key    18 | due 8 | number 8
 //! value  topic id 4 | queue 4 | position 8 | length 4 | tag hash 8 | sent 8 [| retry]
 //!        | key hash 8 * n
 //! ```
-//! Written by AppendDelayed and SendBack, deleted by Fire and Recall. The order of keys is that of
-//! firing. The highest bit of the queue says that the value of a retry record follows.
+//! Written by AppendDelayed and SendBack, deleted by Fire and Recall. Keys sort in firing order.
+//! The highest bit of the queue field indicates that the value of a retry record follows.
 
 use std::ops::ControlFlow;
 
@@ -17,13 +17,13 @@ use proto::{QueueId, Timestamp};
 use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix, retry};
 use crate::command::{Retry, TimerId};
 
-/// A message that is in no queue yet.
+/// A delayed message that has not entered its queue yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timer {
     pub topic: TopicId,
-    /// Where it goes when its time has come.
+    /// The queue that the message enters when it is due.
     pub queue: QueueId,
-    /// Where the message lies in the log.
+    /// Position of the message in the log.
     pub position: LogOffset,
     pub len: u32,
     /// 0 for a message without a tag.
@@ -31,7 +31,7 @@ pub struct Timer {
     /// When it was stored, in log time.
     pub sent: Timestamp,
     pub key_hashes: Box<[u64]>,
-    /// Of a message that was sent back.
+    /// Set for a message that was sent back.
     pub retry: Option<Box<Retry>>,
 }
 
@@ -47,10 +47,10 @@ pub fn delete(batch: &mut Batch, id: TimerId) {
     batch.delete(Family::State, &key(id));
 }
 
-/// The timer of an id, if it waits.
+/// The pending timer with this id, if any.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn get(kv: &dyn Kv, id: TimerId) -> Result<Option<Timer>, Error> {
     let key = key(id);
     let read = |bytes: Vec<u8>| {
@@ -59,10 +59,10 @@ pub fn get(kv: &dyn Kv, id: TimerId) -> Result<Option<Timer>, Error> {
     kv.get(Family::State, &key)?.map(read).transpose()
 }
 
-/// Shows timers from `from` on in the order of firing, until `visit` breaks.
+/// Visits timers in firing order, starting at `from`, until `visit` breaks.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn scan(
     kv: &dyn Kv,
     from: TimerId,
@@ -76,7 +76,7 @@ pub fn scan(
     })
 }
 
-/// The order of these bytes is that of ids.
+/// Encodes a timer id so that keys sort like ids.
 pub(super) fn id_bytes(prefix: u8, id: TimerId) -> [u8; 17] {
     let mut key = [prefix; 17];
     key[1..9].copy_from_slice(&id.due.0.to_be_bytes());

@@ -1,4 +1,4 @@
-//! How many delayed messages there were and are.
+//! Timer counter records: the next timer number, and the pending timers per topic.
 //!
 //! ```text
 //! key    19
@@ -7,7 +7,7 @@
 //! value  pending 8
 //! ```
 //! Rewritten with every batch that changes them; a topic without pending timers has no record. The
-//! digest is over everything that is pending, in no order.
+//! digest covers all pending timers and is order-independent.
 
 use std::ops::ControlFlow;
 
@@ -15,7 +15,7 @@ use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 
 const COUNTERS: [u8; 1] = [prefix::TIMER_COUNTERS];
 
-/// Of the whole broker group.
+/// Timer counters of the broker group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counters {
     /// The number that the next timer gets.
@@ -33,7 +33,7 @@ pub fn put(batch: &mut Batch, counters: Counters) {
 /// The counters of a store, or those of an empty one.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv) -> Result<Counters, Error> {
     let Some(value) = kv.get(Family::State, &COUNTERS)? else {
         return Ok(Counters::default());
@@ -55,10 +55,10 @@ pub fn put_pending(batch: &mut Batch, topic: TopicId, pending: u64) {
     }
 }
 
-/// Shows every topic with pending timers, and their number.
+/// Visits every topic with pending timers, and their number.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn load_pending(kv: &dyn Kv, mut visit: impl FnMut(TopicId, u64)) -> Result<(), Error> {
     let range = ([prefix::TIMER_COUNT], [prefix::TIMER_COUNT + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {

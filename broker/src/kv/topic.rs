@@ -1,10 +1,10 @@
-//! Topics.
+//! Topic records: name and settings.
 //!
 //! ```text
 //! key    02 | topic id 4
 //! value  name length 2, name | settings as in the PutTopic command
 //! ```
-//! Changed by PutTopic, removed by DeleteTopic.
+//! Written by PutTopic, deleted by DeleteTopic.
 
 use std::ops::ControlFlow;
 
@@ -21,7 +21,7 @@ pub fn put(batch: &mut Batch, id: TopicId, name: &Topic, config: &TopicConfig) {
 /// Every topic, in the order of ids.
 ///
 /// # Errors
-/// The store cannot be read or holds a damaged record.
+/// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv) -> Result<Vec<(TopicId, Topic, TopicConfig)>, Error> {
     let mut topics = Vec::new();
     let range = ([prefix::TOPIC], [prefix::TOPIC + 1]);

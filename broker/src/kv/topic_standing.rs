@@ -1,12 +1,12 @@
-//! What a topic is beside its settings.
+//! Topic metadata records, stored apart from the topic's settings.
 //!
 //! ```text
 //! key    30 | topic id 4
 //! value  born 8 | readable queues 4 | retention: ms 8 | bytes 8
 //! ```
-//! One per topic. `born` names the command that created it: deliveries named below it are of
-//! another topic of the name. Queues are readable from 0 on; those beyond the topic's number take
-//! no messages any more.
+//! One per topic. `born` is the id of the command that created it: deliveries with a lower id
+//! belong to an earlier topic of the same name. Readable queues start at id 0; those beyond the
+//! topic's queue count no longer accept messages.
 
 use std::ops::ControlFlow;
 
@@ -15,7 +15,7 @@ use bytes::Buf;
 use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 use crate::command::Retention;
 
-/// What there is to know about a topic that its settings do not tell.
+/// Topic metadata that is not part of its settings.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TopicStanding {
     pub born: u64,
@@ -27,10 +27,10 @@ pub fn put(batch: &mut Batch, topic: TopicId, standing: &TopicStanding) {
     batch.put(Family::State, &key(topic), &value(standing));
 }
 
-/// Shows the standing of every topic, by id.
+/// Visits the metadata of every topic, by id.
 ///
 /// # Errors
-/// The store cannot be read, holds a damaged record, or `visit` failed.
+/// The store cannot be read, holds a corrupt record, or `visit` failed.
 pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(TopicId, TopicStanding) -> Result<(), &'static str>,

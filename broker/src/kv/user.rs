@@ -1,10 +1,10 @@
-//! Users and their policies. Feature level 3.
+//! Records of users and their policies. Feature level 3.
 //!
 //! ```text
 //! key    46 | name
 //! value  raftmq.users.v1.Record
 //! ```
-//! A deleted user keeps its record, without an account, so that no broker group brings it back.
+//! A deleted user keeps a tombstone record without an account, so that no broker group restores it.
 
 use std::ops::ControlFlow;
 

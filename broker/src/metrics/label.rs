@@ -1,4 +1,4 @@
-//! Names of topics and groups as labels.
+//! Topic and consumer group names as metric labels.
 
 use std::fmt::{self, Write as _};
 

@@ -1,5 +1,5 @@
-//! How much passes in a second, over the windows that RocketMQ shows, in total and by topic and
-//! consumer group. Counted by this process while it leads.
+//! Message rates over RocketMQ's time windows, in total and by topic and consumer group. Counted by
+//! this process while it is the leader.
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
@@ -12,45 +12,45 @@ use proto::{ConsumerGroup, Timestamp, Topic, clock::wall_now};
 
 use super::count;
 
-/// Between two looks at the counters.
+/// Sampling interval of the counters.
 pub const TICK: Duration = Duration::from_secs(10);
-/// Looks that are kept: those of 10 minutes.
+/// Samples kept, covering 10 minutes.
 const TICKS: usize = 60;
-/// Looks of a minute.
+/// Samples per minute.
 const MINUTE: usize = 6;
 const HOUR: Duration = Duration::from_hours(1);
 const HOURS: usize = 24;
 const DAY_MS: u64 = 24 * 3600 * 1000;
-/// Topics, and pairs of consumer group and topic, that are counted by themselves.
+/// Maximum topics, and pairs of consumer group and topic, that are counted individually.
 const PLACES: usize = 10_000;
 
-/// Messages and bytes so far.
+/// A count of messages and bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Messages.
     pub messages: u64,
-    /// Bytes of them.
+    /// Their size in bytes.
     pub bytes: u64,
 }
 
 impl Tally {
-    /// One message with a body of so many bytes.
+    /// One message with a body of `body` bytes.
     pub fn of(body: usize) -> Self {
         Self { messages: 1, bytes: count(body) }
     }
 
-    /// Counts more.
+    /// Adds `more` to the counts.
     pub fn add(&mut self, more: Tally) {
         self.messages += more.messages;
         self.bytes += more.bytes;
     }
 }
 
-/// Messages in a second over the last 10 s, minute and 10 minutes.
+/// Messages per second over the last 10 s, 1 min and 10 min.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Windows(pub [f64; 3]);
 
-/// What passes at one place.
+/// The throughput of one topic or subscription.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Flow {
     /// Over the last minute.
@@ -63,13 +63,13 @@ pub struct Flow {
     pub total: Tally,
 }
 
-/// Counters that are looked at every [`TICK`].
+/// Counters that are sampled every [`TICK`].
 #[derive(Debug, Default)]
 struct Place {
     now: Tally,
-    /// As of the last looks, the latest last; fewer for a place that is new.
+    /// Recent samples, oldest first. A new series has fewer.
     seen: VecDeque<Tally>,
-    /// As of the last full hours.
+    /// Message counts at the last full hours.
     hours: VecDeque<u64>,
 }
 
@@ -87,7 +87,7 @@ impl Place {
         }
     }
 
-    /// What came since the look `back` looks ago, and how many looks that is.
+    /// The increase over the last `back` samples, and the number of samples actually covered.
     fn since(&self, back: usize) -> (Tally, usize) {
         let back = back.min(self.seen.len());
         let then = match self.seen.len().checked_sub(back) {
@@ -107,13 +107,13 @@ impl Place {
         self.now.messages - then
     }
 
-    /// Nothing came for a day.
+    /// Whether there was no message for a day.
     fn is_idle(&self) -> bool {
         self.hours.len() == HOURS && self.in_a_day() == 0
     }
 }
 
-/// Messages at the last midnights (UTC), and now.
+/// Message counts at the last two midnights (UTC).
 #[derive(Debug, Default)]
 struct Days {
     yesterday: u64,
@@ -129,13 +129,13 @@ struct Book {
     topics: HashMap<Topic, Place>,
     groups: HashMap<ConsumerGroup, HashMap<Topic, Place>>,
     pairs: usize,
-    /// When the counters were looked at, the latest last.
+    /// Times of the samples, oldest first.
     looks: VecDeque<Instant>,
     begun: Instant,
     hour: Instant,
 }
 
-/// See the head of this file.
+/// Message rates, in total and by topic and consumer group.
 #[derive(Debug)]
 pub struct Rates {
     started: Timestamp,
@@ -170,7 +170,7 @@ impl Rates {
         self.book.lock().expect("no holder panics")
     }
 
-    /// Messages were stored.
+    /// Counts stored messages.
     pub(super) fn sent(&self, topic: &Topic, more: Tally) {
         let mut book = self.book();
         book.put.now.add(more);
@@ -179,7 +179,7 @@ impl Rates {
         }
     }
 
-    /// Messages were handed out.
+    /// Counts delivered messages.
     pub(super) fn delivered(&self, (group, topic): (&ConsumerGroup, &Topic), more: Tally) {
         let mut book = self.book();
         book.got.now.add(more);
@@ -193,7 +193,7 @@ impl Rates {
         book.pairs += topics.len() - before;
     }
 
-    /// Looks at the counters; to be called every [`TICK`].
+    /// Samples the counters. Call it every [`TICK`].
     pub fn look(&self) {
         self.look_at(Instant::now(), wall_now());
     }
@@ -234,23 +234,23 @@ impl Rates {
         self.started
     }
 
-    /// Everything that was stored.
+    /// Total of stored messages.
     pub fn put(&self) -> Tally {
         self.book().put.now
     }
 
-    /// Everything that was handed out.
+    /// Total of delivered messages.
     pub fn got(&self) -> Tally {
         self.book().got.now
     }
 
-    /// Stored in a second.
+    /// Messages stored per second.
     pub fn put_windows(&self) -> Windows {
         let book = self.book();
         book.windows(&book.put, Instant::now())
     }
 
-    /// Handed out in a second.
+    /// Messages delivered per second.
     pub fn got_windows(&self) -> Windows {
         let book = self.book();
         book.windows(&book.got, Instant::now())
@@ -262,20 +262,20 @@ impl Rates {
         [book.put_days.yesterday, book.put_days.today, book.put.now.messages]
     }
 
-    /// The same for messages handed out.
+    /// Messages delivered up to yesterday's midnight, today's, and now.
     pub fn got_days(&self) -> [u64; 3] {
         let book = self.book();
         [book.got_days.yesterday, book.got_days.today, book.got.now.messages]
     }
 
-    /// What was sent to each topic, by name.
+    /// Send throughput per topic, sorted by name.
     pub fn topics(&self) -> Vec<(Topic, Flow)> {
         let (book, now) = (self.book(), Instant::now());
         let sorted: BTreeMap<_, _> = book.topics.iter().collect();
         sorted.into_iter().map(|(name, place)| (name.clone(), book.flow(place, now))).collect()
     }
 
-    /// What was handed to each consumer group of each topic, by name.
+    /// Delivery throughput per consumer group and topic, sorted by name.
     pub fn groups(&self) -> Vec<(ConsumerGroup, Topic, Flow)> {
         let (book, now) = (self.book(), Instant::now());
         let pairs = book.groups.iter().flat_map(|(group, topics)| {
@@ -290,11 +290,11 @@ impl Rates {
 }
 
 impl Book {
-    /// Since the look `back` looks ago, or since the beginning.
+    /// Seconds since the sample `back` samples ago, or since the start.
     fn elapsed(&self, back: usize, now: Instant) -> f64 {
         let since = match self.looks.len().checked_sub(back) {
             Some(at) if back > 0 => self.looks[at],
-            // A place that is newer than the last look is as old as that one at most.
+            // A series without samples is no older than the last sample.
             _ => self.looks.back().copied().unwrap_or(self.begun),
         };
         now.saturating_duration_since(since).as_secs_f64().max(1.0)
@@ -321,7 +321,7 @@ impl Book {
     }
 }
 
-/// The entry of a key, new if there is room.
+/// Returns the entry of `key`, inserting it unless the map has reached `bound`.
 fn find<'a, K: Hash + Eq + Clone, V: Default>(
     map: &'a mut HashMap<K, V>,
     key: &K,

@@ -1,4 +1,4 @@
-//! What happens, under the names and labels that it has in RocketMQ 5.
+//! Counters and histograms under RocketMQ 5's metric names and labels.
 
 use std::{fmt, sync::Mutex, time::Duration};
 
@@ -16,11 +16,11 @@ use super::{
 };
 use crate::command::Verdict;
 
-/// Every label that says whether a topic or group is one of the server's own: there are none.
+/// Value of every `is_system` label: RaftMQ has no system topics or groups.
 pub(super) const NOT_SYSTEM: &str = "false";
 pub(super) const GRPC: &str = "grpc";
 
-/// What tells this node's figures from those of others.
+/// The labels that distinguish this node's metrics from those of other nodes.
 #[derive(Debug, Clone, Default)]
 pub struct Base {
     /// The cluster's name.
@@ -35,7 +35,7 @@ impl Base {
         self.prefixed("rocketmq")
     }
 
-    /// An empty registry whose figures carry these labels.
+    /// An empty registry whose metrics carry these labels.
     pub(super) fn prefixed(&self, prefix: &str) -> Registry {
         let labels = [
             ("cluster", self.cluster.clone()),
@@ -77,7 +77,7 @@ struct Call {
 
 type Histograms<L> = Family<L, Histogram, fn() -> Histogram>;
 
-/// Counted as it happens on this node.
+/// Metrics that are updated as events occur on this node.
 pub(super) struct Events {
     base: Base,
     registry: Mutex<Registry>,
@@ -248,7 +248,7 @@ impl Events {
         }
     }
 
-    /// Adds to a page what happened, and how things stand.
+    /// Appends the event metrics and the gauges to `page`.
     pub(super) fn write(
         &self,
         page: &mut String,

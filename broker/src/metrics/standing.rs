@@ -1,4 +1,4 @@
-//! How things stand when a page is asked for, under the names that RocketMQ 5 has for it.
+//! Gauges that are computed at scrape time, under RocketMQ 5's metric names.
 
 use std::{collections::BTreeMap, fmt::Debug, hash::Hash, iter::once, sync::atomic::AtomicI64};
 
@@ -14,50 +14,50 @@ use super::{
     rocketmq::{Base, GRPC, NOT_SYSTEM, OfTopic},
 };
 
-/// What a consumer group has before it in a topic.
+/// A consumer group's lag in a topic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Lag {
-    /// In nobody's hands.
+    /// Messages ready for delivery.
     pub ready: u64,
-    /// Handed out and neither acknowledged nor due again.
+    /// Messages delivered and neither acknowledged nor due again.
     pub in_flight: u64,
     /// Age in ms of the oldest message that is not consumed.
     pub latency_ms: u64,
-    /// Age in ms of the oldest message that was never handed out.
+    /// Age in ms of the oldest message that was never delivered.
     pub queueing_ms: u64,
     /// Queues in which an in-flight limit stops new deliveries.
     pub queues_at_limit: u64,
 }
 
-/// A kind of client, by its own word.
+/// A client library, as reported by the client.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Program {
-    /// The language of its library.
+    /// The library's language.
     pub language: String,
     /// The library's version.
     pub version: String,
 }
 
-/// How things stand in the broker group. Only the leader tells, so that nothing is counted twice.
+/// Statistics of the broker group. Only the leader reports them, so that nothing is counted twice.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Standing {
     /// Topics.
     pub topics: u64,
     /// Consumer groups.
     pub consumer_groups: u64,
-    /// Where each group stands in each topic.
+    /// Lag by consumer group and topic.
     pub lags: BTreeMap<(ConsumerGroup, Topic), Lag>,
-    /// Messages ever given up, by the dead-letter topic that they are in.
+    /// Total dead letters, by dead-letter topic.
     pub dead_letters: BTreeMap<(ConsumerGroup, Topic), u64>,
     /// Half messages that are neither committed nor rolled back.
     pub half_messages: BTreeMap<Topic, u64>,
-    /// Delayed messages that wait.
+    /// Number of pending delayed messages.
     pub timing_messages: BTreeMap<Topic, u64>,
     /// Ms by which the next delayed message is late.
     pub timer_late_ms: u64,
     /// Producers.
     pub producers: BTreeMap<Program, u64>,
-    /// Consumers: group, how they consume, program.
+    /// Consumers by group, consume mode and client library.
     pub consumers: BTreeMap<(ConsumerGroup, &'static str, Program), u64>,
 }
 
@@ -77,12 +77,12 @@ struct OfPriority {
     priority: u32,
 }
 
-/// What this node holds on its disk.
+/// This node's log storage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Storage {
     /// Bytes of the log.
     pub(super) bytes: u64,
-    /// Ms since the oldest segment that is kept began.
+    /// Age in ms of the oldest retained segment.
     pub(super) reserve_ms: u64,
 }
 
@@ -124,7 +124,7 @@ struct Medium {
     storage_medium: &'static str,
 }
 
-/// One gauge with its rows.
+/// Registers a gauge with one series per row.
 fn gauge<L>(registry: &mut Registry, name: &str, help: &str, rows: impl Iterator<Item = (L, u64)>)
 where
     L: EncodeLabelSet + Clone + Hash + Eq + Send + Sync + Debug + 'static,
@@ -136,7 +136,7 @@ where
     registry.register(name, help, family);
 }
 
-/// A gauge of one value.
+/// Registers a gauge without labels.
 fn plain(registry: &mut Registry, name: &str, help: &str, value: u64) {
     gauge(registry, name, help, once(([("", ""); 0], value)));
 }

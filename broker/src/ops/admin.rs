@@ -1,4 +1,4 @@
-//! What administrators do to this broker group.
+//! Admin operations that create, change and list topics and consumer groups.
 
 use std::{collections::BTreeSet, time::Instant};
 
@@ -14,31 +14,32 @@ use crate::{
     command::{Backoff, GroupConfig, PutGroup, Setting, TopicConfig},
 };
 
-/// Attempts of a group that does not say.
+/// Upper limit of a consumer group's `max_attempts`.
 const MOST_ATTEMPTS: u32 = 1000;
-/// One byte counts them in the log.
+/// The log encodes the count in one byte.
 const MOST_BACKOFF_STEPS: usize = 255;
 
-/// A topic as it is asked for.
+/// The requested configuration of a topic.
 #[derive(Debug, Clone)]
 pub struct TopicSpec {
     /// Its name.
     pub topic: Topic,
-    /// In this broker group; 0 closes it here, which takes another group that is open.
+    /// Queues in this broker group. 0 closes the topic here, which requires that another group is
+    /// open.
     pub queues: u32,
     /// Never unspecified.
     pub permission: Permission,
-    /// Which messages it takes. Not empty.
+    /// The message types it accepts. Not empty.
     pub accepts: Vec<MessageType>,
-    /// Leave an existing one alone.
+    /// Leaves an existing topic unchanged.
     pub create_only: bool,
-    /// The same in all broker groups; 0 has this group choose one.
+    /// The same in all broker groups; 0 lets this group choose one.
     pub version: u64,
-    /// Over all broker groups; empty for this one alone.
+    /// Queues per broker group; empty means this group only.
     pub placement: Vec<(BrokerName, u32)>,
 }
 
-/// A consumer group as it is asked for.
+/// The requested configuration of a consumer group.
 #[derive(Debug, Clone)]
 pub struct GroupSpec {
     /// Its name.
@@ -47,16 +48,16 @@ pub struct GroupSpec {
     pub fifo: bool,
     /// 0 for the default.
     pub max_attempts: u32,
-    /// Pauses before each further attempt; `None` for the default.
+    /// Delays before each retry; `None` for the default.
     pub backoff: Option<Backoff>,
-    /// The same in all broker groups; 0 has this group choose one.
+    /// The same in all broker groups; 0 lets this group choose one.
     pub version: u64,
 }
 
-/// A queue and what it holds.
+/// A queue and its range of offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueRange {
-    /// Which.
+    /// Its identifier.
     pub queue: QueueId,
     /// Its first offset.
     pub min: QueueOffset,
@@ -65,7 +66,7 @@ pub struct QueueRange {
 }
 
 impl Broker {
-    /// Creates or changes a topic; its version and placement as they are afterwards.
+    /// Creates or changes a topic, and returns its resulting configuration.
     pub async fn put_topic(
         &self,
         spec: TopicSpec,
@@ -107,8 +108,8 @@ impl Broker {
         })
     }
 
-    /// Milliseconds since 1970 grow on their own and are alike on all nodes; a clock that stands
-    /// back must not keep a topic from being changed.
+    /// Uses Unix milliseconds, which increase and are similar on all nodes. A clock that is behind
+    /// must not prevent a topic from being changed.
     fn version_for(&self, spec: &TopicSpec) -> u64 {
         if spec.version > 0 {
             return spec.version;
@@ -123,7 +124,7 @@ impl Broker {
         Ok(self.view.topics())
     }
 
-    /// A topic and what its queues hold.
+    /// A topic's configuration and the offset ranges of its queues.
     pub async fn describe_topic(
         &self,
         topic: &Topic,

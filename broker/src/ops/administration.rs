@@ -1,4 +1,5 @@
-//! What administrators do besides creating: deleting, switching, bounding.
+//! Admin operations that delete topics and groups, enable or disable groups, and set quotas and
+//! retention.
 
 use std::time::Instant;
 
@@ -22,7 +23,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Removes the topic from this broker group, where nothing must be left of it.
+    /// Removes the topic from this broker group, where it must be drained.
     pub async fn retire_topic(&self, topic: Topic, deadline: Instant) -> Result<(), Error> {
         self.remove_drained_topic(topic, deadline).await.map_err(|failure| failure.to_released())
     }
@@ -35,8 +36,8 @@ impl Broker {
         Ok(())
     }
 
-    /// Lets the consumer group consume, or not. For versions see [`GroupSpec::version`], here and
-    /// below.
+    /// Enables or disables consumption for a consumer group. For `version`, here and in the other
+    /// setters, see [`GroupSpec::version`].
     ///
     /// [`GroupSpec::version`]: super::GroupSpec::version
     pub async fn switch_group(
@@ -52,7 +53,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Bounds what may pass in a second in this broker group.
+    /// Sets a per-second quota in this broker group.
     pub async fn put_quota(
         &self,
         of: Limited,
@@ -67,14 +68,14 @@ impl Broker {
         Ok(())
     }
 
-    /// Every quota that bounds anything.
+    /// All quotas that set a limit.
     pub async fn list_quotas(&self, deadline: Instant) -> Result<Vec<(Limited, Quota)>, Error> {
         self.leading()?;
         self.catch_up(deadline).await?;
         Ok(self.view.quotas())
     }
 
-    /// Sets how much of the topic is kept.
+    /// Sets the topic's retention.
     pub async fn put_retention(
         &self,
         topic: Topic,

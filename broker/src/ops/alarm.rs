@@ -1,4 +1,4 @@
-//! Wakes a task that sleeps until something is due when something is due earlier.
+//! An alarm that wakes a sleeping task early when an earlier due time appears.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -8,41 +8,41 @@ use std::{
 use proto::Timestamp;
 use tokio::{sync::Notify, time::timeout};
 
-/// The longest sleep: wall clocks are set, and a sleep does not see that.
+/// Maximum sleep, because a sleep does not notice when the wall clock is set.
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// One sleeper, and many who may wake it.
+/// An alarm for one sleeping task, which any number of others may wake.
 #[derive(Debug, Default)]
 pub struct Alarm {
-    /// What is due earlier wakes the sleeper. 0 while nobody sleeps.
+    /// An earlier due time wakes the task. 0 while no task sleeps.
     until: AtomicU64,
     rung: Notify,
 }
 
 impl Alarm {
-    /// From now on everything that is due wakes the sleeper: it is about to look what is.
+    /// Makes every due time wake the task. Call it before reading the next due time.
     pub fn arm(&self) {
         self.until.store(u64::MAX, Ordering::SeqCst);
     }
 
-    /// Something is due then.
+    /// Reports a due time, and wakes the task if it would sleep past it.
     pub fn due(&self, at: Timestamp) {
         if at.0 < self.until.load(Ordering::SeqCst) {
             self.rung.notify_one();
         }
     }
 
-    /// Wakes the sleeper, whatever it waits for.
+    /// Wakes the task unconditionally.
     pub fn ring(&self) {
         self.rung.notify_one();
     }
 
-    /// Sleeps until that log time, or until woken; without a time, until woken.
+    /// Sleeps until woken, or until the log time `until` if there is one.
     pub async fn sleep(&self, until: Option<Timestamp>, now: Timestamp) {
         let Some(until) = until else { return self.rung.notified().await };
         self.until.store(until.0, Ordering::SeqCst);
         let left = until.since(now).min(LONGEST);
-        // Early or late: the sleeper looks again.
+        // Woken or timed out: the caller checks again either way.
         let _ = timeout(left, self.rung.notified()).await;
     }
 }

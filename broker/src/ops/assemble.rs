@@ -1,4 +1,4 @@
-//! A stored message as a consumer gets it.
+//! Builds the message that a consumer receives from the stored one.
 
 use bytes::Bytes;
 use md5::{Digest, Md5};
@@ -15,7 +15,7 @@ use crate::{
     state::{QueueEntry, Transaction},
 };
 
-/// A message on its way out.
+/// An encoded message, ready to send.
 #[derive(Debug)]
 pub struct Packed {
     /// The [`v2::Message`], encoded.
@@ -24,12 +24,12 @@ pub struct Packed {
     pub body: usize,
 }
 
-/// What becomes of a body that a classic producer compressed.
+/// How to deliver a body that a classic producer compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Body {
     /// For gRPC clients, which do not know its formats.
     Decompressed,
-    /// The same for a client that takes a CRC-32 digest.
+    /// Decompressed, for a client that accepts a CRC-32 digest.
     DecompressedWithCrc32,
     AsSent,
 }
@@ -51,7 +51,7 @@ fn pack(
     Ok(Packed { bytes: message.with(topic, known)?, body: message.body().len() })
 }
 
-/// Adds what the server knows of the message and of this delivery. Everything else is as the
+/// Adds the server's properties of the message and of this delivery. Everything else stays as the
 /// producer sent it.
 pub(super) fn assemble(
     broker: &Broker,
@@ -80,8 +80,8 @@ pub(super) fn assemble(
 }
 
 impl Broker {
-    /// A message of a queue as it is for everybody, whoever has been given it; `None` when it is
-    /// kept no longer, or not wanted.
+    /// A queue's message without delivery properties; `None` if it is no longer retained or does
+    /// not match the filter.
     pub(super) fn stored(
         &self,
         topic: &Topic,
@@ -106,7 +106,7 @@ impl Broker {
         }
     }
 
-    /// The same for operators, decoded.
+    /// Like [`Self::stored`], but decoded and unfiltered, for operators.
     pub(super) fn shown(
         &self,
         topic: &Topic,
@@ -119,7 +119,7 @@ impl Broker {
         decoded.map_err(|error| Error::unreadable(entry.position, entry.len, &error))
     }
 
-    /// A half message, which is in no queue, as its producer is shown it.
+    /// A half message, which is in no queue, as sent to its producer in a transaction check.
     pub(super) fn half(
         &self,
         half: &Transaction,
@@ -130,7 +130,7 @@ impl Broker {
             let message = EncodedMessage::read(&stored)?;
             let known = v2::SystemProperties {
                 body_digest: Some(md5(message.body())),
-                // There is no delivery, but some clients insist on these, and on an offset.
+                // There is no delivery, but some clients require these fields and an offset.
                 delivery_attempt: Some(1),
                 receipt_handle: Some(transaction_id.to_owned()),
                 ..self.place(half.queue, QueueOffset(0), Some(half.born))
@@ -140,7 +140,7 @@ impl Broker {
         show().map_err(|error: Malformed| Error::unreadable(half.position, half.len, &error))
     }
 
-    /// The same for a classic producer.
+    /// Like [`Self::half`], for a classic producer.
     pub(super) fn half_as_sent(&self, half: &Transaction) -> Result<Bytes, Error> {
         let stored = self.view.stored_at(half.position, half.len)?;
         let known = self.place(half.queue, QueueOffset(0), Some(half.born));
@@ -148,7 +148,7 @@ impl Broker {
         shown.map_err(|error| Error::unreadable(half.position, half.len, &error))
     }
 
-    /// Where and since when a message is in a queue.
+    /// The system properties for a message's queue, offset and store time.
     fn place(
         &self,
         queue: QueueId,
@@ -165,13 +165,13 @@ impl Broker {
     }
 }
 
-/// The only digest that all official clients understand. It is what costs most of a delivery.
+/// The only digest that all official clients support. It is the largest cost of a delivery.
 fn md5(body: &[u8]) -> v2::Digest {
     let checksum = hex::encode_upper(Md5::digest(body));
     v2::Digest { r#type: v2::DigestType::Md5.into(), checksum }
 }
 
-/// For calls that no official client makes: a twentieth of the work.
+/// For calls that no official client makes. Costs a twentieth of MD5.
 fn crc32(body: &[u8]) -> v2::Digest {
     let checksum = hex::encode_upper(crc32fast::hash(body).to_be_bytes());
     v2::Digest { r#type: v2::DigestType::Crc32.into(), checksum }

@@ -1,4 +1,4 @@
-//! Messages that are delivered later: storing them, and taking them back.
+//! Stores and recalls delayed messages.
 
 use std::time::Instant;
 
@@ -18,7 +18,8 @@ use crate::{
 };
 
 impl Broker {
-    /// Stores messages of which at least one is delayed, all or none. One answer each, in order.
+    /// Atomically stores messages of which at least one is delayed. Returns one result each, in
+    /// order.
     pub(super) async fn send_delayed(
         &self,
         (topic, queue): (Topic, QueueId),
@@ -67,8 +68,7 @@ impl Broker {
         Ok(Sent { message_id, offset, transaction: None, recall })
     }
 
-    /// Takes a delayed message back before it is delivered; it never appears then. Its sender's id
-    /// of it. Doing so twice is doing it once.
+    /// Cancels a delayed message before it is delivered, and returns its message id. Idempotent.
     pub async fn recall(
         &self,
         topic: &Topic,

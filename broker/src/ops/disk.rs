@@ -1,12 +1,12 @@
-//! Whether there is space on the disks of the group.
+//! Tracks the disk usage of the group's replicas.
 //!
 //! | threshold | reached by | effect |
 //! |---|---|---|
 //! | `high` | a majority of the voters | the oldest messages are evicted, on all replicas |
-//! | `full` | this node, or so many voters that no majority has space | sends are refused, so that neither the log nor the key-value store meets a full disk. If only the leader is full, another voter takes over |
+//! | `full` | this node, or enough voters that no majority has space | sends are refused, so that neither the log nor the key-value store runs out of space. If only the leader is full, another voter takes over |
 //!
-//! A minority that is short of space costs no message: it falls behind until it has some. A replica
-//! that does not report its disk never counts towards eviction.
+//! A minority that is short of space causes no eviction: it falls behind until it has space. A
+//! replica that does not report its disk never counts towards eviction.
 
 use std::{
     cmp::Reverse,
@@ -20,26 +20,26 @@ use commitlog::Bug;
 use raft::NodeId;
 use tokio::sync::Notify;
 
-/// Between two looks. A disk takes longer to fill from the upper bound on.
+/// Poll interval. A disk takes longer than this to fill up from the `full` threshold.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Bounds on what is used of a disk.
+/// Disk usage thresholds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskSettings {
-    /// Percent used above which old messages go.
+    /// Percent used above which the oldest messages are evicted.
     pub high: u64,
-    /// Percent used from which on sends are refused; 100 leaves it to the disk.
+    /// Percent used at which sends are refused; 100 disables the check.
     pub full: u64,
-    /// Free bytes with which neither percentage applies.
+    /// Neither percentage applies while this many bytes are free.
     pub reserve: u64,
 }
 
-/// Space on a file system, in bytes. What the file system keeps for others is no part of it.
+/// Space on a file system in bytes, excluding blocks reserved for other users.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Space {
-    /// What is in use, and what this process can still use.
+    /// Used bytes plus the bytes available to this process.
     pub total: u64,
-    /// What this process can still use.
+    /// Bytes available to this process.
     pub free: u64,
 }
 
@@ -54,18 +54,18 @@ impl Space {
     }
 }
 
-/// A replica's disk, as it was told.
+/// A replica's reported disk space.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicaDisk {
-    /// Whose.
+    /// The replica.
     pub node: NodeId,
-    /// It counts towards a majority.
+    /// Whether it counts towards a majority.
     pub voter: bool,
-    /// `None` while nothing was heard of it.
+    /// `None` while the replica has not reported.
     pub space: Option<Space>,
 }
 
-/// How much of a disk is used, by the bounds.
+/// A disk's usage relative to the thresholds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Use {
     Fine,
@@ -73,19 +73,19 @@ enum Use {
     Full,
 }
 
-/// What was last seen of the disks.
+/// The last observed disk usage of this node and the other replicas.
 #[derive(Debug)]
 pub struct Disk {
     settings: DiskSettings,
     seen: Mutex<Space>,
     replicas: Mutex<Vec<ReplicaDisk>>,
-    /// What was last logged of each replica.
+    /// The usage last logged for each replica.
     said: Mutex<BTreeMap<NodeId, Use>>,
     shortage: Notify,
 }
 
 impl Disk {
-    /// Not looked at yet.
+    /// Creates a monitor without observations.
     pub fn new(settings: DiskSettings) -> Self {
         Disk {
             settings,
@@ -96,7 +96,7 @@ impl Disk {
         }
     }
 
-    /// What all members told of their disks, this node included.
+    /// Records the disk reports of all members, including this node.
     pub fn observe_replicas(&self, replicas: Vec<ReplicaDisk>) {
         let mut said = self.said.lock().expect("no holder panics");
         for ReplicaDisk { node, space, .. } in &replicas {
@@ -137,7 +137,7 @@ impl Disk {
         }
     }
 
-    /// Of the fullest disk of all replicas that were heard of.
+    /// Usage of the fullest disk among the replicas that have reported.
     pub fn fullest_percent(&self) -> u64 {
         let replicas = self.replicas.lock().expect("no holder panics");
         let used = replicas.iter().filter_map(|replica| replica.space);
@@ -145,7 +145,7 @@ impl Disk {
         fullest.max(self.space().used_percent())
     }
 
-    /// Replicas whose disk is above the lower bound.
+    /// Number of replicas whose disk is above the `high` threshold.
     pub fn short_replicas(&self) -> u64 {
         let replicas = self.replicas.lock().expect("no holder panics");
         let spaces = replicas.iter().filter_map(|replica| replica.space);
@@ -162,8 +162,8 @@ impl Disk {
         full == 0 || spaces.count() - full > voters.count() / 2
     }
 
-    /// Who should lead instead of `own`, whose disk is this one and full, while a majority has space:
-    /// the voters that have some, the one with most first.
+    /// If this node, `own`, is full while a majority has space: the voters with space that could
+    /// take over leadership, most free space first.
     pub fn successors_of(&self, own: NodeId) -> Vec<NodeId> {
         if !self.is_full_at(self.space()) || !self.majority_has_space() {
             return Vec::new();
@@ -180,7 +180,7 @@ impl Disk {
         self.seen.lock().expect("no holder panics")
     }
 
-    /// The disk looks like this now.
+    /// Records this node's current disk space.
     pub fn observe(&self, space: Space) {
         let before = std::mem::replace(&mut *self.seen(), space);
         if Bug::B23.is_sown() && self.is_full_at(before) {
@@ -196,12 +196,12 @@ impl Disk {
         }
     }
 
-    /// As last seen; all zero before the first look.
+    /// The last observed space; all zero before the first observation.
     pub fn space(&self) -> Space {
         *self.seen()
     }
 
-    /// Sends are refused.
+    /// Whether sends are refused.
     pub fn is_full(&self) -> bool {
         self.is_full_at(self.space()) || !self.majority_has_space()
     }
@@ -234,8 +234,8 @@ impl Disk {
         min_free.min(reserve).saturating_sub(space.free)
     }
 
-    /// Looks at the file systems of `paths` until dropped; the fullest counts. Tells `replicas`
-    /// what was seen, which answers what all members told.
+    /// Polls the file systems of `paths` until dropped; the fullest counts. Passes each observation
+    /// to `replicas`, which returns the reports of all members.
     pub async fn watch(&self, paths: Vec<PathBuf>, replicas: impl Fn(Space) -> Vec<ReplicaDisk>) {
         loop {
             let spaces = paths.iter().filter_map(|path| space_at(path));
@@ -248,7 +248,7 @@ impl Disk {
     }
 }
 
-/// `None` for a path that is not there yet.
+/// `None` if the path does not exist yet.
 fn space_at(path: &Path) -> Option<Space> {
     match rustix::fs::statvfs(path) {
         Ok(found) => {
@@ -311,7 +311,7 @@ mod tests {
     #[test]
     fn a_hundred_percent_is_never_exceeded() {
         let disk = Disk::new(DiskSettings { high: 100, full: 100, reserve: 16 * GIB });
-        // No whole number of hundredths.
+        // The total is not a multiple of 100.
         disk.observe(Space { total: GIB + 77, free: 0 });
         assert_eq!((disk.is_full(), disk.excess()), (false, 0));
     }

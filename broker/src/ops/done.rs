@@ -1,5 +1,5 @@
-//! When consumer groups said that they were done with a message. The state forgets it, and the log
-//! does not.
+//! Searches the log for the time at which consumer groups finished a message, which the state does
+//! not record.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,14 +12,14 @@ use tokio::sync::Semaphore;
 
 use crate::command::{Ack, Command, CommitOffset, DeadLetter, Handle, tag_named};
 
-/// Bytes of the log that are looked through behind a message: a second or two from a disk.
+/// Maximum bytes of the log searched after a message: a second or two of disk reads.
 const SEARCHED: usize = 256 << 20;
-/// Bytes that are read in one go.
+/// Bytes per read.
 const CHUNK: usize = 4 << 20;
-/// Anybody may ask, and a search takes from the disk and the processor what sends need.
+/// One search at a time: any caller can start one, and it competes with sends for disk and CPU.
 pub(super) static SEARCHES: Semaphore = Semaphore::const_new(1);
 
-/// A message, and who is asked about.
+/// The message and the consumer groups to search for.
 #[derive(Debug)]
 pub(super) struct Wanted {
     pub(super) topic: Topic,
@@ -30,9 +30,9 @@ pub(super) struct Wanted {
     pub(super) groups: BTreeSet<ConsumerGroup>,
 }
 
-/// The first time that each group said that it is done with the message: that it acknowledged it,
-/// committed beyond it, or gave it up. Groups of which none is found are left out. Entries up to
-/// `applied` count. Reads much and waits for the disk, until this time at most.
+/// The first time at which each group acknowledged the message, committed past it, or dead-lettered
+/// it. Groups without a match are omitted. Searches the entries up to `applied`, with heavy
+/// blocking I/O, and stops at `until`.
 pub(super) fn first_done(
     log: &Reader,
     applied: LogIndex,
@@ -69,7 +69,7 @@ pub(super) fn first_done(
     Ok(found)
 }
 
-/// The first entry with this stamp or a later one. What cannot be read is gone, and so was before.
+/// The first entry stamped at or after `time`. An unreadable entry was purged, so it is earlier.
 fn first_since(log: &Reader, applied: LogIndex, time: Timestamp) -> LogIndex {
     let (mut low, mut high) = (0, applied.0 + 1);
     while low < high {

@@ -1,4 +1,4 @@
-//! Consumer groups: their settings, and what their clients leave behind.
+//! Consumer group settings, and the release of a departed client's deliveries.
 
 use std::{
     sync::Arc,
@@ -19,14 +19,14 @@ use crate::{
     command::{Backoff, Command, GroupConfig, Release},
 };
 
-/// What a client that is gone held is visible again after this.
+/// Delay until the deliveries of a departed client are visible again.
 const RELEASED_AFTER: Duration = Duration::from_secs(1);
 const RELEASE_WAIT: Duration = Duration::from_secs(10);
 const RELEASE_ATTEMPTS: u32 = 3;
 
 impl Broker {
-    /// What members of the group are told. A group that does not exist yet has the defaults: it
-    /// comes into being when it is first handed a message.
+    /// The settings sent to the group's members. A group that does not exist yet has the defaults;
+    /// it is created by its first delivery.
     pub fn group_settings(&self, group: &ConsumerGroup) -> GroupSettings {
         let config = self.view.consumer_group(group);
         let GroupConfig { fifo, max_attempts, backoff } = config.unwrap_or_default();
@@ -37,12 +37,12 @@ impl Broker {
         GroupSettings { group: group.to_string(), fifo, backoff: Some(policy), exists: true }
     }
 
-    /// Names each consumer group whose settings change.
+    /// Subscribes to the names of consumer groups whose settings change.
     pub fn group_changes(&self) -> broadcast::Receiver<ConsumerGroup> {
         self.view.group_changes()
     }
 
-    /// A client is gone: what it held by automatic renewal goes to others.
+    /// Releases the auto-renewed deliveries of a departed client to other consumers.
     pub fn release(self: &Arc<Self>, client: ClientId, group: ConsumerGroup) {
         let broker = Arc::clone(self);
         tokio::spawn(async move {
@@ -51,11 +51,11 @@ impl Broker {
             let command = Command::Release(Release { client, group, after_ms });
             for _ in 0..RELEASE_ATTEMPTS {
                 match broker.propose(&command, Instant::now() + RELEASE_WAIT).await {
-                    // Doing it twice is harmless.
+                    // The command is idempotent.
                     Err(Error::Overloaded(_) | Error::Unknown) => {
                         tokio::time::sleep(RELEASED_AFTER).await;
                     }
-                    // Another leader hears of the same departure.
+                    // A new leader is notified of the same departure.
                     Ok(_) | Err(_) => return,
                 }
             }
@@ -70,7 +70,8 @@ fn strategy(backoff: &Backoff) -> Strategy {
             next: steps_ms.iter().map(wire).collect(),
         }),
         Backoff::Exponential { initial_ms, max_ms, multiplier } => {
-            // Above 16 million, which no policy has, a neighbour would do as well.
+            // Inexact only above 16 million, which no policy uses and where rounding would be
+            // harmless.
             #[expect(clippy::cast_precision_loss, reason = "small numbers are exact")]
             let multiplier = *multiplier as f32;
             Strategy::ExponentialBackoff(ExponentialBackoff {

@@ -1,5 +1,5 @@
-//! Settings that administrators change while the broker runs: the same on all replicas of the group,
-//! laid over what each node was started with.
+//! Live settings, which administrators change at run time. They are replicated, and override the
+//! settings that each node was started with.
 
 use std::{
     sync::Arc,
@@ -16,21 +16,21 @@ use crate::{
     config::{Config, Entry, ReadMode},
 };
 
-/// How often a node looks for settings that came with a snapshot, of which nobody tells.
+/// Poll interval for settings that arrive in a snapshot, which sends no notification.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 impl Broker {
-    /// The settings in force now.
+    /// The settings currently in effect.
     pub fn tunables(&self) -> Arc<Tunables> {
         Arc::clone(&self.tunables.read().expect("no holder panics"))
     }
 
-    /// Takes over what was set while brokers ran, again and again.
+    /// Applies changes of the live settings. Runs until dropped.
     pub async fn follow_live_settings(self: Arc<Self>) {
         let mut changes = self.view.live_settings_changed();
         let mut seen = self.view.live_settings();
         loop {
-            // It ends with the state, and so does this task.
+            // The channel closes only with the state, and so does this task.
             let _ = tokio::time::timeout(LOOK_EVERY, changes.changed()).await;
             let now = self.view.live_settings();
             if now != seen {
@@ -50,11 +50,11 @@ impl Broker {
         *self.tunables.write().expect("no holder panics") = tunables;
     }
 
-    /// Sets a key on all replicas, or lets each have its own again.
+    /// Sets a key on all replicas, or with `None` reverts each to its own value.
     ///
     /// # Errors
-    /// The key is unknown or cannot be changed while brokers run, or the value does not go with the
-    /// other settings.
+    /// The key is unknown or cannot be changed at run time, or the value conflicts with other
+    /// settings.
     pub async fn put_live_setting(
         &self,
         key: String,
@@ -84,7 +84,7 @@ impl Broker {
     }
 }
 
-/// What the operations use of the settings.
+/// Extracts the settings that operations read.
 pub(super) fn tunables(config: &Config) -> Tunables {
     Tunables {
         auto_create_topics: config.auto_create_topics,
@@ -107,7 +107,7 @@ pub(super) fn tunables(config: &Config) -> Tunables {
     }
 }
 
-/// No time is for ever.
+/// Zero means unlimited.
 fn unless_zero(time: Duration) -> Option<Duration> {
     (!time.is_zero()).then_some(time)
 }

@@ -1,4 +1,4 @@
-//! Who shares the queues of a topic on behalf of a consumer group.
+//! Lists the members of a consumer group that share a topic's queues.
 
 use std::time::{Duration, Instant};
 
@@ -8,12 +8,13 @@ use raft::Term;
 use super::Broker;
 use crate::Error;
 
-/// So long after it began to lead, a node has been told of every client: access points open their
-/// sessions as soon as they hear of a new leader, which takes them some milliseconds. A member that
-/// asked before would seem to be the only one, and take the queues of all others.
+/// Time after which a new leader knows every client: access points open their sessions as soon as
+/// they learn of it, which takes milliseconds. A member that asked earlier could appear to be the
+/// only one, and take the queues of all others.
 const INTRODUCTIONS: Duration = Duration::from_millis(500);
 
-/// Until when the newest leadership of this node is being told who there is.
+/// The end of the period in which access points announce their clients, for this node's latest term
+/// as leader.
 #[derive(Debug, Default)]
 pub(super) struct Introductions(Option<(Term, Instant)>);
 
@@ -27,16 +28,16 @@ impl Introductions {
 }
 
 impl Broker {
-    /// This node leads since now: access points begin to tell it of their clients.
+    /// Starts the period in which access points announce their clients to this new leader.
     pub fn meet_all(&self, term: Term) {
         self.introduced(term);
     }
 
-    /// Living members of the group that pull the topic's queues, in order. Waits while this node
-    /// leads for less than half a second.
+    /// The live members of the group that pull the topic's queues, sorted. Waits until this node
+    /// has been the leader for half a second.
     ///
     /// # Errors
-    /// Another node leads.
+    /// This node is not the leader.
     pub async fn pulling(
         &self,
         group: &ConsumerGroup,
@@ -46,7 +47,7 @@ impl Broker {
         Ok(self.clients().pulling(group, topic, Instant::now()))
     }
 
-    /// Returns once this node has led for long enough to know every client.
+    /// Waits until this node has been the leader long enough to know every client.
     pub(super) async fn await_introductions(&self) -> Result<(), Error> {
         loop {
             self.leading()?;

@@ -1,7 +1,8 @@
-//! What the broker can do: one file an operation, no wire types of answers, no status codes.
+//! The [`Broker`], on which all operations are defined, and its settings. Operations use no wire
+//! response types and no status codes.
 //!
-//! Each operation looks at the replicated state, proposes a command, and says what became of it.
-//! All of them run on the leader; on another node they say so and do nothing.
+//! An operation reads the replicated state, proposes a command, and returns the outcome. Operations
+//! run on the leader; on another node they fail without effect.
 
 mod admin;
 mod administration;
@@ -73,31 +74,32 @@ use crate::{
     sessions::{Clients, Couriers, HandedOut, classic::ClassicClients},
 };
 
-/// Between the answer to a proposal and the caller's deadline: the way back takes time too.
+/// Margin between a proposal's deadline and the caller's, for sending the response.
 const WAY_BACK: Duration = Duration::from_millis(50);
-/// A look-up that takes longer is given up: the caller has a deadline of a few seconds.
+/// Timeout of a lookup. Callers have deadlines of a few seconds.
 pub const LONGEST_LOOK_UP: Duration = Duration::from_secs(3);
 /// Stored bytes of a response with several messages: gRPC's default limit, less what delivery adds.
 const ANSWER_BYTES: u64 = (4 << 20) - (128 << 10);
 /// Round-robin counters; a topic uses the one that its name hashes to.
 const TURN_COUNTERS: usize = 1024;
-/// More bytes than this are read and digested away from the threads that serve requests.
+/// Responses larger than this are read and digested off the request threads.
 const INLINE_BYTES: u64 = 1 << 18;
-/// The end of the log that was written so recently that it is in memory.
+/// Size of the log's tail that is assumed to be in memory.
 const WARM_BYTES: u64 = 64 << 20;
-/// Responses that are read from older parts of the log at a time. Each takes a thread, which keeps
-/// a few MiB.
+/// Maximum concurrent reads of responses from older parts of the log. Each occupies a thread, which
+/// retains a few MiB.
 const COLD_READS: usize = 8;
-/// Half of the request timeout that clients add to the time they want to wait.
+/// Half of the request timeout that clients add to their polling time.
 const CLIENT_RESERVE: Duration = Duration::from_millis(1500);
-/// The empty answer must arrive before the deadline.
+/// Margin that lets an empty response arrive before the deadline.
 const ANSWER_RESERVE: Duration = Duration::from_millis(100);
-/// Answers with messages that no access point has confirmed. Each is of about 40 bytes a message.
+/// Maximum responses with messages that no access point has confirmed yet. Each takes about 40
+/// bytes per message.
 const ANSWERS_ON_THEIR_WAY: usize = 32_768;
 /// A new group reaches its feature level within a second of its first election.
 const LEVEL_TIMEOUT: Duration = Duration::from_millis(1500);
 const LEVEL_POLL: Duration = Duration::from_millis(20);
-/// A proposal that nobody waits longer for has an unknown outcome.
+/// Maximum wait for a proposal, after which its outcome is unknown.
 pub(crate) const LONGEST_PROPOSAL: Duration = Duration::from_secs(30);
 
 /// Settings of the operations.
@@ -105,13 +107,13 @@ pub(crate) const LONGEST_PROPOSAL: Duration = Duration::from_secs(30);
 pub struct Settings {
     /// The group's name.
     pub name: BrokerName,
-    /// What others are told this node's address is.
+    /// This node's advertised address.
     pub advertised: String,
-    /// Everything that the node was set to, for what can be changed while it runs.
+    /// The node's full configuration, on which live settings are overlaid.
     pub book: Book,
-    /// Bounds on the disk.
+    /// Disk usage thresholds.
     pub disk: DiskSettings,
-    /// Receive calls that wait at a time.
+    /// Maximum number of waiting long polls.
     pub long_polls: usize,
     /// Bytes of sends in progress.
     pub send_bytes: usize,
@@ -124,7 +126,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Of a node that was set to this, and that others are to reach at `advertised`.
+    /// Derives the settings from a node's configuration and its `advertised` address.
     pub fn new(loaded: Loaded, advertised: String) -> Self {
         let config = &loaded.config;
         Settings {
@@ -145,61 +147,61 @@ impl Settings {
     }
 }
 
-/// What a read sees.
+/// The consistency of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reading {
-    /// Everything that was stored before it began.
+    /// Linearizable: sees everything stored before the read began.
     Latest,
-    /// What this replica has applied.
+    /// Sees what this replica has applied, which may be stale.
     Applied,
 }
 
-/// How much is kept where topics do not say.
+/// Default retention, for topics without their own.
 #[derive(Debug, Clone, Copy)]
 pub struct RetentionSettings {
-    /// How long messages are kept; `None` is for ever.
+    /// Retention time of messages; `None` is unlimited.
     pub time: Option<Duration>,
-    /// The same for dead letters.
+    /// Retention time of dead letters; `None` is unlimited.
     pub dead_letter_time: Option<Duration>,
-    /// Bytes of the log, in whole segments; 0 is without bound.
+    /// Maximum size of the log, enforced in whole segments; 0 is unlimited.
     pub bytes: u64,
 }
 
-/// When producers are asked about transactions that they have not ended.
+/// The schedule of transaction checks.
 #[derive(Debug, Clone, Copy)]
 pub struct TransactionSettings {
-    /// Before the first time, unless the message says otherwise.
+    /// Delay before the first check, unless the message sets its own.
     pub timeout: Duration,
-    /// Between two times.
+    /// Interval between checks.
     pub check_interval: Duration,
-    /// How often; then the transaction is given up.
+    /// Maximum number of checks, after which the transaction is parked.
     pub check_max: u32,
-    /// An older transaction is given up, however often it was asked about.
+    /// An older transaction is parked, regardless of its number of checks.
     pub max_age: Duration,
 }
 
-/// Settings of the operations that can be changed while they run.
+/// Settings of the operations that can be changed at run time.
 #[derive(Debug, Clone)]
 pub struct Tunables {
     /// Create a topic when it is first used.
     pub auto_create_topics: bool,
-    /// With so many queues.
+    /// Number of queues of an auto-created topic.
     pub auto_create_queues: u32,
-    /// Pulls are answered by the replica that is asked.
+    /// Whether followers serve pulls.
     pub follower_reads: bool,
-    /// Rules for messages.
+    /// Validation rules for messages.
     pub rules: Rules,
-    /// When producers are asked about transactions that they have not ended.
+    /// The schedule of transaction checks.
     pub transactions: TransactionSettings,
-    /// How much is kept where topics do not say.
+    /// Default retention, for topics without their own.
     pub retention: RetentionSettings,
-    /// Delayed messages that are delivered in a second at most. Not 0.
+    /// Maximum delayed messages delivered per second. Not 0.
     pub timers_per_second: u32,
     /// The shortest invisible duration that a receive may ask for.
     pub invisible_min: Duration,
 }
 
-/// One replica of a broker group, as the edge sees it.
+/// One replica of a broker group: the entry point for all operations.
 #[derive(Debug)]
 pub struct Broker {
     pub(crate) settings: Settings,
@@ -224,7 +226,7 @@ pub struct Broker {
     doubts: Mutex<consume::Doubts>,
     handed_out: Mutex<HandedOut>,
     role: watch::Receiver<Role>,
-    /// What is known of messages that wait for their turn.
+    /// Cached message groups of FIFO messages that await delivery.
     pub(crate) blocks: Blocks,
     turns: Box<[AtomicU32]>,
     tunables: RwLock<Arc<Tunables>>,
@@ -232,7 +234,7 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Wires an operation's needs together.
+    /// Creates a broker from its dependencies.
     pub fn new(
         settings: Settings,
         group: Group<Outcome>,
@@ -277,38 +279,38 @@ impl Broker {
         &self.settings.name
     }
 
-    /// This node's role, and its changes.
+    /// Watches this node's role.
     pub fn role(&self) -> watch::Receiver<Role> {
         self.role.clone()
     }
 
-    /// The replicated state of this node, as far as it has come.
+    /// The replicated state, as far as this node has applied it.
     pub fn view(&self) -> &View {
         &self.view
     }
 
-    /// Space on this node's disk.
+    /// The disk usage monitor.
     pub fn disk(&self) -> &Disk {
         &self.disk
     }
 
-    /// Who is connected.
+    /// The registry of connected clients.
     pub fn clients(&self) -> MutexGuard<'_, Clients> {
         self.clients.lock().expect("no holder panics")
     }
 
-    /// `Ok` while this node leads.
+    /// `Ok` while this node is the leader.
     pub fn leading(&self) -> Result<(), Error> {
         if self.role.borrow().is_leader() { Ok(()) } else { Err(self.elsewhere()) }
     }
 
-    /// `Ok` while this node may answer what takes nothing: it leads, or follows a leader and may
-    /// answer as far as it has come.
+    /// The consistency with which this node may serve reads. Fails unless it is the leader, or
+    /// knows a leader and has follower reads enabled.
     pub fn reading(&self) -> Result<Reading, Error> {
         self.reading_as(None)
     }
 
-    /// The same for a caller that says itself what it is content with.
+    /// Like [`Self::reading`], but the caller may choose the consistency.
     pub fn reading_as(&self, asked: Option<Reading>) -> Result<Reading, Error> {
         let role = *self.role.borrow();
         let follower_reads = || self.tunables().follower_reads;
@@ -322,14 +324,14 @@ impl Broker {
         }
     }
 
-    /// Whether what lies there may have to be read from the disk: a thread that serves others must
-    /// not wait for that.
+    /// Whether reading at `position` may need disk I/O, which must not block a request thread.
     fn is_cold(&self, position: LogOffset) -> bool {
         let end = self.group.log_span().map_or(LogOffset(0), |span| span.end);
         end.0.saturating_sub(position.0) > WARM_BYTES
     }
 
-    /// Reads the messages of a response: here if they are few and in memory, else on another thread.
+    /// Reads the messages of a response: inline if they are small and in memory, else on another
+    /// thread.
     async fn read_response<T: Send + 'static>(
         &self,
         (first, bytes): (Option<LogOffset>, u64),
@@ -343,8 +345,8 @@ impl Broker {
         gateway::off_thread(move || (read(), permit).0).await
     }
 
-    /// From now on no receive call waits: those that do are answered as empty. Sessions with
-    /// access points end.
+    /// Ends all long polls with an empty response, and prevents new ones from waiting. Closes the
+    /// sessions with access points.
     pub fn end_waits(&self) {
         self.stopping.send_replace(true);
         self.waiting.call_all();
@@ -371,7 +373,7 @@ impl Broker {
         Error::NotLeader { leader }
     }
 
-    /// Puts `command` into the log and waits until it is applied here.
+    /// Proposes `command` and waits until it is applied on this node.
     pub(crate) async fn propose(
         &self,
         command: &Command,
@@ -380,8 +382,8 @@ impl Broker {
         self.submit(command.encode(), deadline).await
     }
 
-    /// The same for a command that is encoded already. Its place in the order of commands is taken
-    /// when the future is first polled.
+    /// Like [`Self::propose`], for an encoded command. Its order in the log is fixed when the
+    /// future is first polled.
     pub(crate) async fn submit(
         &self,
         parts: Vec<Bytes>,
@@ -447,7 +449,7 @@ fn proposal_deadline(deadline: Instant) -> Instant {
     now + left.min(LONGEST_PROPOSAL)
 }
 
-/// An outcome that its command cannot have: the state machine and this crate disagree.
+/// Panics on an outcome that the command cannot have: the state machine and its caller disagree.
 pub(crate) fn unexpected(outcome: &Outcome) -> ! {
     panic!("a command returned the outcome of another: {outcome:?}")
 }

@@ -1,4 +1,4 @@
-//! Offsets of queues and of consumer groups.
+//! Queries, commits and resets the offsets of queues and consumer groups.
 
 use std::time::Instant;
 
@@ -11,22 +11,22 @@ use crate::{
     command::{Command, CommitOffset, Outcome, QueueReset, Rejection, ResetOffsets, ResetTo},
 };
 
-/// An offset by description.
+/// Specifies an offset in a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Spot {
-    /// The first message that the queue holds.
+    /// The first retained message.
     Begin,
-    /// The next message that the queue gets.
+    /// The offset of the next message.
     End,
-    /// The first message that entered the queue at this time or later; the end when none did.
+    /// The first message that entered the queue at or after this time, or the end if there is none.
     Time(Timestamp),
-    /// As given.
+    /// An explicit offset.
     Offset(QueueOffset),
 }
 
 impl Broker {
-    /// The group has consumed everything of the queue below the offset. Returns what is committed
-    /// then: more, if the group was further already.
+    /// Commits that the group has consumed the queue below the offset. Returns the committed
+    /// offset, which is higher if the group was already ahead.
     pub async fn commit_offset(
         &self,
         commit: CommitOffset,
@@ -42,7 +42,7 @@ impl Broker {
         }
     }
 
-    /// What the group has committed. Linearizable.
+    /// The group's committed offset. Linearizable.
     pub async fn committed_offset(
         &self,
         group: &ConsumerGroup,
@@ -57,7 +57,7 @@ impl Broker {
         Ok(if Bug::B08.is_sown() { sown::known(topic, queue, committed) } else { committed })
     }
 
-    /// Where a spot of a queue is now. Linearizable.
+    /// Resolves a [`Spot`] to an offset of the queue. Linearizable.
     pub async fn find_offset(
         &self,
         topic: &Topic,
@@ -76,7 +76,7 @@ impl Broker {
         }
     }
 
-    /// Puts the group at this spot, in one queue or in all of the topic, all at once.
+    /// Atomically resets the group's offsets in one queue, or in all queues of the topic.
     pub async fn reset_offsets(
         &self,
         group: ConsumerGroup,
@@ -119,8 +119,8 @@ impl Broker {
         }
     }
 
-    /// Messages that arrive between this look and the reset enter their queue later than any time
-    /// that has passed, so the offset found for a time stays right. A time to come is the end.
+    /// Messages that arrive between this lookup and the reset are stamped later than any past time,
+    /// so the offset found for a time stays correct. A future time resolves to the end.
     fn reset_target(&self, topic: &Topic, queue: QueueId, spot: Spot) -> Result<ResetTo, Error> {
         Ok(match spot {
             Spot::Begin => ResetTo::Begin,

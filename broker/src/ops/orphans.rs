@@ -1,7 +1,7 @@
-//! Asking producers about transactions that they have not ended.
+//! Sends transaction checks to producers for unresolved transactions.
 //!
-//! A check is first handed to a producer's stream, and then recorded. If the leader dies in
-//! between, the producer is asked once more, which does no harm; a check that nobody got does not
+//! A check is first written to a producer's stream and then recorded. If the leader fails in
+//! between, the check is repeated, which is harmless. A check that reached no producer does not
 //! count.
 
 use std::{
@@ -25,31 +25,30 @@ use crate::{
     state::Transaction,
 };
 
-/// Producers asked at a time. Each question holds a message.
+/// Maximum concurrent checks. Each holds a message in memory.
 const AT_ONCE: usize = 8;
 
-/// What a round of checks came to.
+/// The result of a round of transaction checks.
 #[derive(Debug, Default)]
 pub struct Asked {
-    /// Topics of transactions that no producer could be asked about, and whether one is known at
-    /// all.
+    /// The topics for which a check reached no producer, with the reason.
     pub unheard: BTreeMap<Topic, Unheard>,
 }
 
-/// Why no producer was asked.
+/// Why a transaction check reached no producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unheard {
-    /// None is known.
+    /// No producer is known.
     Nobody,
-    /// Those that are known did not take the question.
+    /// The known producers are unreachable: none accepted the check.
     Deaf,
 }
 
 impl Broker {
-    /// Asks producers about these transactions, and records it.
+    /// Sends checks for these transactions, and records those that were sent.
     pub async fn ask(&self, orphans: Vec<Transaction>) -> Result<Asked, Error> {
         let producers = self.producers_of(&orphans);
-        // Producers that do not listen cost time; once for each topic is enough.
+        // An unreachable producer costs a timeout, so each topic is tried only until one fails.
         let deaf = Mutex::new(BTreeSet::new());
         let ask = |orphan: Transaction| async {
             if let Some(group) = proto::remoting::producer_group(&orphan.client) {
@@ -121,8 +120,8 @@ impl Broker {
         Err(Unheard::Deaf)
     }
 
-    /// What the producer is asked: the message as a consumer would get it, since clients read it
-    /// with the same code.
+    /// Builds the check command. The message has the form that a consumer would get, because
+    /// clients decode both with the same code.
     fn question(&self, orphan: &Transaction) -> Result<TelemetryCommand, Error> {
         let transaction =
             TransactionId { broker: self.settings.name.clone(), number: orphan.number };
@@ -144,7 +143,7 @@ impl Broker {
         }
     }
 
-    /// Gives these transactions up.
+    /// Parks these transactions, which ends their checks.
     pub async fn park(&self, orphans: &[Transaction]) -> Result<(), Error> {
         let orphans = orphans.iter().map(seen).collect();
         let park = Command::ParkTransactions(ParkTransactions { orphans });
@@ -166,8 +165,8 @@ fn seen(orphan: &Transaction) -> Orphan {
     Orphan { transaction: orphan.number, checks: orphan.checks }
 }
 
-/// The producer that sent it, if it is there; then the others, another one first each time: not
-/// every one has a checker.
+/// The sender first, if it is connected, then the other producers, rotated for each check because
+/// not all have a transaction checker.
 fn candidates(orphan: &Transaction, producers: &[ClientId]) -> Vec<ClientId> {
     let (sender, mut others): (Vec<ClientId>, Vec<ClientId>) =
         producers.iter().cloned().partition(|client| *client == orphan.client);

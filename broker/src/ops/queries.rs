@@ -1,4 +1,4 @@
-//! Looking messages up: by id, by key, by time, by offset; and what became of one.
+//! Message queries by id, key, time or offset, and the tracking of a message's consumption.
 
 use std::{
     cmp::Reverse,
@@ -19,82 +19,82 @@ use crate::{
     state::{Backlog, Consumption, QueueEntry},
 };
 
-/// Messages of one answer.
+/// Maximum messages per response.
 const MOST: usize = 1000;
-/// How long the log is searched, and other searches are waited for, to tell when a message was done.
+/// Time limit of a search in the log, including the wait for other searches.
 const SEARCH: Duration = Duration::from_secs(3);
-/// Bytes of messages after which an answer takes no further one.
+/// A response takes no further message once it has this many bytes.
 const ANSWER_BYTES: u64 = 16 << 20;
-/// Messages with the same hash of a key that are looked at, the latest first.
+/// Maximum messages examined for one key hash, newest first.
 const CANDIDATES: usize = 10_000;
 
-/// Which messages.
+/// Selects the messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Question {
-    /// With this id; several, if a client gave it twice.
+    /// By message id. Matches several messages if a client reused the id.
     Id(String),
-    /// With this among their keys.
+    /// By one of the message's keys.
     Key(String),
-    /// At this place.
+    /// By queue and offset.
     Offset(QueueId, QueueOffset),
-    /// Of one queue, or of all.
+    /// All messages of one queue, or of all queues.
     Any(Option<QueueId>),
 }
 
-/// A question, and what limits the answer.
+/// A message query and its limits.
 #[derive(Debug, Clone)]
 pub struct Query {
-    /// Of which topic.
+    /// The topic.
     pub topic: Topic,
-    /// Which messages.
+    /// Selects the messages.
     pub question: Question,
-    /// That entered their queue at this time or later.
+    /// Inclusive lower bound on the time at which a message entered its queue.
     pub from: Timestamp,
-    /// And before this time.
+    /// Exclusive upper bound on that time.
     pub until: Timestamp,
-    /// How many at most; the server has its own limit too.
+    /// Maximum number of results. The server also applies its own limit.
     pub most: usize,
-    /// Which replica may answer; `None` as this broker is set up.
+    /// The read consistency; `None` uses this broker's setting.
     pub reading: Option<Reading>,
 }
 
-/// A message and where it is.
+/// A message and its location.
 #[derive(Debug, Clone)]
 pub struct Found {
     /// Its queue.
     pub queue: QueueId,
-    /// Its place there and in the log.
+    /// Its position in the queue and in the log.
     pub entry: QueueEntry,
-    /// As a pull would get it.
+    /// The message as a pull would return it.
     pub message: v2::Message,
 }
 
-/// The answer to a query.
+/// The result of a query.
 #[derive(Debug, Clone, Default)]
 pub struct Answer {
-    /// By key and id: the latest first. Otherwise by queue and offset.
+    /// Newest first for queries by key or id, otherwise sorted by queue and offset.
     pub found: Vec<Found>,
-    /// There may be more.
+    /// Whether there may be more matches.
     pub truncated: bool,
 }
 
-/// What became of a message in one consumer group.
+/// The consumption status of a message in one consumer group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Track {
     /// The group.
     pub group: ConsumerGroup,
-    /// What is known.
+    /// The consumption state.
     pub consumption: Consumption,
-    /// Members of the group that are connected now do not want the message.
+    /// The filters of the group's connected members reject the message.
     pub unwanted: bool,
-    /// When the group first said that it was done with the message, as far as the log tells.
+    /// When the group first finished the message, if that was found in the log.
     pub done: Option<Timestamp>,
 }
 
 impl Broker {
-    /// Looks messages up. Exact: keys are compared, not only their hashes. On the leader
-    /// linearizable. A follower that may answer finds what it has applied, and leaves to the leader
-    /// what it does not know: a topic, a queue, a place that it has not come to.
+    /// Finds messages, comparing the keys themselves and not only their hashes. Linearizable on the
+    /// leader. A follower that may serve reads searches its applied state, and defers to the leader
+    /// for a topic, queue or offset that it does not have yet.
     pub async fn query(&self, query: &Query, deadline: Instant) -> Result<Answer, Error> {
         match self.reading_as(query.reading)? {
             Reading::Latest => {
@@ -132,7 +132,7 @@ impl Broker {
         self.read_answer(query, candidates, most, more)
     }
 
-    /// Messages whose key has this hash, within the times asked for, the latest first.
+    /// Messages in the query's time range that have a key with this hash, newest first.
     fn candidates(
         &self,
         query: &Query,
@@ -142,12 +142,12 @@ impl Broker {
         let more = found.len() == CANDIDATES;
         found.retain(|(_, entry)| (query.from..query.until).contains(&entry.visible));
         found.sort_by_key(|(_, entry)| Reverse((entry.visible, entry.position)));
-        // A message that names a key twice is listed twice.
+        // A message with a duplicate key is indexed twice.
         found.dedup_by_key(|(queue, entry)| (*queue, entry.offset));
         Ok((found, more))
     }
 
-    /// Everything within the times asked for, by queue and offset, up to one more than `most`.
+    /// Up to `most + 1` messages in the query's time range, sorted by queue and offset.
     fn span(
         &self,
         query: &Query,
@@ -198,7 +198,7 @@ impl Broker {
         Ok(answer)
     }
 
-    /// What became of a message in each group that consumes its topic. Linearizable.
+    /// The status of a message in each group that consumes its topic. Linearizable.
     pub async fn track(
         &self,
         topic: &Topic,
@@ -223,7 +223,7 @@ impl Broker {
             return Ok(tracks);
         }
         let (log, applied) = (self.group.reader(), self.group.status().applied);
-        // What is known already must still arrive.
+        // Bounded, so that the results found so far are still returned.
         let until = deadline.min(Instant::now() + SEARCH);
         let Ok(Ok(turn)) = timeout_at(until.into(), SEARCHES.acquire()).await else {
             return Ok(tracks);
@@ -233,7 +233,7 @@ impl Broker {
             first_done(&log, applied.unwrap_or_default(), wanted, until)
         };
         let mut found = off_thread(search).await.unwrap_or_else(|error| {
-            // It is an extra, which does not keep the rest from being told.
+            // The time is optional, so a failed search does not fail the request.
             tracing::warn!(%error, "failed to find the time of consumption in the log");
             BTreeMap::new()
         });
@@ -262,8 +262,8 @@ impl Broker {
         tracks.map(track).collect()
     }
 
-    /// What a consumer group has before it, in one topic or in every one that it consumed.
-    /// Linearizable and exact.
+    /// A consumer group's backlog in one topic, or in all that it has consumed. Linearizable and
+    /// exact.
     pub async fn backlog(
         &self,
         group: &ConsumerGroup,

@@ -1,8 +1,8 @@
-//! How much may pass in a second: buckets that fill with time. On the leader only; a new leader
-//! begins with full ones.
+//! Token buckets that enforce per-second quotas. They exist only on the leader; a new leader starts
+//! with full ones.
 //!
-//! A request passes while nothing is owed, whatever its size, and what it takes beyond the bucket
-//! is owed until time has filled it: so a request that is larger than a second's worth passes too.
+//! A request of any size is admitted while its buckets are not in debt. Any excess becomes a debt
+//! that the refill pays off, so a request larger than one second's quota is admitted too.
 
 use std::{
     collections::HashMap,
@@ -18,13 +18,13 @@ use crate::{
     command::{Limited, Quota},
 };
 
-/// Buckets remembered. Over it all are forgotten, which is as if they were full.
+/// Maximum number of buckets. At the limit all are dropped, which is equivalent to refilling them.
 const BUCKETS: usize = 100_000;
-/// More than this has no bucket to fill.
+/// Caps a bucket's debt at this much refill time.
 const LONGEST_DEBT: Duration = Duration::from_secs(3600);
 const NANOS: i128 = 1_000_000_000;
 
-/// The buckets of everybody that has a quota.
+/// The token buckets of all quota targets.
 #[derive(Debug, Default)]
 pub(crate) struct Buckets(Mutex<HashMap<Limited, Pair>>);
 
@@ -34,14 +34,14 @@ struct Pair {
     bytes: Bucket,
 }
 
-/// What passes.
+/// The messages and bytes to charge.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Load {
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
 }
 
-/// Who is charged for what a consumer gets.
+/// The quota targets that are charged for a delivery.
 pub(super) fn limited(
     group: &ConsumerGroup,
     client: Option<&ClientId>,
@@ -51,7 +51,7 @@ pub(super) fn limited(
 }
 
 impl Broker {
-    /// What a consumer gets is taken from the buckets then: before, nothing must be owed.
+    /// Fails if a target's bucket is in debt. Deliveries are charged only afterwards.
     pub(super) fn must_not_owe(
         &self,
         whom: impl IntoIterator<Item = Limited>,
@@ -60,7 +60,7 @@ impl Broker {
         self.buckets.take(&quotas, Load::default(), Instant::now()).map_err(Error::QuotaExceeded)
     }
 
-    /// A consumer gets messages with bodies of these lengths.
+    /// Charges for delivered messages with bodies of these lengths.
     pub(super) fn charge(
         &self,
         whom: impl IntoIterator<Item = Limited>,
@@ -74,8 +74,7 @@ impl Broker {
 }
 
 impl Buckets {
-    /// Takes `load` from everybody's bucket, or nothing from anybody's if one owes: that one is
-    /// the error.
+    /// Charges `load` to all buckets. If one is in debt, charges none and returns its target.
     pub(crate) fn take(
         &self,
         quotas: &[(Limited, Quota)],
@@ -94,7 +93,7 @@ impl Buckets {
         })
     }
 
-    /// Takes what has passed already, whoever owes.
+    /// Charges for work already done, even to buckets in debt.
     pub(crate) fn charge(&self, quotas: &[(Limited, Quota)], load: Load, now: Instant) {
         self.with(quotas, now, |pairs, quotas| charge(pairs, quotas, load));
     }
@@ -129,11 +128,11 @@ fn charge(pairs: &mut HashMap<Limited, Pair>, quotas: &[(Limited, Quota)], load:
     }
 }
 
-/// Holds up to a second's worth; 0 in a second is no bound.
+/// Holds up to one second of tokens. A rate of 0 is unlimited.
 #[derive(Debug)]
 struct Bucket {
     rate: u64,
-    /// Billionths. Negative is owed.
+    /// In billionths of a token. Negative means debt.
     level: i128,
     filled: Instant,
 }
@@ -180,7 +179,7 @@ mod tests {
 
     const ONE: Load = Load { messages: 1, bytes: 100 };
 
-    /// How many of `tries` pass.
+    /// Number of the `tries` that are admitted.
     fn passed(buckets: &Buckets, of: &[(Limited, Quota)], tries: usize, now: Instant) -> usize {
         (0..tries).filter(|_| buckets.take(of, ONE, now).is_ok()).count()
     }

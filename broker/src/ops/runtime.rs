@@ -1,5 +1,4 @@
-//! The runtime table of this node: what `brokerStatus` shows, under RocketMQ's names where it has one
-//! for the thing.
+//! This node's runtime statistics for `brokerStatus`, under RocketMQ's names where they exist.
 
 use proto::clock::wall_now;
 
@@ -7,12 +6,12 @@ use super::Broker;
 use crate::metrics::{Rates, Windows};
 
 impl Broker {
-    /// How much passes.
+    /// Message rates.
     pub fn rates(&self) -> &Rates {
         self.metrics.rates()
     }
 
-    /// By name.
+    /// The runtime statistics, sorted by name.
     pub fn runtime(&self) -> Vec<(&'static str, String)> {
         let (status, kept) = (self.group.status(), self.view.kept());
         let rates = self.metrics.rates();
@@ -23,7 +22,7 @@ impl Broker {
         let average = put.bytes.checked_div(put.messages).unwrap_or(0);
         let member = |member: &raft::Member| format!("{}={}", member.node_id, member.raft_addr);
         let members: Vec<String> = status.members.iter().map(member).collect();
-        // One look: the registry must not be locked twice by one statement.
+        // Lock once: one statement must not lock the registry twice.
         let (consumers, producers) = {
             let clients = self.clients();
             let consumers = clients.iter().filter(|(_, client)| client.group.is_some()).count();
@@ -85,7 +84,7 @@ impl Broker {
     }
 }
 
-/// Of 10 s, 1 min and 10 min, as RocketMQ writes it.
+/// Formats the 10 s, 1 min and 10 min rates as RocketMQ does.
 fn windows(Windows([ten_seconds, minute, ten_minutes]): Windows) -> String {
     format!("{ten_seconds:.1} {minute:.1} {ten_minutes:.1}")
 }
@@ -94,7 +93,7 @@ fn percent(percent: u64) -> String {
     format!("{}.{:02}", percent / 100, percent % 100)
 }
 
-/// As RocketMQ writes it.
+/// Formats an uptime as RocketMQ does.
 fn runtime(ms: u64) -> String {
     let seconds = ms / 1000;
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);

@@ -1,4 +1,4 @@
-//! Storing messages.
+//! The send path: validates messages, chooses their queue and proposes them.
 
 use std::time::Instant;
 
@@ -20,21 +20,22 @@ use crate::{
     error::{Bound, LiteError},
 };
 
-/// Where a message went.
+/// The result of storing one message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sent {
-    /// The client's own id of it.
+    /// The message id that the client assigned.
     pub message_id: String,
-    /// Its place in its queue; final. None while the message is in no queue.
+    /// Its final offset. `None` while the message is in no queue.
     pub offset: Option<QueueOffset>,
     /// Transactional messages only.
     pub transaction: Option<TransactionId>,
-    /// Delayed messages only: takes it back.
+    /// Delayed messages only: the handle for recalling it.
     pub recall: Option<RecallHandle>,
 }
 
 impl Broker {
-    /// Stores the messages of one request, all or none, in one queue. One answer each, in order.
+    /// Atomically stores the messages of one request in one queue. Returns one result each, in
+    /// order.
     pub async fn send(
         &self,
         client: Option<&ClientId>,
@@ -44,7 +45,7 @@ impl Broker {
         self.send_from(client, v2::Language::Unspecified, request, deadline).await
     }
 
-    /// The same for a client whose library is known.
+    /// Like [`Self::send`], for a client whose library language is known.
     pub(crate) async fn send_from(
         &self,
         client: Option<&ClientId>,
@@ -53,7 +54,7 @@ impl Broker {
         deadline: Instant,
     ) -> Result<Vec<Sent>, Error> {
         self.store(client, language, request, deadline).await.map_err(|error| match error {
-            // The queue was chosen here, and closed before the messages came to it.
+            // The queue was chosen here, but closed before the command was applied.
             Error::Rejected(Rejection::QueueNotFound { .. }) => Error::ClosedHere,
             other => other,
         })
@@ -99,7 +100,7 @@ impl Broker {
         self.send_budget.take(bytes).ok_or(Error::Overloaded(Bound::SendBytes))
     }
 
-    /// Proposes messages that were checked, with the command that their type needs.
+    /// Proposes validated messages with the command for their type.
     pub(super) async fn append(
         &self,
         client: Option<&ClientId>,
@@ -153,9 +154,9 @@ impl Broker {
             .collect())
     }
 
-    /// The queue that keeps a message group's order: one of all that the topic has anywhere. The
-    /// access point finds it from the same placement, so that it differs only while the placement
-    /// is being changed.
+    /// The queue of a message group, chosen among the topic's queues in all broker groups. The
+    /// access point computes it from the same placement, so the two differ only while the placement
+    /// is changing.
     fn ordered_queue(
         &self,
         topic: &Topic,
@@ -170,7 +171,7 @@ impl Broker {
         Ok(queue)
     }
 
-    /// Takes the messages from the quotas of the topic and the client.
+    /// Charges the messages to the quotas of the topic and the client.
     pub(super) fn spend(
         &self,
         client: Option<&ClientId>,
@@ -187,7 +188,7 @@ impl Broker {
         self.buckets.take(&quotas, load, Instant::now()).map_err(Error::QuotaExceeded)
     }
 
-    /// The queue that the client chose, if the topic has it here; else they take turns.
+    /// The queue that the client chose, if the topic has it here; otherwise round-robin.
     fn queue_for(
         &self,
         language: v2::Language,
@@ -257,7 +258,7 @@ fn check_topic(topic: &Topic, config: &TopicConfig, messages: &[v2::Message]) ->
     check_writable(topic, config)?;
     for message in messages {
         message::check_type(message, &config.accepts)?;
-        // One byte counts the keys of a message in the log, and its id is one of them.
+        // The log encodes a message's key count in one byte, and the id counts as a key.
         let keys = message.system_properties.as_ref().map_or(0, |system| system.keys.len());
         let max = NewMessage::MAX_KEYS - 1;
         if keys > max {
@@ -278,7 +279,7 @@ pub(super) fn new_message(
     let keys = system.map_or(&[][..], |system| &system.keys);
     NewMessage {
         tag_hash: tag_hash(system.and_then(|s| s.tag.as_deref()).unwrap_or_default()),
-        // The function is that of tags: both are names that are looked up by hash.
+        // Keys use the same hash function as tags.
         key_hashes: keys
             .iter()
             .map(|key| tag_hash(key))
@@ -289,15 +290,15 @@ pub(super) fn new_message(
     }
 }
 
-/// What a message's id is looked up by. It shares the index of keys, and must not be mixed up with
-/// a key of the same letters more often than by accident.
+/// The index hash of a message id. Ids share the key index, so this must differ from the hash of an
+/// equal key.
 pub(super) fn id_hash(message_id: &str) -> u64 {
     const MARK: u64 = 0x6964_0000_0000_6964;
     tag_hash(message_id) ^ MARK
 }
 
-/// Names one logical send across the attempts of its client. Ids alone are not enough: containers
-/// that share an address and a process number make the same ones.
+/// Identifies one logical send across a client's retries. Message ids alone are not enough:
+/// containers with the same address and process id generate the same ones.
 fn dedupe_key(
     client: &ClientId,
     topic: &Topic,
@@ -312,7 +313,7 @@ fn dedupe_key(
     }
     hash.update(u64::try_from(body.len()).unwrap_or(u64::MAX).to_be_bytes());
     hash.update(crc32fast::hash(body).to_be_bytes());
-    // A repeated send is answered with its own time: it must be that of the first.
+    // A retry's response uses the retry's delivery time, so that must equal the original's.
     if let Some(due) = message::delivery_time(message) {
         hash.update(due.0.to_be_bytes());
     }

@@ -1,4 +1,4 @@
-//! Storing transactional messages, which nobody sees before they are committed.
+//! Stores half messages, which are invisible until their transaction is committed.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl Broker {
-    /// Stores a half message that was checked.
+    /// Stores a validated half message.
     pub(super) async fn send_half(
         &self,
         client: Option<&ClientId>,
@@ -24,7 +24,7 @@ impl Broker {
         new: NewMessage,
         deadline: Instant,
     ) -> Result<Sent, Error> {
-        // Somebody must be there to be asked about it.
+        // Transaction checks need a client to be sent to.
         let client = client.ok_or(Error::NoClientId)?.clone();
         let system = message.system_properties.clone().unwrap_or_default();
         let asked = system.orphaned_transaction_recovery_duration.as_ref().and_then(duration);

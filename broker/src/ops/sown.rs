@@ -1,4 +1,4 @@
-//! What operations do wrong when a bug is sown; see [`commitlog::Bug`].
+//! The faulty behaviour of operations when a bug is injected; see [`commitlog::Bug`].
 
 use std::{
     collections::BTreeMap,
@@ -14,15 +14,15 @@ use crate::{
     command::{Append, Command, NewMessage, Outcome, Placed},
 };
 
-/// How long an ack is in nobody's memory but the leader's.
+/// How long an ack exists only in the leader's memory.
 const LATER: Duration = Duration::from_millis(200);
 
-/// How long a committed offset is believed to stay what it was.
+/// How long a stale committed offset is cached.
 const BELIEVED_FOR: Duration = Duration::from_secs(1);
 static BELIEVED: Mutex<BTreeMap<(Topic, QueueId), (QueueOffset, Instant)>> =
     Mutex::new(BTreeMap::new());
 
-/// B08: what was committed when somebody asked last, if that is not long ago.
+/// B08: returns a recently cached committed offset instead of the current one.
 pub(super) fn known(topic: &Topic, queue: QueueId, committed: QueueOffset) -> QueueOffset {
     let mut believed = BELIEVED.lock().expect("no holder panics");
     let known = believed.entry((topic.clone(), queue)).or_insert((committed, Instant::now()));
@@ -32,18 +32,18 @@ pub(super) fn known(topic: &Topic, queue: QueueId, committed: QueueOffset) -> Qu
     known.0
 }
 
-/// B15: the answer is out, and the command is not.
+/// B15: proposes the command only after the response was sent.
 pub(super) fn propose_later(broker: &Broker, command: &Command, deadline: Instant) {
     let (group, fault) = (broker.group.clone(), broker.settings.fault.clone());
     let parts = command.encode();
     tokio::spawn(async move {
         tokio::time::sleep(LATER).await;
-        // Whoever asked has been told that it was done.
+        // The caller has already received a success response.
         let _ = super::propose(&group, &fault, parts, deadline + LATER).await;
     });
 }
 
-/// B27: the first message of a batch by itself, and taken out of it.
+/// B27: removes the first message from a batch and appends it separately.
 pub(super) async fn append_first(
     broker: &Broker,
     (topic, queue): (&Topic, QueueId),

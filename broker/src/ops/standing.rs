@@ -1,4 +1,4 @@
-//! How things stand in the broker group, for its metrics.
+//! Collects the broker group's statistics for its metrics.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +15,13 @@ use crate::{
     metrics::{Lag, Program, Standing, TypeStats},
 };
 
-/// Pairs of consumer group and topic on one page; Prometheus would choke on many more.
+/// Maximum pairs of consumer group and topic per scrape; many more would overload Prometheus.
 const PLACES: usize = 10_000;
-/// Transactions that are counted by topic.
+/// Maximum transactions counted by topic.
 const HALVES: usize = 10_000;
 
 impl Broker {
-    /// How things stand, as far as this node has applied; `None` unless it leads.
+    /// The group's statistics from this node's applied state; `None` unless it is the leader.
     ///
     /// # Errors
     /// The store failed.
@@ -103,7 +103,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Ms since the first message of a stretch entered its queue; 0 for an empty one.
+    /// Ms since the first message of a range entered its queue; 0 for an empty range.
     fn age_of(
         &self,
         topic: &Topic,
@@ -137,7 +137,7 @@ fn age(since: Timestamp, now: Timestamp) -> u64 {
     millis(now.since(since))
 }
 
-/// RocketMQ's word for how a client consumes; `None` for a producer.
+/// RocketMQ's consume mode for a client type; `None` for a producer.
 fn consume_mode(kind: ClientType) -> Option<&'static str> {
     match kind {
         ClientType::PushConsumer | ClientType::LitePushConsumer => Some("push"),

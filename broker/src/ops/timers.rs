@@ -1,4 +1,4 @@
-//! Looking at the delayed messages that wait for their time.
+//! Lists pending delayed messages.
 
 use std::time::Instant;
 
@@ -7,47 +7,47 @@ use proto::{RecallHandle, Timestamp, Topic};
 use super::{Broker, send::id_of};
 use crate::{Error, command::TimerId, state::PendingTimer};
 
-/// Delayed messages of one answer.
+/// Maximum delayed messages per response.
 const LISTED: usize = 1000;
-/// Timers of all topics that one answer looks at: some milliseconds.
+/// Maximum timers of all topics scanned per response, which takes a few milliseconds.
 const LOOKED_AT: usize = 10_000;
-/// Bytes of messages that are read for one answer, after which it takes no further one.
+/// A response takes no further message once this many bytes were read for it.
 const READ_BYTES: u64 = 16 << 20;
 
-/// Which delayed messages of a topic.
+/// A range of a topic's delayed messages.
 #[derive(Debug, Clone, Copy)]
 pub struct TimerSpan {
-    /// This one and those that are delivered after it.
+    /// Inclusive start, in delivery order.
     pub from: TimerId,
-    /// Due before this time.
+    /// Exclusive upper bound on the due time.
     pub until: Timestamp,
-    /// How many at most; the server has its own limit too.
+    /// Maximum number of results. The server also applies its own limit.
     pub most: usize,
 }
 
-/// A delayed message that waits, and what takes it back.
+/// A pending delayed message and its recall handle.
 #[derive(Debug, Clone)]
 pub struct ListedTimer {
-    /// Which it is and where it goes.
+    /// Its timer and destination.
     pub timer: PendingTimer,
-    /// What its sender was given.
+    /// The recall handle that its sender received.
     pub recall: RecallHandle,
 }
 
-/// A stretch of the delayed messages of a topic.
+/// One page of a topic's delayed messages.
 #[derive(Debug, Clone, Default)]
 pub struct ListedTimers {
-    /// All that wait in the topic, whenever they are due.
+    /// Number of all pending delayed messages of the topic, regardless of the range.
     pub waiting: u64,
-    /// In the order of their delivery.
+    /// In delivery order.
     pub timers: Vec<ListedTimer>,
-    /// Where to go on; `None` at the end of what was asked for. There may be more although there
-    /// are none here.
+    /// Start of the next page; `None` at the end of the range. May be set even if this page is
+    /// empty.
     pub next: Option<TimerId>,
 }
 
 impl Broker {
-    /// Delayed messages that wait, as of one moment. Linearizable.
+    /// Lists pending delayed messages from one consistent state. Linearizable.
     pub async fn list_timers(
         &self,
         topic: &Topic,
@@ -80,13 +80,14 @@ impl Broker {
         Ok(listed)
     }
 
-    /// `None` when it does not wait any more.
+    /// `None` if the timer is no longer pending.
     fn listed(&self, topic: &Topic, timer: PendingTimer) -> Result<Option<ListedTimer>, Error> {
         let read = |timer: &PendingTimer| self.view.message(timer.position, timer.len);
         let (timer, message) = match read(&timer) {
             Ok(message) => (timer, message),
             Err(error) => {
-                // Its file may have gone meanwhile, the message having been carried or delivered.
+                // Its segment may have been deleted since, after the message was relocated or
+                // delivered.
                 let (_, page) = self.view.timer_page(topic, timer.timer, 1, 1)?;
                 let same = page.timers.into_iter().find(|now| now.timer == timer.timer);
                 match same {

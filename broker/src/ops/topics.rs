@@ -1,4 +1,4 @@
-//! Finding topics, and creating them on first use where that is switched on.
+//! Looks up topics, and creates them on first use if that is enabled.
 
 use std::time::Instant;
 
@@ -13,20 +13,20 @@ use crate::{
     command::{Command, Outcome, PutTopic, TopicConfig},
 };
 
-/// What a topic that came into being by use takes: anything.
+/// The message types that an auto-created topic accepts.
 const ANY: [MessageType; 4] =
     [MessageType::Normal, MessageType::Fifo, MessageType::Delay, MessageType::Transaction];
-/// An administrator's first setting wins over it.
+/// Low enough for an administrator's first change to supersede it.
 const AUTO_CREATED_VERSION: u64 = 1;
 
 impl Broker {
-    /// The topic's settings. That it does not exist is said only after a look at everything that
-    /// was committed.
+    /// The topic's settings. Reports a missing topic only after a read barrier.
     pub async fn topic(&self, topic: &Topic, deadline: Instant) -> Result<TopicConfig, Error> {
         self.find_topic(topic, deadline).await?.ok_or_else(|| Error::TopicNotFound(topic.clone()))
     }
 
-    /// The same without creating anything; `None` if this broker group does not have it.
+    /// Like [`Self::topic`], but never creates the topic; `None` if this broker group does not have
+    /// it.
     pub async fn look_up_topic(
         &self,
         topic: &Topic,
@@ -39,14 +39,14 @@ impl Broker {
         Ok(self.view.topic(topic))
     }
 
-    /// The same, created on the way where that is switched on.
+    /// Like [`Self::look_up_topic`], but creates the topic if auto-creation is enabled.
     pub async fn find_topic(
         &self,
         topic: &Topic,
         deadline: Instant,
     ) -> Result<Option<TopicConfig>, Error> {
         let found = self.look_up_topic(topic, deadline).await?;
-        // Topics of dead letters come into being with the first of them.
+        // A dead-letter topic is created by its first dead letter.
         let creates = self.tunables().auto_create_topics && !topic.is_dead_letters();
         if found.is_some() || !creates {
             return Ok(found);

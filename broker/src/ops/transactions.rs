@@ -1,4 +1,4 @@
-//! Ending transactions, and looking at those that have not ended.
+//! Commits, rolls back and lists unresolved transactions.
 
 use std::{str::FromStr, time::Instant};
 
@@ -11,7 +11,7 @@ use crate::{
     state::Transaction,
 };
 
-/// Transactions in one answer to an administrator.
+/// Maximum transactions per admin response.
 const LISTED: usize = 1000;
 
 /// A transaction as an administrator sees it.
@@ -19,13 +19,13 @@ const LISTED: usize = 1000;
 pub struct ListedTransaction {
     pub id: TransactionId,
     pub transaction: Transaction,
-    /// The message, as far as the log still gives it back.
+    /// The half message, if it can still be read from the log.
     pub message: Option<v2::Message>,
 }
 
 impl Broker {
-    /// A producer says what became of its transaction. `None`: it does not know yet, which changes
-    /// nothing. Repeating a verdict is harmless; a verdict against an earlier one is refused.
+    /// Ends a transaction for its producer. `None` means that the outcome is not known yet, and
+    /// changes nothing. Repeating a verdict is harmless; contradicting an earlier one is rejected.
     pub async fn end_transaction(
         &self,
         topic: &Topic,
@@ -45,7 +45,7 @@ impl Broker {
         }
     }
 
-    /// An administrator decides a transaction, parked or not.
+    /// Resolves a transaction, parked or not, for an administrator.
     pub async fn resolve_transaction(
         &self,
         id: &str,
@@ -70,7 +70,8 @@ impl Broker {
         let end = Command::EndTransaction(EndTransaction { transaction, verdict, by });
         match self.propose(&end, deadline).await? {
             Outcome::TransactionEnded { repeated } => {
-                // This node may hear of it only by applying its end, and it may have ended before.
+                // This node may not have applied the half message before, or the transaction had
+                // already ended.
                 if let Some(half) = pending.filter(|_| !repeated) {
                     let times = (half.born, self.view.now());
                     self.metrics.transaction_ended(&half.topic, verdict, times);
@@ -81,7 +82,7 @@ impl Broker {
         }
     }
 
-    /// Transactions after a number that have not ended, [`LISTED`] at most, in order.
+    /// Up to [`LISTED`] unresolved transactions with a number above `after`, in order.
     pub async fn list_transactions(
         &self,
         topic: Option<&Topic>,

@@ -1,4 +1,4 @@
-//! What operations read of the replicated state of this node, and how they hear of its changes.
+//! Read access to this node's replicated state for operations, and notifications of its changes.
 
 mod retention;
 mod timers;
@@ -38,10 +38,10 @@ use crate::{
 pub use retention::Head;
 use users::UsersHook;
 
-/// Changes of consumer groups that an access point may be behind by.
+/// Maximum consumer group changes by which an access point may lag.
 const GROUP_CHANGES_KEPT: usize = 256;
 
-/// What happens in the state, for those who wait for it. Told by `apply`, on its thread.
+/// Notifies waiters of state changes. `apply` calls it on its own thread.
 #[derive(Debug)]
 pub struct Signals {
     waiting: Arc<Waiting>,
@@ -57,7 +57,7 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Calls the consumers of `waiting` and `readers`.
+    /// Creates signals that wake the consumers in `waiting` and `readers`.
     pub fn new(waiting: Arc<Waiting>, readers: Arc<Readers>) -> Arc<Self> {
         let topics = watch::Sender::new(0);
         let groups = broadcast::Sender::new(GROUP_CHANGES_KEPT);
@@ -78,7 +78,7 @@ impl Signals {
         })
     }
 
-    /// Passes on what an apply did.
+    /// Dispatches the effects of an apply.
     pub fn tell(&self, effects: &[Effect]) {
         let mut users_changed = false;
         for effect in effects {
@@ -106,10 +106,10 @@ impl Signals {
                 Effect::Scheduled { due } => self.timers.due(*due),
                 Effect::TopicChanged { topic } => {
                     self.topics.send_modify(|count| *count += 1);
-                    // It may be gone, or not be for reading any more.
+                    // The topic may be deleted or no longer readable.
                     self.waiting.appended(topic);
                 }
-                // Nobody may be listening.
+                // There may be no receivers.
                 Effect::GroupChanged { group } => drop(self.groups.send(group.clone())),
                 Effect::LiveSettingChanged => {
                     self.live_settings.send_modify(|count| *count += 1);
@@ -134,8 +134,8 @@ pub struct View {
 }
 
 impl View {
-    /// Reads `state`, whose positions are those of `log`, whose times are those of `clock`, and
-    /// whose changes `signals` hears of.
+    /// Creates a view of `state`, whose positions refer to `log`, whose times are those of `clock`,
+    /// and whose changes are reported to `signals`.
     pub fn new(
         state: SharedState,
         log: Reader,
@@ -145,7 +145,7 @@ impl View {
         View { state, log, signals, clock }
     }
 
-    /// Runs a short query; nothing is applied meanwhile.
+    /// Runs a query. It blocks applying, so it must be short.
     pub(crate) fn read<T>(&self, query: impl FnOnce(&State) -> T) -> T {
         query(&self.state.read())
     }
@@ -155,13 +155,13 @@ impl View {
         self.state.read().topic(topic).map(|topic| topic.config().clone())
     }
 
-    /// All topics, by creation.
+    /// All topics, in creation order.
     pub fn topics(&self) -> Vec<(Topic, TopicConfig)> {
         let state = self.state.read();
         state.topics().map(|topic| (topic.name().clone(), topic.config().clone())).collect()
     }
 
-    /// Where each queue of the topic begins and ends.
+    /// The first and next offset of each queue of the topic.
     pub fn queue_ends(&self, topic: &Topic) -> Vec<(QueueId, QueueOffset, QueueOffset)> {
         let state = self.state.read();
         let Some(topic) = state.topic(topic) else { return Vec::new() };
@@ -183,17 +183,17 @@ impl View {
         self.state.read().closable().cloned().collect()
     }
 
-    /// Whether any topic has queues that it is to lose.
+    /// Whether any topic has queues that are to be removed.
     pub fn is_shrinking(&self) -> bool {
         self.state.read().is_shrinking()
     }
 
-    /// Every quota that bounds anything.
+    /// All quotas that set a limit.
     pub fn quotas(&self) -> Vec<(Limited, Quota)> {
         self.state.read().quotas().map(|(of, quota)| (of.clone(), *quota)).collect()
     }
 
-    /// Those among `of` that have a quota.
+    /// The quotas of those targets in `of` that have one.
     pub fn quotas_of(&self, of: impl IntoIterator<Item = Limited>) -> Vec<(Limited, Quota)> {
         let state = self.state.read();
         let found = of.into_iter().map(|of| (state.quota(&of), of));
@@ -210,30 +210,30 @@ impl View {
         self.state.read().group(group).cloned()
     }
 
-    /// Under which version something was set; 0 if nobody did.
+    /// The version of a setting; 0 if it was never set.
     pub fn setting_version(&self, of: &SettingOf) -> u64 {
         self.state.read().setting_version(of)
     }
 
-    /// What was set while brokers ran, and not taken back.
+    /// The live settings that are currently set.
     pub fn live_settings(&self) -> BTreeMap<String, String> {
         let state = self.state.read();
         let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
         state.live_settings().map(owned).collect()
     }
 
-    /// Under which version a setting was set or taken back while brokers ran; 0 if it never was.
+    /// The version at which a live setting was last set or cleared; 0 if it never was.
     pub fn live_setting_version(&self, key: &str) -> u64 {
         self.state.read().live_setting_version(key)
     }
 
-    /// Changes whenever one of them does, but for those that come with a snapshot.
+    /// Changes whenever a live setting does, except when it arrives in a snapshot.
     pub fn live_settings_changed(&self) -> watch::Receiver<u64> {
         self.signals.live_settings.subscribe()
     }
 
-    /// Deliveries of a group that are not acknowledged, up to one more than `most`; `None` when
-    /// there is no such group.
+    /// A group's unacknowledged deliveries, up to one more than `most`; `None` if the group does
+    /// not exist.
     pub fn in_flight(
         &self,
         group: &ConsumerGroup,
@@ -243,18 +243,18 @@ impl View {
         self.state.read().in_flight(group, topic, most)
     }
 
-    /// All consumer groups, by creation.
+    /// All consumer groups, in creation order.
     pub fn consumer_groups(&self) -> Vec<(ConsumerGroup, GroupConfig)> {
         let state = self.state.read();
         state.groups().map(|(name, config)| (name.clone(), config.clone())).collect()
     }
 
-    /// Names each consumer group that changes.
+    /// Subscribes to the names of consumer groups that change.
     pub fn group_changes(&self) -> broadcast::Receiver<ConsumerGroup> {
         self.signals.groups.subscribe()
     }
 
-    /// Where a consumer group stands, in one topic or in every one that it was given anything of.
+    /// A consumer group's progress in one topic, or in all from which it has received messages.
     pub fn progress(
         &self,
         group: &ConsumerGroup,
@@ -273,18 +273,18 @@ impl View {
         }
     }
 
-    /// Whether a receive call would find anything.
+    /// Whether a receive call would find a message.
     pub fn has_anything(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
         let now = self.now();
         self.state.read().has_anything(group, topic, None, now)
     }
 
-    /// When the next delivery of the group on the topic ends.
+    /// When the group's next delivery in the topic expires.
     pub fn next_due(&self, group: &ConsumerGroup, topic: &Topic) -> Option<Timestamp> {
         self.state.read().next_due(group, topic)
     }
 
-    /// Clients with auto-renewed deliveries that end until then, and are not in doubt, see
+    /// Clients with confirmed auto-renewed deliveries that expire by `until`; see
     /// [`State::holdings`].
     pub fn holdings(
         &self,
@@ -306,7 +306,7 @@ impl View {
         Ok(entry.map(|entry| entry.visible))
     }
 
-    /// Whether a receive call of this attempt would get what an earlier one got.
+    /// Whether a receive call with this attempt id would repeat an earlier call's deliveries.
     pub fn is_repeated(
         &self,
         group: &ConsumerGroup,
@@ -317,7 +317,7 @@ impl View {
         self.state.read().is_repeated(group, topic, client, attempt_id)
     }
 
-    /// How far the dead letters of a queue were put back.
+    /// The offset up to which a dead-letter queue has been redriven.
     pub fn redriven_to(&self, topic: &Topic, queue: QueueId) -> QueueOffset {
         self.state.read().redriven_to(topic, queue)
     }
@@ -327,8 +327,8 @@ impl View {
         self.state.read().log_time()
     }
 
-    /// Log time as it goes on from there: what is due at it is due for the next entry, if this
-    /// node leads.
+    /// The current log time, extrapolated from the last stamp. On the leader, anything due by it is
+    /// also due for the next entry.
     pub fn now(&self) -> Timestamp {
         self.clock.now(self.log_time())
     }
@@ -338,17 +338,17 @@ impl View {
         &self.clock
     }
 
-    /// A transaction that has not ended.
+    /// An unresolved transaction.
     pub fn transaction(&self, number: u64) -> Option<Transaction> {
         self.state.read().transaction(number)
     }
 
-    /// The topic of a transaction that has not ended, or ended lately.
+    /// The topic of an unresolved or recently ended transaction.
     pub fn transaction_topic(&self, number: u64) -> Option<Topic> {
         self.state.read().transaction_topic(number).cloned()
     }
 
-    /// Transactions after a number that have not ended; see [`State::transactions`].
+    /// Unresolved transactions with a number above `after`; see [`State::transactions`].
     pub fn transactions(
         &self,
         topic: Option<&Topic>,
@@ -359,12 +359,12 @@ impl View {
         self.state.read().transactions(topic, parked_only, after, most)
     }
 
-    /// How many transactions have not ended.
+    /// Counts of unresolved transactions.
     pub fn unresolved(&self) -> Unresolved {
         self.state.read().unresolved()
     }
 
-    /// Transactions of wanted topics whose producers are to be asked at `now`.
+    /// Transactions of `wanted` topics whose check is due at `now`.
     pub fn checks_due(
         &self,
         now: Timestamp,
@@ -374,18 +374,18 @@ impl View {
         self.state.read().checks_due(now, most, wanted)
     }
 
-    /// When the next producer is to be asked, for a wanted topic.
+    /// When the next check of a `wanted` topic is due.
     pub fn next_check(&self, wanted: impl Fn(&Topic) -> bool) -> Option<Timestamp> {
         self.state.read().next_check(wanted)
     }
 
-    /// Rings when a check is due earlier than was known.
+    /// Fires when a transaction check becomes due earlier than expected.
     pub fn check_alarm(&self) -> &Alarm {
         &self.signals.checks
     }
 
-    /// Looks at the queues of a topic for a group, `None` where there is no such topic. Short:
-    /// nothing is applied meanwhile.
+    /// Runs a planner on a group's view of a topic's queues; `None` if the topic does not exist. It
+    /// blocks applying, so it must be short.
     pub(super) fn plan<T>(
         &self,
         group: &ConsumerGroup,
@@ -401,7 +401,7 @@ impl View {
         look(&Looking { state: &state, group, topic, skipped }).map(Some)
     }
 
-    /// The message at a place that a delivery named.
+    /// Reads and decodes the message at a log position.
     pub fn message(&self, position: LogOffset, len: u32) -> Result<v2::Message, Error> {
         let bytes = self.stored_at(position, len)?;
         v2::Message::decode(bytes).map_err(|error| Error::unreadable(position, len, &error))
@@ -424,27 +424,27 @@ impl View {
         &self.signals.subscribers
     }
 
-    /// Who waits at the ends of queues.
+    /// The pulls waiting at the ends of queues.
     pub(super) fn readers(&self) -> Arc<Readers> {
         Arc::clone(&self.signals.readers)
     }
 
-    /// Whether the group may consume: unless an administrator has stopped it.
+    /// Whether the group may consume, which it may unless an administrator has disabled it.
     pub fn may_consume(&self, group: &ConsumerGroup) -> bool {
         self.state.read().may_consume(group)
     }
 
-    /// How many pulls wait at the ends of queues.
+    /// Number of pulls waiting at the ends of queues.
     pub fn pulls_waiting(&self) -> usize {
         self.signals.readers.len()
     }
 
-    /// The offsets that a queue holds.
+    /// The range of offsets that a queue holds.
     pub fn queue(&self, topic: &Topic, queue: QueueId) -> Result<Range<QueueOffset>, Error> {
         queue_in(&self.state.read(), topic, queue)
     }
 
-    /// The offsets that a queue holds, and up to `most` entries from an offset on.
+    /// The range of offsets that a queue holds, and up to `most` entries starting at `from`.
     pub fn stretch(
         &self,
         topic: &Topic,
@@ -471,7 +471,7 @@ impl View {
         self.state.read().entry(topic, queue, offset).map_err(|error| store(&error))
     }
 
-    /// The first offset that entered the queue at this time or later; its end when none did.
+    /// The first offset that entered the queue at or after `time`, or the end if there is none.
     pub fn offset_at(
         &self,
         topic: &Topic,
@@ -484,7 +484,7 @@ impl View {
         Ok(found.unwrap_or(range.end))
     }
 
-    /// Up to `most` messages that have a key with this hash, the latest stretch of the log first.
+    /// Up to `most` messages that have a key with this hash, newest part of the log first.
     pub fn find_by_key(
         &self,
         topic: &Topic,
@@ -501,7 +501,7 @@ impl View {
         Ok(found)
     }
 
-    /// What the group has committed in a queue, if anything.
+    /// The group's committed offset in a queue, if it has one.
     pub fn committed_offset(
         &self,
         group: &ConsumerGroup,
@@ -511,7 +511,7 @@ impl View {
         self.state.read().committed_offset(group, topic, queue)
     }
 
-    /// A reset of the group that no pull has followed yet, and what is committed now.
+    /// A reset of the group that no pull has followed yet, and the current committed offset.
     pub fn pending_reset(
         &self,
         group: &ConsumerGroup,
@@ -523,7 +523,7 @@ impl View {
         Some((reset, state.committed_offset(group, topic, queue)?))
     }
 
-    /// What became of a message in every group that consumes its topic.
+    /// The consumption state of a message in every group that consumes its topic.
     pub fn consumptions(
         &self,
         topic: &Topic,
@@ -535,8 +535,8 @@ impl View {
         all.map(|(group, consumption)| (group.clone(), consumption)).collect()
     }
 
-    /// What a group has before it, in one topic or in every one that it consumed. Of the parent
-    /// topic that it is bound to: queue 0, then the subscribed lite topics with lag.
+    /// A group's backlog in one topic, or in all that it has consumed. For the parent topic that it
+    /// is bound to: queue 0, then the subscribed lite topics with lag.
     pub fn backlog(
         &self,
         group: &ConsumerGroup,
@@ -553,7 +553,7 @@ impl View {
                 (0..queues).map(|id| (topic.clone(), QueueId(id))).collect()
             }
         };
-        // Retries are the group's before it has pulled any of them.
+        // Retries count as the group's backlog even before it has pulled any.
         let retries = (remoting::retry_topic(group), QueueId(0));
         let is_waiting =
             state.progress(group, &retries.0, retries.1).is_some_and(|at| at.lag() > 0);
@@ -583,12 +583,12 @@ impl View {
         Ok(found)
     }
 
-    /// Makes what was applied durable, so that the next start has nothing to apply again.
+    /// Makes the applied state durable, so that the next start has nothing to replay.
     pub fn flush(&self) -> Result<(), kv::Error> {
         self.state.flush()
     }
 
-    /// Begins to, without waiting for the disk.
+    /// Starts a flush without waiting for the disk.
     pub fn flush_soon(&self) -> Result<(), kv::Error> {
         self.state.flush_soon()
     }

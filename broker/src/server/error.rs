@@ -1,4 +1,4 @@
-//! Why a broker does not start, or stops.
+//! Errors that prevent a broker from starting, or stop it.
 
 use std::{io, path::PathBuf, sync::Arc};
 
@@ -13,14 +13,14 @@ pub enum ServerError {
     /// The data directory cannot be used.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// A port is taken, or an address is not ours.
+    /// A port is in use, or the address is not local.
     #[error("listen on {address} ({key})")]
     Listen {
         /// The setting.
         key: &'static str,
         /// Its value.
         address: String,
-        /// Why not.
+        /// The underlying error.
         source: io::Error,
     },
     /// The secret cannot be read.
@@ -28,7 +28,7 @@ pub enum ServerError {
     Secret {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         source: io::Error,
     },
     /// The operators' secret cannot be used.
@@ -36,7 +36,7 @@ pub enum ServerError {
     OperatorSecret {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         source: SecretError,
     },
     /// The certificate cannot be used.
@@ -50,18 +50,18 @@ pub enum ServerError {
     State {
         /// Its directory.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         source: kv::Error,
     },
-    /// The state is damaged and cannot be removed.
+    /// The state is corrupt and cannot be removed.
     #[error("remove the corrupt state in {path}")]
     RemoveState {
         /// Its directory.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The state was found damaged. The next start does without it.
+    /// The state is corrupt. The next start discards it.
     #[error("the state in {path} is corrupt")]
     StateDamaged {
         /// Its directory.
@@ -73,7 +73,7 @@ pub enum ServerError {
     /// Consensus had to stop: a failed disk, or peers that refuse this node.
     #[error("replication failed")]
     Failed(#[source] Arc<raft::Error>),
-    /// The gRPC server ended by itself.
+    /// The gRPC server ended unexpectedly.
     #[error("serve clients")]
     Serve(#[source] tonic::transport::Error),
 }

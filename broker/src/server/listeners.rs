@@ -33,11 +33,11 @@ pub(super) fn local_addr(
     listener.local_addr().map_err(failed)
 }
 
-/// The ports that clients connect to, each in its place.
+/// The client listeners, in configured order.
 pub(super) struct Listeners {
     pub(super) ports: Vec<TcpListener>,
     pub(super) bound: Vec<std::net::SocketAddr>,
-    /// What others are told.
+    /// The advertised addresses.
     pub(super) advertised: Vec<String>,
 }
 
@@ -47,7 +47,7 @@ impl Listeners {
         for (address, told) in config.listen.0.iter().zip(config.advertised()) {
             let port = bind("listen", address).await?;
             let at = local_addr("listen", address, &port)?;
-            // Port 0 asks for any port: what is told is the one that it became.
+            // Port 0 means any port, so advertise the one that was bound.
             advertised.push(match told.rsplit_once(':') {
                 Some((host, "0")) => format!("{host}:{}", at.port()),
                 _ => told.clone(),

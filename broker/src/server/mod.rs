@@ -1,11 +1,12 @@
-//! The composition root: everything is built and wired here, in order, and stopped in order.
+//! The composition root: builds, starts and stops all components in order.
 //!
-//! Start: lock the directory; take the ports, so that a second process ends before it touches
-//! data; open the state; start consensus, which replays the log after the state; then the edge. A
-//! node serves as soon as it is started: whatever it cannot do itself it forwards.
+//! Start: lock the directory; bind the ports, so that a second process exits before it touches
+//! data; open the state; start consensus, which replays the log from the applied index; then start
+//! the gRPC services. A node serves as soon as it has started, and forwards the requests that it
+//! cannot handle itself.
 //!
-//! Stop: hand leadership over; go on forwarding while clients and other nodes learn of it; end
-//! polls and streams; close the log and the state.
+//! Stop: transfer leadership; keep forwarding while clients and other nodes learn of it; end polls
+//! and streams; close the log and the state.
 
 mod error;
 mod listeners;
@@ -66,17 +67,17 @@ use crate::{
 const LOG_DIR: &str = "log";
 /// Disk space set aside for a snapshot: the state's memtables, and the files that describe them.
 const SNAPSHOT_RESERVE: u64 = 96 << 20;
-/// How often it is looked whether what was found at the start is applied.
+/// Poll interval while waiting for the replay at startup to finish.
 const REPLAY_LOOK: Duration = Duration::from_millis(200);
-/// A transfer of leadership that takes longer is given up; the others elect somebody.
+/// Timeout of a leadership transfer, after which the other nodes hold an election.
 const HAND_OVER_WAIT: Duration = Duration::from_secs(3);
-/// The log's own good order: draining, closing.
+/// Timeout for draining and closing the log.
 const CLOSE_WAIT: Duration = Duration::from_secs(15);
-/// Calls that were cut off let go of the state soon.
+/// Timeout for aborted calls to release the state store.
 const STORE_CLOSE_WAIT: Duration = Duration::from_secs(2);
 const STORE_CLOSE_LOOK: Duration = Duration::from_millis(5);
 
-/// A broker that serves.
+/// A running broker.
 #[derive(Debug)]
 pub struct Server {
     broker: Arc<Broker>,
@@ -101,12 +102,13 @@ impl Server {
     /// Starts a broker. When this returns it accepts clients.
     ///
     /// # Errors
-    /// See [`ServerError`]: nothing was changed that a start with mended settings could not use.
+    /// See [`ServerError`]. A failed start changes nothing that would prevent a start with
+    /// corrected settings.
     pub async fn start(config: Config) -> Result<Server, ServerError> {
         Box::pin(Server::start_logging(config.into(), LogLevel::default())).await
     }
 
-    /// The same in a process whose log level can be changed.
+    /// Like [`Server::start`], in a process whose log level can be changed.
     ///
     /// # Errors
     /// See [`ServerError`].
@@ -271,12 +273,12 @@ impl Server {
         })
     }
 
-    /// Where clients connect, and the other nodes: the first listener.
+    /// The address of the first listener, to which clients and other nodes connect.
     pub fn client_addr(&self) -> std::net::SocketAddr {
         self.client_addr
     }
 
-    /// Where the HTTP pages are, if anywhere.
+    /// The address of the HTTP endpoints, if they are enabled.
     pub fn metrics_addr(&self) -> Option<std::net::SocketAddr> {
         self.metrics_addr
     }
@@ -286,11 +288,11 @@ impl Server {
         &self.broker
     }
 
-    /// Returns when the broker cannot go on. After [`ServerError::StateDamaged`] a new start can.
+    /// Waits until the broker fails. After [`ServerError::StateDamaged`] a restart can recover.
     pub async fn failed(&mut self) -> ServerError {
         let error = tokio::select! {
             error = self.broker.group.failed() => ServerError::Failed(error),
-            // The store lives as long as somebody could ask.
+            // The sender lives in the store, which outlives this call.
             _ = self.damaged.wait_for(|damaged| *damaged) => {
                 ServerError::StateDamaged { path: self.data_dir.state() }
             }
@@ -313,7 +315,8 @@ impl Server {
         }
     }
 
-    /// Stops in good order; see the head of this file. Bounded.
+    /// Stops gracefully, in the order that the module documentation gives. Every wait has a
+    /// timeout.
     pub async fn stop(self) {
         let Server { broker, gateway, pages, registration, mut serving, leadership, .. } = self;
         let mut tasks = self._tasks;
@@ -328,7 +331,7 @@ impl Server {
         }
         broker.end_waits();
         gateway.close();
-        // The server may have ended by itself.
+        // The server may already have ended.
         let _ = self.stop_serving.send(());
         if timeout(self.finish_within, &mut serving).await.is_err() {
             info!(waited = ?self.finish_within, "closing connections with calls in progress");
@@ -359,7 +362,7 @@ async fn closed(store: &Weak<kv::Rocks>) {
     }
 }
 
-/// True if another node leads now.
+/// Transfers leadership. Returns true if another node is the leader now.
 async fn hand_over(broker: &Broker) -> bool {
     if !broker.role().borrow().is_leader() || broker.group.status().members.len() < 2 {
         return false;
@@ -380,15 +383,15 @@ async fn hand_over(broker: &Broker) -> bool {
     }
 }
 
-/// What opening the state came to.
+/// The opened state machine and its store.
 struct StateFound {
     machine: Machine,
     store: Weak<kv::Rocks>,
     damaged: watch::Receiver<bool>,
 }
 
-/// The state. One that is damaged is removed: it is derived from the log, and where the log has
-/// not got all of it any more, there are snapshots here and with the other replicas.
+/// Opens the state, removing it if it is corrupt. It is rebuilt from the log and, where that was
+/// purged, from a local snapshot or one of another replica.
 fn open_state(
     data_dir: &DataDir,
     segment: u64,
@@ -467,7 +470,7 @@ fn secret(path: &PathBuf) -> Result<Option<Secret>, ServerError> {
     let bytes =
         std::fs::read(path).map_err(|source| ServerError::Secret { path: path.clone(), source })?;
     warn_of_byte_order_mark(path);
-    // Editors end a file with a line feed that nobody meant.
+    // Editors add an unintended trailing newline.
     Ok(Some(Secret::new(bytes.trim_ascii())?))
 }
 
@@ -486,7 +489,8 @@ fn guard(path: &Path) -> Result<Guard, ServerError> {
     Ok(Guard::new(Some(OperatorSecret::read(path).map_err(failed)?)))
 }
 
-/// What a start has applied again is only in memory: another kill would cost it once more.
+/// Flushes the state after the replay at startup, which another crash would otherwise have to
+/// repeat.
 async fn keep_replayed(broker: Arc<Broker>, from: u64) {
     let Some(end) = broker.group.status().last.filter(|end| end.0 > from) else { return };
     while broker.group.status().applied < Some(end) {
@@ -505,7 +509,7 @@ async fn look_at_rates(broker: Arc<Broker>) {
     }
 }
 
-/// The log and the state may be on file systems of their own.
+/// The log and the state may be on separate file systems.
 fn watch_disk(broker: Arc<Broker>, data_dir: &DataDir) -> impl Future<Output = ()> + use<> {
     let paths = vec![data_dir.raft().join(LOG_DIR), data_dir.state()];
     broker.group.set_snapshot_reserve(SNAPSHOT_RESERVE);
@@ -578,7 +582,7 @@ fn serve(
         .add_service(BackupServer::new(backups))
         .add_service(AdminServer::from_arc(admin));
     tokio::spawn(router.serve_with_incoming_shutdown(incoming, async {
-        // Dropped means the same.
+        // A dropped sender also stops the server.
         let _ = stopped.await;
     }))
 }

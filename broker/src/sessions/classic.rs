@@ -1,5 +1,5 @@
-//! Classic clients, as access points announced them to this leader, and requests on their way to
-//! them. In memory only: a new leader is told everything again.
+//! The classic clients that access points have announced to this leader, and requests in flight to
+//! them. In memory only: access points announce everything again to a new leader.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -22,7 +22,7 @@ const ACCESS_POINT_TIMEOUT: Duration = Duration::from_secs(35);
 const OUTBOX_PUSHES: usize = 32_768;
 const OUTBOX_BYTES: usize = 16 << 20;
 
-/// An access point's boot id, and its number of a connection.
+/// An access point's boot id, and its connection number.
 pub(crate) type ConnectionId = (u64, u64);
 
 #[derive(Debug, Default)]
@@ -136,12 +136,12 @@ impl ClassicClients {
                 }
                 Arc::clone(&access_point.wake)
             };
-            // The next round sees that the time is over.
+            // The next iteration notices a timeout.
             let _ = timeout_at(until.into(), wake.notified()).await;
         }
     }
 
-    /// Sends something to a client and waits for the outcome. `None` if it did not arrive in time.
+    /// Sends a push to a client and waits for the outcome. `None` if it did not arrive in time.
     pub(crate) async fn ask(
         &self,
         to: ConnectionId,
@@ -160,7 +160,7 @@ impl ClassicClients {
         timeout_at(until.into(), response).await.ok()?.ok()?
     }
 
-    /// Sends something once to each member of a consumer group, without waiting.
+    /// Sends a push once to each member of a consumer group, without waiting.
     pub(crate) fn tell_members(&self, group: &str, content: &Content) {
         let mut table = self.lock();
         let connections = table.members.get(group).into_iter().flatten();
@@ -191,7 +191,7 @@ impl ClassicClients {
         self.lock().members(group).cloned().collect()
     }
 
-    /// The connections whose clients match. Looks at all of them.
+    /// The connections whose clients match. Scans all of them.
     pub(crate) fn find(
         &self,
         wanted: impl Fn(&Client) -> bool,
@@ -210,7 +210,7 @@ impl ClassicClients {
     }
 }
 
-/// What a client said of itself as a member of a group.
+/// A client's registration as a member of a group.
 pub(crate) fn consumer<'a>(client: &'a Client, group: &str) -> Option<&'a Consumer> {
     client.consumers.iter().find(|consumer| consumer.group == group)
 }
@@ -263,7 +263,7 @@ impl Table {
         }
     }
 
-    /// `None` if there is no room, or no such access point.
+    /// `None` if the outbox is full or the access point is unknown.
     fn push(
         &mut self,
         (boot_id, connection): ConnectionId,

@@ -1,9 +1,9 @@
-//! Who is connected: producers and consumers of the whole cluster, as the access points tell it.
-//! Knows no clock and no network.
+//! The registry of the cluster's producers and consumers, as reported by access points. Uses no
+//! clock and no network.
 //!
-//! An access point repeats all its clients whenever its stream to this node is new, so nothing
-//! here outlives the process. A client counts as alive until it was not heard of for
-//! [`SILENCE`] by any access point, or said good-bye.
+//! An access point announces all its clients again on each new stream to this node, so nothing here
+//! is persisted. A client counts as alive until it deregisters, or no access point has seen it for
+//! [`SILENCE`].
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -13,29 +13,29 @@ use std::{
 use commitlog::Bug;
 use proto::{ClientId, ConsumerGroup, Filter, Topic, session, v2};
 
-/// A client that nobody heard of for so long is gone.
+/// A client that has not been seen for this long has timed out.
 pub const SILENCE: Duration = Duration::from_secs(90);
 
-/// A member of a group that pulls, that nobody heard of for so long, gets no share: three times what
-/// official clients leave between two heartbeats.
+/// A pull consumer that has not been seen for this long is assigned no queues. Three times the
+/// heartbeat interval of the official clients.
 const PULLS_WITHIN: Duration = Duration::from_secs(30);
 
-/// A client as it last introduced itself.
+/// A client as it was last announced.
 #[derive(Debug, Clone)]
 pub struct Client {
     /// Producer or a kind of consumer.
     pub kind: v2::ClientType,
-    /// By its own word.
+    /// As reported by the client.
     pub language: String,
-    /// By its own word.
+    /// As reported by the client.
     pub version: String,
-    /// Where it connects from.
+    /// Its remote address.
     pub address: String,
     /// Consumers only.
     pub group: Option<ConsumerGroup>,
-    /// What it produces to (no filter) or is subscribed to.
+    /// The topics that it publishes to (no filter) or subscribes to.
     pub topics: BTreeMap<Topic, Option<Filter>>,
-    /// When it was heard of.
+    /// When it was last seen.
     pub last_seen: Instant,
 }
 
@@ -44,28 +44,28 @@ pub struct Client {
 pub struct Clients {
     bound: usize,
     known: HashMap<ClientId, Client>,
-    /// Of these, the producers by topic.
+    /// Index of the known producers by topic.
     producers: HashMap<Topic, BTreeSet<ClientId>>,
-    /// Clients that ask without having introduced themselves here, and when they last did.
+    /// Clients that sent requests without being announced here, with the time of the last one.
     strangers: HashMap<ClientId, Instant>,
     conflicts_told: HashSet<(ConsumerGroup, Topic)>,
 }
 
-/// A client that is no more, with what it may hold.
+/// A client that has left, and may still hold deliveries.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Departed {
-    /// Who.
+    /// The client's id.
     pub client: ClientId,
-    /// On behalf of which group it consumed.
+    /// Its consumer group, if it was a consumer.
     pub group: Option<ConsumerGroup>,
 }
 
-/// Members of one group that want different messages of one topic.
+/// Members of one group that subscribe to a topic with different filters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conflict {
     /// Their group.
     pub group: ConsumerGroup,
-    /// What they disagree about.
+    /// The topic.
     pub topic: Topic,
     /// Each expression with one client that has it; `None` for no subscription at all.
     pub views: Vec<(Option<Filter>, ClientId)>,
@@ -86,7 +86,7 @@ impl std::fmt::Display for Conflict {
 }
 
 impl Clients {
-    /// Nobody is known; at most `bound` clients will be.
+    /// Creates an empty registry for at most `bound` clients.
     pub fn new(bound: usize) -> Self {
         Clients {
             bound,
@@ -97,18 +97,18 @@ impl Clients {
         }
     }
 
-    /// How many are known.
+    /// Number of registered clients.
     pub fn len(&self) -> usize {
         self.known.len()
     }
 
-    /// True if nobody is known.
+    /// True if no client is registered.
     pub fn is_empty(&self) -> bool {
         self.known.is_empty()
     }
 
-    /// A client introduced itself, or changed its settings. Returns conflicts that are new by it.
-    /// Beyond the bound a newcomer is not remembered: it can work, but is not listed.
+    /// Registers a client or updates its settings, and returns the conflicts that this introduces.
+    /// At the limit a new client is not registered: it can work, but is not listed.
     pub fn announce(&mut self, wire: &session::Client, now: Instant) -> Vec<Conflict> {
         let Ok(id) = wire.client_id.parse::<ClientId>() else { return Vec::new() };
         if !self.known.contains_key(&id) && self.known.len() >= self.bound {
@@ -116,7 +116,7 @@ impl Clients {
         }
         let mut client = Client::of(wire, now);
         let group = client.group.clone();
-        // Another access point may have heard of it since.
+        // Another access point may have seen it more recently.
         if let Some(seen) = self.strangers.remove(&id) {
             client.last_seen = client.last_seen.max(seen);
         }
@@ -136,7 +136,7 @@ impl Clients {
         new
     }
 
-    /// The client was heard of.
+    /// Records activity of the client.
     pub fn seen(&mut self, id: &ClientId, now: Instant) {
         match self.known.get_mut(id) {
             Some(client) => client.last_seen = now,
@@ -147,8 +147,8 @@ impl Clients {
         }
     }
 
-    /// An access point says that the client is gone. If it did not say good-bye itself, others may
-    /// still hear of it.
+    /// Handles an access point's report that the client is gone. Unless the client deregistered
+    /// itself, it is kept while other access points may still see it.
     pub fn gone(&mut self, id: &ClientId, terminated: bool, now: Instant) -> Option<Departed> {
         if Bug::B31.is_sown() || !terminated && self.heard_of(id, now) {
             return None;
@@ -159,7 +159,7 @@ impl Clients {
         Some(Departed { client: id.clone(), group: client.group })
     }
 
-    /// Removes and returns those that nobody heard of for [`SILENCE`].
+    /// Removes and returns the clients that have not been seen for [`SILENCE`].
     pub fn expire(&mut self, now: Instant) -> Vec<Departed> {
         let silent = |seen: Instant| now.saturating_duration_since(seen) >= SILENCE;
         self.strangers.retain(|_, seen| !silent(*seen));
@@ -184,20 +184,20 @@ impl Clients {
         self.known.get(id).map(|client| client.kind)
     }
 
-    /// Whether anybody heard of the client within [`SILENCE`].
+    /// Whether the client was seen within [`SILENCE`].
     pub fn heard_of(&self, id: &ClientId, now: Instant) -> bool {
         let seen = self.known.get(id).map(|client| client.last_seen);
         seen.max(self.strangers.get(id).copied())
             .is_some_and(|seen| now.saturating_duration_since(seen) < SILENCE)
     }
 
-    /// Everybody who introduced himself.
+    /// All registered clients.
     pub fn iter(&self) -> impl Iterator<Item = (&ClientId, &Client)> {
         self.known.iter()
     }
 
-    /// Living members of a consumer group that pull a topic's queues and ask for a share of them,
-    /// in order. One that names no topics takes part in all.
+    /// The live pull consumers of a group that take part in a topic's queue assignment, sorted. One
+    /// that names no topics takes part in all.
     pub fn pulling(&self, group: &ConsumerGroup, topic: &Topic, now: Instant) -> Vec<ClientId> {
         let takes_part = |client: &Client| {
             client.kind == v2::ClientType::PullConsumer
@@ -221,7 +221,7 @@ impl Clients {
         self.known.get(id).is_some_and(|client| client.kind == v2::ClientType::Producer)
     }
 
-    /// Every disagreement there is.
+    /// All subscription conflicts.
     pub fn conflicts(&self) -> Vec<Conflict> {
         let mut groups: Vec<&ConsumerGroup> =
             self.known.values().filter_map(|client| client.group.as_ref()).collect();
@@ -272,7 +272,7 @@ impl Client {
                 group = ConsumerGroup::from_resource(subscription.group.as_ref()).ok();
                 for entry in &subscription.subscriptions {
                     let filter = Filter::from_expression(entry.expression.as_ref());
-                    // The access point has refused what does not parse; an older one may not have.
+                    // Access points reject invalid subscriptions, but an older one may not have.
                     if let (Ok(topic), Ok(filter)) =
                         (Topic::from_resource(entry.topic.as_ref()), filter)
                     {
@@ -372,7 +372,7 @@ mod tests {
         assert_eq!(clients.pulling(&group, &topic, later), [id("a"), id("b")], "back again");
     }
 
-    /// A new leader is told of everybody whom access points know, the dead among them.
+    /// Access points announce all their clients to a new leader, including dead ones.
     #[test]
     fn a_member_that_fell_silent_has_no_share_with_a_new_leader_either() {
         let now = Instant::now() + SILENCE;

@@ -1,7 +1,8 @@
-//! The ways to clients: which access points a client was announced by, and commands on their way
-//! down to it.
+//! Channels to clients: the access points that announced each client, and the commands in flight
+//! through them.
 //!
-//! A command counts as handed over when the access point says that the client's stream took it.
+//! A command counts as delivered when the access point reports that the client's stream accepted
+//! it.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -20,17 +21,17 @@ use tokio::{
 };
 use tonic::Status;
 
-/// An access point that does not say by then what became of a command has not handed it over.
+/// Timeout for an access point's receipt, after which the command counts as not delivered.
 const RECEIPT_WAIT: Duration = Duration::from_secs(2);
 
-/// The way down to one access point.
+/// The channel to one access point.
 pub type DownSender = mpsc::Sender<Result<Down, Status>>;
 
-/// Tells sessions of access points apart.
+/// Identifies a session of an access point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub(super) u64);
 
-/// All sessions of this leader.
+/// The channels to clients, through all sessions of this leader.
 #[derive(Debug, Default)]
 pub struct Couriers {
     inner: Mutex<Inner>,
@@ -39,9 +40,9 @@ pub struct Couriers {
 #[derive(Debug, Default)]
 struct Inner {
     sessions: BTreeMap<SessionId, Session>,
-    /// Commands whose receipts are waited for.
+    /// Commands that await a receipt, by nonce.
     receipts: HashMap<u64, oneshot::Sender<bool>>,
-    /// Of sessions and commands.
+    /// The last id issued to a session or a command.
     last: u64,
 }
 
@@ -56,7 +57,7 @@ impl Couriers {
         self.inner.lock().expect("no holder panics")
     }
 
-    /// An access point opened a session.
+    /// Registers a new session of an access point.
     pub fn open(&self, down: DownSender) -> SessionId {
         let mut inner = self.lock();
         inner.last += 1;
@@ -65,35 +66,35 @@ impl Couriers {
         id
     }
 
-    /// The session is over.
+    /// Deregisters a session.
     pub fn close(&self, id: SessionId) {
         self.lock().sessions.remove(&id);
     }
 
-    /// The access point knows this client.
+    /// Records that the client is reachable through this session.
     pub fn met(&self, id: SessionId, client: ClientId) {
         if let Some(session) = self.lock().sessions.get_mut(&id) {
             session.clients.insert(client);
         }
     }
 
-    /// It knows the client no more.
+    /// Records that the client is no longer reachable through this session.
     pub fn left(&self, id: SessionId, client: &ClientId) {
         if let Some(session) = self.lock().sessions.get_mut(&id) {
             session.clients.remove(client);
         }
     }
 
-    /// An access point says what became of a command.
+    /// Handles an access point's receipt for a command.
     pub fn receipt(&self, nonce: u64, handed: bool) {
         if let Some(waiting) = self.lock().receipts.remove(&nonce) {
-            // Whoever asked may have given up.
+            // The caller may have timed out.
             let _ = waiting.send(handed);
         }
     }
 
-    /// Hands a command to the client's stream, at whatever access point that is. False when no
-    /// stream took it in time. Bounded by [`RECEIPT_WAIT`] for each access point.
+    /// Delivers a command to the client's stream through any of its access points. Returns false if
+    /// no stream accepted it in time. Waits up to [`RECEIPT_WAIT`] per access point.
     pub async fn hand(&self, client: &ClientId, command: &TelemetryCommand) -> bool {
         for down in self.ways_to(client) {
             if self.hand_by(&down, client, command).await {
@@ -103,7 +104,7 @@ impl Couriers {
         false
     }
 
-    /// The newest session first: a client that moved is at its new access point.
+    /// The client's channels, newest session first: a client that moved is at its new access point.
     fn ways_to(&self, client: &ClientId) -> Vec<DownSender> {
         let inner = self.lock();
         let known = inner.sessions.values().rev().filter(|s| s.clients.contains(client));

@@ -1,9 +1,9 @@
-//! Answers to receive calls that are on their way: what each of them carries, until its access point
-//! says what became of it. Knows no clock and no network.
+//! Tracks the deliveries in each receive response until its access point reports the outcome. Uses
+//! no clock and no network.
 //!
-//! An access point whose session ended is given a moment to come back; then nobody will say it, and
-//! its answers count as lost. Everything here is this leader's own: the next one knows nothing of
-//! it, and trusts nothing that was handed out before it led, see `ops/doubt`.
+//! An access point whose session ended has a grace period to reconnect, after which its responses
+//! count as lost. This state is local to the leader: the next one treats all earlier deliveries as
+//! unconfirmed; see `Doubts`.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -15,65 +15,66 @@ use proto::{ClientId, ConsumerGroup, Timestamp, Topic, hop::CallId};
 use super::SessionId;
 use crate::command::{Handle, Returned};
 
-/// An access point that lives opens its next session within this.
+/// A live access point opens its next session within this time.
 const COMES_BACK: Duration = Duration::from_secs(2);
-/// The same for one that has none yet: it may be busy with a whole cluster that lost its leader.
+/// Grace period for an access point without a session yet, which may be busy after the whole
+/// cluster lost its leader.
 const INTRODUCES_ITSELF: Duration = Duration::from_secs(10);
-/// Ends that are remembered of calls that are not known yet, for each access point: the news may
-/// be faster than the call.
+/// Maximum outcomes kept per access point for calls that are not registered yet: a report may
+/// overtake its call.
 const EARLY: usize = 16_384;
 
-/// What one answer carries.
+/// The deliveries of one response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Parcel {
-    /// On whose behalf it was received.
+    /// The consumer group.
     pub group: ConsumerGroup,
-    /// Of what.
+    /// The topic.
     pub topic: Topic,
-    /// Whose it is.
+    /// The receiving client.
     pub client: ClientId,
     /// In the order in which they are written.
     pub deliveries: Vec<Outgoing>,
 }
 
-/// One delivery in it.
+/// One delivery of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Outgoing {
-    /// Names it.
+    /// Identifies the delivery.
     pub handle: Handle,
-    /// When it was handed out.
+    /// When it was delivered.
     pub since: Timestamp,
-    /// Attempts with this one.
+    /// Number of attempts, including this one.
     pub attempt: u32,
-    /// And without it.
+    /// Number of attempts before this one.
     pub before: u32,
-    /// An earlier answer to the same call carried it, too.
+    /// An earlier response to the same call also contained it.
     pub repeated: bool,
 }
 
-/// How an answer ended.
+/// The outcome of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct End {
-    /// Messages that went out to the client.
+    /// Number of messages written to the client.
     pub passed: usize,
-    /// The client has these; otherwise it makes nothing of them.
+    /// Whether the client has those messages; otherwise it discards them.
     pub read: bool,
 }
 
 impl End {
-    /// Nobody knows.
+    /// The outcome is unknown.
     pub const UNKNOWN: Self = End { passed: usize::MAX, read: false };
 }
 
 impl Parcel {
-    /// Whether its client may have had all of it before. A call that was held up on its way comes
-    /// after the one that repeated it, and nobody waits for its answer any more.
+    /// Whether the client may already hold these messages. A delayed call can arrive after its own
+    /// retry, and then the client no longer waits for its response.
     pub fn may_be_held(&self) -> bool {
         self.deliveries.iter().any(|out| out.repeated)
     }
 
-    /// What has to go back. A message that may have been seen counts as attempted: it might be what
-    /// ends its consumers.
+    /// The deliveries to release. A message that the client may have seen counts as attempted,
+    /// because it might be the one that crashes its consumers.
     pub fn left_by(&self, end: End) -> Vec<Returned> {
         let (seen, unseen) = self.deliveries.split_at(end.passed.min(self.deliveries.len()));
         let seen = seen.iter().filter(|_| !end.read).map(|out| out.returned(out.attempt));
@@ -87,7 +88,7 @@ impl Outgoing {
     }
 }
 
-/// All answers on their way.
+/// All unconfirmed responses.
 #[derive(Debug)]
 pub struct HandedOut {
     bound: usize,
@@ -99,55 +100,55 @@ pub struct HandedOut {
 #[derive(Debug)]
 struct Point {
     sessions: HashSet<SessionId>,
-    /// When its answers are lost, unless it has a session by then.
+    /// When its responses count as lost, unless it has a session by then.
     lost_at: Option<Instant>,
     parcels: HashMap<u64, (Parcel, Instant)>,
     early: Early,
 }
 
-/// Ends of calls that are not known yet, up to [`EARLY`] of the latest.
+/// The latest [`EARLY`] outcomes of calls that are not registered yet.
 #[derive(Debug, Default)]
 struct Early {
     ends: HashMap<u64, End>,
-    /// Of these and of some that were asked for meanwhile, in the order in which they came.
+    /// Call numbers in arrival order, including some that were already removed from `ends`.
     order: VecDeque<u64>,
 }
 
 impl HandedOut {
-    /// Nothing is on its way. Over the bound nothing should be handed out.
+    /// Creates an empty tracker. Callers should stop delivering at `bound` responses.
     pub fn new(bound: usize) -> Self {
         HandedOut { bound, count: 0, points: HashMap::new() }
     }
 
-    /// As much is on its way as may be.
+    /// Whether the limit is reached.
     pub fn is_full(&self) -> bool {
         self.count >= self.bound
     }
 
-    /// Answers on their way.
+    /// Number of unconfirmed responses.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// True when nothing is on its way.
+    /// True if no response is unconfirmed.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Another node leads.
+    /// Clears everything on loss of leadership.
     pub fn clear(&mut self) {
         self.points.clear();
         self.count = 0;
     }
 
-    /// An access point speaks.
+    /// Registers a session of an access point.
     pub fn open(&mut self, point: u64, session: SessionId, now: Instant) {
         let point = self.points.entry(point).or_insert_with(|| Point::new(now));
         point.sessions.insert(session);
         point.lost_at = None;
     }
 
-    /// It was cut off.
+    /// Deregisters a session, and starts the grace period if it was the last one.
     pub fn close(&mut self, point: u64, session: SessionId, now: Instant) {
         if let Some(point) = self.points.get_mut(&point)
             && point.sessions.remove(&session)
@@ -157,21 +158,21 @@ impl HandedOut {
         }
     }
 
-    /// An answer goes out. Returns its end if the access point was faster.
+    /// Registers a response. Returns it with its outcome if that was already reported.
     pub fn send(&mut self, call: CallId, parcel: Parcel, now: Instant) -> Option<(Parcel, End)> {
         let point = self.points.entry(call.access_point).or_insert_with(|| Point::new(now));
         if let Some(end) = point.early.ends.remove(&call.number) {
             return Some((parcel, end));
         }
         if let Some((before, _)) = point.parcels.insert(call.number, (parcel, now)) {
-            // No access point of ours gives a name twice.
+            // No RaftMQ access point reuses a call id.
             return Some((before, End::UNKNOWN));
         }
         self.count += 1;
         None
     }
 
-    /// An access point says how an answer ended. Returns what it carried.
+    /// Records the outcome of a response. Returns its deliveries if it is registered.
     pub fn ended(&mut self, point: u64, number: u64, end: End, now: Instant) -> Option<Parcel> {
         let point = self.points.entry(point).or_insert_with(|| Point::new(now));
         if let Some((parcel, _)) = point.parcels.remove(&number) {
@@ -182,7 +183,7 @@ impl HandedOut {
         None
     }
 
-    /// The answers of access points that did not come back.
+    /// Removes and returns the responses of access points that did not reconnect.
     pub fn lost(&mut self, now: Instant) -> Vec<Parcel> {
         let lost: Vec<Parcel> = self
             .points
@@ -193,7 +194,7 @@ impl HandedOut {
         lost
     }
 
-    /// Whose answers have been on their way since then.
+    /// The clients with a response that has been unconfirmed since `then` or earlier.
     pub fn clients_since(&self, then: Instant) -> HashSet<ClientId> {
         let parcels = self.points.values().flat_map(|point| point.parcels.values());
         parcels.filter(|(_, at)| *at <= then).map(|(parcel, _)| parcel.client.clone()).collect()

@@ -1,4 +1,4 @@
-//! The clients of the whole cluster, as far as this leader was told of them.
+//! The cluster's clients, as reported to this leader by access points.
 
 pub(crate) mod classic;
 mod clients;

@@ -1,4 +1,4 @@
-//! Messages enter their queue.
+//! Applies `Append`: adds messages to a queue, deduplicating retried sends.
 
 use commitlog::Bug;
 use commitlog::position::LogOffset;
@@ -22,7 +22,7 @@ impl State {
         }
     }
 
-    /// Appends to a queue that takes messages, and ends at `head`.
+    /// Appends to a writable queue whose end offset is `head`.
     pub(super) fn append_to(
         &mut self,
         at: At,
@@ -40,7 +40,7 @@ impl State {
         let (count, kept) =
             fresh.fold((0, 0), |(count, kept), (m, _)| (count + 1, kept + m.bytes.len() as u64));
         if count > 0 {
-            // One frame holds them all, and so does one segment.
+            // All messages are in one frame, and therefore in one segment.
             self.retained.add(topic, LogOffset(at.end.0 - bytes), count, kept);
             self.change.grown.entry((topic, c.queue)).or_insert(head);
             let effect = Effect::Appended { topic: c.topic.clone(), queue: c.queue };
@@ -49,7 +49,7 @@ impl State {
         Outcome::Appended { stamp: at.stamp, messages }
     }
 
-    /// The topic to append to, and where the queue ends now.
+    /// Checks that the queue is writable. Returns the topic id and the queue's end offset.
     pub(super) fn writable(
         &self,
         topic: &Topic,
@@ -183,7 +183,7 @@ mod tests {
             placed_by(script.appends(0, &[sent(1, "a"), sent(2, "b")])),
             [(0, 0, false), (0, 1, false)]
         );
-        // The retry may ask for another queue, and may be grouped in another way.
+        // A retry may target another queue, and may be batched differently.
         assert_eq!(placed_by(script.appends(1, &[sent(2, "b")])), [(0, 1, true)]);
         assert!(script.effects.is_empty());
         let again = script.appends(1, &[sent(1, "a"), sent(3, "c"), sent(3, "c")]);

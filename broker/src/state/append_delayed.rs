@@ -1,4 +1,4 @@
-//! Messages that are to be delivered later are stored.
+//! Applies `AppendDelayed`: sets timers for delayed messages.
 
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
@@ -12,8 +12,8 @@ use crate::kv::TopicId;
 use crate::kv::dedupe::Seen;
 use crate::kv::timer::Timer;
 
-/// Stands for the queue of a remembered send whose message got a timer: its place is the timer's
-/// number. No queue has this id, see [`limits::QUEUES`]. Persisted with the remembered sends.
+/// Sentinel queue id in a dedup entry whose message got a timer; the offset is then the timer's
+/// number. No real queue has this id; see [`limits::QUEUES`]. Persisted in dedup records.
 pub(super) const DELAYED: QueueId = QueueId(u32::MAX - 30);
 
 const _: () = assert!(DELAYED.0 >= limits::QUEUES);
@@ -135,13 +135,13 @@ mod tests {
         assert_eq!(script.delayed(&[later()]), [repeated]);
         assert!(script.effects.is_empty());
         let mut script = script.restarted();
-        // Even when it is due, and when it was delivered.
+        // The same timer is returned even once it is due, and after it has fired.
         assert_eq!(script.at(500).delayed(&[later()]), [repeated]);
         assert_eq!(script.fires(9), [500]);
         assert_eq!(script.delayed(&[later()]), [repeated]);
         assert_eq!((queue_end(&script), script.state.timers_pending()), (1, 0));
 
-        // One that was delivered at once is not delayed the second time.
+        // A message that was enqueued immediately is not delayed when its send is retried.
         let late = || delayed(400, sent(2));
         let placed = |repeated| {
             let (queue, offset) = (QueueId(0), QueueOffset(1));

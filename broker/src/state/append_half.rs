@@ -1,4 +1,4 @@
-//! A transactional message is stored, and enters no queue.
+//! Applies `AppendHalf`: stores a half message without enqueuing it.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use crate::kv::dedupe::Seen;
 use crate::kv::half::Half;
 use crate::kv::{self, TopicId};
 
-/// In the table of sends seen lately: the message is a half one, and the offset is the number of
-/// its transaction. No topic has so many queues.
+/// Sentinel queue id in the dedup entry of a half message; the offset is then the transaction's
+/// number. No real queue has this id.
 pub(super) const HALF: QueueId = QueueId(u32::MAX - 40);
 
 impl State {

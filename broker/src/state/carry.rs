@@ -1,5 +1,5 @@
-//! Messages are carried forward: what refers to them follows, so that the segment in which they
-//! were can go. Nobody can tell that it happened.
+//! Applies `Carry`: points references at relocated messages, so that their old segment can be
+//! deleted. Clients cannot observe it.
 
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset};
@@ -34,7 +34,8 @@ impl State {
         Ok(Outcome::Carried { references, bytes: carried })
     }
 
-    /// The topic of the reference, if it still points to where the message was, and to all of it.
+    /// Moves a reference if it still has the message's old position and length, and returns its
+    /// topic.
     fn move_reference(
         &mut self,
         reference: &Reference,
@@ -48,7 +49,7 @@ impl State {
             }
             Reference::Timer(id) => {
                 let of = self.timers.carry(&*self.kv, &mut self.change.batch, *id, from, to)?;
-                // A timer outlives its topic, and then refers to nothing.
+                // A timer can outlive its topic, and then no longer counts as a reference.
                 Ok(of.filter(|topic| self.topics.find_id(*topic).is_some()))
             }
             Reference::Half(number) => {
@@ -83,7 +84,7 @@ impl State {
         Ok(Some(topic))
     }
 
-    /// Entries that were read from the store lie where they were carried to since.
+    /// Updates entries read from the store with the relocations that are not written yet.
     pub(super) fn follow_carried(
         &self,
         topic: TopicId,
@@ -100,12 +101,12 @@ impl State {
         }
     }
 
-    /// Carried entries that the store has already are written anew; the others are written with
-    /// the queues that grew.
+    /// Rewrites relocated entries that are already in the store. The others are written with their
+    /// queue's new entries.
     pub(super) fn write_moved_entries(&mut self) -> Result<(), kv::Error> {
         let mut moved: Vec<_> = Vec::with_capacity(self.change.moved.len());
         for ((topic, queue, offset), to) in &self.change.moved {
-            // Its topic is there; the queue may have been closed and the entry may have expired.
+            // The topic exists, but the queue may have been closed and the entry may have expired.
             let head = self.topics.get(*topic).head(*queue).filter(|head| head.min <= *offset);
             let stored = self.change.grown.get(&(*topic, *queue)).is_none_or(|end| offset < end);
             if head.is_some() && stored {

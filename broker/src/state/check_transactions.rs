@@ -1,4 +1,4 @@
-//! Producers were asked about transactions; or it was given up to ask.
+//! Applies `CheckTransactions` and `ParkTransactions`.
 
 use std::time::Duration;
 
@@ -40,8 +40,8 @@ impl State {
         Outcome::TransactionsParked { count }
     }
 
-    /// Whether the transaction still is what the leader looked at. It may have ended since, or a
-    /// leader before may have checked it in an entry that was committed late.
+    /// Whether the transaction is unchanged since the leader read it. It may have ended, or a
+    /// previous leader may have checked it in an entry that was committed late.
     fn is_as_seen(&self, orphan: &Orphan) -> bool {
         let half = self.transactions.get(orphan.transaction);
         half.is_some_and(|half| !half.parked && half.checks == orphan.checks)

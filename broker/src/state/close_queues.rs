@@ -1,5 +1,5 @@
 //! Erases drained queues beyond a topic's write count, as `PutTopic` and `CloseQueues` of earlier
-//! releases do. It serves the replay of their logs; `queues` has today's commands.
+//! releases do. Needed to replay their logs; current leaders propose `PutQueues`.
 
 use proto::{QueueId, Topic};
 
@@ -19,8 +19,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Makes queues beyond the topic's number unreadable, from the last one on as far as they are
-    /// drained. Whether there was one.
+    /// Makes drained queues beyond the topic's queue count unreadable, from the last one down to
+    /// the first that is not drained. Returns whether any was closed.
     pub(super) fn close_drained(&mut self, id: TopicId) -> Result<bool, kv::Error> {
         let before = self.topics.get(id).readable();
         while let Some(last) = surplus(self.topics.get(id))
@@ -47,14 +47,14 @@ impl State {
         })
     }
 
-    /// Whether any topic has queues that it is to lose.
+    /// Whether any topic has surplus queues left to close.
     #[must_use]
     pub fn is_shrinking(&self) -> bool {
         self.topics.iter().any(|topic| surplus(topic).is_some())
     }
 
-    /// Whether the queue is empty, or was consumed by every group that consumes the topic. While
-    /// no group does, messages wait for one.
+    /// Whether the queue is empty, or consumed by every subscribed group. While there is no such
+    /// group, messages count as unconsumed.
     pub(super) fn is_drained(&self, id: TopicId, queue: QueueId) -> bool {
         let head = self.topics.get(id).head(queue).expect("it is readable");
         let groups = self.subscriptions.groups_of(id);
@@ -67,7 +67,7 @@ impl State {
     }
 }
 
-/// The last readable queue, if the topic is to lose it.
+/// The last readable queue, if it is beyond the topic's queue count.
 fn surplus(topic: &TopicState) -> Option<QueueId> {
     (topic.readable() > topic.config().queues.max(1)).then(|| QueueId(topic.readable() - 1))
 }

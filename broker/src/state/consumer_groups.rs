@@ -1,4 +1,4 @@
-//! Consumer groups and their settings.
+//! The in-memory table of consumer groups and their settings.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -20,7 +20,7 @@ struct GroupState {
 pub(super) struct ConsumerGroups {
     ids: HashMap<ConsumerGroup, ConsumerGroupId>,
     by_id: BTreeMap<ConsumerGroupId, GroupState>,
-    /// What the next group gets.
+    /// The id of the next new group.
     next: ConsumerGroupId,
 }
 
@@ -55,7 +55,7 @@ impl ConsumerGroups {
         self.get(id).standing
     }
 
-    /// In the order of creation.
+    /// In creation order.
     pub(super) fn iter(
         &self,
     ) -> impl Iterator<Item = (ConsumerGroupId, &ConsumerGroup, &GroupConfig)> {
@@ -66,12 +66,12 @@ impl ConsumerGroups {
         self.by_id.len()
     }
 
-    /// What the next group gets.
+    /// The id of the next new group.
     pub(super) fn next_id(&self) -> ConsumerGroupId {
         self.next
     }
 
-    /// A new group, created by the command that `born` names.
+    /// Adds a group. `born` is the id of the command that creates it.
     pub(super) fn add(
         &mut self,
         name: ConsumerGroup,

@@ -1,8 +1,8 @@
-//! Sends seen lately: answers a repeated one with where the first went.
+//! Send deduplication: maps a retried send to the location of its first attempt.
 //!
 //! A send is remembered for [`limits::DEDUPE_WINDOW`] of log time, and while it is among the last
-//! [`limits::DEDUPE_SENDS`] of the broker group. Both are checked when it is looked up, so that
-//! when old ones are forgotten makes no difference.
+//! [`limits::DEDUPE_SENDS`] of the broker group. Lookups check both limits, so the timing of
+//! eviction does not affect results.
 
 use std::collections::VecDeque;
 
@@ -16,13 +16,13 @@ use super::limits;
 use crate::kv::dedupe::Seen;
 use crate::kv::{self, Batch, Frontier, Kv, TopicId};
 
-/// Sends in one record of the store, so that one can be found by a number within it.
+/// Maximum sends per store record, so that a record can be found from any number within it.
 const RECORD_MAX: usize = 1024;
 
-/// Room beyond the window, for the sends of one call of `apply`.
+/// Spare capacity beyond the window, for the sends of one call of `apply`.
 const SLACK: usize = 16_384;
 
-/// The index is split so that growing it never takes long: only one part grows at a time.
+/// Number of index shards. Only one shard is resized at a time, which keeps pauses short.
 const PARTS: usize = 64;
 
 #[derive(Debug)]
@@ -32,11 +32,11 @@ pub(super) struct Dedupe {
     sends: VecDeque<Seen>,
     /// Number of the first send of a log entry, and the entry's stamp.
     stamps: VecDeque<(u64, Timestamp)>,
-    /// From the hash of an id to the number of its last send, as the lower half of the number.
+    /// Maps the hash of an id to the low 32 bits of its latest send's number.
     index: Vec<HashTable<u32>>,
     /// Number of the first send that is not in a batch yet.
     unwritten: u64,
-    /// Digest of all sends ever remembered.
+    /// Digest of all sends ever recorded.
     digest: u64,
 }
 
@@ -67,12 +67,12 @@ impl Dedupe {
         Ok(all)
     }
 
-    /// Sends ever remembered, and a digest of them.
+    /// The number of sends ever recorded, and their digest.
     pub(super) fn counters(&self) -> (u64, u64) {
         (self.next(), self.digest)
     }
 
-    /// Where the message of an earlier attempt went.
+    /// The queue and offset of an earlier attempt's message.
     pub(super) fn find(
         &self,
         id: u128,
@@ -95,7 +95,7 @@ impl Dedupe {
         self.keep(seen, stamp);
     }
 
-    /// Adds what was remembered since the last call to the batch. All of it has this stamp.
+    /// Adds the sends recorded since the last call to the batch. All of them have this stamp.
     pub(super) fn write(&mut self, batch: &mut Batch, stamp: Timestamp) {
         let from = usize::try_from(self.unwritten - self.first).expect("sends are in memory");
         if from == self.sends.len() {
@@ -108,10 +108,10 @@ impl Dedupe {
         }
     }
 
-    /// Forgets sends that are out of the window, a bounded number at a time. Returns the number of
-    /// the first record that is still needed, if it changed.
+    /// Evicts a bounded number of sends that are outside the window. Returns the number of the
+    /// first record that is still needed, if it changed.
     pub(super) fn forget(&mut self, now: Timestamp) -> Option<u64> {
-        /// More than what one entry brings at full speed, far less than a pause.
+        /// More than one entry adds at peak rate, yet too few to cause a pause.
         const AT_ONCE: usize = 4096;
         let before = self.first;
         let beyond = self.next().saturating_sub(limits::DEDUPE_SENDS).saturating_sub(self.first);
@@ -133,7 +133,7 @@ impl Dedupe {
 
     fn keep(&mut self, seen: Seen, stamp: Timestamp) {
         let number = self.next();
-        // Doubling once more would take twice what the full window needs.
+        // Doubling again would allocate twice the size of the full window.
         if self.sends.len() == self.sends.capacity()
             && 2 * self.sends.len() as u64 >= limits::DEDUPE_SENDS
         {
@@ -159,7 +159,7 @@ impl Dedupe {
     fn drop_first(&mut self) {
         let id = self.sends.front().expect("there is one").id;
         let gone = low(self.first);
-        // A later send of the same id has taken its place in the index.
+        // A later send with the same id may have replaced it in the index.
         if let Ok(entry) = self.index[part(id)].find_entry(hash(id), |low| *low == gone) {
             entry.remove();
         }
@@ -189,7 +189,7 @@ fn low(number: u64) -> u32 {
     number as u32
 }
 
-/// Which of the sends from number `first` on has this lower half of a number.
+/// The index, relative to send number `first`, of the send whose number has these low 32 bits.
 fn place(first: u64, number: u32) -> usize {
     number.wrapping_sub(low(first)) as usize
 }
@@ -200,7 +200,7 @@ fn hash(id: u128) -> u64 {
 }
 
 fn part(id: u128) -> usize {
-    // Not the highest bits and not the lowest: the table uses those.
+    // Use middle bits, because the hash table uses the highest and the lowest.
     (hash(id) >> 40) as usize % PARTS
 }
 

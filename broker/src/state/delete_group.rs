@@ -1,4 +1,4 @@
-//! A consumer group goes, or stops for a while.
+//! Applies `DeleteGroup` and `SwitchGroup`.
 
 use super::State;
 use crate::command::{DeleteGroup, Effect, Limited, Outcome, Rejection, SettingKind, SwitchGroup};

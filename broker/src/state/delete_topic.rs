@@ -1,4 +1,4 @@
-//! A topic goes, with everything that refers to it.
+//! Applies `DeleteTopic`: removes a topic and all state that refers to it.
 
 use super::State;
 use crate::command::{DeleteTopic, Effect, Limited, Outcome, Rejection, SettingKind};
@@ -13,7 +13,7 @@ impl State {
             self.subscriptions.end(group, id);
             kv::forget::subscription(&mut self.change.batch, group, id);
         }
-        // What was not committed is not known any more, and nobody is asked about it.
+        // Unresolved transactions are dropped, and no longer checked.
         for number in self.transactions.of_topic(id) {
             self.transactions.take(number);
             kv::half::delete(&mut self.change.batch, number);

@@ -1,4 +1,4 @@
-//! A fingerprint of the state, for comparing replicas.
+//! The state digest, for comparing replicas.
 
 use std::fmt;
 
@@ -6,8 +6,8 @@ use super::State;
 use crate::command::{encode_attributes, encode_group_config, encode_limited, encode_topic_config};
 use crate::kv;
 
-/// Folds words into one. Not for strangers' data: it finds accidents, not forgeries. Persisted as
-/// part of the queue heads and the frontier, so it must remain as it is.
+/// A non-cryptographic hasher over 64-bit words: it detects accidents, not tampering. Its output is
+/// persisted in queue heads and the frontier, so the algorithm must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Fold(pub(super) u64);
 
@@ -28,8 +28,8 @@ impl Fold {
     }
 }
 
-/// A fingerprint of everything that users can observe. Replicas that applied the same entries have
-/// the same, whatever they did in between.
+/// A hash of all observable state. Replicas that applied the same entries have the same digest,
+/// regardless of batching and restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Digest(u64);
 
@@ -40,7 +40,8 @@ impl fmt::Display for Digest {
 }
 
 impl State {
-    /// Takes time in proportion to queues, deliveries in flight and transactions, not to messages.
+    /// Computes the digest. The cost is proportional to queues, in-flight deliveries and
+    /// transactions, not to messages.
     #[must_use]
     pub fn digest(&self) -> Digest {
         let mut fold = Fold(0).word(self.stamp.0).word(self.topics_version);

@@ -1,4 +1,4 @@
-//! A transaction ends: its message enters its queue, or is dropped.
+//! Applies `EndTransaction`: enqueues or drops the half message.
 
 use commitlog::Bug;
 
@@ -31,7 +31,7 @@ impl State {
             kv::resolution::delete(&mut self.change.batch, ended, number);
         }
         match c.verdict {
-            // What referred to it as a half message does so as an entry.
+            // The half message's log reference becomes that of the queue entry.
             Verdict::Commit => self.make_visible(at, &half),
             Verdict::Rollback => self.retained.release(half.topic, half.position, half.len.into()),
         }
@@ -50,7 +50,7 @@ impl State {
         Outcome::Rejected(rejected)
     }
 
-    /// The message enters its queue now, and stays where it lies in the log.
+    /// Enqueues the half message. It keeps its position in the log.
     pub(super) fn make_visible(&mut self, at: At, half: &Half) {
         let topic = half.topic;
         let known = self.topics.get(topic);

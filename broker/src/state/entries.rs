@@ -1,4 +1,4 @@
-//! Reading consume queues: from the tails in memory, and from the store before them.
+//! Reads consume queues: recent entries from the in-memory tails, older ones from the store.
 
 use std::ops::ControlFlow;
 
@@ -9,11 +9,11 @@ use super::State;
 use crate::kv::consume_queue::{self, Entry};
 use crate::kv::{self, TopicId};
 
-/// A message of a queue.
+/// One entry of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueEntry {
     pub offset: QueueOffset,
-    /// Where the `v2.Message` lies in the log.
+    /// Position of the `v2.Message` in the log.
     pub position: LogOffset,
     pub len: u32,
     /// `proto::TagFilter::tag_hash` of its tag; 0 when it has none.
@@ -84,8 +84,8 @@ impl State {
         })
     }
 
-    /// The entries at offsets that the queue holds, in the order of `offsets`. Quick when they
-    /// ascend and are close to each other.
+    /// The entries at `offsets`, in that order. The queue must contain them. Fast if the offsets
+    /// ascend and are close together.
     pub(super) fn entries_at(
         &self,
         topic: TopicId,
@@ -115,11 +115,12 @@ impl State {
     }
 }
 
-/// How many of the offsets can be read in one go: as long as they ascend and stay close.
+/// The length of the prefix of `offsets` that one scan can read: ascending and close together.
 fn close_ones(offsets: &[QueueOffset]) -> usize {
-    /// Reading on costs 30 ns an entry, and starting anew about 5 us.
+    /// Maximum gap within a scan. Continuing a scan costs 30 ns per entry, and a new one about 5
+    /// us.
     const CLOSE: u64 = 128;
-    /// Entries in memory at a time.
+    /// Maximum entries loaded at a time.
     const FAR: u64 = 4096;
     let go_on = |pair: &[QueueOffset]| {
         pair[0] < pair[1] && pair[1].0 - pair[0].0 <= CLOSE && pair[1].0 - offsets[0].0 <= FAR

@@ -1,4 +1,4 @@
-//! Messages are kept no longer.
+//! Applies `Expire`: removes the oldest messages of a queue.
 
 use proto::{QueueId, QueueOffset, lite::is_lite};
 
@@ -7,8 +7,8 @@ use crate::command::{Effect, Expire, Outcome, Rejection, Retry, is_dead_letter_t
 use crate::kv::{self, TopicId};
 
 impl State {
-    /// Deliveries below end as if they were acknowledged, and whoever stands below goes on at the
-    /// first message that is kept.
+    /// Deliveries below the new minimum offset count as acknowledged, and groups that are below it
+    /// continue at the first retained message.
     pub(super) fn expire(&mut self, at: At, c: &Expire) -> Result<Outcome, kv::Error> {
         let Some((topic, state)) = self.topics.find(&c.topic) else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
@@ -25,7 +25,7 @@ impl State {
         for group in self.subscriptions.groups_of(topic) {
             let place = (group, topic, c.queue);
             if self.end_deliveries(place, to) > 0 {
-                // There is room again, and what waited for these waits no longer.
+                // This frees in-flight capacity, and unblocks messages that waited for these.
                 self.change.effects.push(Effect::Visible {
                     group: self.groups.name(group).clone(),
                     topic: c.topic.clone(),

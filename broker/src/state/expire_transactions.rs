@@ -1,11 +1,11 @@
-//! Transactions that were given up and are kept no longer.
+//! Applies `ExpireTransactions`: deletes parked transactions.
 
 use super::State;
 use crate::command::{ExpireTransactions, Outcome};
 use crate::kv;
 
 impl State {
-    /// Only those that are parked: the others belong to their producers.
+    /// Deletes only parked transactions; producers can still resolve the others.
     pub(super) fn expire_transactions(&mut self, c: &ExpireTransactions) -> Outcome {
         let mut count = 0;
         for number in &c.transactions {

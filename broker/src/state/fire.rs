@@ -1,4 +1,4 @@
-//! Messages whose time has come enter their queues.
+//! Applies `Fire`: enqueues delayed messages that are due.
 
 use std::collections::BTreeSet;
 
@@ -33,12 +33,13 @@ impl State {
         Ok(Outcome::Fired { stamp: at.stamp, due, dropped })
     }
 
-    /// The message stays where it lies in the log; its queue gets an entry. Where that is; nowhere
-    /// when the topic was deleted.
+    /// Adds a queue entry for the message, which keeps its position in the log. Returns the queue,
+    /// or `None` if the topic was deleted.
     fn fire_one(&mut self, at: At, timer: &Timer) -> Option<(Topic, QueueId)> {
         let Timer { topic, queue, position, len, tag_hash, .. } = *timer;
         let known = self.topics.find_id(topic)?;
-        // A topic may have lost queues since. One that it is about to lose must not grow.
+        // The topic's queue count may have been lowered. A queue that is being drained must not
+        // grow.
         let queue = known.instead_of(queue);
         let before = known.head(queue).expect("a topic has the queues that take messages").max;
         let name = known.name().clone();

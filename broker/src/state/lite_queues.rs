@@ -15,7 +15,8 @@ const LAST_QUEUE: QueueId = QueueId(i32::MAX.unsigned_abs());
 pub(super) struct LiteQueues {
     queues: BTreeMap<QueueId, LiteQueue>,
     ids: BTreeMap<LiteTopic, QueueId>,
-    /// Ids are reused only after a billion others, so that nothing refers to the former lite topic.
+    /// Ids are reused only after a billion others, so no reference to the former lite topic
+    /// remains.
     next: QueueId,
 }
 
@@ -50,7 +51,7 @@ impl LiteQueues {
         self.queues.range(first..).map(|(queue, lite)| (*queue, lite))
     }
 
-    /// Ascending from a name on.
+    /// The lite topics in name order, starting at `first`.
     pub(super) fn by_name(
         &self,
         first: &str,

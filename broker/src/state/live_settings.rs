@@ -1,4 +1,4 @@
-//! Settings of brokers that were changed while they ran. Kept here, used by `live`.
+//! The replicated live settings: broker settings changed at run time. The state only stores them.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::command::{Effect, Outcome, PutLiveSetting, Rejection};
 use crate::kv::live_setting::LiveSetting;
 use crate::kv::{self, Kv};
 
-/// By key.
+/// Live settings by key.
 #[derive(Debug, Default)]
 pub(super) struct LiveSettings(BTreeMap<String, LiveSetting>);
 
@@ -31,14 +31,14 @@ impl LiveSettings {
 }
 
 impl State {
-    /// What was set while brokers ran, and not taken back, by key.
+    /// The active run-time overrides, by key.
     pub fn live_settings(&self) -> impl Iterator<Item = (&str, &str)> {
         self.live_settings.0.iter().filter_map(|(key, setting)| {
             setting.value.as_deref().map(|value| (key.as_str(), value))
         })
     }
 
-    /// Under which version a key was set or taken back; 0 if nobody did.
+    /// The version with which a key was last set or unset; 0 if it never was.
     #[must_use]
     pub fn live_setting_version(&self, key: &str) -> u64 {
         self.live_settings.0.get(key).map_or(0, |setting| setting.version)

@@ -1,4 +1,4 @@
-//! The state as consensus sees it.
+//! Adapts the broker state to Raft's `StateMachine` trait.
 
 use std::fmt;
 use std::path::Path;
@@ -15,27 +15,27 @@ use super::State;
 use crate::command::{Effect, Outcome};
 use crate::kv::{self, Kv};
 
-/// Entries that took longer to apply are told: whoever waits for an answer has waited for them.
+/// An apply that takes longer is logged, because it delays every pending response.
 const SLOW: Duration = Duration::from_millis(200);
 
-/// Applies the log to a [`State`] that others can read meanwhile.
+/// Applies the log to a [`State`] that is shared with readers.
 pub struct Machine {
     state: SharedState,
-    /// What [`State::must_flush`] said last, for those who cannot wait for the state.
+    /// The last result of [`State::must_flush`], for callers that cannot wait for the state lock.
     must_flush: Arc<AtomicBool>,
     on_effects: Box<Listener>,
 }
 
 type Listener = dyn Fn(&[Effect]) + Send + Sync;
 
-/// A state to read from. Reads see whole calls of `apply`, and hold up the next one: be short, and
-/// never wait while the guard is held.
+/// A shared read handle to the state. Reads never see a partial `apply`, and block the next one:
+/// hold the guard briefly, and never wait while holding it.
 #[derive(Debug, Clone)]
 pub struct SharedState(Arc<RwLock<State>>);
 
 impl SharedState {
     /// # Panics
-    /// An apply has panicked; the process is on its way down.
+    /// If an apply has panicked, in which case the process is already exiting.
     pub fn read(&self) -> RwLockReadGuard<'_, State> {
         self.0.read().expect("apply does not panic")
     }
@@ -46,11 +46,12 @@ impl SharedState {
 }
 
 impl Machine {
-    /// The state that the store holds, over a log with segments of `segment` bytes. `on_effects` is told what happened after each call of
-    /// `apply`, on its thread; it must be quick, and may read the state.
+    /// Loads the state from the store, for a log with segments of `segment` bytes. `on_effects`
+    /// receives the effects after each call of `apply`, on the apply thread; it must be fast, and
+    /// may read the state.
     ///
     /// # Errors
-    /// The store cannot be read, is damaged, or was written by a version that this one cannot read.
+    /// The store cannot be read, is corrupt, or was written by a version that this one cannot read.
     pub fn open(
         kv: Arc<dyn Kv>,
         segment: u64,
@@ -67,7 +68,7 @@ impl Machine {
 }
 
 impl SharedState {
-    /// Makes everything applied so far durable: after a planned stop nothing is applied again.
+    /// Makes everything applied so far durable, so that nothing is replayed after a clean shutdown.
     ///
     /// # Errors
     /// The store failed.
@@ -75,7 +76,7 @@ impl SharedState {
         self.write().flush()
     }
 
-    /// Begins to, if there is space for it.
+    /// Starts a background flush, if there is disk space for it.
     ///
     /// # Errors
     /// The store failed.
@@ -139,7 +140,7 @@ impl StateMachine for Machine {
     }
 
     fn room(&self) -> Room {
-        // Whoever asks must not keep the store open.
+        // The callback must not keep the store open.
         let kv = Arc::downgrade(&self.state.read().store());
         let must_flush = Arc::clone(&self.must_flush);
         let has_room = move || kv.upgrade().is_none_or(|kv| kv.has_room());
@@ -183,7 +184,7 @@ impl StateMachine for Machine {
 }
 
 impl State {
-    /// Of [`Bug::B18`] alone.
+    /// Only for the injected bug [`Bug::B18`].
     fn forget_older_half(&mut self) {
         for topic in self.topics.ids().collect::<Vec<_>>() {
             let topic = self.topics.get_mut(topic);

@@ -1,5 +1,5 @@
-//! Digests as of the marks in the log, for as long as they are asked for. They are no part of the
-//! state: a replica that was restarted since has none.
+//! Records the state digest at the latest marks in the log. These digests are not part of the
+//! replicated state, and are lost on restart.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use commitlog::position::LogIndex;
 use super::{At, Digest, State};
 use crate::command::{Mark, Outcome};
 
-/// As many are remembered.
+/// Number of digests retained.
 const MOST: usize = 16;
 
 #[derive(Debug, Default)]
@@ -29,8 +29,8 @@ impl State {
         std::mem::take(&mut self.marks.due)
     }
 
-    /// Remembers the digest as of the last entry. Everything that was changed has been written, so
-    /// that how entries were applied together makes no difference.
+    /// Records the digest as of the last entry. All changes have been written by then, so the
+    /// result does not depend on batching.
     pub(super) fn remember_digest(&mut self) {
         let Some(applied) = self.applied() else { return };
         let digest = self.digest();
@@ -39,8 +39,8 @@ impl State {
         digests.push_front((applied.index, digest));
     }
 
-    /// The digest as of the mark in this entry; `None` if this replica did not apply it since it
-    /// was started, or it is long ago.
+    /// The digest at the mark in this entry. `None` if this replica has not applied the entry since
+    /// it started, or has evicted the digest.
     #[must_use]
     pub fn digest_at(&self, index: LogIndex) -> Option<Digest> {
         let found = self.marks.digests.iter().find(|(at, _)| *at == index);

@@ -1,7 +1,7 @@
-//! The index by message key: the latest keys in memory and in the key log, the rest in blocks.
+//! The message key index: recent keys in memory and in the key log, older ones in blocks.
 //!
-//! A summary speaks for a block of its run as long as the block before that one exists: keys move
-//! only from a block to the next, which deletes the first, and never past a summary.
+//! A summary is valid for a block of its run as long as the preceding block exists: keys move only
+//! from a block to the next, which deletes the former, and never past a summary.
 
 use std::collections::BTreeSet;
 
@@ -11,39 +11,41 @@ use crate::kv::key_log::Keyed;
 use crate::kv::key_summary::{self, RUN};
 use crate::kv::{self, Batch, Frontier, Kv, TopicId};
 
-/// Keys that are not in a block at most; then they become one. 1.5 MiB, and a query looks at each.
+/// Number of unsealed keys at which they are sealed into a block. They take 1.5 MiB, and a query
+/// scans all of them.
 const OPEN_MAX: usize = 65_536;
-/// Keys looked at for each block that is written: more than one has, so that blocks cannot pile up.
+/// Keys that compaction scans per sealed block. More than a block holds, so that blocks cannot
+/// accumulate.
 const TIDIED_KEYS: usize = 2 * OPEN_MAX;
-/// What looking at a block costs at least, in keys.
+/// The minimum cost of scanning a block, in keys.
 const LOOK: usize = 256;
-/// Blocks with so many keys together become one.
+/// Adjacent blocks are merged if they have at most this many keys in total.
 const MERGED_MAX: usize = OPEN_MAX / 2;
 
 #[derive(Debug)]
 pub(super) struct MessageKeys {
-    /// Keys that are not in a block, in the order in which they came.
+    /// Unsealed keys, in arrival order.
     open: Vec<Keyed>,
-    /// How many of them are in the key log.
+    /// How many of the unsealed keys are in the key log.
     written: usize,
     counters: KeyCounters,
-    /// Those that are there.
+    /// The numbers of the stored blocks.
     blocks: BTreeSet<u64>,
-    /// Those of them that are summaries.
+    /// The stored blocks that are summaries.
     summaries: BTreeSet<u64>,
-    /// The entries of the next summary, and how many blocks they are of. After a restart a new run
-    /// begins.
+    /// The entries of the next summary, and the number of blocks that they cover. A restart begins
+    /// a new run.
     run: (Vec<u32>, u32),
-    /// Where tidying goes on.
+    /// The block at which compaction resumes.
     tidied: u64,
 }
 
-/// A block that was looked at.
+/// A block that compaction has scanned.
 struct Tidied {
     block: u64,
-    /// To be written anew.
+    /// Whether the block must be rewritten.
     changed: bool,
-    /// What is left of it.
+    /// The block's remaining keys.
     keys: Vec<Keyed>,
 }
 
@@ -81,10 +83,10 @@ impl MessageKeys {
         self.counters.next += 1;
     }
 
-    /// Adds the keys since the last call to the batch: to the key log, or as a block together with
-    /// those that wait there when there are many, or when `seal` asks for it because the store is
-    /// about to be flushed: then they are written to files once, as a block, and not twice.
-    /// Whether the key log is superfluous up to what is sealed.
+    /// Adds the keys since the last call to the batch. They go to the key log, unless there are
+    /// many unsealed keys or `seal` is set; then all unsealed keys are written as a block. Set
+    /// `seal` before a flush, so that keys reach the disk once instead of twice. Returns whether a
+    /// block was sealed, in which case the key log can be trimmed.
     pub(super) fn write(&mut self, batch: &mut Batch, seal: bool) -> bool {
         if self.open.len() >= OPEN_MAX || (seal && !self.open.is_empty()) {
             self.open.sort_unstable();
@@ -118,28 +120,28 @@ impl MessageKeys {
         }
     }
 
-    /// The place of a block in the run of a summary, if that speaks for it.
+    /// The index of a block in a summary's run, if the summary is valid for it.
     fn place_in(&self, summary: u64, block: u64) -> Option<u64> {
         let place = (block + u64::from(RUN)).checked_sub(summary)?;
         self.blocks.contains(&block.checked_sub(1)?).then_some(place)
     }
 
-    /// Whether a summary saves more look-ups than its own.
+    /// Whether a summary saves more lookups than it costs.
     fn is_useful(&self, summary: u64) -> bool {
         let run = self.blocks.range(summary - u64::from(RUN)..summary);
         run.filter_map(|block| self.place_in(summary, *block)).count() > 1
     }
 
-    /// After a block was written: looks at some others, in turn, and writes those anew of which
-    /// less than half is kept, several as one where they are small. What is in which block makes
-    /// no difference to what is found.
+    /// Compacts some blocks, round-robin, after a block was sealed: rewrites those with less than
+    /// half of their keys retained, and merges small ones. The distribution of keys over blocks
+    /// does not affect query results.
     pub(super) fn tidy(
         &mut self,
         kv: &dyn Kv,
         batch: &mut Batch,
         kept: impl Fn(&Keyed) -> bool,
     ) -> Result<(), kv::Error> {
-        // The newest is in the batch, and young.
+        // Skip the newest block, which is still in the batch and too recent to compact.
         let end = self.counters.blocks.saturating_sub(1);
         let end = end - u64::from(self.summaries.contains(&end));
         let mut before: Option<Tidied> = None;
@@ -195,7 +197,7 @@ impl MessageKeys {
         }
     }
 
-    /// Messages under a key that are wanted, newest block first, at most `limit`.
+    /// Up to `limit` messages that have this key hash and pass `wanted`, newest block first.
     pub(super) fn find(
         &self,
         kv: &dyn Kv,
@@ -270,7 +272,7 @@ mod tests {
         }
     }
 
-    /// One in a hundred is kept for ever, the others while they are in the latest 10 blocks.
+    /// One key in a hundred is retained forever, the others while they are in the latest 10 blocks.
     #[test]
     fn blocks_do_not_pile_up() {
         const BLOCK: u64 = 20_000;

@@ -1,15 +1,11 @@
-//! The deterministic middle of a broker group: what its replicated log adds up to.
+//! The deterministic state machine of a broker group, derived from its replicated log.
 //!
-//! [`State::apply`] takes committed entries and nothing else: no clock, no randomness, no network.
-//! Maps without an order are only looked up, never walked. So replicas that applied the same
-//! entries answer alike and have equal [`State::digest`]s, however the entries were batched and
-//! whenever a replica was restarted.
+//! [`State::apply`] depends only on committed entries: no clock, randomness or network. Unordered
+//! maps are only looked up, never iterated. Replicas that applied the same entries therefore return
+//! the same outcomes and have equal [`State::digest`]s, regardless of batching and restarts.
 //!
-//! One file per command; what they change is in `topics`, `consumer_groups`, `tails`,
-//! `delivery`, `dedupe`, `message_keys`, `transactions`, `timers` and `retained`. Everything but consume
-//! queues, sealed message keys and timers of the far future is held in memory; everything is
-//! written to the store, in one batch per call of `apply`.
-//! Reads for the leader are in `view`.
+//! Everything except consume queues, sealed message keys and timers of the far future is held in
+//! memory. Everything is written to the store, in one batch per call of `apply`.
 
 mod append;
 mod append_delayed;
@@ -101,17 +97,17 @@ use topics::Topics;
 use transactions::Transactions;
 use users::Users;
 
-/// After this much the store is flushed, so that no crash leaves more to be applied again: that
-/// must take well under 0.6 s even when the last flush did not get through.
+/// Thresholds at which the store is flushed. They bound the replay after a crash, which must take
+/// well under 0.6 s even if the last flush did not complete.
 mod flush_after {
     /// Messages appended, delivered or acknowledged.
     pub(super) const WORK: usize = 65_536;
-    /// Bytes of commands, which have to be read again.
+    /// Bytes of commands that a replay has to read.
     pub(super) const LOG_BYTES: usize = 64 << 20;
-    /// Bytes written to the store, which are in memory until then.
+    /// Bytes written to the store, which stay in memory until the flush.
     pub(super) const STORE_BYTES: usize = 12 << 20;
-    /// While the disk has no room for a flush they may become so many: with what the store adds to
-    /// each record they stay below the size at which it flushes by itself.
+    /// The limit on unflushed store bytes while the disk has no space for a flush. Including the
+    /// store's per-record overhead, it stays below the size at which the store flushes on its own.
     pub(super) const STORE_BYTES_MOST: usize = 2 * STORE_BYTES;
 }
 
@@ -130,7 +126,7 @@ pub struct State {
     subscriptions: Subscriptions,
     dedupe: Dedupe,
     keys: MessageKeys,
-    /// How far the dead letters of each queue were put back.
+    /// The next offset to redrive in each dead-letter queue.
     redriven: BTreeMap<(TopicId, QueueId), QueueOffset>,
     /// Dead letters that were redriven to one consumer group.
     exclusive: kv::exclusive::Ranges,
@@ -146,9 +142,9 @@ pub struct State {
     level: u32,
     timers: Timers,
     retained: Retained,
-    /// What the current call of `apply` has changed so far.
+    /// The changes of the current call of `apply` so far.
     change: Change,
-    /// What was written since the last flush.
+    /// The amount written since the last flush.
     unflushed: Unflushed,
     marks: Marks,
 }
@@ -157,15 +153,15 @@ pub struct State {
 struct Change {
     batch: Batch,
     effects: Vec<Effect>,
-    /// Names the command that is being applied.
+    /// The id of the command that is being applied.
     command: u64,
-    /// Queues that grew, with their ends before.
+    /// Queues that grew, with their previous end offsets.
     grown: BTreeMap<(TopicId, QueueId), QueueOffset>,
     /// Origins of new dead letters, which the store does not have yet.
     origins: BTreeMap<kv::dead_letter::Place, kv::dead_letter::Origin>,
     /// Retry records of new entries, which the store does not have yet.
     retries: BTreeMap<kv::dead_letter::Place, Retry>,
-    /// Entries that were carried to another position, which the store does not have yet.
+    /// New positions of relocated entries, which the store does not have yet.
     moved: BTreeMap<(TopicId, QueueId, QueueOffset), LogOffset>,
 }
 
@@ -188,14 +184,14 @@ impl Unflushed {
     }
 }
 
-/// Where and when a command is applied.
+/// The log index, time and id of the command that is being applied.
 #[derive(Debug, Clone, Copy)]
 struct At {
-    /// The entry that carries it.
+    /// The entry that contains the command.
     index: LogIndex,
     /// Log time.
     stamp: Timestamp,
-    /// Unique to the command: names the deliveries that it makes.
+    /// Unique to the command, and the id of the deliveries that it makes.
     delivery: u64,
     /// Where its bytes end in the log. Its messages come last.
     end: LogOffset,
@@ -210,21 +206,21 @@ pub enum Error {
     Command { index: LogIndex, number: usize, source: DecodeError },
 }
 
-/// What came of a call of [`State::apply`].
+/// The result of a call of [`State::apply`].
 #[derive(Debug, Default)]
 pub struct Applied {
-    /// For each entry, one per command.
+    /// For each entry, one outcome per command.
     pub outcomes: Vec<Vec<Outcome>>,
-    /// In the order in which they happened.
+    /// The effects, in order of occurrence.
     pub effects: Vec<Effect>,
 }
 
 impl State {
-    /// The state that a store holds; that of an empty broker group when the store is empty.
-    /// `segment` is how many bytes a segment of the log has, the same on all replicas.
+    /// Loads the state from a store; an empty store yields an empty broker group. `segment` is the
+    /// log's segment size in bytes, which is equal on all replicas.
     ///
     /// # Errors
-    /// The store cannot be read, is damaged, or was written by a version that this one cannot read.
+    /// The store cannot be read, is corrupt, or was written by a version that this one cannot read.
     ///
     /// # Panics
     /// `segment` is 0.
@@ -271,12 +267,12 @@ impl State {
         self.applied
     }
 
-    /// Bytes of a segment of the log.
+    /// The log's segment size in bytes.
     fn segment(&self) -> u64 {
         self.retained.segment()
     }
 
-    /// Where the state is kept.
+    /// The key-value store that holds the state.
     fn store(&self) -> Arc<dyn Kv> {
         self.kv.clone()
     }
@@ -294,14 +290,13 @@ impl State {
         self.stamp
     }
 
-    /// Applies entries that follow [`State::applied`] without a gap.
+    /// Applies entries that directly follow [`State::applied`].
     ///
     /// # Errors
-    /// The store failed, or an entry holds something else than commands. The state must not be
-    /// used any more.
+    /// The store failed, or a command cannot be decoded. The state must not be used afterwards.
     ///
     /// # Panics
-    /// The entries do not follow, or an invariant of the state is broken.
+    /// If the entries are not consecutive, or an invariant of the state is broken.
     pub fn apply(&mut self, entries: Vec<Entry>) -> Result<Applied, Error> {
         let mut outcomes = Vec::with_capacity(entries.len());
         for entry in entries {
@@ -317,13 +312,13 @@ impl State {
         Ok(Applied { outcomes, effects })
     }
 
-    /// Nothing more should be applied before the store has found space for a flush.
+    /// Whether applying must pause until the store has disk space for a flush.
     #[must_use]
     pub fn must_flush(&self) -> bool {
         self.unflushed.is_too_much()
     }
 
-    /// Makes everything applied so far durable, so that a restart has nothing to apply again.
+    /// Makes everything applied so far durable, so that a restart replays nothing.
     ///
     /// # Errors
     /// The store failed.
@@ -331,7 +326,7 @@ impl State {
         self.write(Some(Durable::Now))
     }
 
-    /// Begins to make everything applied so far durable, if there is space for it.
+    /// Starts a background flush of everything applied so far, if there is disk space for it.
     ///
     /// # Errors
     /// The store failed.
@@ -389,8 +384,7 @@ impl State {
         Ok(outcomes)
     }
 
-    /// Writes what the call of `apply` has changed, all or nothing; and makes it durable when that
-    /// is asked for, or due.
+    /// Writes the changes of this call of `apply` atomically, and flushes if requested or due.
     fn write(&mut self, flush: Option<Durable>) -> Result<(), kv::Error> {
         self.write_moved_entries()?;
         self.write_grown_queues();
@@ -399,7 +393,7 @@ impl State {
             self.say_applied_too_early()?;
         }
         self.unflushed.store_bytes += self.change.batch.size();
-        // One that runs out of space is the end of the store. Until there is some this stays due.
+        // A flush that runs out of space stops the store, so it stays due until there is space.
         let due = self.unflushed.is_much() && self.kv.has_room();
         let flush = flush.or(due.then_some(Durable::Soon));
         let sealed = self.keys.write(&mut self.change.batch, flush.is_some());
@@ -432,7 +426,7 @@ impl State {
         Ok(())
     }
 
-    /// Of [`Bug::B07`] alone.
+    /// Only for the injected bug [`Bug::B07`].
     fn say_applied_too_early(&self) -> Result<(), kv::Error> {
         let mut early = Batch::default();
         let stored = Frontier::load(&*self.kv)?;
@@ -441,11 +435,11 @@ impl State {
         self.kv.flush(Durable::Now)
     }
 
-    /// Consume-queue entries reach the store in runs: everything that one call of `apply` appended
-    /// to a queue is one record.
+    /// Writes new consume queue entries in runs: the entries that one call of `apply` appended to a
+    /// queue form one record.
     fn write_grown_queues(&mut self) {
         for ((topic, queue), before) in std::mem::take(&mut self.change.grown) {
-            // It may have been closed since, which is no reason to lose its head.
+            // The queue may have been closed since, but its head must still be written.
             let head = self.topics.get(topic).any_head(queue);
             let tail = self.tails.of(topic, queue).expect("it grew");
             let fresh = usize::try_from(head.max.0 - before.0).expect("they are in memory");
@@ -455,7 +449,7 @@ impl State {
         }
     }
 
-    /// Writes where a queue begins and ends.
+    /// Writes a queue's head record.
     fn put_head(&mut self, topic: TopicId, queue: QueueId) {
         let (batch, known) = (&mut self.change.batch, self.topics.get(topic));
         match known.lite().get(queue) {
@@ -480,7 +474,7 @@ impl State {
     }
 }
 
-/// Every command has its own; all deliveries that a command makes share it.
+/// The unique id of a command, shared by all deliveries that it makes.
 fn delivery_id(index: LogIndex, number: usize) -> u64 {
     const NUMBER_BITS: u32 = 20;
     let number = number as u64;

@@ -1,4 +1,4 @@
-//! What can be seen of the messages that wait for their time.
+//! Read-only queries on pending delayed messages.
 
 use std::ops::ControlFlow;
 
@@ -9,25 +9,25 @@ use super::State;
 use crate::command::TimerId;
 use crate::kv;
 
-/// A delayed message that waits.
+/// A pending delayed message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PendingTimer {
     pub timer: TimerId,
-    /// Where it goes.
+    /// The destination queue.
     pub queue: QueueId,
-    /// Where the `v2.Message` lies in the log.
+    /// Position of the `v2.Message` in the log.
     pub position: LogOffset,
     pub len: u32,
     /// When it was stored, in log time.
     pub sent: Timestamp,
 }
 
-/// A stretch of the delayed messages of a topic.
+/// A page of a topic's delayed messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TimerPage {
-    /// In the order of firing.
+    /// In firing order.
     pub timers: Vec<PendingTimer>,
-    /// Where to go on; `None` at the end.
+    /// The start of the next page; `None` on the last page.
     pub next: Option<TimerId>,
 }
 
@@ -38,20 +38,20 @@ impl State {
         self.timers.next_due()
     }
 
-    /// Delayed messages that wait.
+    /// Number of pending delayed messages.
     #[must_use]
     pub fn timers_pending(&self) -> u64 {
         self.timers.total()
     }
 
-    /// Delayed messages of a topic that wait.
+    /// Number of pending delayed messages of a topic.
     #[must_use]
     pub fn timers_pending_of(&self, topic: &Topic) -> u64 {
         self.topics.id(topic).map_or(0, |topic| self.timers.pending(topic))
     }
 
-    /// Delayed messages of a topic from `from` on, at most `most`. Looks at `looked_at` timers of
-    /// all topics at most, so a page may hold fewer, even none, and not be the last.
+    /// Up to `most` delayed messages of a topic, starting at `from`. Scans at most `looked_at`
+    /// timers across all topics, so a page may be short or empty without being the last.
     ///
     /// # Errors
     /// The store failed.

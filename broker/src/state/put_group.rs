@@ -1,4 +1,4 @@
-//! Creating and changing consumer groups.
+//! Applies `PutGroup`: creates and updates consumer groups.
 
 use proto::ConsumerGroup;
 
@@ -22,7 +22,7 @@ impl State {
         Outcome::Done
     }
 
-    /// The consumer group, which comes into being if need be.
+    /// The consumer group's id. Creates the group if needed.
     pub(super) fn ensure_group(
         &mut self,
         group: &ConsumerGroup,

@@ -1,4 +1,4 @@
-//! Settings under versions: the higher one wins.
+//! Applies `PutSetting`: versioned settings, of which the higher version wins.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +6,8 @@ use super::State;
 use crate::command::{Outcome, PutSetting, Quota, Rejection, Setting, SettingKind, SettingOf};
 use crate::kv::{self, Kv};
 
-/// The version of every setting that has one. As many as there are consumer groups, topics and
-/// quotas, each at most twice.
+/// The version of every versioned setting. Bounded by the number of consumer groups, topics and
+/// quotas, with at most two each.
 #[derive(Debug, Default)]
 pub(super) struct SettingVersions(BTreeMap<SettingOf, u64>);
 
@@ -26,7 +26,7 @@ impl SettingVersions {
 }
 
 impl State {
-    /// Under which version it was set; 0 if nobody did.
+    /// The version of a setting; 0 if it was never set.
     #[must_use]
     pub fn setting_version(&self, of: &SettingOf) -> u64 {
         self.settings.0.get(of).copied().unwrap_or(0)
@@ -38,7 +38,7 @@ impl State {
         if c.version < current {
             return Outcome::Rejected(Rejection::StaleVersion { current });
         }
-        // A quota that bounds nothing is not kept, and so has no version.
+        // An unlimited quota is not stored, and so has no version.
         let lifted = matches!(&c.setting, Setting::Quota(c) if c.quota == Quota::default());
         let outcome = match c.setting {
             Setting::Group(c) => self.put_group(c),
@@ -53,7 +53,7 @@ impl State {
         outcome
     }
 
-    /// What it is about is gone.
+    /// Deletes a setting's version when its subject is deleted.
     pub(super) fn forget_setting(&mut self, kind: SettingKind, name: String) {
         let of = SettingOf { kind, name };
         if self.settings.0.remove(&of).is_some() {

@@ -1,4 +1,4 @@
-//! Creating and changing topics.
+//! Applies `PutTopic`: creates and updates topics.
 
 use proto::Topic;
 
@@ -46,7 +46,7 @@ impl State {
         Outcome::TopicPut { created: true, version }
     }
 
-    /// A topic that is new, and that there is room for.
+    /// Adds a new topic. The caller has checked the limits.
     pub(super) fn add_topic(&mut self, name: Topic, config: TopicConfig) -> TopicId {
         let id = self.topics.add(name.clone(), config, self.change.command);
         let topic = self.topics.get(id);

@@ -1,5 +1,5 @@
-//! Which orderly consumer may consume a queue. Deleting a topic or group frees no lock: its holder
-//! may still be working.
+//! Queue locks of orderly consumers. Deleting a topic or group releases no lock, because its holder
+//! may still be consuming.
 
 use std::collections::{BTreeMap, BTreeSet};
 

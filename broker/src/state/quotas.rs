@@ -1,4 +1,4 @@
-//! How much may pass in a second. Kept here, enforced by the leader.
+//! Applies `PutQuota` and `PutRetention`. The state stores quotas; the leader enforces them.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::command::{
 };
 use crate::kv::{self, Kv};
 
-/// All quotas that bound anything.
+/// All quotas that set a limit.
 #[derive(Debug, Default)]
 pub(super) struct Quotas(BTreeMap<Limited, Quota>);
 
@@ -27,13 +27,13 @@ impl Quotas {
 }
 
 impl State {
-    /// The quota; without bound when there is none.
+    /// The quota of a target; unlimited if it has none.
     #[must_use]
     pub fn quota(&self, of: &Limited) -> Quota {
         self.quotas.0.get(of).copied().unwrap_or_default()
     }
 
-    /// Every quota that bounds anything.
+    /// Every quota that sets a limit.
     pub fn quotas(&self) -> impl Iterator<Item = (&Limited, &Quota)> {
         self.quotas.iter()
     }

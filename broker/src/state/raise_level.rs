@@ -1,4 +1,4 @@
-//! What all replicas understand.
+//! Applies `RaiseLevel`: the feature level that all replicas support.
 
 use super::State;
 use crate::command::{Outcome, RaiseLevel};
@@ -11,7 +11,7 @@ impl State {
         self.level
     }
 
-    /// A level that this process does not understand was refused when the command was read.
+    /// Decoding has already rejected any level that this process does not support.
     pub(super) fn raise_level(&mut self, c: RaiseLevel) -> Outcome {
         if c.level > self.level {
             self.level = c.level;
@@ -32,7 +32,7 @@ mod tests {
         let mut script = Script::new();
         assert_eq!(script.state.level(), 1);
         let digest = script.state.digest();
-        // Decoding refuses what this release does not understand; the state takes what it is given.
+        // Decoding rejects unsupported levels; the state does not check them.
         script.state.level = 0;
         assert_eq!(script.state.raise_level(RaiseLevel { level: 1 }), Outcome::Done);
         assert_eq!(script.state.raise_level(RaiseLevel { level: 0 }), Outcome::Done);

@@ -1,11 +1,11 @@
-//! A delayed message is taken back.
+//! Applies `Recall`: cancels a delayed message.
 
 use super::timers::Waiting;
 use super::{At, State, limits};
 use crate::command::{Outcome, Recall, RecallOutcome, Rejection};
 use crate::kv;
 
-/// Recalls forgotten by each recall: more than one, so that they never add up.
+/// Expired recall records deleted per recall. More than one, so that they never accumulate.
 const FORGOTTEN_AT_ONCE: usize = 2;
 
 impl State {
@@ -24,7 +24,7 @@ impl State {
                 RecallOutcome::Done
             }
             Waiting::OfAnotherTopic => RecallOutcome::Unknown,
-            // What is forgotten must look the same whether it was deleted already or not.
+            // An expired record must give the same outcome whether or not it has been deleted yet.
             Waiting::No if timer.due < known_from => RecallOutcome::Unknown,
             Waiting::No => match self.timers.recalled(&*self.kv, timer)? {
                 Some(of) if of == topic => RecallOutcome::Done,
@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(script.recalls(500, 1), RecallOutcome::Delivered);
         assert_eq!(script.at(501 + DAY).recalls(500, 0), RecallOutcome::Unknown);
         assert_eq!(script.recalls(500, 1), RecallOutcome::Unknown);
-        // The store does not keep what was forgotten.
+        // Expired records are deleted from the store.
         let id = TimerId { due: Timestamp(500), number: 0 };
         let kv = script.kv();
         assert_eq!(kv::recalled::get(&*kv, id).unwrap(), None);

@@ -1,12 +1,15 @@
-//! What still refers into each segment of the log: what decides how much of the log is kept.
+//! Reference counts per log segment, which determine how much of the log is retained.
 //!
-//! Counted as references come and go, by topic, so that a topic goes without looking at its
-//! messages. A message that changes from half to queued, or from delayed to queued, stays in the
-//! same row: only what begins or ends to be kept, or moves, is counted.
+//! Counts are updated incrementally and kept per topic, so deleting a topic does not scan its
+//! messages. A half or delayed message that enters its queue stays in the same row: only added,
+//! released and relocated references change the counts.
 //!
-//! Invariants: `segments` is the sum of `rows` over topics; a row and a sum without references is
-//! not there; no reference lies behind the segment at `end`; the floor never goes back, because
-//! what is new refers to the log's end or to where something else refers already.
+//! Invariants:
+//! - `segments` is the sum of `rows` over topics.
+//! - Rows and sums without references are removed.
+//! - No reference points beyond the segment at `end`.
+//! - The floor never decreases, because a new reference points to the log's end or to a message
+//!   that is already referenced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -26,16 +29,16 @@ pub(super) struct Retained {
     mark: Mark,
     rows: BTreeMap<(TopicId, LogOffset), Live>,
     segments: BTreeMap<LogOffset, Live>,
-    /// When segments began, from that of the floor on.
+    /// Start times of the segments, from the floor's segment on.
     starts: BTreeMap<LogOffset, Timestamp>,
     touched: BTreeSet<(TopicId, LogOffset)>,
-    /// What the store knows of `mark` and `starts`.
+    /// The value of `mark` at the last write, which also determines the stored `starts`.
     written: Mark,
 }
 
 impl Retained {
     /// # Panics
-    /// A segment has no bytes.
+    /// If `segment` is 0.
     pub(super) fn load(kv: &dyn Kv, topics: &Topics, segment: u64) -> Result<Self, kv::Error> {
         assert!(segment > 0, "a segment has bytes");
         let found = kv::retained::mark(kv)?.filter(|mark| mark.segment == segment);
@@ -65,7 +68,7 @@ impl Retained {
         Ok(all)
     }
 
-    /// Counts everything: for a store that was never counted, or by other segments.
+    /// Recounts all references, for a store that was never counted or used another segment size.
     fn count(&mut self, kv: &dyn Kv, topics: &Topics) -> Result<(), kv::Error> {
         for id in topics.ids() {
             let lite = topics.get(id).lite().iter().map(|(queue, lite)| (queue, &lite.head));
@@ -100,12 +103,12 @@ impl Retained {
         LogOffset(position.0 - position.0 % self.mark.segment)
     }
 
-    /// Bytes of a segment.
+    /// The segment size in bytes.
     pub(super) fn segment(&self) -> u64 {
         self.mark.segment
     }
 
-    /// References of a topic to messages that begin in the segment at `position`.
+    /// Adds references of a topic to messages that start in the segment at `position`.
     pub(super) fn add(&mut self, topic: TopicId, position: LogOffset, references: u64, bytes: u64) {
         let base = self.base(position);
         let row = self.rows.entry((topic, base)).or_default();
@@ -118,12 +121,12 @@ impl Retained {
         self.touched.insert((topic, base));
     }
 
-    /// A reference of a topic ends.
+    /// Releases one reference of a topic.
     pub(super) fn release(&mut self, topic: TopicId, position: LogOffset, bytes: u64) {
         self.release_all(topic, position, Live { references: 1, bytes });
     }
 
-    /// References of a topic to messages in the segment at `position` end.
+    /// Releases references of a topic to messages in the segment at `position`.
     fn release_all(&mut self, topic: TopicId, position: LogOffset, gone: Live) {
         let base = self.base(position);
         let row = self.rows.get_mut(&(topic, base)).expect("what is released was counted");
@@ -140,7 +143,7 @@ impl Retained {
         self.touched.insert((topic, base));
     }
 
-    /// A topic goes with everything that refers to it. Its records are deleted elsewhere.
+    /// Releases all references of a deleted topic. Its records are deleted elsewhere.
     pub(super) fn forget(&mut self, topic: TopicId) {
         let all = (topic, LogOffset(0))..=(topic, LogOffset(u64::MAX));
         let gone: Vec<_> = self.rows.range(all).map(|((_, base), live)| (*base, *live)).collect();
@@ -162,7 +165,7 @@ impl Retained {
         }
     }
 
-    /// A command ends here.
+    /// Records the end position of an applied command.
     pub(super) fn reached(&mut self, end: LogOffset, stamp: Timestamp) {
         let base = self.base(end);
         if base > self.mark.end || self.starts.is_empty() {
@@ -175,7 +178,7 @@ impl Retained {
         self.mark.carried += bytes;
     }
 
-    /// Nothing that is kept lies below. The beginning of a segment.
+    /// The segment base below which nothing is retained.
     pub(super) fn floor(&self) -> LogOffset {
         self.segments.keys().next().copied().unwrap_or(self.mark.end).min(self.mark.end)
     }
@@ -184,18 +187,18 @@ impl Retained {
         self.mark
     }
 
-    /// Segments that are referred to, oldest first.
+    /// Referenced segments, oldest first.
     pub(super) fn segments(&self) -> impl Iterator<Item = (LogOffset, Live)> {
         self.segments.iter().map(|(base, live)| (*base, *live))
     }
 
-    /// Topics that refer into a segment.
+    /// Topics with references into a segment.
     pub(super) fn topics_of(&self, base: LogOffset) -> impl Iterator<Item = (TopicId, Live)> {
         let rows = self.rows.iter().filter(move |((_, of), _)| *of == base);
         rows.map(|((topic, _), live)| (*topic, *live))
     }
 
-    /// What a topic keeps, in all.
+    /// The total references and bytes of a topic.
     pub(super) fn of_topic(&self, topic: TopicId) -> Live {
         let all = (topic, LogOffset(0))..=(topic, LogOffset(u64::MAX));
         self.rows.range(all).fold(Live::default(), |sum, (_, live)| Live {
@@ -204,12 +207,12 @@ impl Retained {
         })
     }
 
-    /// When the segment at `base` began, or the first one after it.
+    /// The start time of the segment at `base`, or of the first one after it.
     pub(super) fn started(&self, base: LogOffset) -> Option<Timestamp> {
         self.starts.range(base..).next().map(|(_, stamp)| *stamp)
     }
 
-    /// Adds what changed to the batch.
+    /// Adds the pending changes to the batch.
     pub(super) fn write(&mut self, batch: &mut Batch) {
         for (topic, base) in std::mem::take(&mut self.touched) {
             let live = self.rows.get(&(topic, base)).copied().unwrap_or_default();
@@ -226,7 +229,7 @@ impl Retained {
             return;
         }
         if self.written.segment != self.mark.segment {
-            // Counted anew: all of it.
+            // After a recount, write every row.
             for ((topic, base), live) in &self.rows {
                 kv::retained::put(batch, *topic, *base, *live);
             }
@@ -238,7 +241,8 @@ impl Retained {
         self.written = self.mark;
     }
 
-    /// What refers where. How far the log has come is no more part of it than the last index is.
+    /// Hashes the reference counts. The log's end position is left out of the digest, like the last
+    /// index.
     pub(super) fn fold(&self, fold: Fold) -> Fold {
         let fold = fold.word(self.mark.carried);
         self.rows.iter().fold(fold, |fold, ((topic, base), live)| {
@@ -248,8 +252,8 @@ impl Retained {
 }
 
 impl super::State {
-    /// Entries of a queue that are kept at `from..to` are kept no longer. While the head of the
-    /// queue still holds them.
+    /// Releases the references of a queue's entries in `from..to`. Must be called while the queue's
+    /// head still covers them.
     pub(super) fn release_entries(
         &mut self,
         topic: TopicId,
@@ -257,7 +261,7 @@ impl super::State {
         from: QueueOffset,
         to: QueueOffset,
     ) -> Result<(), kv::Error> {
-        /// Entries in memory at a time.
+        /// Maximum entries loaded at a time.
         const PAGE: u64 = 4096;
         let mut next = from;
         while next < to {

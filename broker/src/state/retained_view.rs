@@ -1,4 +1,4 @@
-//! What the leader asks about what is kept.
+//! Read-only queries for retention and relocation.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
@@ -11,27 +11,27 @@ use crate::command::{Reference, TimerId};
 use crate::kv::retained::Live;
 use crate::kv::{self, TopicId};
 
-/// How much of the log is kept, and what for.
+/// Statistics on the retained part of the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Kept {
-    /// Nothing that is kept lies below.
+    /// The position below which nothing is retained.
     pub floor: LogOffset,
-    /// Where the segment begins in which the last command ended.
+    /// The base of the segment in which the last command ended.
     pub end: LogOffset,
-    /// Bytes of a segment.
+    /// The segment size in bytes.
     pub segment: u64,
-    /// Segments that something refers into.
+    /// Number of referenced segments.
     pub segments: usize,
-    /// Messages that are kept, and their bytes. One that is in two queues counts twice.
+    /// Retained messages and their total size. A message that is in two queues counts twice.
     pub messages: u64,
     pub bytes: u64,
-    /// When the oldest segment that is kept began, in log time.
+    /// The start time of the oldest retained segment, in log time.
     pub since: Option<Timestamp>,
-    /// Bytes of messages carried forward since the broker group exists.
+    /// Bytes of messages relocated since the broker group was created.
     pub carried_bytes: u64,
 }
 
-/// Where a message lies, and one of those that refer to it.
+/// A message's location in the log, and one reference to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lying {
     pub position: LogOffset,
@@ -39,7 +39,7 @@ pub struct Lying {
     pub reference: Reference,
 }
 
-/// How far a walk over everything that refers into a segment has come.
+/// The cursor of a scan over the references into a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Walk {
     /// Half messages after this one.
@@ -57,14 +57,14 @@ impl Walk {
 }
 
 impl State {
-    /// Nothing that this state may still read of the log lies below. Never goes back; the same on
-    /// all replicas that applied the same.
+    /// The log position below which this state never reads. Never decreases, and is equal on
+    /// replicas that applied the same entries.
     #[must_use]
     pub fn floor(&self) -> LogOffset {
         self.retained.floor()
     }
 
-    /// Looks at every segment.
+    /// Computes retention statistics. Iterates over every segment.
     #[must_use]
     pub fn kept(&self) -> Kept {
         let (floor, mark) = (self.retained.floor(), self.retained.mark());
@@ -84,25 +84,25 @@ impl State {
         })
     }
 
-    /// Segments that something refers into, oldest first, with what does.
+    /// Referenced segments with their reference counts, oldest first.
     pub fn live_segments(&self) -> impl Iterator<Item = (LogOffset, Live)> {
         self.retained.segments()
     }
 
-    /// When the segment at `base` began, or the first one after it.
+    /// The start time of the segment at `base`, or of the first one after it.
     #[must_use]
     pub fn segment_started(&self, base: LogOffset) -> Option<Timestamp> {
         self.retained.started(base)
     }
 
-    /// What refers to messages of a topic: entries of its queues, timers, half messages.
+    /// The references to a topic's messages: queue entries, timers and half messages.
     #[must_use]
     pub fn kept_of(&self, topic: &Topic) -> Live {
         self.topics.id(topic).map(|id| self.retained.of_topic(id)).unwrap_or_default()
     }
 
-    /// Up to where a queue holds only messages that entered it before `since`, looking at its first
-    /// `most` messages; `None` when there are none such. What is next may be of the same age.
+    /// The end offset of the messages that entered a queue before `since`, among its first `most`;
+    /// `None` if there are none. The messages after that offset may be just as old.
     ///
     /// # Errors
     /// The store failed.
@@ -127,8 +127,8 @@ impl State {
         Ok((head.min.0 < low).then_some(QueueOffset(low)))
     }
 
-    /// Up to where the queues of a topic must go so that at least `excess` bytes of messages do,
-    /// the oldest first; of `most` messages at most.
+    /// The offsets up to which a topic's queues must expire, oldest messages first, to free at
+    /// least `excess` bytes. Covers at most `most` messages.
     ///
     /// # Errors
     /// The store failed.
@@ -145,7 +145,7 @@ impl State {
         let read = |queue, from| self.entries(id, queue, from, PAGE).map(VecDeque::from);
         let mut pages = BTreeMap::new();
         let mut oldest = BTreeSet::new();
-        // Of the lite topics only the oldest are read, up to the age of the first that is not.
+        // Read only the oldest lite topics, and stop at the age of the first one that is left out.
         let mut lite: Vec<_> = known.lite().iter().map(|(queue, it)| (it.first, queue)).collect();
         let until = (lite.len() > LITE_TOPICS).then(|| lite.select_nth_unstable(LITE_TOPICS).1.0);
         let lite = lite.into_iter().take(LITE_TOPICS).map(|(_, queue)| queue);
@@ -174,9 +174,9 @@ impl State {
         Ok(to.into_iter().collect())
     }
 
-    /// The oldest segment, if so little of it is kept that it is worth while to store that again:
-    /// less than one part in `share`, and the same for the segment after it, because what is left
-    /// of one segment alone is about to expire. `pressed` waits for no other segment.
+    /// The oldest segment, if it is sparse enough to relocate: less than `1 / share` of it is live.
+    /// The next segment must be sparse too, because otherwise the rest of the oldest is about to
+    /// expire. `pressed` skips the condition on the next segment.
     #[must_use]
     pub fn worth_carrying(&self, share: u64, pressed: bool) -> Option<(LogOffset, Live)> {
         let (segment, end) = (self.retained.segment(), self.retained.mark().end);
@@ -185,12 +185,12 @@ impl State {
         let is_little = |live: Live| live.bytes.saturating_mul(share) < segment;
         let next = LogOffset(base.0.saturating_add(segment));
         let after = segments.next().filter(|(after, _)| *after == next).map(|(_, live)| live);
-        // The last segment still grows, and what is stored again goes there.
+        // The last segment is still growing, and receives the relocated messages.
         let alone = next < end && after.is_none_or(is_little);
         (base < end && is_little(live) && (alone || pressed)).then_some((base, live))
     }
 
-    /// Transactions that were given up before `until(topic)`, at most `most`.
+    /// Up to `most` transactions that were parked before `until(topic)`.
     pub fn parked_before(
         &self,
         most: usize,
@@ -203,8 +203,8 @@ impl State {
         old.map(|(number, _)| number).take(most).collect()
     }
 
-    /// Walks over what may refer into the segment at `base` and returns what does, looking at
-    /// about `most` things; where to go on.
+    /// Scans about `most` candidates for references into the segment at `base`. Returns the
+    /// references found and the cursor to resume from.
     ///
     /// # Errors
     /// The store failed.
@@ -245,7 +245,7 @@ impl State {
         }
     }
 
-    /// The first topic from this one on that refers into the segment.
+    /// The cursor of the first topic at or after `from` with references into the segment.
     fn next_topic(&self, base: LogOffset, from: TopicId) -> Walk {
         let topic = self.retained.topics_of(base).map(|(topic, _)| topic).find(|id| from <= *id);
         match topic {

@@ -1,4 +1,4 @@
-//! A topic leaves this broker group once nothing is left of it here.
+//! Applies `RetireTopic`: deletes a topic from this broker group once it is drained.
 
 use proto::QueueId;
 
@@ -23,7 +23,7 @@ impl State {
         self.delete_topic(DeleteTopic { topic: c.topic })
     }
 
-    /// Messages in the queues that somebody has yet to consume; all of a queue of which that is so.
+    /// Counts all messages of the queues that are not drained.
     fn undrained(&self, id: TopicId, topic: &TopicState) -> u64 {
         let queues = topic.queues_from(QueueId(0));
         let left = queues.filter(|queue| !self.is_drained(id, *queue));

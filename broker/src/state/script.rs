@@ -1,7 +1,7 @@
-//! For tests: a state over a store in memory, and commands in few words.
+//! A test fixture: a state over an in-memory store, with shorthands for commands.
 //!
-//! The topic is `orders`, the consumer group `audit`, the client `worker`, unless a test says
-//! otherwise. Time is log time.
+//! By default the topic is `orders`, the consumer group `audit` and the client `worker`. Time is
+//! log time.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::command::{
 };
 use crate::kv::Memory;
 
-/// Entries begin this far from each other, so that each has a segment of its own.
+/// The distance between entries, so that each has its own segment.
 pub(super) const SEGMENT: u64 = 1000;
 
 pub(super) struct Script {
@@ -27,7 +27,7 @@ pub(super) struct Script {
     kv: Arc<Memory>,
     index: u64,
     now: u64,
-    /// What the last command did for the rim.
+    /// The effects of the last command.
     pub(super) effects: Vec<Effect>,
 }
 
@@ -49,7 +49,7 @@ pub(super) fn config(queues: u32, version: u64) -> TopicConfig {
     }
 }
 
-/// A message without tag, keys and dedupe id.
+/// A message without tag, keys and dedup id.
 pub(super) fn message(body: &'static str) -> NewMessage {
     let bytes = Bytes::from_static(body.as_bytes());
     NewMessage { tag_hash: 0, key_hashes: vec![], dedupe: None, bytes }
@@ -59,7 +59,7 @@ pub(super) fn delayed(due: u64, message: NewMessage) -> DelayedMessage {
     DelayedMessage { due: Timestamp(due), message }
 }
 
-/// A message that got a timer just now.
+/// The result for a message that has just been given a timer.
 pub(super) fn waits(due: u64, number: u64) -> Accepted {
     Accepted::Waits { timer: TimerId { due: Timestamp(due), number }, repeated: false }
 }
@@ -128,14 +128,14 @@ impl Script {
         Self { state, kv, index, now, effects: vec![] }
     }
 
-    /// With the topic.
+    /// A broker group with the default topic.
     pub(super) fn with_queues(queues: u32) -> Self {
         let mut script = Self::new();
         script.does(put_topic("orders", config(queues, 1)));
         script
     }
 
-    /// With one queue of messages.
+    /// A broker group whose topic has one queue of `count` messages.
     pub(super) fn with_messages(count: usize) -> Self {
         let mut script = Self::with_queues(1);
         script.appends(0, &vec![message("hello"); count]);
@@ -148,7 +148,7 @@ impl Script {
         Self::over(Arc::new(self.kv.crashed()))
     }
 
-    /// Moves log time.
+    /// Sets log time.
     pub(super) fn at(&mut self, now: u64) -> &mut Self {
         self.now = now;
         self
@@ -163,7 +163,7 @@ impl Script {
         self.does_all(vec![command]).remove(0)
     }
 
-    /// The same for several commands in one entry.
+    /// Applies several commands in one entry.
     pub(super) fn does_all(&mut self, commands: Vec<Command>) -> Vec<Outcome> {
         self.applies(commands.into_iter().map(|command| command.encode()))
     }
@@ -198,7 +198,7 @@ impl Script {
         Arc::clone(&self.kv)
     }
 
-    /// Into the first queue.
+    /// Appends delayed messages for the first queue.
     pub(super) fn delays(&mut self, messages: &[DelayedMessage]) -> Outcome {
         let (topic, queue, messages) = (topic(), QueueId(0), messages.to_vec());
         self.does(Command::AppendDelayed(AppendDelayed { topic, queue, messages }))
@@ -211,7 +211,7 @@ impl Script {
         }
     }
 
-    /// When the messages were due that fired.
+    /// Fires timers, and returns their due times.
     pub(super) fn fires(&mut self, most: u32) -> Vec<u64> {
         match self.does(Command::Fire(Fire { most })) {
             Outcome::Fired { due, stamp, dropped } => {
@@ -237,7 +237,7 @@ impl Script {
         }
     }
 
-    /// The worker pops a range of the first queue, all of it wanted.
+    /// Pops every message in a range of the first queue, as the worker.
     pub(super) fn pops_range(&mut self, range: std::ops::Range<u64>) -> Vec<Granted> {
         let fresh: Vec<_> = range.clone().collect();
         self.pops(pop("worker", vec![pick(0, range, &fresh)]))
@@ -260,7 +260,7 @@ impl Script {
         self.does(Command::Release(Release { client, group, after_ms }))
     }
 
-    /// The worker stores a half message; the number of its transaction.
+    /// Stores a half message as the worker, and returns its transaction number.
     pub(super) fn appends_half(&mut self, message: NewMessage) -> u64 {
         match self.does(Command::AppendHalf(half(message))) {
             Outcome::HalfAppended { transaction, repeated: false, .. } => transaction,
@@ -268,13 +268,13 @@ impl Script {
         }
     }
 
-    /// The producer ends a transaction.
+    /// Ends a transaction as its producer.
     pub(super) fn ends(&mut self, transaction: u64, verdict: Verdict) -> Outcome {
         let by = Resolver::Producer;
         self.does(Command::EndTransaction(EndTransaction { transaction, verdict, by }))
     }
 
-    /// A check of one transaction is recorded; the next one is due 30 s later.
+    /// Records a check of one transaction. The next one is due 30 s later.
     pub(super) fn checks(&mut self, transaction: u64, checks: u32) -> u32 {
         let orphans = vec![Orphan { transaction, checks }];
         let check = CheckTransactions { next_ms: 30_000, orphans };
@@ -297,7 +297,7 @@ impl Script {
     }
 }
 
-/// The worker's half message for the first queue, left alone for 6 s.
+/// The worker's half message for the first queue, first checked after 6 s.
 pub(super) fn half(message: NewMessage) -> AppendHalf {
     AppendHalf {
         topic: topic(),

@@ -1,4 +1,5 @@
-//! Retries of classic consumers: timers and entries that point to a message which is stored already.
+//! Applies `SendBack`: retries of classic consumers, as timers and entries that point to the stored
+//! message.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ use crate::kv::{self, TopicId};
 impl State {
     pub(super) fn send_back(&mut self, at: At, c: SendBack) -> Result<Outcome, kv::Error> {
         let retries = remoting::retry_topic(&c.group);
-        // A repeat may have been decided the other way, if the group's limit changed in between.
+        // A retried request may have the other destination, if the group's limit changed in
+        // between.
         let is_repeat = [&retries, &dead_letter_topic(&c.group)].into_iter().any(|topic| {
             let seen = c.dedupe.zip(self.topics.id(topic));
             seen.is_some_and(|(id, topic)| self.dedupe.find(id, topic, at.stamp).is_some())
@@ -55,7 +57,7 @@ impl State {
         held.contains(&offset).then_some(id).ok_or(expired)
     }
 
-    /// Returns the timer as a dedupe record names it.
+    /// Returns the timer's location in the form that dedup entries use.
     fn schedule_retry(
         &mut self,
         at: At,
@@ -84,7 +86,7 @@ impl State {
         Ok((topic, DELAYED, QueueOffset(timer.number)))
     }
 
-    /// A redrive puts the dead letter into the retry topic.
+    /// Dead-letters the message. A redrive puts it into the retry topic.
     fn give_up_retry(
         &mut self,
         at: At,
@@ -101,7 +103,7 @@ impl State {
         Ok(letter)
     }
 
-    /// Of the entry that was just added at `place`.
+    /// Stores the retry record of the entry that was just added at `place`.
     pub(super) fn put_retry(&mut self, place: Place, retry: Retry) {
         let head = self.topics.get_mut(place.0).head_mut(place.1).expect("it has the entry");
         head.digest = Fold(head.digest).retry(&retry).0;
@@ -109,7 +111,7 @@ impl State {
         self.change.retries.insert(place, retry);
     }
 
-    /// The entry that was just added at `to` is for the message at `from`.
+    /// Copies the retry record at `from`, if any, to the entry that was just added at `to`.
     pub(super) fn copy_retry(&mut self, from: Place, to: Place) -> Result<(), kv::Error> {
         if let Some(retry) = self.retry_at(from)? {
             self.put_retry(to, retry);

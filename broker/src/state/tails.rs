@@ -1,6 +1,6 @@
-//! The latest consume-queue entries of all queues, in memory.
+//! An in-memory cache of the latest consume queue entries of all queues.
 //!
-//! Consumers that keep up read from here, and never from the store. Until a batch is written its
+//! Consumers that keep up read from here, never from the store. Until a batch is written, its
 //! entries exist only here.
 
 use std::collections::{HashMap, VecDeque};
@@ -11,14 +11,14 @@ use proto::QueueId;
 use crate::kv::TopicId;
 use crate::kv::consume_queue::Entry;
 
-/// Entries kept once they are in the store: 1 MiB, and several times that when each is in a queue
-/// of its own.
+/// Entries cached after they are written to the store: 1 MiB, or several times that if each is in a
+/// different queue.
 const KEPT: usize = 32_768;
 
 #[derive(Debug, Default)]
 pub(super) struct Tails {
     queues: HashMap<(TopicId, QueueId), VecDeque<Entry>>,
-    /// Which queues the entries were appended to, oldest first, with how many at a time.
+    /// The queues in append order, oldest first, each with its number of consecutive entries.
     order: VecDeque<(TopicId, QueueId, usize)>,
     len: usize,
 }
@@ -39,7 +39,7 @@ impl Tails {
         self.queues.get(&(topic, queue))
     }
 
-    /// Moves an entry to another position: the one that so many come after, if it is here.
+    /// Sets the position of the entry that `after` entries follow, if it is cached.
     pub(super) fn carry(
         &mut self,
         topic: TopicId,
@@ -54,12 +54,12 @@ impl Tails {
         }
     }
 
-    /// Forgets the oldest entries beyond the bound. All entries must be in the store.
+    /// Evicts the oldest entries beyond the limit. All entries must be in the store.
     pub(super) fn shrink(&mut self) {
         while self.len > KEPT {
             let (topic, queue, count) = self.order.pop_front().expect("entries have an order");
             let tail = self.queues.get_mut(&(topic, queue)).expect("its entries are here");
-            // A long stretch gives way piece by piece.
+            // A long run is evicted only partly.
             let gone = count.min(self.len - KEPT);
             tail.drain(..gone);
             self.len -= gone;

@@ -1,4 +1,4 @@
-//! Tickets: how classic clients name queue entries.
+//! Tickets, by which classic clients identify queue entries.
 
 use proto::remoting::{EntryTicket, Ticket};
 use proto::{Queue, QueueId, QueueOffset, Topic};
@@ -7,7 +7,8 @@ use super::State;
 use crate::kv::TopicId;
 
 impl State {
-    /// Makes tickets for the entries of a queue. Those of a deleted topic name nothing.
+    /// Returns a function that creates tickets for a queue's entries. Tickets of a deleted topic
+    /// match nothing.
     pub(crate) fn tickets(
         &self,
         topic: &Topic,

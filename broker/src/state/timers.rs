@@ -1,7 +1,7 @@
-//! Messages that wait for their time: the near ones in memory, all of them in the store.
+//! Pending timers: all in the store, the earliest ones also in memory.
 //!
-//! What is in memory makes no difference to what happens: it depends on how commands were batched
-//! and on restarts, and every look-up sees the store behind it.
+//! The in-memory subset depends on batching and restarts, but never affects outcomes, because every
+//! lookup falls back to the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -16,39 +16,39 @@ use crate::kv::timer::Timer;
 use crate::kv::timer_counts::Counters;
 use crate::kv::{self, Batch, Kv, TopicId};
 
-/// Timers in memory at most, at about 120 bytes each: 8 MiB. One call of `apply` may exceed it by
-/// what it brings.
+/// Maximum timers in memory: 8 MiB, at about 120 bytes each. One call of `apply` may exceed it by
+/// the timers that it adds.
 const NEAR_MAX: usize = 65_536;
-/// Timers that stay in memory when there were too many, and that are fetched when none is left:
-/// several seconds of firing at the highest rate.
+/// Timers left in memory after an eviction, and loaded when none is left. Enough for several
+/// seconds of firing at the peak rate.
 const NEAR_KEPT: usize = 32_768;
 
 #[derive(Debug)]
 pub(super) struct Timers {
     near: BTreeMap<TimerId, Timer>,
-    /// The pending timers before this one are exactly `near`; those from it on are not in memory.
-    /// `None` when all are.
+    /// `near` holds exactly the pending timers before this id. `None` if all timers are in memory.
     horizon: Option<TimerId>,
-    /// What happened from the horizon on and is not in the store yet: set, or gone.
+    /// Changes at or beyond the horizon that are not in the store yet: a set timer, or `None` for a
+    /// removed one.
     unwritten: BTreeMap<TimerId, Option<Timer>>,
-    /// Taken back, and not in the store yet.
+    /// Recall records that are not in the store yet.
     recalled: BTreeMap<TimerId, TopicId>,
     counters: Counters,
-    /// How many there are by topic; no topic with none.
+    /// Pending timers per topic. Topics without any are omitted.
     pending: BTreeMap<TopicId, u64>,
     total: u64,
-    /// Topics whose number changed since the last write.
+    /// Topics whose count changed since the last write.
     touched: BTreeSet<TopicId>,
 }
 
-/// What a recall found.
+/// The result of looking up a timer to recall.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Waiting {
-    /// It waited, and does no more.
+    /// The timer was pending, and is now removed.
     Recalled(Timer),
-    /// It waits, and is of another topic than was said.
+    /// The timer is pending, but belongs to another topic.
     OfAnotherTopic,
-    /// It does not wait.
+    /// No such timer is pending.
     No,
 }
 
@@ -72,17 +72,17 @@ impl Timers {
         Ok(all)
     }
 
-    /// How many wait.
+    /// Number of pending timers.
     pub(super) fn total(&self) -> u64 {
         self.total
     }
 
-    /// How many of a topic wait.
+    /// Number of pending timers of a topic.
     pub(super) fn pending(&self, topic: TopicId) -> u64 {
         self.pending.get(&topic).copied().unwrap_or_default()
     }
 
-    /// When the first of them is due. Between calls of `apply`.
+    /// The earliest due time. Valid only between calls of `apply`.
     pub(super) fn next_due(&self) -> Option<Timestamp> {
         self.near.keys().next().map(|id| id.due)
     }
@@ -108,7 +108,7 @@ impl Timers {
         id
     }
 
-    /// The first timer that is due, taken out.
+    /// Removes and returns the first timer that is due.
     pub(super) fn take_due(
         &mut self,
         kv: &dyn Kv,
@@ -126,7 +126,7 @@ impl Timers {
         }
     }
 
-    /// Takes a timer of a topic out, and remembers that it was recalled.
+    /// Removes a timer of a topic, and records that it was recalled.
     pub(super) fn recall(
         &mut self,
         kv: &dyn Kv,
@@ -147,7 +147,7 @@ impl Timers {
         Ok(Waiting::Recalled(timer))
     }
 
-    /// The timer, if it waits.
+    /// The timer, if it is pending.
     fn find(&self, kv: &dyn Kv, id: TimerId) -> Result<Option<Timer>, kv::Error> {
         Ok(match (self.is_near(id), self.unwritten.get(&id)) {
             (true, _) => self.near.get(&id).cloned(),
@@ -156,8 +156,8 @@ impl Timers {
         })
     }
 
-    /// Its message was carried: what waits and lies at `from` lies at `to` from now on. The topic
-    /// of the timer; `None` when there is no such one.
+    /// Points a pending timer at its relocated message, if it still points to `from`. Returns the
+    /// timer's topic, or `None` if there is no such timer.
     pub(super) fn carry(
         &mut self,
         kv: &dyn Kv,
@@ -182,13 +182,13 @@ impl Timers {
         Ok(Some(topic))
     }
 
-    /// Remembers that a message of a topic was not delivered and will not be.
+    /// Records that a message of a topic was not delivered and never will be.
     pub(super) fn remember(&mut self, batch: &mut Batch, id: TimerId, topic: TopicId) {
         kv::recalled::put(batch, id, topic);
         self.recalled.insert(id, topic);
     }
 
-    /// The topic of a message that was taken back, or that went with its topic.
+    /// The topic of a message that was recalled, or dropped with its topic.
     pub(super) fn recalled(&self, kv: &dyn Kv, id: TimerId) -> Result<Option<TopicId>, kv::Error> {
         match self.recalled.get(&id) {
             Some(topic) => Ok(Some(*topic)),
@@ -207,7 +207,7 @@ impl Timers {
         kv::timer_counts::put(batch, self.counters);
     }
 
-    /// The batch is in the store: makes room in memory, or fills it.
+    /// Called after the batch is written: evicts or loads timers as needed.
     pub(super) fn written(&mut self, kv: &dyn Kv) -> Result<(), kv::Error> {
         self.unwritten.clear();
         self.recalled.clear();
@@ -249,7 +249,7 @@ impl Timers {
         if self.near.is_empty() && self.total > 0 { self.fetch(kv) } else { Ok(()) }
     }
 
-    /// Moves the horizon on, over as many timers of the store as are to be in memory.
+    /// Advances the horizon by loading the next timers from the store.
     fn fetch(&mut self, kv: &dyn Kv) -> Result<(), kv::Error> {
         let Some(from) = self.horizon.take() else {
             return Ok(());
@@ -260,7 +260,7 @@ impl Timers {
                 self.horizon = Some(id);
                 return ControlFlow::Break(());
             }
-            // What was taken out since is not to come back.
+            // Skip timers that were removed since the last write.
             if !matches!(self.unwritten.get(&id), Some(None)) {
                 self.near.insert(id, timer);
                 left -= 1;
@@ -280,7 +280,8 @@ impl Timers {
     }
 }
 
-/// Summed over all that are pending, so that the order in which they come and go is none of it.
+/// The hash of one timer. Hashes are summed over all pending timers, so the digest is
+/// order-independent.
 fn digest(id: TimerId, timer: &Timer) -> u64 {
     let fold = Fold(id.due.0).word(id.number).word(timer.topic.0.into());
     let fold = fold.word(timer.queue.0.into()).word(timer.position.0).word(timer.len.into());
@@ -355,7 +356,7 @@ mod tests {
         }
     }
 
-    /// As many as make memory the smaller part, and all of them in one call of `apply`.
+    /// Uses more timers than fit in memory, all in one call of `apply`.
     #[test]
     fn timers_beyond_the_horizon_fire_in_order_too() {
         let many = 3 * NEAR_MAX as u64;
@@ -365,7 +366,7 @@ mod tests {
         });
         bench.write();
         assert_eq!(bench.timers.near.len(), NEAR_KEPT);
-        // Some before the horizon, some after, and not written when they are needed.
+        // Timers on both sides of the horizon, still unwritten when they fire.
         (0..many).step_by(2).for_each(|due| {
             bench.set(due);
         });
@@ -416,7 +417,7 @@ mod tests {
             assert_eq!(bench.timers.recalled(&bench.kv, id).unwrap(), Some(TOPIC));
         }
         assert!(!bench.recall(at(far + 9)));
-        // Reaches over the horizon while the recalls are not in the store.
+        // Crosses the horizon while the recalls are not in the store yet.
         let fired: Vec<_> = std::iter::from_fn(|| bench.take(u64::MAX)).collect();
         assert!(fired.into_iter().eq((0..far).filter(|due| *due != 3)));
         bench.write();

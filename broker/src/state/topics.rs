@@ -1,4 +1,4 @@
-//! Topics, and where their queues begin and end.
+//! The in-memory table of topics and the offset ranges of their queues.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -39,14 +39,14 @@ impl TopicState {
         &self.config
     }
 
-    /// How much of it is kept.
+    /// The topic's retention limits.
     #[must_use]
     pub fn retention(&self) -> Retention {
         self.standing.retention
     }
 
-    /// Queues that hold messages or can: ids from 0 on, whatever the read and write counts are.
-    /// Never none, so that a message that was accepted earlier has somewhere to go.
+    /// Number of queues that can hold messages: ids from 0 on, regardless of the read and write
+    /// counts. At least 1, so that a message accepted earlier always has a destination.
     #[must_use]
     pub fn readable(&self) -> u32 {
         self.standing.readable
@@ -70,7 +70,8 @@ impl TopicState {
         self.queue_config.as_ref()
     }
 
-    /// Queues that consumers get messages from: ids from 0 on. The others keep theirs.
+    /// Number of queues that consumers receive from: ids from 0 on. The other queues keep their
+    /// messages.
     pub(crate) fn served(&self) -> u32 {
         match &self.queue_config {
             Some(QueueConfig { counts, .. }) if can_read(counts.permission) => counts.read,
@@ -79,7 +80,8 @@ impl TopicState {
         }
     }
 
-    /// Queues that take sends at `now`: those of the route, and of one that clients may still have.
+    /// Number of queues that accept sends at `now`: those of the current route, and of a stale
+    /// route that clients may still have.
     pub(crate) fn accepting(&self, now: Timestamp) -> u32 {
         let stale = self.queue_config.filter(|config| now < config.closed.plus(STALE_ROUTE));
         self.config.queues.max(stale.map_or(0, |config| config.stale_write))
@@ -101,7 +103,7 @@ impl TopicState {
         QueueId(queue.0 % queues.max(1))
     }
 
-    /// Names the command that created it.
+    /// The id of the command that created the topic.
     pub(super) fn born(&self) -> u64 {
         self.standing.born
     }
@@ -110,7 +112,7 @@ impl TopicState {
         &self.standing
     }
 
-    /// Of a queue that can be read, or a lite topic.
+    /// The head of a readable queue or a lite topic.
     pub(super) fn head(&self, queue: QueueId) -> Option<&QueueHead> {
         match is_lite(queue) {
             true => self.lite.get(queue).map(|lite| &lite.head),
@@ -125,7 +127,7 @@ impl TopicState {
         }
     }
 
-    /// Also of a queue that was closed.
+    /// The head of a queue, even a closed one.
     pub(super) fn any_head(&self, queue: QueueId) -> &QueueHead {
         self.head(queue).unwrap_or_else(|| &self.heads[queue.0 as usize])
     }
@@ -144,7 +146,7 @@ impl TopicState {
         self.lite.get_mut(queue)
     }
 
-    /// Of all queues that the topic ever had.
+    /// The heads of all queues that the topic ever had.
     pub(super) fn heads(&self) -> &[QueueHead] {
         &self.heads
     }
@@ -155,7 +157,7 @@ impl TopicState {
 pub(super) struct Topics {
     ids: HashMap<Topic, TopicId>,
     by_id: BTreeMap<TopicId, TopicState>,
-    /// What the next topic gets.
+    /// The id of the next new topic.
     next: TopicId,
     /// Queues of all topics.
     queues: u32,
@@ -215,13 +217,13 @@ impl Topics {
         Some((id, self.get(id)))
     }
 
-    /// The topic of an id that was given out, unless it was deleted.
+    /// The topic with this id, unless it was deleted.
     pub(super) fn find_id(&self, id: TopicId) -> Option<&TopicState> {
         self.by_id.get(&id)
     }
 
-    /// The topic of an id that is in use. Whatever refers to a topic goes with it, so an id that is
-    /// found in the state is in use; one that was kept elsewhere needs [`Topics::find_id`].
+    /// The topic with this id, which must exist. References to a topic are deleted with it, so any
+    /// id found in the state is valid; use [`Topics::find_id`] for ids kept elsewhere.
     pub(super) fn get(&self, id: TopicId) -> &TopicState {
         self.find_id(id).expect("what refers to a topic goes with it")
     }
@@ -230,18 +232,18 @@ impl Topics {
         self.by_id.get_mut(&id).expect("what refers to a topic goes with it")
     }
 
-    /// Whether a message that entered a queue is kept.
+    /// Whether a message that entered a queue is still retained.
     pub(super) fn holds(&self, id: TopicId, queue: QueueId, offset: QueueOffset) -> bool {
         let head = self.find_id(id).and_then(|topic| topic.head(queue));
         head.is_some_and(|head| head.min <= offset)
     }
 
-    /// In the order of creation.
+    /// In creation order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &TopicState> {
         self.by_id.values()
     }
 
-    /// Of all topics, ascending.
+    /// The ids of all topics, ascending.
     pub(super) fn ids(&self) -> impl Iterator<Item = TopicId> {
         self.by_id.keys().copied()
     }
@@ -250,17 +252,17 @@ impl Topics {
         self.by_id.len()
     }
 
-    /// What the next topic gets.
+    /// The id of the next new topic.
     pub(super) fn next_id(&self) -> TopicId {
         self.next
     }
 
-    /// Queues of all topics together, those among them that are not readable any more.
+    /// Total queues of all topics, including those that are no longer readable.
     pub(super) fn queues(&self) -> u32 {
         self.queues
     }
 
-    /// A new topic, created by the command that `born` names.
+    /// Adds a topic. `born` is the id of the command that creates it.
     pub(super) fn add(&mut self, name: Topic, config: TopicConfig, born: u64) -> TopicId {
         let id = self.next;
         self.next = TopicId(id.0.checked_add(1).expect("4 billion topics are not created"));
@@ -289,7 +291,7 @@ impl Topics {
         );
     }
 
-    /// Replaces the settings of a topic. Queues that it has no more stay readable.
+    /// Replaces the settings of a topic. Queues beyond the new count stay readable.
     pub(super) fn replace(&mut self, id: TopicId, config: TopicConfig) {
         self.grow(id, config.queues);
         self.get_mut(id).config = config;
@@ -300,7 +302,7 @@ impl Topics {
         self.get_mut(id).queue_config = Some(config);
     }
 
-    /// Gives a topic at least so many queues.
+    /// Ensures that a topic has at least `queues` queues.
     fn grow(&mut self, id: TopicId, queues: u32) {
         let before = count(self.get(id));
         let topic = self.get_mut(id);

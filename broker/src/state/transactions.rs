@@ -1,4 +1,4 @@
-//! Transactions: those that have not ended, and how the latest ones ended.
+//! The in-memory table of unresolved transactions and recent resolutions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,11 +14,11 @@ use crate::kv::{self, Kv, TopicId};
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     unresolved: BTreeMap<u64, Half>,
-    /// Of these, the ones that are not parked: next check and number, by topic.
+    /// The next check time and number of each transaction that is not parked, by topic.
     checks: BTreeMap<TopicId, BTreeSet<(Timestamp, u64)>>,
     parked: usize,
     resolved: BTreeMap<u64, Resolution>,
-    /// When each of these ended, and its number.
+    /// The end time and number of each resolved transaction.
     by_end: BTreeSet<(Timestamp, u64)>,
 }
 
@@ -44,18 +44,18 @@ impl Transactions {
         self.unresolved.iter().map(|(number, half)| (*number, half))
     }
 
-    /// Those after a number, in order.
+    /// The unresolved transactions after `number`, in order.
     pub(super) fn after(&self, number: u64) -> impl Iterator<Item = (u64, &Half)> {
         let later = (std::ops::Bound::Excluded(number), std::ops::Bound::Unbounded);
         self.unresolved.range(later).map(|(number, half)| (*number, half))
     }
 
-    /// All that have not ended.
+    /// Number of unresolved transactions.
     pub(super) fn len(&self) -> usize {
         self.unresolved.len()
     }
 
-    /// Of these, the parked ones.
+    /// Number of parked transactions.
     pub(super) fn parked(&self) -> usize {
         self.parked
     }
@@ -73,7 +73,7 @@ impl Transactions {
         assert!(before.is_none(), "transaction {number} is not stored twice");
     }
 
-    /// Changes what is not resolved, and returns it.
+    /// Updates an unresolved transaction, and returns its new value.
     pub(super) fn update(&mut self, number: u64, change: impl FnOnce(&mut Half)) -> Half {
         let mut half = self.take(number).expect("the caller looked it up");
         change(&mut half);
@@ -81,7 +81,7 @@ impl Transactions {
         half
     }
 
-    /// Those of a topic.
+    /// The numbers of a topic's unresolved transactions.
     pub(super) fn of_topic(&self, topic: TopicId) -> Vec<u64> {
         let found = self.unresolved.iter().filter(|(_, half)| half.topic == topic);
         found.map(|(number, _)| *number).collect()
@@ -109,8 +109,8 @@ impl Transactions {
         }
     }
 
-    /// How a transaction ended, if that is not too long ago. Age is looked at here, so that when
-    /// old ones are forgotten makes no difference.
+    /// A transaction's resolution, unless it has expired. The age is checked here, so the timing of
+    /// eviction does not affect results.
     pub(super) fn resolution(&self, number: u64, now: Timestamp) -> Option<&Resolution> {
         self.resolved.get(&number).filter(|resolution| is_young(resolution.at, now))
     }
@@ -120,8 +120,8 @@ impl Transactions {
         self.resolved.insert(number, resolution);
     }
 
-    /// Forgets ends that are too old or too many, a bounded number of them, and returns which.
-    /// More than one, so that what piled up goes.
+    /// Evicts and returns a bounded number of resolutions that exceed the age or count limit.
+    /// Evicts more than one per call, so that a backlog shrinks.
     pub(super) fn forget(&mut self, now: Timestamp) -> Vec<(Timestamp, u64)> {
         const AT_ONCE: usize = 8;
         let mut gone = Vec::new();

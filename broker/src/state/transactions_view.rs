@@ -1,4 +1,4 @@
-//! What the leader asks about transactions.
+//! Read-only queries on transactions.
 
 use commitlog::position::LogOffset;
 use proto::{ClientId, QueueId, Timestamp, Topic};
@@ -6,46 +6,46 @@ use proto::{ClientId, QueueId, Timestamp, Topic};
 use super::{State, TopicState};
 use crate::kv::half::Half;
 
-/// A transaction that has not ended.
+/// An unresolved transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
-    /// Names it within the broker group.
+    /// Identifies the transaction within the broker group.
     pub number: u64,
     pub topic: Topic,
     /// The queue that the message enters when it is committed.
     pub queue: QueueId,
     /// The producer.
     pub client: ClientId,
-    /// Where the `v2.Message` lies in the log.
+    /// Position of the `v2.Message` in the log.
     pub position: LogOffset,
     pub len: u32,
     /// When it was stored, in log time.
     pub born: Timestamp,
-    /// When its producer is to be asked next, in log time. Of no meaning when it is parked.
+    /// The log time of the next transaction check. Meaningless if the transaction is parked.
     pub next_check: Timestamp,
-    /// How often producers were asked.
+    /// Number of transaction checks so far.
     pub checks: u32,
-    /// Given up: only an administrator ends it.
+    /// Whether the transaction is parked, so that only an administrator can resolve it.
     pub parked: bool,
 }
 
-/// How many transactions have not ended.
+/// Counts of unresolved transactions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Unresolved {
-    /// Their producers are asked from time to time.
+    /// Transactions that are still checked periodically.
     pub pending: usize,
-    /// Given up.
+    /// Transactions that are no longer checked.
     pub parked: usize,
 }
 
 impl State {
-    /// A transaction that has not ended.
+    /// An unresolved transaction.
     #[must_use]
     pub fn transaction(&self, number: u64) -> Option<Transaction> {
         self.transactions.get(number).map(|half| self.described(number, half))
     }
 
-    /// The topic of a transaction that has not ended, or ended lately.
+    /// The topic of an unresolved or recently resolved transaction.
     #[must_use]
     pub fn transaction_topic(&self, number: u64) -> Option<&Topic> {
         let pending = self.transactions.get(number).map(|half| half.topic);
@@ -54,8 +54,8 @@ impl State {
         self.topics.find_id(topic).map(TopicState::name)
     }
 
-    /// Transactions after a number that have not ended, in order, at most `limit`: of one topic or
-    /// of all, the parked ones or all.
+    /// Up to `limit` unresolved transactions after the number `after`, in order. Optionally
+    /// restricted to one topic, or to parked transactions.
     #[must_use]
     pub fn transactions(
         &self,
@@ -78,8 +78,8 @@ impl State {
         Unresolved { pending: self.transactions.len() - parked, parked }
     }
 
-    /// Transactions whose producers are to be asked at `now`, at most `limit`, the longest due
-    /// first, of the topics that are wanted.
+    /// Up to `limit` transactions whose check is due at `now`, most overdue first, of the topics
+    /// that pass `wanted`.
     #[must_use]
     pub fn checks_due(
         &self,
@@ -98,7 +98,7 @@ impl State {
         due.into_iter().filter_map(|(_, number)| self.transaction(number)).collect()
     }
 
-    /// When the next producer is to be asked, for a topic that is wanted.
+    /// The time of the next transaction check among the topics that pass `wanted`.
     #[must_use]
     pub fn next_check(&self, wanted: impl Fn(&Topic) -> bool) -> Option<Timestamp> {
         let topics = self.transactions.checks();

@@ -1,4 +1,4 @@
-//! Which consumer groups a deletion would take messages from.
+//! Counts the unconsumed messages that a deletion would remove, per consumer group.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Users and their policies. The state keeps them; the gateway evaluates them.
+//! The replicated users and their policies. The state stores them; the gateway evaluates them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,7 +14,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Users {
     by_name: BTreeMap<String, Arc<Record>>,
-    /// Of all records, encoded.
+    /// Total encoded size of all records.
     bytes: usize,
 }
 
@@ -26,7 +26,7 @@ impl Users {
         Ok(Self { by_name: by_name.collect(), bytes })
     }
 
-    /// Leaves the secret keys out: more users may see a digest than a key.
+    /// Omits the secret keys, because a digest is visible to more users than a key is.
     pub(super) fn fold(&self, fold: Fold) -> Fold {
         self.by_name.values().fold(fold, |fold, record| {
             let mut record = Record::clone(record);
@@ -54,7 +54,7 @@ impl State {
         if record.version <= current {
             return Outcome::Done;
         }
-        // Only a change that adds is refused: a user can always be disabled or deleted.
+        // Only a change that adds bytes is rejected: a user can always be disabled or deleted.
         let bytes = self.users.bytes - freed + record.encoded_len();
         let is_enabled = record.account.as_ref().is_some_and(|account| !account.disabled);
         if is_enabled && bytes > ALL_USERS_BYTES.max(self.users.bytes) {

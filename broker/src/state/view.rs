@@ -1,4 +1,4 @@
-//! What the leader asks of the state.
+//! Read-only queries on topics, queues, consumer progress and deliveries.
 
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
@@ -7,12 +7,12 @@ use super::{QueueEntry, State, TopicState};
 use crate::command::GroupConfig;
 use crate::kv::{self, ConsumerGroupId, TopicId};
 
-/// Where a consumer group stands in a queue. `committed <= next <= max`.
+/// A consumer group's progress in a queue. `committed <= next <= max`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueProgress {
     pub queue: QueueId,
     pub min: QueueOffset,
-    /// Where the queue ends.
+    /// The queue's end offset.
     pub max: QueueOffset,
     /// The first offset that was neither delivered nor filtered out.
     pub next: QueueOffset,
@@ -25,23 +25,23 @@ pub struct QueueProgress {
 }
 
 impl QueueProgress {
-    /// Messages that are not consumed yet, filtered ones among them.
+    /// Unconsumed messages, including those that a filter would skip.
     #[must_use]
     pub fn lag(&self) -> u64 {
         self.max.0 - self.next.0 + u64::from(self.in_flight) + u64::from(self.waiting)
     }
 }
 
-/// A delivery whose invisible duration has ended.
+/// A delivery whose invisible duration has expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DueDelivery {
     pub queue: QueueId,
     pub offset: QueueOffset,
     pub delivery: u64,
-    /// Of the delivery that has ended; the next one is one more. 0 for a message that waits.
+    /// The attempt number of the expired delivery; the next is one higher. 0 for a waiting message.
     pub attempt: u32,
     pub due: Timestamp,
-    /// Hash of its message group, where order matters.
+    /// Hash of the message group, for ordered deliveries.
     pub block: Option<u64>,
 }
 
@@ -57,16 +57,17 @@ fn due_delivery((queue, offset, record): (QueueId, QueueOffset, &Record)) -> Due
     }
 }
 
-/// A client holds auto-renewed deliveries in a queue.
+/// A client's auto-renewed deliveries in one queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Holding {
     pub group: ConsumerGroup,
     pub topic: Topic,
     pub queue: QueueId,
     pub client: ClientId,
-    /// When the first of them ends.
+    /// The earliest deadline among them.
     pub due: Timestamp,
-    /// As given: what was handed out before, and never renewed, is in doubt.
+    /// The caller's value for this client. Earlier deliveries that were never renewed are
+    /// unconfirmed.
     pub trusted_since: Timestamp,
 }
 
@@ -167,8 +168,8 @@ impl State {
         Ok(Some(QueueOffset(low)))
     }
 
-    /// Messages of a topic that are kept and carry a key with this hash, the newest stretch of the log first, at
-    /// most `limit`. Hashes can collide: compare the keys.
+    /// Up to `limit` retained messages of a topic that have a key with this hash, newest range of
+    /// the log first. Hashes can collide, so compare the keys.
     ///
     /// # Errors
     /// The store failed.
@@ -187,8 +188,8 @@ impl State {
         }
     }
 
-    /// The first offset that is kept and that the consumer group was not given yet. 0 for a queue
-    /// that is not known.
+    /// The first retained offset that was not delivered to the consumer group yet. 0 for an unknown
+    /// queue.
     #[must_use]
     pub fn next_offset(&self, group: &ConsumerGroup, topic: &Topic, queue: QueueId) -> QueueOffset {
         let min = self.topic(topic).and_then(|t| t.head(queue)).map_or(QueueOffset(0), |h| h.min);
@@ -198,8 +199,8 @@ impl State {
         }
     }
 
-    /// Where the consumer group stands in a queue; `None` when there is no such topic or queue.
-    /// A consumer group that is not known stands at the beginning.
+    /// The consumer group's progress in a queue; `None` if there is no such topic or queue. An
+    /// unknown consumer group is at the beginning.
     #[must_use]
     pub fn progress(
         &self,
@@ -212,7 +213,7 @@ impl State {
         progress_in(state, subscription, queue)
     }
 
-    /// The same for every queue of every topic that the consumer group was given anything of.
+    /// The consumer group's progress in every queue of every topic that it subscribes to.
     pub fn all_progress(
         &self,
         group: &ConsumerGroup,
@@ -228,8 +229,9 @@ impl State {
         })
     }
 
-    /// Queues that hold messages which the consumer group was not given yet, and which it can be
-    /// given: see [`super::limits::IN_FLIGHT_PER_QUEUE`]. Ascending from `from`, then from 0.
+    /// Queues that have undelivered messages for the consumer group, and in-flight capacity for
+    /// them (see [`super::limits::IN_FLIGHT_PER_QUEUE`]). Ascending from `from`, then wrapping to
+    /// 0.
     pub fn backlogged(
         &self,
         group: &ConsumerGroup,
@@ -246,7 +248,7 @@ impl State {
         })
     }
 
-    /// Whether a pop would find anything at `now`, in one queue or in any of the topic.
+    /// Whether a pop would find a message at `now`, in one queue or in any queue of the topic.
     #[must_use]
     pub fn has_anything(
         &self,
@@ -265,8 +267,8 @@ impl State {
         fresh || self.due_in(group, topic, now).any(|due| queue.is_none_or(|q| q == due.queue))
     }
 
-    /// Deliveries that have ended at `now`, the longest ended first, at most `limit`; of one queue
-    /// or of any. They stay until they are delivered again.
+    /// Up to `limit` deliveries that have expired at `now`, oldest deadline first, in one queue or
+    /// in all. They stay listed until they are redelivered.
     #[must_use]
     pub fn due(
         &self,
@@ -303,16 +305,16 @@ impl State {
         self.subscriptions.get(group, topic)?.in_flight.next_due_below(served)
     }
 
-    /// When the next delivery of a consumer group on a topic ends; in the past when there is one
-    /// to be delivered again.
+    /// The next delivery deadline of a consumer group on a topic. In the past if a redelivery is
+    /// due.
     #[must_use]
     pub fn next_due(&self, group: &ConsumerGroup, topic: &Topic) -> Option<Timestamp> {
         let (group, topic) = self.ids(group, topic)?;
         self.subscriptions.get(group, topic)?.in_flight.next_due()
     }
 
-    /// The first `most` messages of a block that are not acknowledged, in order: what is delivered, and
-    /// what waits for it.
+    /// The first `most` unacknowledged messages of a block, in order: the delivered ones and those
+    /// waiting for them.
     #[must_use]
     pub fn block_of(
         &self,
@@ -332,7 +334,7 @@ impl State {
         held.take(most).map(due_delivery).collect()
     }
 
-    /// Whether a message of the block is in flight, or waits.
+    /// Whether any message of the block is in flight or waiting.
     #[must_use]
     pub fn is_held(
         &self,
@@ -346,7 +348,7 @@ impl State {
         subscription.is_some_and(|s| s.in_flight.blocks.get(queue, block).is_some())
     }
 
-    /// Whether a receive call of this attempt would get what an earlier one got.
+    /// Whether a receive call with this attempt id would replay an earlier call's messages.
     #[must_use]
     pub fn is_repeated(
         &self,
@@ -362,23 +364,23 @@ impl State {
         subscription.in_flight.of_attempt(attempt_id, slot).next().is_some()
     }
 
-    /// Every consumer group and topic with a delivery that has ended at `now`.
+    /// Every consumer group and topic with a delivery that has expired at `now`.
     pub fn all_due(&self, now: Timestamp) -> impl Iterator<Item = (&ConsumerGroup, &Topic)> {
         self.subscriptions
             .due(now)
             .map(|((group, topic), _)| (self.groups.name(group), self.topics.get(topic).name()))
     }
 
-    /// The earliest end of any delivery in flight.
+    /// The earliest deadline of any in-flight delivery.
     #[must_use]
     pub fn earliest_due(&self) -> Option<Timestamp> {
         self.subscriptions.next_due()
     }
 
-    /// Clients and queues with auto-renewed deliveries that end at `until` or before: what to
-    /// propose a `Renew` for, if the client lives. At most `limit`. Deliveries that may never have
-    /// reached their client are left out; `trusted_since` says for each client from when on its
-    /// deliveries are known to have been answered.
+    /// Up to `limit` clients and queues with auto-renewed deliveries that expire at or before
+    /// `until`. Each needs a `Renew` if its client is alive. Unconfirmed deliveries are left out:
+    /// `trusted_since` returns the time from which a client's receive responses are known to have
+    /// been sent.
     #[must_use]
     pub fn holdings(
         &self,
@@ -399,7 +401,7 @@ impl State {
                 }
                 let trusted = trusted_since(self.subscriptions.client(record.client));
                 if !delivery.is_doubtful(trusted) {
-                    // The first one seen is the one that ends first.
+                    // The first one visited has the earliest deadline.
                     let place = (group, topic, queue, record.client);
                     found.entry(place).or_insert((delivery.due, trusted));
                 }
@@ -459,7 +461,7 @@ fn progress_in(
 ) -> Option<QueueProgress> {
     let head = topic.head(queue)?;
     let progress = subscription.map(|s| s.of(queue)).unwrap_or_default();
-    // What is not kept any more counts as consumed.
+    // Expired messages count as consumed.
     let next = progress.next.max(head.min);
     let committed = subscription.map_or(head.min, |s| s.committed(queue)).max(head.min);
     assert!(

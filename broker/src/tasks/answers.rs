@@ -1,4 +1,4 @@
-//! Takes back answers that were lost with their access point.
+//! The leader task that releases the messages of responses lost with their access point.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,7 +6,7 @@ use crate::ops::Broker;
 
 const EVERY: Duration = Duration::from_millis(500);
 
-/// Looks for access points that are gone, until dropped.
+/// Checks for lost access points until dropped.
 pub(super) async fn take_back(broker: Arc<Broker>) {
     loop {
         tokio::time::sleep(EVERY).await;

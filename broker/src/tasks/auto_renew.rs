@@ -1,4 +1,5 @@
-//! Keeps deliveries of living clients invisible: one renewal for each client and queue.
+//! The leader task that keeps the deliveries of live clients invisible, with one renewal per client
+//! and queue.
 
 use std::{
     sync::Arc,
@@ -17,14 +18,16 @@ use crate::{
 };
 
 const EVERY: Duration = Duration::from_secs(5);
-/// What ends within this is renewed now: what is held for 15 s already. Several rounds may fail
-/// before it is too late, and what was renewed once outlives a change of leaders, see `ops/doubt`.
+/// Deliveries that expire within this time are renewed, which is after 15 s in flight. Several
+/// rounds may fail before they expire, and a delivery renewed once survives a leader change; see
+/// `Doubts`.
 const AHEAD: Duration = Duration::from_secs(45);
-/// A client that has not read an answer for so long has nothing new renewed: see `ops/doubt`.
+/// No new delivery is renewed for a client that has left a response unread for this long; see
+/// `Doubts`.
 const SLOW_ANSWER: Duration = Duration::from_secs(5);
-/// Renewals proposed in one round. What is left over is the first of the next round.
+/// Maximum renewals per round. The remainder comes first in the next round.
 const MOST: usize = 10_000;
-/// Renewals on their way at a time.
+/// Maximum concurrent renewals.
 const AT_ONCE: usize = 64;
 const PROPOSAL_WAIT: Duration = Duration::from_secs(5);
 
@@ -42,13 +45,13 @@ pub(super) async fn run(broker: Arc<Broker>) {
 
 async fn round(broker: &Arc<Broker>, leading_since: Instant) {
     let now = Instant::now();
-    // A new leader has not heard of everybody yet.
+    // A new leader has not seen all clients yet.
     let indulgent = now.saturating_duration_since(leading_since) < SILENCE;
     let lives = |client: &ClientId| indulgent || broker.clients().heard_of(client, now);
     renew_all(broker, broker.view().now().plus(AHEAD), lives).await;
 }
 
-/// Renews what ends until then, for clients that live.
+/// Renews the deliveries of live clients that expire by `until`.
 pub(super) async fn renew_all(
     broker: &Arc<Broker>,
     until: Timestamp,

@@ -1,4 +1,4 @@
-//! Lets go of what silent clients hold.
+//! The leader task that expires timed-out clients and releases their deliveries.
 
 use std::{
     sync::Arc,
@@ -11,7 +11,7 @@ use crate::ops::Broker;
 
 const EVERY: Duration = Duration::from_secs(5);
 
-/// Looks for clients that nobody heard of, until dropped.
+/// Checks for timed-out clients until dropped.
 pub(super) async fn expire(broker: Arc<Broker>) {
     loop {
         tokio::time::sleep(EVERY).await;

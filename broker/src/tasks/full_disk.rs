@@ -1,5 +1,5 @@
-//! Hands leadership over to a replica with space while this node's disk is full: the group can take
-//! messages as long as a majority can.
+//! Transfers leadership to a replica with space while this node's disk is full, so that the group
+//! accepts messages as long as a majority can.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +7,7 @@ use tracing::{debug, info};
 
 use crate::ops::Broker;
 
-/// Between two looks.
+/// Interval between checks.
 const EVERY: Duration = Duration::from_secs(1);
 
 /// Runs until dropped.
@@ -20,7 +20,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
                     info!(%leader, "the disk is full: leadership transferred");
                     break;
                 }
-                // One that was replaced has most space, and lags; another one is drained.
+                // The candidate may be drained, or a replacement that has the most space but lags.
                 Err(error) => debug!(%error, %successor, "leadership not handed over"),
             }
         }

@@ -1,4 +1,4 @@
-//! Raises the group's feature level once all its members understand more.
+//! Raises the group's feature level once all its members support a higher one.
 
 use std::{
     sync::Arc,
@@ -12,7 +12,7 @@ use crate::{
     ops::Broker,
 };
 
-/// Between two looks.
+/// Interval between checks.
 const EVERY: Duration = Duration::from_secs(1);
 const PROPOSAL_WAIT: Duration = Duration::from_secs(5);
 
@@ -23,7 +23,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
             let raise = Command::RaiseLevel(RaiseLevel { level });
             match broker.propose(&raise, Instant::now() + PROPOSAL_WAIT).await {
                 Ok(_) => info!(level, "all replicas are upgraded: feature level raised"),
-                // Somebody else leads, or the log is full: the next look tries again.
+                // Leadership was lost, or the log is full; the next round retries.
                 Err(error) => debug!(%error, level, "feature level not raised"),
             }
         }

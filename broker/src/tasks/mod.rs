@@ -1,4 +1,4 @@
-//! What the leader does on its own: look at the state, propose, sleep. Runs while it leads.
+//! Starts the leader's background tasks, each of which reads the state, proposes and sleeps.
 
 mod answers;
 mod auto_renew;
@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 
 use crate::ops::Broker;
 
-/// Starts all of them; they end when `duties` is shut down.
+/// Starts all leader tasks. They end when `duties` is shut down.
 pub fn start(broker: &Arc<Broker>, duties: &mut JoinSet<()>) {
     duties.spawn(answers::take_back(Arc::clone(broker)));
     duties.spawn(auto_renew::run(Arc::clone(broker)));
@@ -37,7 +37,7 @@ pub fn start(broker: &Arc<Broker>, duties: &mut JoinSet<()>) {
     duties.spawn(async move { waiting.watch_due_times(|| view.now()).await });
 }
 
-/// Renews every delivery that ends until then, whoever holds it.
+/// Renews every delivery that expires by `until`, whether or not its client is alive.
 pub async fn renew_until(broker: &Arc<Broker>, until: Timestamp) {
     auto_renew::renew_all(broker, until, |_| true).await;
 }

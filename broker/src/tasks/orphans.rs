@@ -1,7 +1,7 @@
-//! Has producers asked about transactions that they have not ended, when it is time.
+//! The leader task that sends transaction checks when they are due.
 //!
-//! Sleeps until the next check is due. Where no producer is there to be asked, nothing is
-//! recorded: the task looks again when one appears.
+//! It sleeps until the next check is due. If no producer is connected, nothing is recorded, and the
+//! task tries again when one appears.
 
 use std::{
     collections::HashMap,
@@ -19,16 +19,17 @@ use crate::{
     state::Transaction,
 };
 
-/// Transactions in one round. What is left over is the first of the next round.
+/// Maximum transactions per round. The remainder comes first in the next round.
 const MOST: usize = 256;
-/// Producers of a topic that are known and do not listen may have another stream soon.
+/// Backoff for a topic whose producers are unreachable; they may reconnect soon.
 const DEAF_PAUSE: Duration = Duration::from_secs(2);
-/// Without any producer only age can change something; a producer that appears is noticed at once.
+/// Backoff for a topic without producers, where only age can change anything. A new producer ends
+/// it at once.
 const NOBODY_PAUSE: Duration = Duration::from_secs(60);
-/// Before what could not be recorded is tried again.
+/// Delay before retrying after a failed proposal.
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 
-/// Asks until dropped.
+/// Sends checks until dropped.
 pub(super) async fn run(broker: Arc<Broker>) {
     if Bug::B34.is_sown() && broker.view().next_check(|_| true).is_some() {
         return;
@@ -66,7 +67,7 @@ async fn round(broker: &Broker, quiet: &mut Quiet) -> Result<(), Error> {
     Ok(())
 }
 
-/// Topics that nobody can be asked about for now.
+/// Topics whose checks are paused, because no producer can be reached.
 #[derive(Debug, Default)]
 struct Quiet {
     topics: HashMap<Topic, (Unheard, Instant)>,
@@ -85,7 +86,7 @@ impl Quiet {
         self.topics.extend(unheard.into_iter().map(|(topic, why)| (topic, (why, until(why)))));
     }
 
-    /// Forgets those whose pause is over, or whose first producer has appeared.
+    /// Resumes the topics whose pause is over, or whose first producer has appeared.
     fn end(&mut self, broker: &Broker, now: Instant) {
         self.topics.retain(|topic, (why, until)| {
             let appeared = *why == Unheard::Nobody && !broker.producers(topic).is_empty();
@@ -93,7 +94,7 @@ impl Quiet {
         });
     }
 
-    /// When the first pause is over, if it is `now`.
+    /// The log time at which the first pause ends, given the current log time `now`.
     fn ends(&self, now: Timestamp) -> Option<Timestamp> {
         let first = self.topics.values().map(|(_, until)| *until).min()?;
         Some(now.plus(first.saturating_duration_since(Instant::now())))

@@ -1,5 +1,5 @@
-//! Tells the other broker groups of a topic which consumer groups read it here, so that their lag,
-//! their starting offsets and the removal of the topic take those groups into account.
+//! Shares this broker group's subscriptions with the other broker groups of a topic, so that lag,
+//! starting offsets and topic removal there account for those consumer groups.
 
 use std::{
     collections::{BTreeMap, HashSet},

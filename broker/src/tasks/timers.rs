@@ -1,7 +1,7 @@
-//! Delivers delayed messages when their time has come.
+//! The leader task that delivers delayed messages when they are due.
 //!
-//! The task only says when to look: which messages are due is decided by log time where the
-//! command is applied, so that nothing is delivered early whatever a clock shows.
+//! The task only decides when to propose. The state machine decides by log time which messages are
+//! due, so none is delivered early, whatever a clock shows.
 
 use std::{
     sync::Arc,
@@ -16,16 +16,17 @@ use crate::{
     ops::{Broker, unexpected},
 };
 
-/// Messages in one command: well under a millisecond of applying.
+/// Maximum messages per command, which takes well under a millisecond to apply.
 const MOST: u32 = 500;
 const PROPOSAL_WAIT: Duration = Duration::from_secs(5);
-/// Before what could not be proposed is tried again.
+/// Delay before retrying after a failed proposal.
 const FAILURE_PAUSE: Duration = Duration::from_millis(20);
-/// Clocks are set, and a sleep does not see that: no message is later than this because of it.
+/// Maximum sleep. A sleep does not notice when the clock is set, so this bounds the resulting
+/// lateness.
 const LONGEST_SLEEP: Duration = Duration::from_millis(500);
-/// Before asking again when log time turned out to be behind what was expected of it.
+/// Delay before retrying when log time was behind its estimate.
 const EARLY_PAUSE: Duration = Duration::from_millis(5);
-/// A delivery that is later than this with a leader is worth a line in the log, now and then.
+/// Lateness above which the leader logs a rate-limited warning.
 const LATE: Duration = Duration::from_secs(1);
 const COMPLAIN_EVERY: Duration = Duration::from_secs(10);
 
@@ -55,8 +56,8 @@ struct Task {
 }
 
 impl Task {
-    /// One command, and the pause that keeps a mountain of due messages from taking the log from
-    /// everybody else.
+    /// Proposes one command, then pauses so that a backlog of due messages cannot monopolise the
+    /// log.
     async fn fire(&mut self) {
         let started = Instant::now();
         let fire = Command::Fire(Fire { most: MOST });
@@ -77,7 +78,8 @@ impl Task {
                 tokio::time::sleep_until((started + share).into()).await;
             }
             Ok(other) => unexpected(&other),
-            // Somebody else leads, or the log is full: this node looks again as long as it leads.
+            // Leadership was lost, or the log is full; the task retries while this node is the
+            // leader.
             Err(error) => {
                 debug!(%error, "due messages not delivered yet");
                 tokio::time::sleep(FAILURE_PAUSE).await;

@@ -21,7 +21,7 @@ async fn an_acknowledged_message_does_not_come_again_and_a_repeated_ack_is_fine(
         assert_eq!(acked.entries[0].message_id, "id");
         assert_eq!(acked.entries[0].status.as_ref().unwrap().code, OK);
     }
-    // The handle names nothing any more that could become visible.
+    // The handle no longer refers to a delivery that could become visible.
     let changed = client.change_invisible("g", &received.messages[0], Duration::ZERO).await;
     assert_eq!(changed.status.unwrap().code, 40013);
     assert_eq!(client.receive(poll("g", "t")).await.status.code, MESSAGE_NOT_FOUND);

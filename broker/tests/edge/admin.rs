@@ -1,4 +1,4 @@
-//! Administration.
+//! The admin service: topics, consumer groups, progress and cluster status.
 
 use proto::{
     admin::{

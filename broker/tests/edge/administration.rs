@@ -1,4 +1,4 @@
-//! Deleting, shrinking, switching off and bounding.
+//! Admin changes: deletion, shrinking, disabling groups, quotas, retention and live settings.
 
 use std::time::{Duration, Instant};
 
@@ -37,7 +37,7 @@ async fn put(client: &Client, topic: &str, queues: u32, permission: Permission) 
     assert_eq!(answer.error, None);
 }
 
-/// How a change was refused; `None` when it was made.
+/// The outcome of a refused change; `None` if it succeeded.
 async fn change(client: &Client, change: Change) -> Option<Fate> {
     let request = ChangeRequest { change: Some(change) };
     let answer = client.admin().change(request).await.unwrap().into_inner();
@@ -98,7 +98,7 @@ async fn queues_that_a_topic_loses_are_read_to_their_end() {
         client.sent(&[in_queue("t", &format!("id-{queue}"), queue)]).await;
     }
     put(&client, "t", 1, Permission::ReadWrite).await;
-    // A queue that takes nothing any more is replaced.
+    // A send to a closed queue goes to another one.
     let sent = client.sent(&[in_queue("t", "late", 3)]).await;
     assert_eq!(sent.entries[0].offset, 1);
 
@@ -155,7 +155,7 @@ async fn a_group_is_switched_off_and_on_and_deleted() {
     node.stop().await;
 }
 
-/// The answer to the first attempt may have been lost.
+/// The response to the first attempt may have been lost.
 #[tokio::test]
 async fn what_is_not_there_is_deleted_already() {
     let node = node().await;

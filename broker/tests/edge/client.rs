@@ -1,4 +1,4 @@
-//! The calls of an official client, with their shortest spelling.
+//! A minimal test client that makes the calls of an official one.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -25,7 +25,7 @@ use tonic::{
 pub(crate) const OK: i32 = 20000;
 pub(crate) const MESSAGE_NOT_FOUND: i32 = 40401;
 
-/// What a producer or consumer of the application would be.
+/// Stands in for an application's producer or consumer.
 #[derive(Clone)]
 pub(crate) struct Client {
     pub(crate) rpc: MessagingServiceClient<Channel>,
@@ -33,7 +33,7 @@ pub(crate) struct Client {
     pub(crate) id: String,
 }
 
-/// Everything that one ReceiveMessage answered.
+/// The full response to one ReceiveMessage.
 #[derive(Debug)]
 pub(crate) struct Received {
     pub(crate) status: Status,
@@ -102,7 +102,7 @@ impl Client {
         Self::over(Endpoint::from_shared(format!("http://{addr}")).unwrap(), id).await
     }
 
-    /// The same with so many bytes on their way at most.
+    /// Connects with a flow-control window of `bytes`.
     pub(crate) async fn connect_with_window(addr: SocketAddr, id: &str, bytes: u32) -> Client {
         let endpoint = Endpoint::from_shared(format!("http://{addr}")).unwrap();
         Self::over(endpoint.initial_stream_window_size(bytes), id).await
@@ -140,14 +140,14 @@ impl Client {
         self.rpc.clone().send_message(request).await.unwrap().into_inner()
     }
 
-    /// Sends what must be taken in.
+    /// Sends messages and asserts that they are accepted.
     pub(crate) async fn sent(&self, messages: &[Message]) -> SendMessageResponse {
         let response = self.send(messages).await;
         assert_eq!(response.status.as_ref().unwrap().code, OK, "{response:?}");
         response
     }
 
-    /// Introduces itself as a consumer of one topic; what it is told.
+    /// Announces this client as a consumer of one topic, and returns the server's response.
     pub(crate) async fn announce(
         &self,
         group: &str,
@@ -180,7 +180,7 @@ impl Client {
         finish(self.begin(poll).await).await
     }
 
-    /// Receives until there are so many messages, in the order of arrival.
+    /// Receives until there are `count` messages, in arrival order.
     pub(crate) async fn receive_all(&self, group: &str, topic: &str, count: usize) -> Vec<Message> {
         let mut all = Vec::new();
         while all.len() < count {
@@ -236,7 +236,7 @@ impl Client {
 
 pub(crate) type ReceiveItem = proto::v2::ReceiveMessageResponse;
 
-/// Reads an answer to its end: status, messages, time of delivery, in this order.
+/// Reads a response to its end: status, messages and delivery timestamp, in this order.
 pub(crate) async fn finish(mut stream: Streaming<ReceiveItem>) -> Received {
     let mut status = None;
     let mut messages = Vec::new();

@@ -1,4 +1,4 @@
-//! The wall clock of one test, which may be set. All others are right.
+//! A wall clock that one test can set ahead without affecting the others.
 
 use std::{
     sync::{Mutex, OnceLock},
@@ -11,12 +11,12 @@ use proto::{
 };
 use tokio::runtime::{Handle, Id};
 
-/// What the machine's clock showed when the first clock was set.
+/// The real time when the first test set its clock.
 static BEGINNING: OnceLock<(Timestamp, Instant)> = OnceLock::new();
-/// By whose runtime a clock is looked at: each test has its own, and its node runs on it.
+/// Clock offsets by runtime: each test has its own, and its node runs on it.
 static SET: Mutex<Vec<(Id, Duration)>> = Mutex::new(Vec::new());
 
-/// From now on the clock of this test shows so much more than it should.
+/// Sets this test's clock ahead of the real time.
 pub(crate) fn set_ahead(by: Duration) {
     BEGINNING.get_or_init(|| (wall_now(), Instant::now()));
     let here = Handle::current().id();

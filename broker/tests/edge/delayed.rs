@@ -1,4 +1,4 @@
-//! Delayed sends and RecallMessage: when they appear, what the handle is good for, what is refused.
+//! Delayed sends and RecallMessage: delivery times, recall handles and rejections.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ fn ahead(seconds: u64) -> Timestamp {
     wall_now().plus(Duration::from_secs(seconds))
 }
 
-/// Sends one delayed message; its recall handle.
+/// Sends one delayed message, and returns its recall handle.
 async fn sent(client: &Client, message: Message) -> String {
     let response = client.sent(&[message]).await;
     let handle = response.entries[0].recall_handle.clone();
@@ -37,7 +37,7 @@ async fn sent(client: &Client, message: Message) -> String {
     handle
 }
 
-/// The code and the message id of the answer.
+/// Returns the code and the message id of the response.
 async fn recall(client: &Client, topic: &str, handle: &str) -> (i32, String) {
     let topic = Some(resource(topic));
     let request = client.request(RecallMessageRequest { topic, recall_handle: handle.into() });
@@ -85,7 +85,7 @@ async fn a_recalled_message_never_appears_and_the_others_do() {
     let response = client.sent(&batch).await;
     let handles: Vec<String> =
         response.entries.iter().map(|entry| entry.recall_handle.clone()).collect();
-    // From another client, as the handle says everything.
+    // Another client can recall it, because the handle is self-contained.
     let other = node.client("other").await;
     for _ in 0..2 {
         let answer = recall(&other, "t", &handles[1]).await;
@@ -154,8 +154,8 @@ async fn delayed_messages_and_recalls_survive_a_restart() {
     node.stop().await;
 }
 
-/// Nobody is there when they are due. Afterwards they come in the order of their times, and of their
-/// sending where those are equal, and leave the log to others for most of the time.
+/// The broker is down when they are due. Afterwards they are delivered by due time, then in send
+/// order, and rate-limited so that they do not monopolise the log.
 #[tokio::test]
 async fn what_an_outage_left_behind_comes_in_order_and_no_faster_than_allowed() {
     const COUNT: u64 = 1200;
@@ -197,7 +197,7 @@ async fn what_an_outage_left_behind_comes_in_order_and_no_faster_than_allowed() 
     node.stop().await;
 }
 
-/// Every message of the topic that is listed, two at a time, as bodies are told apart by ids.
+/// Lists all delayed messages of the topic, in pages of two.
 async fn listed(client: &Client, within: (u64, u64)) -> Vec<Timer> {
     let (mut all, mut from) = (Vec::new(), TimerPlace { due_ms: within.0, number: 0 });
     loop {

@@ -1,4 +1,4 @@
-//! Filters: which messages a consumer group is handed, and what it is spared.
+//! Filters: which messages are delivered to a consumer group, and which are skipped.
 
 use proto::{
     admin::{QueryMessagesRequest, query_messages_request},
@@ -30,7 +30,7 @@ fn priced(topic: &str, price: usize) -> Message {
     message
 }
 
-/// Bodies of everything that the filter lets through, until nothing is left.
+/// Receives until nothing is left, and returns the bodies that match the filter.
 async fn drain(client: &Client, poll: &ReceiveMessageRequest, count: usize) -> BTreeSet<usize> {
     let mut found = BTreeSet::new();
     while found.len() < count {

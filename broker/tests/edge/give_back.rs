@@ -1,5 +1,5 @@
-//! Answers that do not reach their client: what they carried is there again, and nothing else is
-//! touched.
+//! Responses that do not reach their client: their messages are released, and no others are
+//! affected.
 
 use std::{
     collections::BTreeSet,
@@ -14,9 +14,9 @@ use crate::{
     harness::{Node, SOON, eventually, within},
 };
 
-/// Larger than what is written ahead of a client that reads slowly.
+/// Larger than the data buffered for a client that reads slowly.
 const LARGE: usize = 60_000;
-/// Messages in an answer that cannot be written ahead.
+/// Messages in a response that is too large to be buffered.
 const MANY: usize = 20;
 
 /// A poll as push consumers make it.
@@ -49,7 +49,7 @@ fn system(message: &v2::Message) -> &v2::SystemProperties {
     message.system_properties.as_ref().unwrap()
 }
 
-/// Begins to read an answer, and gives it up after the first message.
+/// Starts to read a response, and abandons it after the first message.
 async fn give_up_in_the_middle(client: &Client, poll: ReceiveMessageRequest) {
     let mut answer = client.begin(poll).await;
     let status = within("the status", answer.next()).await.unwrap().unwrap();
@@ -60,7 +60,7 @@ async fn give_up_in_the_middle(client: &Client, poll: ReceiveMessageRequest) {
     within("a message", answer.next()).await.unwrap().unwrap();
 }
 
-/// Every answer was settled.
+/// Waits until no response is unconfirmed.
 async fn nothing_is_on_its_way(node: &Node) {
     eventually("no answer is on its way", || async {
         (node.server().broker().answers_on_their_way() == 0).then_some(())
@@ -76,7 +76,7 @@ async fn an_answer_that_is_given_up_in_the_middle_is_there_again_at_once() {
     give_up_in_the_middle(&gone, renewed("g")).await;
     let again = within("all of it comes again", stays.receive_all("g", "t", MANY)).await;
     let attempts: Vec<_> = again.iter().map(|m| system(m).delivery_attempt.unwrap()).collect();
-    // What went out may have been seen; the rest was not attempted.
+    // Messages that were written may have been seen; the rest do not count as attempted.
     assert!(attempts.iter().all(|attempt| [1, 2].contains(attempt)), "{attempts:?}");
     assert!(attempts.contains(&1) && attempts.contains(&2), "{attempts:?}");
     nothing_is_on_its_way(&node).await;
@@ -102,7 +102,7 @@ async fn a_long_worker_beside_polls_that_it_gives_up_keeps_its_message() {
     send_large(&client, 0, 1).await;
     let mine = client.receive(renewed("g")).await;
     assert_eq!(mine.messages.len(), 1);
-    // It gives up polls that wait, and one that is being answered.
+    // The client cancels waiting polls, and one whose response is being written.
     for _ in 0..5 {
         drop(client.begin(renewed("g")).await);
     }
@@ -143,7 +143,7 @@ async fn order_is_kept_over_answers_that_are_given_up() {
     node.stop().await;
 }
 
-/// A call that was held up on its way comes after the one that repeated it.
+/// A delayed call arrives after its own retry.
 #[tokio::test]
 async fn a_late_call_takes_nothing_from_the_client_that_asked_again() {
     let node = Node::start().await;
@@ -171,7 +171,7 @@ async fn many_polls_that_are_given_up_lose_nothing_and_repeat_nothing() {
     const POLLS: usize = 40;
     let node = Node::start().await;
     let (nervous, producer) = (node.client("nervous").await, node.client("p").await);
-    // Polls are given up while messages come in, at every moment that there is.
+    // Polls are cancelled at varying moments while messages arrive.
     let polls: FuturesUnordered<_> = (0..POLLS)
         .map(|n| {
             let nervous = nervous.clone();
@@ -193,7 +193,7 @@ async fn many_polls_that_are_given_up_lose_nothing_and_repeat_nothing() {
     });
     let kept: Vec<v2::Message> = kept.into_iter().flatten().collect();
     nothing_is_on_its_way(&node).await;
-    // What had been written to the last byte when it was given up takes its invisible duration.
+    // A response that was fully written before the cancellation waits out its invisible duration.
     let start = Instant::now();
     let mut rest = Vec::new();
     while kept.len() + rest.len() < MESSAGES && start.elapsed() < 2 * SOON {

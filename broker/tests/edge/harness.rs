@@ -1,4 +1,4 @@
-//! A broker on ports of its own, in a directory of its own.
+//! A test broker with its own ports and directory.
 
 use std::{
     future::Future,
@@ -21,9 +21,9 @@ use tokio::{
 
 use crate::client::Client;
 
-/// Everything that should happen happens within this.
+/// Timeout for anything that a test waits for.
 pub(crate) const SOON: Duration = Duration::from_secs(10);
-/// Between two looks at a condition.
+/// Poll interval for a condition.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 pub(crate) struct Node {
@@ -33,12 +33,12 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// A group of one that creates topics on use, and leads.
+    /// Starts a single-node group that auto-creates topics, and waits until it is the leader.
     pub(crate) async fn start() -> Node {
         Node::with(|_| ()).await
     }
 
-    /// The same with other settings.
+    /// The same with modified settings.
     pub(crate) async fn with(change: impl FnOnce(&mut Config)) -> Node {
         let dir = tempfile::tempdir().unwrap();
         let mut config = config(dir.path());
@@ -57,7 +57,7 @@ impl Node {
         Client::connect(self.server.client_addr(), id).await
     }
 
-    /// One to which little is written before it reads.
+    /// A client with a small flow-control window.
     pub(crate) async fn slow_client(&self, id: &str) -> Client {
         Client::connect_with_window(self.server.client_addr(), id, 65_535).await
     }
@@ -70,7 +70,7 @@ impl Node {
         self.dir.path().join("data")
     }
 
-    /// One of the HTTP pages, headers included.
+    /// The response of an HTTP endpoint, including headers.
     pub(crate) async fn page(&self, path: &str) -> String {
         let mut stream = TcpStream::connect(self.server.metrics_addr().unwrap()).await.unwrap();
         let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n");
@@ -84,19 +84,19 @@ impl Node {
         self.server.stop().await;
     }
 
-    /// Stops in good order and starts again on the same directory.
+    /// Stops gracefully and starts again on the same directory.
     pub(crate) async fn restart(self) -> Node {
         self.restart_with(|_| ()).await
     }
 
-    /// The same with other settings.
+    /// The same with modified settings.
     pub(crate) async fn restart_with(self, change: impl FnOnce(&mut Config)) -> Node {
         let (mut config, dir) = self.stopped().await;
         change(&mut config);
         Node::started(config, dir).await
     }
 
-    /// The same, down for so long.
+    /// Restarts after the given downtime.
     pub(crate) async fn restart_after(self, outage: Duration) -> Node {
         let (config, dir) = self.stopped().await;
         tokio::time::sleep(outage).await;
@@ -121,21 +121,22 @@ pub(crate) fn config(dir: &Path) -> Config {
     config
 }
 
-/// An address that stays free until its node listens, and while that is down: each is given once, and
-/// its port is below those that the system hands to whoever asks for any.
+/// An address that stays free until its node listens, and while the node is down: each is returned
+/// once, and its port is below the ephemeral range.
 pub(crate) fn free_addr() -> String {
     static NEXT: AtomicU16 = AtomicU16::new(10_000);
-    // Of this process alone: its id has 22 bits at most.
+    // Unique to this process, whose id has at most 22 bits.
     let [_, a, b, c] = std::process::id().to_be_bytes();
     let own = Ipv4Addr::new(127, a + 1, b, c);
     // Three apart: a node also listens two below its port, for the VIP channel.
     let addrs =
         std::iter::repeat_with(|| format!("{own}:{}", NEXT.fetch_add(3, Ordering::Relaxed)));
-    // Not tried by binding it: a child that another test starts just then would hold it for a moment.
+    // Not probed by binding: a child process that another test spawns just then would hold it
+    // briefly.
     addrs.take(100).find(|addr| std::net::TcpStream::connect(addr).is_err()).expect("a free port")
 }
 
-/// Waits for `future`, but not for ever.
+/// Awaits `future` with a timeout.
 pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     match tokio::time::timeout(SOON, future).await {
         Ok(value) => value,
@@ -143,7 +144,7 @@ pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T 
     }
 }
 
-/// Asks again until there is something.
+/// Polls until the condition returns a value.
 pub(crate) async fn eventually<T, F: Future<Output = Option<T>>>(
     what: &str,
     mut look: impl FnMut() -> F,
@@ -158,7 +159,7 @@ pub(crate) async fn eventually<T, F: Future<Output = Option<T>>>(
     }
 }
 
-/// The value of a metric with all of these labels on a page; `None` if there is none.
+/// The value of the metric with all of these labels in a scrape; `None` if there is none.
 pub(crate) fn metric(page: &str, name: &str, labels: &[(&str, &str)]) -> Option<f64> {
     let labels: Vec<String> = labels.iter().map(|(k, v)| format!("{k}=\"{v}\"")).collect();
     let is_it = |line: &&str| {

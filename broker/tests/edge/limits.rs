@@ -1,4 +1,4 @@
-//! Messages at each limit are taken in and delivered as they were; one over is refused with its
+//! Messages at each limit are accepted and delivered unchanged; one over it is rejected with its
 //! code.
 
 use proto::{

@@ -1,4 +1,4 @@
-//! One broker in this process, asked over gRPC as official clients do.
+//! Tests of one in-process broker, called over gRPC as official clients do.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
 
 mod ack;

@@ -1,4 +1,4 @@
-//! The page that Prometheus reads, under RocketMQ's names.
+//! The Prometheus endpoint, under RocketMQ's metric names.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -60,7 +60,7 @@ async fn a_lag_is_ready_and_in_flight_until_it_is_acknowledged() {
     for (name, expected) in [("lag", 3.0), ("ready", 2.0), ("inflight", 1.0)] {
         check(&node, &format!("consumer_{name}_messages"), &PLACE, expected).await;
     }
-    // It gets older.
+    // The age increases.
     eventually("the lag has an age", || async {
         let page = node.page("/metrics").await;
         value(&page, "consumer_lag_latency", &PLACE).filter(|age| *age >= 20.0)
@@ -133,7 +133,7 @@ const METRICS: &str = include_str!("../../../docs/operations/metrics.md");
 const ALERTS: &str = include_str!("../../../docs/operations/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../docs/operations/dashboard.json");
 
-/// Names of metrics in a text, without what Prometheus adds to those of histograms.
+/// The metric names in a text, without Prometheus's histogram suffixes.
 fn names(text: &str) -> BTreeSet<String> {
     let is_part = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     let words = text.split(|c| !is_part(c));

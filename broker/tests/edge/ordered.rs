@@ -1,4 +1,4 @@
-//! Groups that keep order: who gets what while others hold what, repeats, and dead letters.
+//! FIFO consumer groups: blocking by message group, redeliveries and dead letters.
 
 use std::time::Duration;
 
@@ -147,7 +147,7 @@ async fn a_message_given_up_is_a_dead_letter_and_can_be_put_back() {
     put_group(&client, true, 3).await;
     client.sent(&[ordered("1", Some("a")), ordered("2", Some("a"))]).await;
     let first = client.receive(few(1)).await.messages;
-    // Who looks for dead letters before there are any waits for them.
+    // A poll for dead letters waits even before there are any.
     let graves = client.begin(poll("undertaker", "%DLQ%g")).await;
     assert_eq!(give_up(&client, &first[0]).await, OK);
     assert_eq!(give_up(&client, &first[0]).await, OK, "it is done");

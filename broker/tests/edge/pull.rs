@@ -1,4 +1,4 @@
-//! PullMessage and offsets: reading without taking.
+//! PullMessage and offsets: reading without consuming.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ use crate::{
 const ILLEGAL_OFFSET: i32 = 40019;
 const OFFSET_NOT_FOUND: i32 = 40404;
 
-/// Everything that one PullMessage answered.
+/// The full response to one PullMessage.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Pulled {
     pub(crate) code: i32,

@@ -1,4 +1,4 @@
-//! ReceiveMessage: what is handed out, when, and to whom.
+//! ReceiveMessage: which messages are delivered, when, and to which consumer.
 
 use std::{
     collections::BTreeSet,
@@ -126,7 +126,7 @@ async fn only_tags_that_match_exactly_are_received_and_the_rest_is_skipped() {
     assert_eq!(ids, ["1", "3", "5"]);
     client.ack("g", "t", &received.messages).await;
 
-    // Those that were not wanted count as consumed.
+    // Filtered messages count as consumed.
     client.sent(&[tagged("t", "6", "x")]).await;
     let received = client.receive(poll("g", "t")).await;
     assert_eq!(received.bodies(), ["6"]);
@@ -274,11 +274,11 @@ async fn batch_sizes_are_brought_into_range() {
 
 #[tokio::test]
 async fn a_poll_that_others_outran_finds_what_is_ready_although_its_time_to_wait_is_over() {
-    // The first to take something is held, and the other one's place in the log comes before its.
+    // The first pop is paused, so the other one enters the log before it.
     let node = Node::with(|config| config.fault.hold = "before Pop 300ms".into()).await;
     let (one, other) = (node.client("one").await, node.client("other").await);
     one.sent(&[message("t", "1", "body"), message("t", "2", "body")]).await;
-    // A client that does not wait for messages leaves only the time that its call has.
+    // A client that does not long-poll leaves only its request timeout.
     let receive = async |client: &Client| {
         let poll = poll("g", "t");
         let poll = v2::ReceiveMessageRequest { batch_size: 1, long_polling_timeout: None, ..poll };

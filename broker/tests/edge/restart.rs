@@ -1,4 +1,4 @@
-//! What a planned stop and a new start leave: everything.
+//! A graceful restart preserves all data.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What is kept no longer: by time, by bytes, for lack of space; and what is read below it.
+//! Retention by time, size and disk space, and reads below the first retained offset.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ async fn send(client: &Client, body: &str) {
     assert_eq!(client.sent(&[message("t", id, body)]).await.entries.len(), 1);
 }
 
-/// The code, the bodies, and where to go on.
+/// The code, the bodies and the next offset.
 async fn pull(client: &Client, offset: i64) -> (i32, Vec<String>, Option<i64>) {
     let queue = MessageQueue { topic: Some(resource("t")), id: 0, ..Default::default() };
     let request = PullMessageRequest {
@@ -62,7 +62,7 @@ async fn pull(client: &Client, offset: i64) -> (i32, Vec<String>, Option<i64>) {
     (code, bodies, next)
 }
 
-/// The first offset that is kept.
+/// The first retained offset.
 fn min(node: &Node) -> u64 {
     node.server().broker().view().queue_ends(&"t".parse().unwrap())[0].1.0
 }
@@ -122,7 +122,7 @@ async fn a_disk_that_is_nearly_full_refuses_sends_and_serves_the_rest() {
     assert!(config.total > 0, "the disk was looked at");
     let node = node
         .restart_with(|config| {
-            // Any disk is as full as that.
+            // Every disk exceeds this threshold.
             config.log.disk_full = 1;
         })
         .await;

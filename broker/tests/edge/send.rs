@@ -1,4 +1,4 @@
-//! SendMessage: what is taken in, and what is refused with which code.
+//! SendMessage: accepted messages, and the codes of rejected ones.
 
 use std::collections::HashMap;
 
@@ -143,7 +143,7 @@ async fn too_many_bytes_at_once_are_refused_and_nothing_is_done() {
     })
     .await;
     let client = node.client("p").await;
-    // One send alone always gets its turn; of many at once some find the budget in use.
+    // A single send is always admitted; of many concurrent ones, some find the budget exhausted.
     let many = futures::future::join_all((0..64).map(|n| {
         let client = client.clone();
         async move { client.send(&[message("t", &format!("id-{n}"), "body")]).await }

@@ -1,4 +1,4 @@
-//! Who is connected, and what renewed deliveries have to do with it.
+//! Client sessions, and their effect on auto-renewed deliveries.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::{
     harness::{Node, eventually, within},
 };
 
-/// Introduces a consumer, which stays connected as long as the stream lives.
+/// Announces a consumer, which stays connected as long as the stream lives.
 async fn introduce(client: &Client, expression: &str) -> Streaming<TelemetryCommand> {
     let subscription = Subscription {
         group: Some(resource("g")),
@@ -105,7 +105,7 @@ async fn a_living_clients_delivery_is_renewed() {
     let held = |until| broker.view().holdings(until, 10, |_| proto::Timestamp(0));
     let far = proto::Timestamp(u64::MAX);
     let due = held(far)[0].due;
-    // Renewals come 45 s before the end, which this test does not wait for: ask for one.
+    // Renewals come 45 s before expiry, which this test does not wait for, so it triggers one.
     let later = proto::clock::wall_now().plus(Duration::from_secs(61));
     assert_eq!(held(later).len(), 1, "it is due for renewal within a minute");
     broker::tasks::renew_until(broker, later).await;
@@ -125,7 +125,7 @@ async fn a_delivery_that_may_be_lost_is_not_renewed() {
     let far = proto::Timestamp(u64::MAX);
     let held = || broker.view().holdings(far, 10, |client| broker.trusted_since(client));
     let due = held()[0].due;
-    // As after the death of an access point.
+    // As after the crash of an access point.
     let id: proto::ClientId = "c".parse().unwrap();
     broker.doubt([id]);
     assert_eq!(held(), []);

@@ -1,4 +1,4 @@
-//! Starts that cannot succeed, and what they say.
+//! Startup failures and their error messages.
 
 use std::process::Command;
 
@@ -112,7 +112,7 @@ fn sigterm_ends_the_program_with_success() {
         .spawn()
         .unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
-    // Ends with the program if it does not get there.
+    // If the process exits before it leads, the lines end too.
     let leading = lines.by_ref().map_while(Result::ok).any(|line| line.contains("leading"));
     assert!(leading);
     kill_process(Pid::from_child(&child), Signal::TERM).unwrap();

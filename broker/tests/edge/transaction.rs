@@ -1,4 +1,4 @@
-//! Half messages over gRPC: stored, ended, asked about, given up.
+//! Half messages over gRPC: storing, ending, checking and parking.
 
 use std::{sync::Arc, time::Duration};
 
@@ -30,7 +30,7 @@ fn half(topic: &str, id: &str) -> Message {
     half
 }
 
-/// Sends a half message; the id of its transaction.
+/// Sends a half message, and returns its transaction id.
 async fn begun(client: &Client, id: &str) -> String {
     let sent = client.sent(&[half("t", id)]).await;
     assert_eq!((sent.entries.len(), sent.entries[0].message_id.as_str()), (1, id));
@@ -59,7 +59,7 @@ async fn listed(client: &Client, parked_only: bool) -> Vec<Transaction> {
     answer.transactions
 }
 
-/// Introduces a producer of the topic, which stays connected as long as the stream lives.
+/// Announces a producer of the topic, which stays connected as long as the stream lives.
 async fn introduce(client: &Client) -> Streaming<TelemetryCommand> {
     let publishing = Publishing { topics: vec![resource("t")], ..Default::default() };
     let settings = Settings {
@@ -197,7 +197,7 @@ async fn checks_wait_for_a_producer_and_then_go_to_any() {
     let node = impatient(1).await;
     let gone = node.client("gone").await;
     let transaction = begun(&gone, "m1").await;
-    // Long enough for a check of everybody who is not there.
+    // Long enough for a check to fall due while no producer is connected.
     tokio::time::sleep(Duration::from_millis(400)).await;
     assert_eq!(listed(&gone, false).await[0].checks, 0);
     let other = node.client("other").await;

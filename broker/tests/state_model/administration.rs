@@ -1,5 +1,5 @@
-//! Deletions, switches, quotas, retention, expiry and lost queues: what they must do, and random
-//! ones.
+//! The model and random steps for deletions, group switches, quotas, retention, expiry and queue
+//! removal.
 
 use std::collections::BTreeMap;
 
@@ -15,15 +15,15 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 use crate::model::{Model, Place};
 use crate::steps::{QUEUES, Step, group, topic};
 
-/// What administrators have set and done, beside settings of topics and groups.
+/// Admin state other than the settings of topics and groups.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Administration {
-    /// The first offset that is kept, where it is not 0.
+    /// The first retained offset, where it is not 0.
     pub(crate) mins: BTreeMap<(Topic, QueueId), u64>,
     pub(crate) quotas: BTreeMap<Limited, Quota>,
     pub(crate) retention: BTreeMap<Topic, Retention>,
     pub(crate) disabled: Vec<ConsumerGroup>,
-    /// Of settings that have one.
+    /// The versions of versioned settings.
     pub(crate) versions: BTreeMap<SettingOf, u64>,
     /// The command that created each topic and group.
     pub(crate) topics_born: BTreeMap<Topic, u64>,
@@ -31,7 +31,7 @@ pub(crate) struct Administration {
 }
 
 impl Model {
-    /// The first offset of a queue that is kept.
+    /// The first retained offset of a queue.
     pub(crate) fn min_of(&self, topic: &Topic, queue: QueueId) -> u64 {
         self.administration.mins.get(&(topic.clone(), queue)).copied().unwrap_or(0)
     }
@@ -41,19 +41,19 @@ impl Model {
         queue.0 < self.topics[topic].readable && self.min_of(topic, queue) <= offset.0
     }
 
-    /// Deliveries below this are of another topic or group.
+    /// Deliveries with a lower id belong to an earlier topic or group.
     pub(crate) fn born(&self, group: &ConsumerGroup, topic: &Topic) -> u64 {
         let born = &self.administration;
         born.topics_born[topic].max(born.groups_born[group])
     }
 
-    /// Deliveries below this are of no use any more.
+    /// The lowest valid delivery id.
     pub(crate) fn oldest_delivery(&self, place: &Place) -> u64 {
         let reset = self.resets.get(place).map_or(0, |reset| reset.id);
         reset.max(self.born(&place.0, &place.1))
     }
 
-    /// The group, new if need be.
+    /// Creates the group if needed.
     pub(crate) fn touch_group(&mut self, group: &ConsumerGroup, now: u64) {
         if !self.groups.contains_key(group) {
             self.administration.groups_born.insert(group.clone(), now);
@@ -124,7 +124,7 @@ impl Model {
         self.administration.versions.remove(&SettingOf { kind, name: name.to_owned() });
     }
 
-    /// As the setting by itself, unless one of a higher version was there.
+    /// Applies the setting like its standalone command, unless a higher version is stored.
     pub(crate) fn put_setting(&mut self, now: u64, c: &PutSetting) -> Result<Outcome, Rejection> {
         let of = c.setting.of();
         let current = self.administration.versions.get(&of).copied().unwrap_or(0);
@@ -167,7 +167,7 @@ impl Model {
         self.delete_topic(&DeleteTopic { topic: c.topic.clone() })
     }
 
-    /// Empty, or consumed by every group that consumes the topic, of which there is one.
+    /// Whether the queue is empty, or the topic has subscribed groups and all have consumed it.
     fn is_drained(&self, topic: &Topic, queue: QueueId) -> bool {
         let max = self.topics[topic].queues[queue.0 as usize].len() as u64;
         let mut consumers =
@@ -277,7 +277,7 @@ pub(crate) fn step(
     prop_oneof![5 => command, 3 => versioned].prop_map(Step::Administer)
 }
 
-/// What was set is what can be read.
+/// Checks that the state returns the settings that the model has.
 pub(crate) fn check(state: &State, model: &Model) {
     let quotas: Vec<_> = state.quotas().collect();
     assert_eq!(quotas, model.administration.quotas.iter().collect::<Vec<_>>());

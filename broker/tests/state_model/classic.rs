@@ -1,4 +1,4 @@
-//! The commands of classic consumers: queue locks, commits that go back, and their dead letters.
+//! The model and random steps for classic consumers: queue locks, offset rewinds and dead letters.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::steps::{CLIENTS, GROUPS, QUEUES, Step, client, group, topic};
 pub(crate) type Locks = BTreeMap<(ConsumerGroup, Queue), (ClientId, u64)>;
 
 const LOCK_MS: u64 = 60_000;
-/// Those that exist from the start.
+/// The topics that exist from the start.
 const TOPICS: usize = 2;
 
 pub(crate) fn step() -> impl Strategy<Value = Step> {
@@ -74,7 +74,7 @@ impl Model {
         Outcome::Done
     }
 
-    /// A commit; and if that leaves the group further on, a reset that is followed at once.
+    /// A commit, then an immediately followed reset if the group is further ahead.
     pub(crate) fn rewind_offset(&mut self, at: At, c: &CommitOffset) -> Result<Outcome, Rejection> {
         let to = c.offset.max(QueueOffset(self.min_of(&c.topic, c.queue)));
         let committed = Outcome::OffsetCommitted { offset: to };
@@ -110,7 +110,7 @@ impl Model {
     }
 }
 
-/// Every lock has the holder that the model says.
+/// Checks every lock's holder against the model.
 pub(crate) fn check(state: &State, model: &Model) {
     for (g, t, id) in (0..GROUPS.len())
         .flat_map(|g| (0..TOPICS).flat_map(move |t| (0..QUEUES).map(move |id| (g, t, id))))

@@ -358,7 +358,7 @@ impl World {
         Some(Outcome::Popped { granted: granted.collect() })
     }
 
-    /// Acknowledges or suspends the first message in flight, while its delivery lasts.
+    /// Acknowledges or suspends the first in-flight message, unless its delivery has expired.
     fn settle(&mut self, name: usize, suspend: bool) -> Option<Outcome> {
         let lite = self.topics.get_mut(&name)?;
         let held = lite.held.first_mut().filter(|held| self.now < held.due)?;

@@ -1,4 +1,4 @@
-//! Commands that touch no message: settings of running brokers, users, marks, and levels.
+//! The model and random steps for live settings, users, marks and feature levels.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::model::{At, Model};
 use crate::replica::Replica;
 use crate::steps::{Log, Step};
 
-/// By key: the version, and the value unless it was taken back.
+/// By key: the version, and the value unless it was unset.
 pub(crate) type LiveSettings = BTreeMap<String, (u64, Option<String>)>;
 
 const KEYS: [&str; 3] = ["max_delay", "read.mode", "transaction.timeout"];
@@ -64,7 +64,7 @@ pub(crate) fn mark(at: At) -> Outcome {
     Outcome::Marked { index: at.index() }
 }
 
-/// What was set is what can be read.
+/// Checks that the state returns the settings that the model has.
 pub(crate) fn check(state: &State, model: &Model) {
     let value = |(key, (_, value)): (_, &(u64, Option<String>))| Some((key, value.clone()?));
     let expected: Vec<(&String, String)> = model.live_settings.iter().filter_map(value).collect();
@@ -78,7 +78,7 @@ pub(crate) fn check(state: &State, model: &Model) {
 }
 
 impl Replica<'_> {
-    /// The digests that marks had this replica remember, as far as it still knows them.
+    /// The digests that this replica recorded at marks and still has.
     pub(crate) fn marked(&self) -> BTreeMap<LogIndex, Digest> {
         let marks = marks(self.log);
         marks.filter_map(|index| Some((index, self.state().digest_at(index)?))).collect()

@@ -1,9 +1,9 @@
-//! Random commands against a naive model, and replicas against each other.
+//! Model-based tests: random commands against a naive model, and replicas against each other.
 //!
-//! A log is made of random steps. The model says what each command must answer and what must be
-//! seen afterwards. Replicas apply the log in different batches, over stores in memory and on the
-//! disk, and are restarted and crash on the way: all must answer like the model, whenever they
-//! apply an entry, and end with equal digests.
+//! A log is generated from random steps. The model predicts each command's outcome and the
+//! resulting state. Replicas apply the log in different batches, over in-memory and on-disk stores,
+//! with restarts and crashes. All must return the model's outcomes, also on replay, and end with
+//! equal digests.
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 mod administration;
@@ -29,7 +29,7 @@ use proptest::test_runner::{FileFailurePersistence, TestRunner};
 use replica::{Event, Replica};
 use steps::{Log, Step};
 
-/// What a log must have had, or the tests prove little.
+/// Counts the cases that the logs cover. Without enough of each, the tests prove little.
 fn reached(logs: &[Log]) -> [usize; 15] {
     let mut reached = [0; 15];
     for outcome in logs.iter().flat_map(|log| log.outcomes.iter().flatten()) {
@@ -149,7 +149,7 @@ fn the_logs_carry_and_let_go() {
         };
         reached.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
     }
-    // Logs whose first message nobody needs any more.
+    // Logs whose first messages are no longer referenced.
     let first = |log: &Log| log.model.live().iter().map(|live| live.position).min();
     let later = logs.iter().filter(|log| first(log) > Some(10 * retention::SEGMENT));
     reached[3] = later.count();
@@ -222,7 +222,7 @@ proptest! {
         other.run(&events);
         other.check_views();
         prop_assert_eq!(other.digest(), plain.digest());
-        // They agree on the way there, too, wherever both looked.
+        // Their digests also agree at every mark that both recorded.
         let plain = plain.marked();
         for (index, digest) in other.marked() {
             prop_assert_eq!(plain.get(&index), Some(&digest), "as of {:?}", index);

@@ -1,4 +1,4 @@
-//! What a broker group must do, in the plainest way: lists, walked from end to end.
+//! A naive reference model of a broker group, built on lists and full scans.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,7 +18,7 @@ use crate::ordered::Origins;
 use crate::timers::Timers;
 use crate::transactions::Transactions;
 
-/// Where, when and as what a command is applied.
+/// The time, id and log position of the command that is being applied.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct At {
     pub(crate) stamp: u64,
@@ -28,7 +28,7 @@ pub(crate) struct At {
 }
 
 impl At {
-    /// Of the entry that holds the command.
+    /// The index of the entry that contains the command.
     pub(crate) fn index(self) -> LogIndex {
         LogIndex(self.delivery >> 20)
     }
@@ -42,7 +42,7 @@ pub(crate) struct Held {
     pub(crate) attempt: u32,
     pub(crate) client: ClientId,
     pub(crate) auto_renew: bool,
-    /// The message group, where order matters.
+    /// The message group, for ordered deliveries.
     pub(crate) block: Option<u64>,
     pub(crate) attempt_id: Option<u64>,
 }
@@ -55,11 +55,11 @@ pub(crate) struct TopicModel {
     pub(crate) queues: Vec<Vec<QueueEntry>>,
 }
 
-/// A send with a dedupe id.
+/// A send with a dedup id.
 #[derive(Debug, Clone)]
 pub(crate) struct Sent {
     pub(crate) id: u128,
-    /// `None` once it was deleted.
+    /// `None` once the topic is deleted.
     pub(crate) topic: Option<Topic>,
     pub(crate) went: Went,
     pub(crate) stamp: u64,
@@ -68,9 +68,9 @@ pub(crate) struct Sent {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Went {
     ToQueue(Placed),
-    /// With the number of its transaction.
+    /// A half message, with its transaction's number.
     AsHalf(u64),
-    /// With the number of its timer.
+    /// A delayed message, with its timer's number.
     Delayed(u64),
 }
 
@@ -90,23 +90,23 @@ pub(crate) struct Model {
     pub(crate) origins: Origins,
     pub(crate) retries: crate::send_back::Retries,
     pub(crate) locks: crate::classic::Locks,
-    /// How far dead letters were put back.
+    /// The next offset to redrive in each dead-letter queue.
     pub(crate) redriven: BTreeMap<(Topic, QueueId), u64>,
     pub(crate) transactions: Transactions,
     pub(crate) timers: Timers,
     pub(crate) sent: Vec<Sent>,
-    /// Groups that were given, or have committed, anything of a topic.
+    /// Groups that have received or committed anything of a topic.
     pub(crate) subscribed: BTreeSet<(ConsumerGroup, Topic)>,
     pub(crate) administration: Administration,
     pub(crate) live_settings: LiveSettings,
     pub(crate) users: BTreeMap<String, proto::users::Record>,
-    /// Bytes carried, ever.
+    /// Total bytes relocated.
     pub(crate) carried: u64,
 }
 
 const WINDOW_MS: u64 = 10 * 60 * 1000;
 const RENEW_MS: u64 = 3 * 60 * 60 * 1000;
-/// An auto-renewed delivery that ends within this of its beginning was not renewed yet.
+/// An auto-renewed delivery that expires within this time of its start has not been renewed yet.
 const FIRST_MS: u64 = 60 * 1000;
 
 impl Model {
@@ -248,14 +248,14 @@ impl Model {
         if queue.0 < queues { Ok(()) } else { Err(Rejection::QueueNotFound { queues }) }
     }
 
-    /// Where an earlier attempt of the same send went.
+    /// The destination of an earlier attempt of the same send.
     pub(crate) fn sent_before(&self, at: At, topic: &Topic, id: Option<u128>) -> Option<Went> {
         let earlier = self.sent.iter().rev().find(|sent| Some(sent.id) == id)?;
         let known = earlier.topic.as_ref() == Some(topic) && at.stamp < earlier.stamp + WINDOW_MS;
         known.then_some(earlier.went)
     }
 
-    /// A message that lies at a position enters a queue that exists.
+    /// Adds an entry for the message at `position` to an existing queue.
     pub(crate) fn enqueue(
         &mut self,
         at: At,
@@ -298,7 +298,7 @@ impl Model {
             let place = (c.group.clone(), c.topic.clone(), pick.queue);
             let mut hand_out = vec![];
             for again in &pick.again {
-                // In turn: a delivery that is repeated twice in one pick is repeated once.
+                // Sequential, so a delivery that is listed twice in one pick is repeated once.
                 let key = (place.clone(), again.offset.0);
                 let held = self.held.get(&key);
                 let ended = held.filter(|h| h.delivery == again.delivery && h.due <= at.stamp);
@@ -446,7 +446,7 @@ impl Model {
                 held.attempt = held.attempt.min(back.attempt);
                 held.attempt_id = None;
                 held.auto_renew = false;
-                // In an order, what nobody was given waits from the beginning of time.
+                // An ordered message that was never attempted waits with deadline 0.
                 let waits = held.attempt == 0 && held.block.is_some();
                 held.due = if waits { 0 } else { held.due.min(at.stamp) };
                 count += 1;

@@ -1,4 +1,4 @@
-//! Commits and resets: what they must do, and random ones.
+//! The model and random steps for offset commits and resets.
 
 use broker::command::{
     Command, CommitOffset, FollowReset, Outcome, QueueReset, Rejection, ResetOffsets, ResetTo,
@@ -12,7 +12,7 @@ use crate::model::{At, Model, Place};
 use crate::steps::{QUEUES, Step};
 
 impl Model {
-    /// Where the queue begins and ends.
+    /// The queue's minimum and maximum offsets.
     fn ends(&self, topic: &Topic, queue: QueueId) -> Result<(QueueOffset, QueueOffset), Rejection> {
         let known = self.topics.get(topic).ok_or(Rejection::TopicNotFound)?;
         let queues = known.readable;
@@ -120,7 +120,7 @@ pub(crate) fn follow(place: Place, wrong: bool, model: &Model) -> Command {
     Command::FollowReset(FollowReset { group, topic, queue, reset })
 }
 
-/// Offsets and counts are those that come of counting messages one by one.
+/// Checks offsets and counts against a message-by-message count.
 pub(crate) fn check(state: &State, model: &Model, place: &Place, now: Timestamp) {
     let (group, topic, queue) = place;
     let known = model.next.contains_key(place);

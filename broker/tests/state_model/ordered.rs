@@ -1,4 +1,4 @@
-//! Order and dead letters in the plainest way: every question walks over everything in flight.
+//! A naive model of FIFO delivery and dead letters: every query scans all in-flight messages.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ impl Model {
         Ok(Outcome::Popped { granted })
     }
 
-    /// What order means, however it is kept: nobody has a message while another has one of its block.
+    /// Checks the FIFO invariant: at most one client holds messages of a block at a time.
     fn check_holders(&self, at: At, c: &PopFifo) {
         let mut holders = BTreeMap::new();
         for (((group, topic, queue), offset), held) in &self.held {
@@ -58,7 +58,7 @@ impl Model {
             if (&c.group, &c.topic) != (group, topic) || !is_its(held) {
                 continue;
             }
-            // Others may have had what stands before it, since this ended.
+            // Other clients may have received its predecessors since this delivery expired.
             let mut ahead = before
                 .iter()
                 .filter(|((other, o), h)| (other, h.block) == (place, held.block) && o < offset);
@@ -123,7 +123,7 @@ impl Model {
         }
     }
 
-    /// How often the message was delivered, if it is its turn.
+    /// The message's attempt count, if it is next to be redelivered.
     fn may_repeat(
         &self,
         at: At,
@@ -158,14 +158,14 @@ impl Model {
         turn.then_some(held.attempt)
     }
 
-    /// What is in flight or waits of one block, ascending.
+    /// The in-flight and waiting offsets of one block, ascending.
     pub(crate) fn block(&self, place: &Place, block: u64) -> Vec<u64> {
         let all = self.held_in(place).filter(|(_, held)| held.block == Some(block));
         all.map(|(offset, _)| offset).collect()
     }
 
-    /// When what is in flight at a place can be delivered again: each message by itself, or the
-    /// first of its block.
+    /// The redelivery time of each unordered in-flight message of a queue, and of each block's
+    /// first message.
     pub(crate) fn dues(&self, place: &Place) -> Vec<(u64, u64)> {
         let all = self.held_in(place);
         all.filter_map(|(offset, held)| match held.block {
@@ -210,7 +210,7 @@ impl Model {
         self.copy_retry(&(place.1.clone(), place.2, entry.offset), (name, QueueId(0), offset));
     }
 
-    /// The topic for a group's dead letters, created if need be.
+    /// The group's dead-letter topic, created if needed.
     pub(crate) fn dead_letter_topic(
         &mut self,
         at: At,

@@ -1,4 +1,4 @@
-//! Random deliveries in order, dead letters and their way back.
+//! Random steps for FIFO deliveries, dead letters and redrives.
 
 use broker::command::{Command, DeadLetter, FifoAgain, FifoFresh, FifoPick, PopFifo, Redrive};
 use proptest::prelude::*;
@@ -40,7 +40,7 @@ pub(crate) struct PickStep {
     /// Which offsets pass the filter, and which of them are not held back by the leader.
     wanted: u16,
     deliver: u16,
-    /// The first so many of one block, in order.
+    /// A block, and how many of its first messages to redeliver.
     block: Option<(u64, usize)>,
     again: Vec<HandleStep>,
 }

@@ -1,4 +1,4 @@
-//! A state that applies a log, in any batches, and goes through restarts and crashes.
+//! A test replica that applies a log in arbitrary batches, with restarts and crashes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,16 +12,16 @@ use raft::Payload;
 use crate::retention::SEGMENT;
 use crate::steps::{GROUPS, Log, QUEUES, TOPICS, group, topic};
 
-/// What happens to a replica on its way through the log.
+/// An event in a replica's run through the log.
 #[derive(Debug, Clone)]
 pub(crate) enum Event {
-    /// Applies so many entries in one call.
+    /// Applies this many entries in one call.
     Apply(usize),
-    /// Makes durable what was applied.
+    /// Makes the applied entries durable.
     Flush,
     /// Stops and starts again.
     Restart,
-    /// Forgets what was not durable. A replica on the disk stops and starts instead.
+    /// Loses unflushed changes. An on-disk replica restarts instead.
     Crash,
 }
 
@@ -73,7 +73,7 @@ impl<'a> Replica<'a> {
         self.state.as_ref().unwrap()
     }
 
-    /// Goes through the events, then applies what is left, one entry at a time.
+    /// Runs the events, then applies the remaining entries one at a time.
     pub(crate) fn run(&mut self, events: &[Event]) {
         for event in events {
             match event {
@@ -103,7 +103,7 @@ impl<'a> Replica<'a> {
         self.state().applied().map_or(0, |id| usize::try_from(id.index.0).unwrap() + 1)
     }
 
-    /// Whenever an entry is applied, also for the second time, it must answer like the model.
+    /// Applies entries, and checks their outcomes against the model, also on replay.
     fn apply(&mut self, count: usize) {
         let next = self.next();
         let end = (next + count).min(self.log.entries.len());
@@ -116,7 +116,7 @@ impl<'a> Replica<'a> {
         self.state().digest()
     }
 
-    /// Everything that can be read is what the model says.
+    /// Checks every query against the model.
     pub(crate) fn check_views(&self) {
         let (state, model) = (self.state(), &self.log.model);
         assert_eq!(state.log_time(), Timestamp(self.log.entries.last().unwrap().stamp));

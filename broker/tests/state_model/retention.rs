@@ -1,4 +1,5 @@
-//! What is kept, counted from scratch; messages that are carried, and transactions that expire.
+//! The model for retention: references recounted from scratch, message relocation and transaction
+//! expiry.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ use crate::steps::Log;
 /// Two entries of the log are in one segment.
 pub(crate) const SEGMENT: u64 = 2_000_000;
 
-/// What refers to a message: who, of which topic, where the message lies, and its length.
+/// A reference to a message, with the message's topic, position and length.
 #[derive(Debug, Clone)]
 pub(crate) struct Live {
     pub(crate) reference: Reference,
@@ -31,9 +32,9 @@ pub(crate) struct Live {
 pub(crate) enum Step {
     Carry {
         which: Vec<Index>,
-        /// Everything in the oldest segment instead.
+        /// Relocate everything in the oldest segment instead.
         oldest: bool,
-        /// From where nothing is.
+        /// Use a wrong source position.
         wrong: bool,
     },
     ExpireTransactions {
@@ -80,7 +81,7 @@ pub(crate) fn resolve(step: &Step, model: &Model) -> Command {
 }
 
 impl Model {
-    /// Everything that keeps a message.
+    /// All live references.
     pub(crate) fn live(&self) -> Vec<Live> {
         let mut all = vec![];
         for (topic, known) in &self.topics {
@@ -118,7 +119,7 @@ impl Model {
         Outcome::Carried { references, bytes }
     }
 
-    /// Whether the reference pointed there.
+    /// Moves the reference if it pointed to `from`, and returns whether it did.
     fn carry_one(&mut self, reference: &Reference, from: u64, to: u64) -> bool {
         let pointed = |live: &Live| live.reference == *reference && live.position == from;
         if !self.live().iter().any(pointed) {
@@ -142,7 +143,7 @@ impl Model {
     }
 }
 
-/// What the state has counted on its way is what there is.
+/// Checks the state's incremental reference counts against a full count.
 pub(crate) fn check(state: &State, log: &Log) {
     let model = &log.model;
     let all = model.live();
@@ -174,7 +175,7 @@ pub(crate) fn check(state: &State, log: &Log) {
     check_walks(state, &all, segments.keys());
 }
 
-/// Looking for what refers into a segment finds all of it, and each once.
+/// Checks that a scan of a segment finds every reference exactly once.
 fn check_walks<'a>(state: &State, all: &[Live], segments: impl Iterator<Item = &'a u64>) {
     for base in segments {
         let mut found = vec![];

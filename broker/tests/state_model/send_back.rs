@@ -114,7 +114,7 @@ impl Model {
     }
 }
 
-/// Every entry, kept or not, has the position and the retry record that the model says.
+/// Checks the position and retry record of every entry, retained or not, against the model.
 pub(crate) fn check(state: &State, model: &Model) {
     for (topic, known) in &model.topics {
         for (queue, entries) in (0..).map(QueueId).zip(&known.queues) {

@@ -1,7 +1,7 @@
-//! Random steps, and the log that they become.
+//! Random steps, and the log generated from them.
 //!
-//! Steps name things by small numbers, so that they meet. Handles and offsets are taken from what
-//! the model holds at that point, most of the time.
+//! Steps refer to topics, groups and clients by small numbers, so that they interact. Most handles
+//! and offsets are taken from the model's state at that point.
 
 use broker::command::{
     Ack, Again, Append, Backoff, ChangeInvisible, Command, GiveBack, GroupConfig, Handle,
@@ -26,7 +26,7 @@ use crate::transactions::{TransactionStep, transaction_step};
 
 /// The last one holds the dead letters of the last group.
 pub(crate) const TOPICS: [&str; 4] = ["orders", "bills", "returns", "%DLQ%report"];
-/// The last one keeps order, most of the time.
+/// The last one is FIFO most of the time.
 pub(crate) const GROUPS: [&str; 3] = ["audit", "billing", "report"];
 pub(crate) const QUEUES: u32 = 3;
 pub(crate) const CLIENTS: [&str; 3] = ["alpha", "beta", "gamma"];
@@ -73,7 +73,7 @@ pub(crate) enum Step {
         invisible_ms: u64,
         picks: Vec<PickStep>,
     },
-    /// Of deliveries to the group and topic that the first of them was made to.
+    /// Acks deliveries of the first handle's group and topic.
     Ack {
         handles: Vec<HandleStep>,
     },
@@ -94,8 +94,8 @@ pub(crate) enum Step {
         client: usize,
         after_ms: u64,
     },
-    /// Deliveries to the group and topic of the first of them, each with what its attempts go
-    /// back to, and whether this is about an earlier hand-out of it.
+    /// Deliveries of the first handle's group and topic, each with the attempt count to restore and
+    /// whether to use a stale delivery time.
     GiveBack {
         back: Vec<(HandleStep, u32, bool)>,
     },
@@ -110,7 +110,7 @@ pub(crate) enum Step {
         topic: usize,
         queues: Vec<(u32, ResetTo)>,
     },
-    /// The reset that is pending, or one that never was.
+    /// Follows the pending reset, or a nonexistent one.
     Follow {
         group: usize,
         topic: usize,
@@ -119,11 +119,11 @@ pub(crate) enum Step {
     },
     Transaction(TransactionStep),
     Administer(Command),
-    /// Log time goes on before the next entry.
+    /// Advances log time before the next entry.
     Wait {
         ms: u64,
     },
-    /// A new leader's mark, or a membership, instead of commands.
+    /// A new leader's blank entry, or a membership entry, instead of commands.
     Blank {
         membership: bool,
     },
@@ -184,7 +184,7 @@ fn permission() -> impl Strategy<Value = v2::Permission> {
 }
 
 pub(crate) fn step() -> impl Strategy<Value = Step> {
-    // The first of each comes up most, so that steps meet.
+    // The first of each is the most likely, so that steps interact.
     let often = |count| prop_oneof![2 => Just(0), 1 => 0..count];
     let (topics, groups) = (often(TOPICS.len()), often(GROUPS.len()));
     let clients = often(CLIENTS.len());
@@ -234,7 +234,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Entries, and what the model says about them.
+/// Log entries, and the outcomes that the model predicts.
 #[derive(Debug, Clone)]
 pub(crate) struct Log {
     pub(crate) entries: Vec<Entry>,
@@ -248,7 +248,7 @@ impl Log {
     pub(crate) fn of(entries: &[Vec<Step>]) -> Self {
         let mut log =
             Self { entries: vec![], outcomes: vec![], model: Model::default(), stamp: 1_000_000 };
-        // Most logs should get somewhere.
+        // Start with topics and a group, so that most steps succeed.
         for topic in 0..2 {
             let step = Step::PutTopic {
                 topic,
@@ -305,7 +305,7 @@ impl Log {
     }
 }
 
-/// The command that a step means now; none when it only moves time.
+/// The command for a step in the current model state; `None` if the step has no command.
 fn resolve(step: &Step, model: &Model, now: u64) -> Option<Command> {
     Some(match step.clone() {
         Step::Wait { .. } | Step::Blank { .. } => return None,
@@ -411,7 +411,7 @@ fn pick(step: &PickStep, model: &Model, place: &Place) -> Pick {
     }
 }
 
-/// Where some delivery was made; some place when none is in flight.
+/// The group, topic and queue of a random in-flight delivery, or a default if there is none.
 pub(crate) fn place_of(step: &HandleStep, model: &Model) -> Place {
     let held: Vec<_> = model.held.keys().collect();
     match held.is_empty() {

@@ -1,4 +1,4 @@
-//! Delayed messages in the plainest way: a list of all there ever were.
+//! A naive model of delayed messages: a list of every timer ever set.
 
 use broker::command::{
     Accepted, AppendDelayed, Command, DelayedMessage, Fire, NewMessage, Outcome, Recall,
@@ -23,7 +23,7 @@ pub(crate) type Timers = Vec<Timer>;
 #[derive(Debug, Clone)]
 pub(crate) struct Timer {
     due: u64,
-    /// `None` once it was deleted.
+    /// `None` once the topic is deleted.
     topic: Option<Topic>,
     queue: QueueId,
     position: u64,
@@ -130,7 +130,7 @@ impl Model {
         Outcome::Fired { stamp: Timestamp(at.stamp), due, dropped }
     }
 
-    /// What waits of topics that are there.
+    /// The references of pending timers whose topic exists.
     pub(crate) fn live_timers(&self) -> impl Iterator<Item = Live> {
         let waiting = (0..).zip(&self.timers).filter(|(_, timer)| timer.fate == Fate::Waits);
         waiting.filter_map(|(number, timer)| {
@@ -147,7 +147,7 @@ impl Model {
         self.timers[usize::try_from(number).unwrap()].position = to;
     }
 
-    /// Delayed messages of a topic that wait.
+    /// Number of pending delayed messages of a topic.
     pub(crate) fn timers_of(&self, topic: &Topic) -> u64 {
         let waits = |timer: &&Timer| timer.fate == Fate::Waits;
         let here = self.timers.iter().filter(|timer| timer.topic.as_ref() == Some(topic));
@@ -168,7 +168,8 @@ impl Model {
         let known = known.filter(|timer| timer.due == c.timer.due.0);
         let forgotten = c.timer.due.0 + DAY_MS < at.stamp;
         let Some(timer) = known else {
-            // An id that was made up cannot be told from one that fired: handles carry a checksum.
+            // A made-up id is indistinguishable from one that fired; recall handles have a
+            // checksum.
             let fired = ever_set && c.timer.due.0 <= at.stamp && !forgotten;
             let outcome = if fired { RecallOutcome::Delivered } else { RecallOutcome::Unknown };
             return Ok(Outcome::Recalled(outcome));
@@ -190,7 +191,7 @@ impl Model {
 
 #[derive(Debug, Clone)]
 pub(crate) enum Step {
-    /// Each so long after the log time of the last entry; 0 for not delayed.
+    /// Each message has a delay from the last entry's log time; 0 for not delayed.
     Append {
         topic: usize,
         queue: u32,
@@ -199,7 +200,7 @@ pub(crate) enum Step {
     Fire {
         most: u32,
     },
-    /// One of the timers that were ever set, or one with something wrong about it.
+    /// Recalls a timer that was set at some point, possibly with a wrong field.
     Recall {
         which: Index,
         wrong_due: bool,
@@ -257,7 +258,7 @@ pub(crate) fn resolve(step: &Step, model: &Model, now: u64) -> Command {
     }
 }
 
-/// What waits can be listed, and is counted.
+/// Checks the listing and counts of pending timers.
 pub(crate) fn check(state: &State, model: &Model) {
     let all = || (0..).zip(&model.timers).filter(|(_, timer)| timer.fate == Fate::Waits);
     assert_eq!(state.timers_pending(), all().count() as u64);

@@ -1,4 +1,4 @@
-//! Transactions: steps, what the model makes of them, and what must be seen of them.
+//! The model, random steps and checks for transactions.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ struct HalfModel {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Transactions {
     pending: BTreeMap<u64, HalfModel>,
-    /// With when.
+    /// The verdict and end time of each resolved transaction.
     ended: BTreeMap<u64, (Verdict, u64)>,
 }
 
@@ -47,7 +47,7 @@ pub(crate) enum TransactionStep {
     },
     End {
         which: Index,
-        /// One that has ended, if any has.
+        /// Choose a resolved transaction, if there is one.
         again: bool,
         commit: bool,
         by_administrator: bool,
@@ -70,7 +70,7 @@ pub(crate) fn transaction_step() -> impl Strategy<Value = TransactionStep> {
     prop_oneof![
         4 => (0..TOPICS.len(), 0..QUEUES, 0..CLIENTS.len(), ms(), message_step()).prop_map(
             |(topic, queue, client, first_check_ms, mut message)| {
-                // Few, so that sends are repeated.
+                // Few distinct ids, so that sends are repeated.
                 message.dedupe = message.dedupe.map(|id| id % 3);
                 TransactionStep::AppendHalf { topic, queue, client, first_check_ms, message }
             }
@@ -87,7 +87,7 @@ pub(crate) fn transaction_step() -> impl Strategy<Value = TransactionStep> {
 }
 
 impl TransactionStep {
-    /// What the step means now.
+    /// The command for this step in the current model state.
     pub(crate) fn command(self, model: &Model) -> Command {
         match self {
             Self::AppendHalf { topic: t, queue, client: c, first_check_ms, message } => {
@@ -122,8 +122,7 @@ impl TransactionStep {
 }
 
 impl Transactions {
-    /// A topic is deleted.
-    /// Half messages of a topic.
+    /// Number of half messages of a topic.
     pub(crate) fn of(&self, topic: &Topic) -> u64 {
         self.pending.values().filter(|half| half.command.topic == *topic).count() as u64
     }
@@ -132,7 +131,7 @@ impl Transactions {
         self.pending.retain(|_, half| half.command.topic != *topic);
     }
 
-    /// What the unresolved ones keep.
+    /// The references of unresolved transactions.
     pub(crate) fn live(&self) -> impl Iterator<Item = Live> {
         self.pending.iter().map(|(number, half)| Live {
             reference: Reference::Half(*number),
@@ -146,7 +145,7 @@ impl Transactions {
         self.pending.get_mut(&number).unwrap().position = to;
     }
 
-    /// Whether it was parked.
+    /// Deletes the transaction if it is parked, and returns whether it was.
     pub(crate) fn expire(&mut self, number: u64) -> bool {
         let parked = self.pending.get(&number).is_some_and(|half| half.parked);
         parked && self.pending.remove(&number).is_some()

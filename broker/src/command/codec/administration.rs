@@ -1,4 +1,4 @@
-//! The commands of administrators as bytes.
+//! Binary encoding of the admin commands.
 
 use bytes::{BufMut, BytesMut};
 
@@ -16,7 +16,7 @@ mod setting {
     pub(super) const RETENTION: u8 = 64;
 }
 
-/// How a [`Limited`] begins. Persisted.
+/// Tags of the [`Limited`] variants. Persisted.
 mod limited {
     pub(super) const TOPIC: u8 = 0;
     pub(super) const GROUP: u8 = 1;
@@ -68,7 +68,7 @@ impl Encoding for PutQuota {
     }
 }
 
-/// Whose quota, the same in a command and in the key-value store.
+/// Encodes a quota target. Commands and the key-value store share this encoding.
 pub(crate) fn encode_limited(out: &mut BytesMut, of: &Limited) {
     let (kind, name) = match of {
         Limited::Topic(topic) => (limited::TOPIC, topic.as_str()),
@@ -79,7 +79,7 @@ pub(crate) fn encode_limited(out: &mut BytesMut, of: &Limited) {
     text(out, name);
 }
 
-/// Reads what [`encode_limited`] wrote.
+/// Decodes the output of [`encode_limited`].
 pub(crate) fn decode_limited(bytes: bytes::Bytes) -> Result<Limited, DecodeError> {
     let mut input = Input(bytes);
     let of = input.limited()?;

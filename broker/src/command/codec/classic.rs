@@ -1,4 +1,4 @@
-//! The commands of feature level 4 as bytes.
+//! Binary encoding of the classic consumer commands (feature level 4).
 
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::Queue;

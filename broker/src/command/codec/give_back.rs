@@ -1,4 +1,4 @@
-//! The bytes of [`GiveBack`].
+//! Binary encoding of [`GiveBack`].
 
 use bytes::{BufMut, BytesMut};
 use proto::Timestamp;

@@ -1,4 +1,4 @@
-//! The commands of feature level 5 as bytes.
+//! Binary encoding of the lite topic and attribute commands (feature level 5).
 
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::{
@@ -114,7 +114,7 @@ fn sync(out: &mut BytesMut, c: &SyncLite) {
     c.lite_topics.iter().for_each(|name| text(out, name.as_str()));
 }
 
-/// The same in a command and in the key-value store.
+/// Encodes attributes. Commands and the key-value store share this encoding.
 pub(crate) fn encode_attributes(out: &mut BytesMut, version: u64, attributes: &Attributes) {
     out.put_u64(version);
     match attributes {
@@ -138,7 +138,7 @@ pub(crate) fn encode_attributes(out: &mut BytesMut, version: u64, attributes: &A
     }
 }
 
-/// Reads what [`encode_attributes`] wrote.
+/// Decodes the output of [`encode_attributes`].
 pub(crate) fn decode_attributes(bytes: Bytes) -> Result<(u64, Attributes), DecodeError> {
     let mut input = Input(bytes);
     let attributes = (input.u64()?, input.attributes()?);

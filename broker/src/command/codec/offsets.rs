@@ -1,4 +1,4 @@
-//! The commands about offsets as bytes.
+//! Binary encoding of the offset commands.
 
 use bytes::{BufMut, BytesMut};
 use proto::QueueOffset;
@@ -6,7 +6,7 @@ use proto::QueueOffset;
 use super::{DecodeError, Encoding, Input, count_u16, text};
 use crate::command::{CommitOffset, FollowReset, ResetOffsets, ResetTo};
 
-/// How a [`ResetTo`] begins. Persisted.
+/// Tags of the [`ResetTo`] variants. Persisted.
 mod to {
     pub(super) const BEGIN: u8 = 0;
     pub(super) const END: u8 = 1;

@@ -1,4 +1,4 @@
-//! The layouts of the commands that keep the log from growing for ever.
+//! Binary encoding of the retention commands.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use commitlog::position::LogOffset;
@@ -7,14 +7,14 @@ use proto::Timestamp;
 use super::{DecodeError, Encoding, Input, count_u16, text};
 use crate::command::{CarriedMessage, Carry, ExpireTransactions, Reference, TimerId};
 
-/// How a [`Reference`] begins. Persisted.
+/// Tags of the [`Reference`] variants. Persisted.
 mod reference {
     pub(super) const ENTRY: u8 = 0;
     pub(super) const TIMER: u8 = 1;
     pub(super) const HALF: u8 = 2;
 }
 
-/// The shortest reference, and the shortest header of a message.
+/// Minimum encoded sizes of a reference and of a message header.
 const REFERENCE: usize = 9;
 const MESSAGE: usize = 14;
 

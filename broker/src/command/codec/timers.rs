@@ -1,4 +1,4 @@
-//! The commands about delayed messages as bytes.
+//! Binary encoding of the delayed message commands.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::Timestamp;

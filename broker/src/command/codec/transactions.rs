@@ -1,4 +1,4 @@
-//! The layouts of the commands about half messages.
+//! Binary encoding of the transaction commands.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -94,7 +94,7 @@ fn orphans(out: &mut BytesMut, orphans: &[Orphan]) {
     }
 }
 
-/// A verdict in a command and in the key-value store.
+/// Encodes a verdict. Commands and the key-value store share this encoding.
 pub(crate) fn verdict_byte(verdict: Verdict) -> u8 {
     match verdict {
         Verdict::Commit => 1,
@@ -102,7 +102,7 @@ pub(crate) fn verdict_byte(verdict: Verdict) -> u8 {
     }
 }
 
-/// What [`verdict_byte`] made of a verdict.
+/// Decodes the output of [`verdict_byte`].
 pub(crate) fn verdict_of(byte: u8) -> Option<Verdict> {
     match byte {
         1 => Some(Verdict::Commit),

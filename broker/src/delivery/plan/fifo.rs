@@ -1,8 +1,8 @@
-//! Which messages to propose for a receive call of a group that keeps order.
+//! Selects the messages to propose for a receive call of a FIFO consumer group.
 //!
-//! Blocks whose deliveries have all ended come first, each from its first message on, then what is
-//! new and not held back, queue by queue. A queue that somebody proposes from is left alone until
-//! the outcome is known. Knows no clock and no lock.
+//! Blocks whose deliveries have all expired come first, each from its first message, then new
+//! messages that are not blocked, queue by queue. A queue with a proposal in flight is skipped
+//! until the outcome is known. Uses no clock and no lock.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -24,45 +24,45 @@ use crate::{
     state::DueDelivery,
 };
 
-/// A message that was handed out before, or passed over.
+/// A message that was delivered before, or deferred behind its block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Held {
     pub(crate) entry: Entry,
     pub(crate) delivery: u64,
-    /// Its attempts are used up: proposing it makes a dead letter of it.
+    /// Its attempts are exhausted: proposing it moves it to the dead-letter queue.
     pub(crate) exhausted: bool,
 }
 
-/// Messages of a block that can be delivered again.
+/// Messages of a block that can be redelivered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Ready {
-    /// In order, from the first that is not acknowledged on, and not empty.
+    /// In order, starting at the first unacknowledged message. Not empty.
     pub(crate) messages: Vec<Held>,
-    /// These are all of the block.
+    /// Whether `messages` is the entire block.
     pub(crate) whole: bool,
 }
 
-/// The queues of one topic as a consumer group that keeps order sees them.
+/// The queues of one topic as seen by a FIFO consumer group.
 pub(crate) trait OrderedQueues: Queues {
-    /// Up to `most` blocks that are ready at `now`, the longest ago first: each by its first message.
-    /// One without a block was handed out while the group kept no order, and stands for itself.
+    /// The first message of up to `most` blocks that are due at `now`, oldest first. A message
+    /// without a block was delivered while the group was unordered, and is treated on its own.
     fn ready(&self, now: Timestamp, most: usize) -> Vec<DueDelivery>;
-    /// Up to `most` messages of such a block. Each is looked up by itself, so that nobody should ask
-    /// for more than can be delivered.
+    /// Up to `most` messages of a due block. Each costs a lookup, so callers should request no more
+    /// than they can deliver.
     fn messages(&self, head: &DueDelivery, most: usize) -> Result<Ready, Error>;
-    /// Whether a message of the block is in flight, or waits.
+    /// Whether a message of the block is in flight or waiting.
     fn is_held(&self, queue: QueueId, block: u64) -> bool;
-    /// Whether waiting messages share records, so that passing over many of them is cheap.
+    /// Whether waiting messages share records, which makes deferring many of them cheap.
     fn shares_records(&self) -> bool;
 }
 
-/// What was read of messages: whether they are wanted, and the hash of their message group; by
-/// where they lie in the log, which names them for ever.
+/// The filter result and message group hash of the messages read so far, keyed by log position,
+/// which is never reused.
 #[derive(Debug, Default)]
 pub(crate) struct Looked<'a> {
     messages: HashMap<LogOffset, (bool, u64)>,
-    /// Message groups that were read for other calls; of use when every message is wanted whose
-    /// tag is.
+    /// Message groups cached by other calls. Usable only if the tag alone decides whether a message
+    /// matches.
     kept: Option<&'a Blocks>,
 }
 
@@ -81,29 +81,29 @@ impl<'a> Looked<'a> {
     }
 }
 
-/// What to propose.
+/// The messages to propose.
 #[derive(Debug, Default)]
 pub(crate) struct OrderedPlan {
     pub(crate) plan: Plan,
     picks: BTreeMap<QueueId, FifoPick>,
-    /// To be read before it can be said what to do with them.
+    /// Messages that must be read before they can be planned.
     pub(crate) unread: Vec<(LogOffset, u32)>,
-    /// Blocks that are delivered to their end: more of them can follow.
+    /// Blocks that this plan delivers completely, so that new messages of them may follow.
     open: BTreeSet<(QueueId, u64)>,
-    /// Blocks of which something was passed over.
+    /// Blocks with a message that this plan deferred.
     passed: BTreeSet<(QueueId, u64)>,
 }
 
-/// Entries looked at in one queue for messages that are not held back by others.
+/// Maximum entries scanned per queue for messages that are not blocked.
 const LOOK_AHEAD: usize = 1024;
-/// So many blocked messages in a row are passed over, to find what is behind them.
+/// A run of this many blocked messages is deferred, to reach the messages after it.
 const PASS_OVER_FROM: u64 = 256;
-/// Messages to be read in one round.
+/// Maximum messages read per round.
 const UNREAD: usize = 64;
-/// Blocks that one command repeats.
+/// Maximum blocks redelivered per command.
 const BLOCKS_REPEATED: usize = 256;
 
-/// Looks at what there is. An empty plan with nothing unread: nothing to be had now.
+/// Plans one FIFO receive. An empty plan without unread messages means that none is available.
 pub(crate) fn plan_in_order(
     queues: &impl OrderedQueues,
     marks: &Marks,
@@ -137,7 +137,7 @@ impl OrderedPlan {
         self.picks.is_empty()
     }
 
-    /// What to mark while the proposal is on its way: the queues.
+    /// The queues to reserve while the proposal is in flight.
     pub(crate) fn marked(&self) -> Vec<(QueueId, Marked)> {
         self.picks.keys().map(|queue| (*queue, Marked::default())).collect()
     }
@@ -151,7 +151,7 @@ impl OrderedPlan {
         self.picks.values().map(skips).collect()
     }
 
-    /// What to put into the command.
+    /// Takes the picks for the command.
     pub(crate) fn take_picks(&mut self) -> Vec<FifoPick> {
         std::mem::take(&mut self.picks).into_values().collect()
     }
@@ -172,7 +172,7 @@ impl OrderedPlan {
             return;
         };
         if head.block.is_none() && queues.is_held(queue, block) {
-            // It is older than the order; when the block is empty it takes its place.
+            // Delivered before the group became FIFO: it joins its block once that is empty.
             return;
         }
         let count = ready.messages.len();
@@ -180,7 +180,7 @@ impl OrderedPlan {
             if self.plan.full {
                 return;
             }
-            // Only the first becomes a dead letter; those behind it are delivered.
+            // Only the first becomes a dead letter; the following ones are delivered.
             if (number > 0 || !held.exhausted) && !self.plan.add(queue, &held.entry, wish) {
                 return;
             }
@@ -205,7 +205,7 @@ impl OrderedPlan {
         let mut to = queues.skipped_to(queue, from);
         let mut evaluated = to;
         let mut fresh = Vec::new();
-        // Passed over, if something behind them is delivered or they are many.
+        // Deferred only if a later message is delivered, or if there are many.
         let mut passed = Vec::new();
         for entry in queues.entries(queue, to, LOOK_AHEAD)? {
             if self.plan.full {
@@ -223,7 +223,7 @@ impl OrderedPlan {
                 }
             };
             if self.unread.len() > read_before {
-                // What comes before must be known first.
+                // Earlier messages must be read first.
                 continue;
             }
             if !wanted {
@@ -262,13 +262,13 @@ impl OrderedPlan {
             && (self.open.contains(&place) || !queues.is_held(queue, block))
     }
 
-    /// Notes a message to be read; false when there are enough of them.
+    /// Queues a message for reading. Returns false once the round is full.
     fn is_unread(&mut self, entry: &Entry) -> bool {
         self.unread.push((entry.position, entry.len));
         self.unread.len() < UNREAD
     }
 
-    /// The part of the command for a queue, empty at first: nothing new from `at` on.
+    /// Returns the queue's pick, created with an empty range at `at` if it is missing.
     fn pick(&mut self, queue: QueueId, at: QueueOffset) -> &mut FifoPick {
         self.picks.entry(queue).or_insert_with(|| FifoPick {
             queue,
@@ -287,14 +287,14 @@ mod tests {
     use super::*;
     use crate::{delivery::Lane, filter::Sieve};
 
-    /// One queue; the block of a message is its tag hash, and everything was read.
+    /// One queue. A message's block is its tag hash, and all messages count as read.
     #[derive(Default)]
     struct Fake {
         blocks: Vec<u64>,
         next: u64,
         held: Vec<u64>,
         ready: Vec<(DueDelivery, Ready)>,
-        /// Messages of blocks that were looked up.
+        /// Number of block messages looked up.
         asked: Cell<usize>,
     }
 

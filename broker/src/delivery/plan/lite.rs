@@ -1,5 +1,5 @@
-//! Which messages to propose for a lite consumer: of each of its pending lite topics, the
-//! unacknowledged ones whose deliveries have ended, or else the next new ones.
+//! Selects the messages to propose for a lite consumer: per pending lite topic, the unacknowledged
+//! ones whose deliveries have expired, or else the next new ones.
 
 use std::time::Duration;
 
@@ -17,20 +17,20 @@ use crate::{
     state::lite::{BLOCK, Next},
 };
 
-/// Until the next look at a lite topic that another poll has proposed from.
+/// Delay before rechecking a lite topic for which another poll has a proposal in flight.
 const AFTER_PROPOSAL: Duration = Duration::from_millis(10);
-/// The same when the consumer group has reached its in-flight limit.
+/// Delay before rechecking when the consumer group has reached its in-flight limit.
 const AT_LIMIT: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Default)]
 pub(crate) struct LitePlan {
     pub(crate) plan: Plan,
     pub(crate) picks: Vec<FifoPick>,
-    /// When to look again, if nothing happens before.
+    /// When to check again if no wake-up comes first.
     pub(crate) due: Option<Timestamp>,
 }
 
-/// Removes from `pending` the lite topics that have nothing for the client.
+/// Plans one receive, and removes from `pending` the lite topics that have nothing for the client.
 pub(crate) fn plan_lite(
     queues: &Looking<'_>,
     (client, pending): (&ClientId, &mut Pending),

@@ -4,11 +4,10 @@ use std::{collections::HashMap, sync::Mutex};
 
 use commitlog::position::LogOffset;
 
-/// Message groups remembered, of 16 bytes each and as much for their place; over it all are
-/// forgotten.
+/// Maximum cached entries, each 16 bytes plus as much overhead. The cache is cleared when full.
 const BLOCKS_KEPT: usize = 65_536;
 
-/// Hashes of the message groups of messages that were looked at.
+/// Message group hashes of the messages that have been read.
 #[derive(Debug, Default)]
 pub(crate) struct Blocks(Mutex<HashMap<LogOffset, u64>>);
 

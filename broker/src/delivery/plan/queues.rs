@@ -1,4 +1,4 @@
-//! The replicated state as the planners read it.
+//! The view of the replicated state that the delivery planners read.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::{
     state::{DueDelivery, State, TopicState},
 };
 
-/// The queues of one topic for one receive call, while nothing is applied.
+/// The queues of one topic for one receive call. No command is applied while it lives.
 pub(crate) struct Looking<'a> {
     pub(crate) state: &'a State,
     pub(crate) group: &'a ConsumerGroup,
@@ -75,7 +75,7 @@ impl OrderedQueues for Looking<'_> {
 
     fn messages(&self, head: &DueDelivery, most: usize) -> Result<Ready, Error> {
         let all = match head.block {
-            // One more shows whether there are more.
+            // Fetch one extra to detect whether there are more.
             Some(block) => self.state.block_of(self.group, self.topic, head.queue, block, most + 1),
             None => vec![*head],
         };

@@ -7,14 +7,14 @@ use std::{collections::BTreeMap, ops::Range};
 
 use proto::{QueueId, QueueOffset};
 
-/// Skipped messages of one queue, and queues with skipped messages, that are worth a command.
+/// Thresholds for proposing skips: skipped messages per queue, and queues with skipped messages.
 const MAX_MESSAGES: u64 = 1024;
 const MAX_QUEUES: usize = 256;
 
 #[derive(Debug, Default)]
 pub(crate) struct Skipped {
     ranges: BTreeMap<QueueId, Range<QueueOffset>>,
-    /// Of the state that the ranges were found in.
+    /// Version of the topics when the ranges were found.
     topics_version: u64,
     /// The poll is about to end, so nothing is deferred.
     pub(crate) flush: bool,

@@ -1,8 +1,9 @@
-//! Which messages to propose for a receive call: the leader looks, the log decides.
+//! Selects the messages to propose for an unordered receive call. The state machine decides what is
+//! granted.
 //!
-//! Deliveries whose invisible duration ended come first, the longest ago before others, then what
-//! is new, queue by queue, until the batch is full. Messages that the filter does not want are part of the range: they count as
-//! consumed. Knows no clock and no lock.
+//! Deliveries whose invisible duration has expired come first, oldest first, then new messages,
+//! queue by queue, until the batch is full. Messages that the filter rejects are part of the range
+//! and count as consumed. Uses no clock and no lock.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -24,7 +25,7 @@ use crate::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) offset: QueueOffset,
-    /// Where the message lies in the log.
+    /// Position of the message in the log.
     pub(crate) position: LogOffset,
     pub(crate) len: u32,
     pub(crate) tag_hash: u64,
@@ -39,7 +40,7 @@ impl Entry {
     }
 }
 
-/// A delivery that ended without an ack.
+/// A delivery that expired without an ack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Overdue {
     pub(crate) queue: QueueId,
@@ -49,51 +50,51 @@ pub(crate) struct Overdue {
 
 /// The queues of one topic as one consumer group sees them.
 pub(crate) trait Queues {
-    /// Queues that may hold something new, `first` before others.
+    /// Queues that may have new messages, starting at `first`.
     fn backlogged(&self, first: QueueId) -> Box<dyn Iterator<Item = QueueId> + '_>;
-    /// Where the group's progress stands.
+    /// The group's next offset in the queue.
     fn next(&self, queue: QueueId) -> QueueOffset;
     /// The first offset from `from` on that the filter has not rejected already.
     fn skipped_to(&self, _queue: QueueId, from: QueueOffset) -> QueueOffset {
         from
     }
-    /// Up to `most` entries from an offset on.
+    /// Up to `most` entries starting at `from`.
     fn entries(&self, queue: QueueId, from: QueueOffset, most: usize) -> Result<Vec<Entry>, Error>;
-    /// Up to `most` deliveries that ended at or before `now`, the longest ago first.
+    /// Up to `most` deliveries that expired at or before `now`, oldest first.
     fn overdue(&self, now: Timestamp, most: usize) -> Result<Vec<Overdue>, Error>;
 }
 
-/// As the first queue: all queues in descending order. The queues of a PRIORITY topic are its
-/// priorities.
+/// Sentinel for the first queue: scan all queues in descending order. The queues of a PRIORITY
+/// topic are its priorities.
 pub(crate) const HIGHEST_FIRST: QueueId = QueueId(u32::MAX);
 
-/// What a receive call wants.
+/// The limits and the filter with which a receive call picks messages.
 #[derive(Debug)]
 pub(crate) struct Wish<'a> {
-    /// Looked at first.
+    /// The queue to scan first.
     pub(crate) first: QueueId,
-    /// Messages at most.
+    /// Maximum number of messages.
     pub(crate) messages: usize,
-    /// Bytes at most, unless there is one message only.
+    /// Maximum bytes. A single message may exceed it.
     pub(crate) bytes: u64,
-    /// Which messages.
+    /// Selects the messages.
     pub(crate) sieve: Sieve<'a>,
     pub(crate) now: Timestamp,
 }
 
-/// What to propose.
+/// The messages to propose.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     picks: BTreeMap<QueueId, Pick>,
     pub(crate) messages: usize,
     pub(crate) bytes: u64,
-    /// As much as was wished for.
+    /// The batch reached its limit of messages or bytes.
     pub(crate) full: bool,
-    /// There may be more for others.
+    /// More messages may be available for other calls.
     pub(crate) more: bool,
-    /// There is something that the sieve says nothing about.
+    /// The scan stopped at a message on which the filter has not been evaluated.
     pub(crate) unknown: bool,
-    /// It only skips filtered messages, and there is nothing more to look at.
+    /// The plan only skips filtered messages, and nothing is left to scan.
     pub(crate) final_skip: bool,
     /// The response is sorted by priority.
     pub(crate) by_priority: bool,
@@ -101,14 +102,14 @@ pub(crate) struct Plan {
     pub(crate) stamps: HashMap<(QueueId, QueueOffset), Timestamp>,
 }
 
-/// Entries looked at in one queue for one call. What lies behind is found by the next.
+/// Maximum entries scanned per queue and call. The next call continues after them.
 const ENTRIES_LOOKED_AT: usize = 1024;
-/// The longest overdue retries among which the highest priority is chosen.
+/// Number of oldest expired deliveries among which the highest priority is chosen.
 const RETRIES_SORTED: usize = 1024;
-/// Queues that one command takes from.
+/// Maximum queues per command.
 const QUEUES_TAKEN_FROM: usize = 256;
 
-/// Looks at what there is. An empty plan: nothing to be had now.
+/// Plans one receive. An empty plan means that no message is available.
 pub(crate) fn plan(queues: &impl Queues, marks: &Marks, wish: &Wish<'_>) -> Result<Plan, Error> {
     let mut plan = Plan { by_priority: wish.first == HIGHEST_FIRST, ..Plan::default() };
     // In reverse order of delivery. A retry keeps its priority, so it waits for higher ones.
@@ -141,7 +142,7 @@ impl Plan {
         self.picks.is_empty()
     }
 
-    /// What to mark while the proposal is on its way.
+    /// The offsets to reserve while the proposal is in flight.
     pub(crate) fn marked(&self) -> Vec<(QueueId, Marked)> {
         let mark = |pick: &Pick| Marked {
             fresh_to: (pick.from < pick.to).then_some(pick.to),
@@ -159,12 +160,12 @@ impl Plan {
         self.picks.values().map(skips).collect()
     }
 
-    /// What to put into the command.
+    /// Takes the picks for the command.
     pub(crate) fn take_picks(&mut self) -> Vec<Pick> {
         std::mem::take(&mut self.picks).into_values().collect()
     }
 
-    /// Takes from the end of `overdue`, as long as they are of queue `lowest` or a higher one.
+    /// Pops redeliveries from the end of `overdue` while their queue is `lowest` or higher.
     fn take_overdue(
         &mut self,
         overdue: &mut Vec<Overdue>,
@@ -182,7 +183,7 @@ impl Plan {
         }
     }
 
-    /// The part of the command for a queue, empty at first: nothing new from `at` on.
+    /// Returns the queue's pick, created with an empty range at `at` if it is missing.
     fn pick(&mut self, queue: QueueId, at: QueueOffset) -> &mut Pick {
         self.picks.entry(queue).or_insert_with(|| Pick {
             queue,
@@ -220,7 +221,7 @@ impl Plan {
                     }
                     fresh.push(entry.offset);
                 }
-                // What lies behind waits for its turn.
+                // Later messages must not overtake this one.
                 Verdict::Unknown => {
                     self.unknown = true;
                     self.more = true;

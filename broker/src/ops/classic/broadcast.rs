@@ -19,8 +19,8 @@ use crate::{
 const RESET_CONSUMER_CLIENT_OFFSET: i32 = 220;
 
 impl Broker {
-    /// Tells the group's connected members their new offsets. `None`, and nobody is told, unless
-    /// the group has members and all of them broadcast.
+    /// Sends the new offsets to the group's connected members. Returns `None` and sends nothing
+    /// unless the group has members and all of them broadcast.
     pub(in crate::ops) async fn reset_broadcasting(
         &self,
         group: &ConsumerGroup,

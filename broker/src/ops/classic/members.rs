@@ -1,4 +1,4 @@
-//! Classic clients: who they are, and requests to them.
+//! Lists the members of classic consumer groups, and relays requests to classic clients.
 
 use std::{
     sync::Arc,
@@ -24,7 +24,7 @@ const CHECK_ATTEMPTS: usize = 3;
 const CONSUME_MESSAGE_DIRECTLY: i32 = 309;
 
 impl Broker {
-    /// The connections of a group's members. A new leader first waits to be told of all.
+    /// The connections of a group's members. A new leader first waits for clients to be announced.
     pub(crate) async fn classic_consumers(&self, group: &str) -> Result<Vec<Arc<Client>>, Error> {
         self.await_introductions().await?;
         Ok(self.classic.consumers(group))

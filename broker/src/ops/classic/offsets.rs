@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl Broker {
-    /// Where a group continues; `None` if the client is to choose. Linearizable.
+    /// The offset at which a group continues; `None` if the client is to choose. Linearizable.
     pub(crate) async fn classic_offset(
         &self,
         group: &ConsumerGroup,

@@ -70,8 +70,8 @@ impl Broker {
         let held = self.view.queue(&queue.topic, queue.id)?;
         let committed = self.view.committed_offset(&group, &queue.topic, queue.id);
         if let Some(Misplaced::BeyondEnd { .. }) = pulled.misplaced {
-            // The client commits what it is told here. Its position is of another queue of this
-            // name, so the end would skip messages that it has not seen.
+            // The client commits the offset returned here. Its position is from another queue of
+            // this name, so returning the end would skip messages that it has not seen.
             pulled.next = committed.unwrap_or(held.start);
         }
         let messages = std::mem::take(&mut pulled.messages).into_iter().zip(&pulled.offsets);

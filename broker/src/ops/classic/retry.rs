@@ -40,7 +40,7 @@ impl Broker {
         }
     }
 
-    /// Schedules another delivery of a message to one consumer group, or gives the message up.
+    /// Schedules a redelivery of a message to one consumer group, or dead-letters the message.
     pub(crate) async fn send_back(
         &self,
         group: ConsumerGroup,
@@ -105,7 +105,7 @@ impl Broker {
     }
 
     /// Whether a message that a consumer sends to its retry topic is a dead letter. An orderly
-    /// consumer, which holds the lock of that topic's queue, sends only what it has given up.
+    /// consumer, which holds the lock of that topic's queue, sends only dead letters there.
     pub(super) fn gives_up(
         &self,
         group: &ConsumerGroup,

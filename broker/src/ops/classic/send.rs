@@ -24,7 +24,7 @@ use crate::{
 };
 
 impl Broker {
-    /// Independent sends, proposed in their order. Each is stored whole or not at all.
+    /// Proposes independent sends in order. Each is stored atomically.
     pub(crate) async fn classic_sends(
         &self,
         queue: &Queue,
@@ -61,8 +61,9 @@ impl Broker {
         Ok(join_all(sends.sends.into_iter().map(each)).await)
     }
 
-    /// Where a send to a closed queue goes: there while it is still read, else to one that is. A
-    /// topic that is closed here gets its last write count in `config`, for priorities.
+    /// Redirects a send to a closed queue: it stays there while the queue is still read, and
+    /// otherwise goes to one that is. For a topic that is closed here, `config` gets the last write
+    /// count, which priorities need.
     fn queue_for_stale_route(
         &self,
         queue: &Queue,
@@ -84,7 +85,7 @@ impl Broker {
         Ok(Queue { topic, id: QueueId(queue.id.0 % queues.counts.read.max(1)) })
     }
 
-    /// The most queues of a topic that is created on use; 0 where none is.
+    /// Maximum queues of an auto-created topic; 0 if auto-creation is disabled.
     pub(crate) fn auto_create_queues(&self) -> u32 {
         let tunables = self.tunables();
         if tunables.auto_create_topics { tunables.auto_create_queues } else { 0 }

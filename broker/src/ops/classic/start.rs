@@ -1,8 +1,7 @@
-//! Where a classic consumer group starts in a queue in which it has no offset.
+//! Chooses where a classic consumer group starts in a queue in which it has no offset.
 //!
-//! A client that is told "no offset" usually starts at the queue's end. That is right only for a
-//! group that is new to the whole topic. For any other it would skip messages, so the leader
-//! chooses.
+//! A client that gets "no offset" usually starts at the queue's end. That is right only for a group
+//! that is new to the whole topic. Any other group would skip messages, so the leader chooses.
 
 use std::time::{Duration, Instant};
 

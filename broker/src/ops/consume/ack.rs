@@ -1,4 +1,4 @@
-//! Ending deliveries.
+//! Acknowledges deliveries.
 
 use std::{str::FromStr, time::Instant};
 
@@ -12,11 +12,11 @@ use crate::{
     delivery::Place,
 };
 
-/// What became of each handle, in order.
+/// The result for each handle, in order.
 pub type Acknowledged = Vec<Result<(), Error>>;
 
 impl Broker {
-    /// Marks the deliveries as consumed: one answer for each handle. Repeating it is harmless.
+    /// Marks the deliveries as consumed, and returns one result per handle. Idempotent.
     pub async fn ack(
         &self,
         group: ConsumerGroup,
@@ -57,15 +57,15 @@ impl Broker {
         Ok(parsed.into_iter().map(|handle| handle.and_then(|_| next())).collect())
     }
 
-    /// A queue with too many deliveries in flight gives out nothing until some are acknowledged:
-    /// whoever waits for that looks again.
+    /// Wakes a waiter if messages are available. A queue at its in-flight limit delivers nothing
+    /// until some deliveries are acknowledged.
     pub(in crate::ops) fn call_for_room(&self, place: &Place) {
         if self.waiting.has_line(place) && self.view.has_anything(&place.group, &place.topic) {
             self.waiting.pass_on(place);
         }
     }
 
-    /// Reads a handle that must be of this broker, group and topic.
+    /// Parses a receipt handle, which must belong to this broker, group and topic.
     pub(in crate::ops) fn handle(
         &self,
         text: &str,

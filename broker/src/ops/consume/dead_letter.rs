@@ -1,4 +1,4 @@
-//! Dead letters: giving a message up, and putting what was given up back.
+//! Moves messages to the dead-letter queue, and redrives them.
 
 use std::{collections::BTreeSet, time::Instant};
 
@@ -14,12 +14,11 @@ use crate::{
     error::store,
 };
 
-/// Messages that one command puts back.
+/// Maximum messages redriven per command.
 const REDRIVEN_AT_ONCE: u32 = 512;
 
 impl Broker {
-    /// The message that a delivery is of goes to the dead-letter queue of the consumer group.
-    /// Repeating it is harmless.
+    /// Moves a delivered message to the consumer group's dead-letter queue. Idempotent.
     pub async fn give_up(
         &self,
         group: ConsumerGroup,
@@ -42,8 +41,9 @@ impl Broker {
         }
     }
 
-    /// Puts the dead letters of a consumer group back into their queues, at most `max` of them, 0
-    /// for all that there are now. Each is put back once, whoever asks how often. How many it were.
+    /// Moves up to `max` dead letters of a consumer group back into their queues; 0 means all
+    /// current ones. Each is redriven once, even by repeated or concurrent calls. Returns their
+    /// number.
     pub async fn redrive(
         &self,
         group: &ConsumerGroup,
@@ -53,8 +53,8 @@ impl Broker {
         Ok(self.redrive_to(group, false, max, deadline).await?.0)
     }
 
-    /// The same, with `group_only` for that group alone. Also returns the other consumer groups that
-    /// receive the messages.
+    /// Like [`Self::redrive`]; with `group_only`, for that group alone. Also returns the other
+    /// consumer groups that receive the messages.
     pub(crate) async fn redrive_to(
         &self,
         group: &ConsumerGroup,
@@ -87,7 +87,7 @@ impl Broker {
                 match self.propose(&command, deadline).await {
                     Ok(Outcome::Redriven { count: more, .. }) => count += u64::from(more),
                     Ok(other) => unexpected(&other),
-                    // Somebody else puts them back at the same time: go on behind.
+                    // A concurrent call redrove them: continue after it.
                     Err(Error::Rejected(Rejection::StaleRedrive { .. })) => {}
                     Err(error) => return Err(error),
                 }

@@ -1,16 +1,15 @@
-//! Deliveries that may never have reached their client.
+//! Tracks unconfirmed deliveries, which may never have reached their client.
 //!
-//! What becomes of an answer to a receive call is told by its access point, and what did not arrive
-//! is taken back, see `give_back`. Two things nobody can tell: what became of the answers of the
-//! leader before, which knew whom it had to hear from; and whether bytes that were handed to a
-//! connection got through when the connection breaks. Without automatic renewal such messages come
-//! back when their invisible duration ends. With it they would be kept from everybody for hours,
-//! because their client lives. So the leader renews only what it has reason to trust: what it
-//! handed out itself since the last broken connection of that client, or what was renewed before.
-//! The rest ends as if it had not been renewable, and comes again. A client that had it all the
-//! same, and takes longer than that, sees its message twice, which at-least-once allows.
+//! An access point reports the outcome of each receive response, and messages that did not arrive
+//! are released by `take_back`. Two outcomes cannot be known: that of the previous leader's
+//! responses, which only that leader tracked, and whether bytes written to a connection arrived
+//! before it broke. Without auto-renewal such messages are redelivered when their invisible
+//! duration expires. With it they would stay invisible for hours, because their client is alive. So
+//! the leader renews only deliveries that it made itself since the client's last broken connection,
+//! or that were renewed before. The rest expire and are redelivered. A client that did receive such
+//! a message and takes longer than that sees it twice, which at-least-once delivery allows.
 //!
-//! None of this need be remembered by the next leader: to it, everything from before is in doubt.
+//! None of this is replicated: the next leader treats all earlier deliveries as unconfirmed.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -18,14 +17,15 @@ use proto::{ClientId, Timestamp, limits::AUTO_RENEW_INVISIBLE};
 
 use crate::ops::Broker;
 
-/// News of a loss may be faster than the answer that was lost.
+/// Margin, because the report of a loss may overtake the response that was lost.
 const ON_ITS_WAY: Duration = Duration::from_secs(1);
 
-/// From when on deliveries are trusted. Times are log time.
+/// The log times from which deliveries count as confirmed.
 #[derive(Debug, Default)]
 pub(in crate::ops) struct Doubts {
     all: Timestamp,
-    /// Later than `all`. Those from before the end of any delivery that they concern are dropped.
+    /// Per-client times, later than `all`. An entry is dropped once the deliveries it affects have
+    /// expired.
     clients: HashMap<ClientId, Timestamp>,
 }
 
@@ -46,23 +46,24 @@ impl Doubts {
     }
 }
 
-/// What was handed out in this very millisecond is in doubt too.
+/// Deliveries of the current millisecond are unconfirmed too.
 fn just_after(now: Timestamp) -> Timestamp {
     Timestamp(now.0 + 1)
 }
 
 impl Broker {
-    /// Answers to anybody may have been lost until now: another node led.
+    /// Marks all deliveries so far as unconfirmed, because another node was the leader.
     pub fn doubt_all(&self) {
         self.doubts().of_all(self.view.log_time());
     }
 
-    /// Answers to these clients may have been lost until now.
+    /// Marks the deliveries to these clients so far as unconfirmed: their responses may have been
+    /// lost.
     pub fn doubt(&self, clients: impl IntoIterator<Item = ClientId>) {
         self.doubts().of(clients, self.view.log_time());
     }
 
-    /// From when on the client's deliveries are known to have been answered.
+    /// The time from which the client's deliveries count as confirmed.
     pub fn trusted_since(&self, client: &ClientId) -> Timestamp {
         self.doubts().trusted_since(client)
     }

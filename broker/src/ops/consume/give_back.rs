@@ -1,4 +1,4 @@
-//! Taking back what answers carried that did not reach their clients.
+//! Releases the messages of receive responses that did not reach their clients.
 
 use std::{
     sync::{Arc, MutexGuard},
@@ -15,9 +15,9 @@ use crate::{
     sessions::{End, HandedOut, Parcel, SessionId},
 };
 
-/// For taking something back, all attempts together.
+/// Time limit for all attempts to release one batch.
 const LONGEST: Duration = Duration::from_secs(10);
-/// Between two attempts.
+/// Delay between attempts.
 const PAUSE: Duration = Duration::from_millis(200);
 
 impl Broker {
@@ -25,7 +25,7 @@ impl Broker {
         self.handed_out.lock().expect("no holder panics")
     }
 
-    /// Answers on their way; over a bound nothing more is handed out.
+    /// Number of unconfirmed responses. At the limit no more messages are delivered.
     pub fn answers_on_their_way(&self) -> usize {
         self.handed_out().len()
     }
@@ -34,7 +34,7 @@ impl Broker {
         self.handed_out().is_full()
     }
 
-    /// An answer goes out to its access point.
+    /// Registers a response that is being sent to its access point.
     pub fn send_out(self: &Arc<Self>, call: CallId, parcel: Parcel) {
         let early = self.handed_out().send(call, parcel, Instant::now());
         if let Some((parcel, end)) = early {
@@ -42,7 +42,7 @@ impl Broker {
         }
     }
 
-    /// An access point says how answers ended.
+    /// Handles an access point's report of the outcomes of responses.
     pub fn answered(self: &Arc<Self>, access_point: u64, answers: &[Answer]) {
         let now = Instant::now();
         for answer in answers {
@@ -55,17 +55,17 @@ impl Broker {
         }
     }
 
-    /// An access point opened a session.
+    /// Registers a new session of an access point.
     pub fn access_point_opened(&self, access_point: u64, session: SessionId) {
         self.handed_out().open(access_point, session, Instant::now());
     }
 
-    /// A session with it ended.
+    /// Deregisters a session of an access point.
     pub fn access_point_closed(&self, access_point: u64, session: SessionId) {
         self.handed_out().close(access_point, session, Instant::now());
     }
 
-    /// Takes back the answers of access points that did not come back.
+    /// Releases the unconfirmed responses of access points that did not reconnect.
     pub(crate) fn take_back_lost(self: &Arc<Self>) {
         let lost = self.handed_out().lost(Instant::now());
         for parcel in lost {
@@ -74,8 +74,8 @@ impl Broker {
         }
     }
 
-    /// Whose answers have been on their way for so long. Nothing of theirs is renewed for the
-    /// first time: if this leader dies, nobody can tell what they have.
+    /// The clients with a response that has been unconfirmed for `age`. None of their deliveries is
+    /// renewed for the first time: if this leader fails, it is unknown which ones they received.
     pub(crate) fn waiting_for_longer_than(
         &self,
         age: Duration,
@@ -86,12 +86,12 @@ impl Broker {
         }
     }
 
-    /// This node does not lead any more.
+    /// Forgets the unconfirmed responses on loss of leadership.
     pub(crate) fn forget_answers(&self) {
         self.handed_out().clear();
     }
 
-    /// What the client of an answer does not have becomes visible again.
+    /// Makes the messages of a response that the client did not receive visible again.
     pub fn take_back(self: &Arc<Self>, parcel: Parcel, end: End) {
         let deliveries = parcel.left_by(end);
         if deliveries.is_empty() {
@@ -101,7 +101,7 @@ impl Broker {
         let may_be_held = parcel.may_be_held();
         let Parcel { group, topic, client, .. } = parcel;
         if may_be_held {
-            // It is for the client to ask again; otherwise this ends by itself.
+            // The client must retry the call; otherwise the deliveries expire.
             self.doubt([client]);
             return;
         }
@@ -109,13 +109,14 @@ impl Broker {
         let broker = Arc::clone(self);
         tokio::spawn(async move {
             if !broker.insist(&command).await {
-                // It ends by itself then, unless it is renewed.
+                // The deliveries then expire, provided that they are not renewed.
                 broker.doubt([client]);
             }
         });
     }
 
-    /// Proposes until it is done or will not be. False when that is not known.
+    /// Proposes until the command is applied or rejected. Returns false if the outcome stays
+    /// unknown.
     async fn insist(&self, command: &Command) -> bool {
         let deadline = Instant::now() + LONGEST;
         while Instant::now() < deadline {

@@ -1,4 +1,4 @@
-//! Deliveries that are not acknowledged, for administrators.
+//! Lists unacknowledged deliveries for administrators.
 
 use std::time::Instant;
 
@@ -7,12 +7,12 @@ use proto::{ConsumerGroup, Topic};
 use crate::ops::Broker;
 use crate::{Error, command::Rejection, state::InFlightAt};
 
-/// Deliveries of one answer.
+/// Maximum deliveries per response.
 const MOST: usize = 10_000;
 
 impl Broker {
-    /// Deliveries of a group, at most `most` (0 for the server's own bound), and whether there are
-    /// more. Linearizable.
+    /// Up to `most` deliveries of a group (0 for the server's limit), and whether there are more.
+    /// Linearizable.
     pub async fn in_flight(
         &self,
         group: &ConsumerGroup,

@@ -1,4 +1,4 @@
-//! Moving the end of a delivery's invisible duration.
+//! Changes the invisible duration of a delivery.
 
 use std::time::{Duration, Instant};
 
@@ -54,7 +54,7 @@ impl Broker {
         self.move_due(group, topic, parsed, invisible, deadline).await
     }
 
-    /// The same for a handle that is known to be ours.
+    /// Changes the invisible duration for a handle that is already validated.
     pub(crate) async fn move_due(
         &self,
         group: ConsumerGroup,

@@ -1,8 +1,8 @@
-//! Applying an SQL expression to messages that are next in their queues: it asks for properties,
-//! which are in the log alone.
+//! Evaluates an SQL filter on the next messages of the queues. It needs their properties, which are
+//! only in the log.
 //!
-//! Messages are read while nothing is locked. What is said about them is used when the call looks
-//! at the queues; a message that nobody has looked at by then is looked at in the next round.
+//! Messages are read without holding a lock, and the results are used when the call plans its
+//! batch. A message that has not been evaluated by then is left to the next round.
 
 use std::sync::Arc;
 
@@ -20,14 +20,14 @@ use crate::{
     filter::Verdicts,
 };
 
-/// Messages read in one round.
+/// Maximum messages read per round.
 const MESSAGES_JUDGED: usize = 512;
-/// Bytes after which a round reads no further message.
+/// A round reads no further message once it has this many bytes.
 const BYTES_JUDGED: u64 = 8 << 20;
-/// More bytes than this are read away from the threads that serve requests.
+/// Larger reads run off the request threads.
 const INLINE_BYTES: u64 = 1 << 20;
 
-/// Where a message lies.
+/// The location of a message in the log.
 #[derive(Debug, Clone, Copy)]
 struct Candidate {
     position: LogOffset,
@@ -35,9 +35,8 @@ struct Candidate {
 }
 
 impl Broker {
-    /// What the expression says about the messages that are next for the group, `first` and the
-    /// queues after it before others; of enough messages for one answer, or of as many as a round
-    /// reads.
+    /// Evaluates the expression on the group's next messages, starting at queue `first`. Stops when
+    /// enough match for one response, or at the limit of a round.
     pub(in crate::ops) async fn judge(
         &self,
         poll: &Poll,
@@ -62,7 +61,7 @@ impl Broker {
     }
 }
 
-/// Messages that nobody has proposed to hand out, and their bytes.
+/// The next messages that are not reserved, and their total size.
 fn candidates(
     queues: &impl Queues,
     marks: &Marks,
@@ -96,7 +95,7 @@ fn read(
     let mut wanted = 0;
     for Candidate { position, len } in candidates {
         let message = match view.message(*position, *len) {
-            // It expired, or was carried: the next round sees where it is now.
+            // It expired or was relocated; the next round sees its new location.
             Err(_) if view.is_gone(*position) => continue,
             read => read?,
         };

@@ -1,4 +1,4 @@
-//! Reading a queue from an offset on, without taking anything.
+//! Pulls: reads a queue from an offset without consuming its messages.
 
 use std::{
     sync::Arc,
@@ -25,44 +25,44 @@ use crate::{
     state::{QueueEntry, TopicState},
 };
 
-/// Entries looked at in one go when not every message is wanted.
+/// Maximum entries scanned per step with a tag filter.
 const ENTRIES_LOOKED_AT: usize = 1024;
-/// Messages read in one go when it takes the message to know whether it is wanted.
+/// Maximum messages read per step when the filter needs the message itself.
 const ENTRIES_READ: usize = 256;
 
 /// A pull call.
 #[derive(Debug, Clone)]
 pub struct Pull {
-    /// Who asks.
+    /// The calling client.
     pub client: Option<ClientId>,
-    /// On whose behalf. The group need not exist, and pulling does not make it.
+    /// The consumer group. It need not exist, and a pull does not create it.
     pub group: ConsumerGroup,
-    /// Of what.
+    /// The topic.
     pub topic: Topic,
-    /// From which queue.
+    /// The queue.
     pub queue: QueueId,
-    /// The first message wanted.
+    /// The offset to start at.
     pub offset: QueueOffset,
-    /// Which messages.
+    /// Selects the messages.
     pub filter: Filter,
-    /// How many at most; at least 1.
+    /// Maximum number of messages; at least 1.
     pub batch: usize,
-    /// How long to wait for a message.
+    /// When to stop waiting for a message.
     pub wait_until: Instant,
-    /// When the client stops listening.
+    /// The client's deadline.
     pub deadline: Instant,
 }
 
-/// What a pull found. As long as it lives, its bytes count as in progress.
+/// The result of a pull. Its bytes count as in flight until it is dropped.
 #[derive(Debug)]
 pub struct Pulled {
-    /// In the order of the queue; empty when the time to wait has passed, or on `misplaced`.
+    /// In queue order. Empty if the polling time has elapsed, or with `misplaced`.
     pub messages: Vec<Packed>,
-    /// Where to go on.
+    /// The offset of the next pull.
     pub next: QueueOffset,
-    /// The offset asked for is none to pull from; `next` is the nearest that is.
+    /// Set if the requested offset is illegal; `next` is then the nearest legal one.
     pub misplaced: Option<Misplaced>,
-    /// Of each message.
+    /// The offset of each message.
     pub(crate) offsets: Vec<QueueOffset>,
     _lease: Option<Lease>,
 }
@@ -70,42 +70,42 @@ pub struct Pulled {
 /// Why an offset cannot be pulled from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Misplaced {
-    /// Messages there are not kept any more.
+    /// The messages at that offset are no longer retained.
     #[error("offset {asked} is below the first one of the queue, {min}")]
     BeforeBegin {
-        /// The offset asked for.
+        /// The requested offset.
         asked: QueueOffset,
-        /// Where the queue begins.
+        /// The queue's first offset.
         min: QueueOffset,
     },
-    /// No message can have been there.
+    /// The offset is beyond the end of the queue.
     #[error("offset {asked} is beyond the end of the queue, {max}")]
     BeyondEnd {
-        /// The offset asked for.
+        /// The requested offset.
         asked: QueueOffset,
-        /// Where the queue ends.
+        /// The queue's end offset.
         max: QueueOffset,
     },
-    /// The group was put somewhere else meanwhile.
+    /// The group's offset was reset.
     #[error("the consumer group was reset to offset {to}")]
     Reset {
-        /// Where it goes on.
+        /// The offset to continue at.
         to: QueueOffset,
     },
 }
 
-/// Part of a queue as this replica sees it.
+/// The result of scanning part of a queue on this replica.
 struct Look {
-    /// With tags that may match.
+    /// Entries whose tags may match.
     entries: Vec<QueueEntry>,
-    /// Behind the last one looked at.
+    /// The offset after the last scanned entry.
     next: QueueOffset,
 }
 
 impl Broker {
-    /// Waits for messages at or after an offset, and reads them. On the leader linearizable: what
-    /// was stored before the call is found. On a follower that may answer, what it has applied is;
-    /// what it cannot know is left to the leader. Changes nothing, but that it follows a reset.
+    /// Waits for messages at or after an offset, and reads them. Linearizable on the leader. A
+    /// follower that may serve reads returns what it has applied, and defers to the leader for what
+    /// it cannot know. Changes no state, except to record that a reset was followed.
     pub async fn pull(self: &Arc<Self>, pull: Pull) -> Result<Pulled, Error> {
         self.pull_as(pull, Body::Decompressed, ANSWER_BYTES).await
     }
@@ -150,10 +150,10 @@ impl Broker {
             let Ok(mut place) = self.readers.join(&pull.topic, pull.queue) else {
                 return Err(Error::Overloaded(Bound::LongPolls));
             };
-            // What lies below was found in its place, and nothing goes away but by retention.
+            // Earlier offsets were already scanned, and only retention removes entries.
             let look = match self.look_from(&pull, max_bytes)? {
                 Ok(look) => look,
-                // It may be that only this replica has not come so far.
+                // This replica may just be lagging.
                 Err(Misplaced::BeyondEnd { .. }) if reading == Reading::Applied => {
                     return Err(self.elsewhere());
                 }
@@ -189,8 +189,8 @@ impl Broker {
         }
     }
 
-    /// A group that was reset hears of it with its next pull, and again until it pulls from where
-    /// it was put; that counts as having followed.
+    /// Reports a pending reset on each pull until the group pulls from the reset offset, and then
+    /// records that the reset was followed.
     async fn follow_reset(
         &self,
         pull: &Pull,
@@ -201,7 +201,7 @@ impl Broker {
             return Ok(None);
         };
         if reading == Reading::Applied {
-            // Following is a change, and so is what may have come after it.
+            // Following a reset is a write, and this replica may have missed later ones.
             return Err(self.elsewhere());
         }
         if !(reset.to..=committed).contains(&pull.offset) {
@@ -270,7 +270,7 @@ impl Broker {
         Ok(pulled)
     }
 
-    /// What is wanted of the entries, which reach up to `next`, as far as there is room.
+    /// Reads the matching messages of `entries`, which end at `next`, up to the batch limits.
     fn read_entries(
         &self,
         pull: &Pull,
@@ -285,7 +285,7 @@ impl Broker {
                 pulled.next = entry.offset;
                 break;
             }
-            // Tags of equal hash need not be equal.
+            // Tags with equal hashes may still differ.
             if let Some(packed) = self.stored(&pull.topic, pull.queue, entry, &pull.filter, body)? {
                 bytes += packed.body as u64;
                 pulled.messages.push(packed);
@@ -311,8 +311,8 @@ impl Pulled {
     }
 }
 
-/// How long a pull waits: what it asks for, or what the deadline leaves beside a client's own
-/// reserve; never beyond the deadline. Unlike a receive call it may ask for no wait at all.
+/// The polling time of a pull: the requested one, or else the time to the deadline less the
+/// client's reserve; never beyond the deadline. Unlike a receive call, a pull may request no wait.
 pub fn pulling_time(asked: Option<Duration>, left: Duration) -> Duration {
     asked
         .unwrap_or_else(|| left.saturating_sub(CLIENT_RESERVE))

@@ -1,4 +1,4 @@
-//! Handing messages out: look, propose, and assemble what was granted.
+//! The receive path: plans a batch, proposes it, and assembles the granted messages.
 
 use std::{
     future::{Future, poll_fn},
@@ -36,39 +36,39 @@ use crate::{
     sessions::Outgoing,
 };
 
-/// Messages that could not be handed over are visible again after this.
+/// Delay until messages that could not be sent are visible again.
 const GIVEN_BACK_AFTER: Duration = Duration::from_secs(1);
 /// Time that a call needs before its deadline to begin another proposal.
 const PROPOSAL_RESERVE: Duration = Duration::from_millis(300);
-/// For the commands that nobody waits for.
+/// Timeout of background cleanup commands.
 const CLEAN_UP: Duration = Duration::from_secs(5);
 
 /// A receive call.
 #[derive(Debug, Clone)]
 pub struct Poll {
-    /// Who asks.
+    /// The calling client.
     pub client: ClientId,
-    /// On whose behalf.
+    /// The consumer group.
     pub group: ConsumerGroup,
-    /// Of what.
+    /// The topic.
     pub topic: Topic,
-    /// The queue to look at first; all are looked at.
+    /// The queue to scan first; all queues are scanned.
     pub queue: Option<QueueId>,
-    /// Which messages.
+    /// Selects the messages.
     pub filter: Filter,
-    /// How many at most; at least 1.
+    /// Maximum number of messages; at least 1.
     pub batch: usize,
-    /// How long they are this client's.
+    /// The invisible duration of the deliveries.
     pub invisible: Duration,
-    /// The leader renews them while the client lives.
+    /// Whether the leader renews the deliveries while the client is alive.
     pub auto_renew: bool,
-    /// Hash of what names the call across its retries; of use where order is kept.
+    /// Hash of the id that identifies the call across retries. Used for FIFO delivery.
     pub attempt_id: Option<u64>,
-    /// The access point's name for the call, by which it says what became of the answer.
+    /// The access point's id for the call, with which it reports the outcome of the response.
     pub call: Option<CallId>,
-    /// How long to wait for a message.
+    /// When to stop waiting for a message.
     pub wait_until: Instant,
-    /// When the client stops listening.
+    /// The client's deadline.
     pub deadline: Instant,
 }
 
@@ -79,10 +79,10 @@ impl Poll {
     }
 }
 
-/// What was handed out. As long as it lives, its bytes count as in progress.
+/// The delivered messages. Their bytes count as in flight until this is dropped.
 #[derive(Debug, Default)]
 pub struct Delivery {
-    /// In the order in which to answer.
+    /// In response order.
     pub messages: Vec<Delivered>,
     _lease: Option<Lease>,
 }
@@ -90,7 +90,7 @@ pub struct Delivery {
 /// One message, ready to be sent.
 #[derive(Debug)]
 pub struct Delivered {
-    /// As the client gets it.
+    /// The encoded message.
     pub message: Packed,
     /// The delivery.
     pub outgoing: Outgoing,
@@ -98,14 +98,14 @@ pub struct Delivered {
 
 pub(in crate::ops) type Proposal = Pin<Box<dyn Future<Output = Result<Outcome, Error>> + Send>>;
 
-/// A proposal on its way. Dropping it does not undo it: the messages come back when their
-/// invisible duration ends.
+/// A pop whose proposal is in flight. Dropping it does not cancel the proposal: the messages are
+/// redelivered when their invisible duration expires.
 pub struct Taking {
     proposal: Proposal,
     first: Option<Result<Outcome, Error>>,
     reservation: Reservation,
     plan: Plan,
-    /// Others wait for the outcome before they look at the same queues.
+    /// Other calls wait for the outcome before they scan the same queues.
     exclusive: bool,
 }
 
@@ -126,11 +126,11 @@ impl Taking {
     }
 }
 
-/// What a look at the queues led to.
+/// The result of scanning the queues.
 enum Look {
     Taking(Box<Taking>),
     Nothing,
-    /// There is something, but it must be judged first.
+    /// There are messages, but the filter must be evaluated on them first.
     Unknown,
 }
 
@@ -150,7 +150,7 @@ impl std::fmt::Debug for Taking {
 }
 
 impl Broker {
-    /// What a poll takes of the queues now, beginning with `first`.
+    /// Builds the pick request of a receive call, starting at queue `first`.
     pub(in crate::ops) fn wish<'a>(
         &self,
         poll: &Poll,
@@ -160,8 +160,8 @@ impl Broker {
         Wish { first, messages: poll.batch, bytes: ANSWER_BYTES, sieve, now: self.view.now() }
     }
 
-    /// Waits for something to hand out and proposes it. `None`: the time to wait has passed.
-    /// Nothing is proposed if this is dropped before it returns.
+    /// Waits for messages and proposes their delivery. Returns `None` if the polling time has
+    /// elapsed. Cancel-safe: nothing is proposed if the future is dropped before it returns.
     pub async fn find(&self, poll: &Poll) -> Result<Option<Taking>, Error> {
         self.leading()?;
         if self.has_too_many_on_their_way() {
@@ -189,7 +189,7 @@ impl Broker {
             return Ok(Some(taking));
         }
         loop {
-            // In line first, then another look: what arrives in between rings.
+            // Register first and then scan again, so that no wake-up is missed.
             let Ok(wait) = self.waiting.join(&place) else {
                 return Err(Error::Overloaded(Bound::LongPolls));
             };
@@ -198,7 +198,7 @@ impl Broker {
             }
             self.leading()?;
             if let Err(error) = self.may_consume(poll, self.view.topic(&poll.topic).as_ref()) {
-                // The same is true for whoever else waits.
+                // The other waiters must fail too.
                 self.waiting.pass_on(&place);
                 return Err(error);
             }
@@ -228,7 +228,7 @@ impl Broker {
     ) -> Result<(), Error> {
         match topic.map(|topic| topic.permission) {
             Some(Permission::Read | Permission::ReadWrite) => (),
-            // Nothing was given up in this broker group yet.
+            // This broker group has no dead letters yet.
             None if poll.topic.is_dead_letters() => (),
             None => return Err(Error::TopicNotFound(poll.topic.clone())),
             Some(Permission::Unspecified | Permission::None | Permission::Write) => {
@@ -241,7 +241,7 @@ impl Broker {
         }
     }
 
-    /// Proposes what there is to hand out; `None` if there is nothing.
+    /// Proposes the delivery of available messages; `None` if there are none.
     async fn try_take(
         &self,
         poll: &Poll,
@@ -264,7 +264,8 @@ impl Broker {
             let first = self.first_queue(poll, place);
             let verdicts = self.judge(poll, place, first, expression, skipped).await?;
             match self.look(poll, place, first, Sieve::Judged(&verdicts), skipped).await? {
-                // Messages came, or others took those that were judged: they get on meanwhile.
+                // New messages arrived, or other calls took the evaluated ones. Let those calls
+                // proceed.
                 Look::Unknown if poll.has_time() => {
                     tokio::task::yield_now().await;
                 }
@@ -273,7 +274,7 @@ impl Broker {
         }
     }
 
-    /// The highest priority, or the queue asked for; else they take turns.
+    /// The queue to scan first: the highest priority or the requested queue, otherwise round-robin.
     pub(in crate::ops) fn first_queue(&self, poll: &Poll, place: &Place) -> QueueId {
         let turn = || self.lanes.at(place).lock().next_turn();
         let priority_factor = self.view.read(|state| {
@@ -288,7 +289,8 @@ impl Broker {
         }
     }
 
-    /// Looks, marks and proposes in one go: commands stand in the log in the order of the marks.
+    /// Plans, reserves and proposes under one lock, so that commands enter the log in reservation
+    /// order.
     async fn look(
         &self,
         poll: &Poll,
@@ -331,7 +333,7 @@ impl Broker {
         .await
     }
 
-    /// Proposes at once: commands stand in the log in the order in which this is called.
+    /// Starts a proposal immediately, so that commands enter the log in call order.
     pub(in crate::ops) fn begin(
         &self,
         command: &Command,
@@ -351,13 +353,13 @@ impl Broker {
         Box::pin(async move { crate::ops::propose(&group, &fault, parts, deadline).await })
     }
 
-    /// Waits for the proposal and reads what was granted. Empty if others were faster, or if the
-    /// filter did not want it after all.
+    /// Waits for the proposal and reads the granted messages. Empty if other calls won them, or if
+    /// the filter rejects them after all.
     pub async fn take(self: &Arc<Self>, poll: &Poll, taking: Taking) -> Result<Delivery, Error> {
         self.take_as(poll, taking, Body::Decompressed).await
     }
 
-    /// The same with CRC-32 digests, which cost a twentieth of MD5.
+    /// Like [`Self::take`], with CRC-32 digests, which cost a twentieth of MD5.
     pub(crate) async fn take_with_crc32(
         self: &Arc<Self>,
         poll: &Poll,
@@ -383,7 +385,7 @@ impl Broker {
             Ok(other) => unexpected(&other),
             Err(error) => {
                 if error.fate() == Fate::Unknown {
-                    // Perhaps it has messages now that no answer will carry.
+                    // The client may have been granted messages that no response will contain.
                     self.doubt([poll.client.clone()]);
                 }
                 drop(reservation);
@@ -437,8 +439,8 @@ impl Broker {
         }
     }
 
-    /// The messages, and the handles of those that only looked like what the filter wants: tags
-    /// of equal hash, and repeats from before the filter changed.
+    /// Returns the messages, and the handles of those that do not match the filter after all: tag
+    /// hash collisions, and redeliveries from before the filter changed.
     fn read_all(
         &self,
         poll: &Poll,
@@ -484,7 +486,7 @@ impl Broker {
         Ok((messages, unwanted))
     }
 
-    /// They count as consumed, like everything that the filter does not want.
+    /// Acknowledges filtered messages, which count as consumed.
     fn consume_unwanted(self: &Arc<Self>, poll: &Poll, handles: Vec<Handle>) {
         if handles.is_empty() {
             return;
@@ -493,12 +495,12 @@ impl Broker {
         let broker = Arc::clone(self);
         tokio::spawn(async move {
             let command = Command::Ack(ack);
-            // Otherwise they are delivered again, and looked at again.
+            // On failure they are redelivered and filtered again.
             let _ = broker.propose(&command, Instant::now() + CLEAN_UP).await;
         });
     }
 
-    /// The client cannot be served: its messages are visible again soon.
+    /// Releases messages that cannot be sent to the client, so that they are soon visible again.
     fn give_back(self: &Arc<Self>, poll: &Poll, handles: Vec<Handle>) {
         if handles.is_empty() {
             return;
@@ -511,7 +513,7 @@ impl Broker {
             let moves = handles.into_iter().map(|handle| {
                 broker.move_due(group.clone(), topic.clone(), handle, GIVEN_BACK_AFTER, deadline)
             });
-            // What fails here comes back when its invisible duration ends.
+            // On failure a message is redelivered when its invisible duration expires.
             join_all(moves).await;
         });
     }
@@ -521,8 +523,8 @@ fn handle_of(granted: &Granted) -> Handle {
     Handle { queue: granted.queue, offset: granted.offset, delivery: granted.delivery }
 }
 
-/// How long a delivery of this call is invisible: renewed ones by the server's own rule, others as
-/// asked for.
+/// The invisible duration of a call's deliveries: the server's own with auto-renewal, otherwise the
+/// requested one.
 pub fn invisible_duration(
     auto_renew: bool,
     asked: Option<Duration>,
@@ -541,9 +543,10 @@ pub fn invisible_duration(
     Ok(asked)
 }
 
-/// How long to wait for a message: what is asked for, or what the deadline leaves beside a client's
-/// own reserve, within the limits, and never beyond the deadline. Clients that are told not to wait
-/// leave only the deadline of a call, which is less than the shortest poll and no mistake.
+/// The polling time of a receive call: the requested one, or else the time to the deadline less the
+/// client's reserve; clamped to the limits and never beyond the deadline. A client configured not
+/// to wait leaves only its request timeout, which is below the minimum polling time but not an
+/// error.
 pub fn polling_time(asked: Option<Duration>, left: Duration) -> Result<Duration, Error> {
     let beside = left.saturating_sub(CLIENT_RESERVE);
     let wanted = asked.unwrap_or(beside).clamp(limits::LONG_POLL_MIN, limits::LONG_POLL_MAX);

@@ -1,7 +1,7 @@
-//! Handing messages out in the order of their message groups: read what is unknown, look, propose.
+//! The FIFO receive path: reads unknown message groups, plans a batch and proposes it.
 //!
-//! The message group is in the message, which is in the log. It is read while nothing is locked,
-//! and kept for the next look: a position names a message for ever.
+//! The message group is stored only in the message, in the log. It is read without holding a lock
+//! and cached by log position, which is never reused.
 
 use std::{future::poll_fn, sync::Arc, task::Poll as Ready};
 
@@ -20,16 +20,16 @@ use crate::{
     filter::Sieve,
 };
 
-/// Rounds of reading before a call takes what it found.
+/// Maximum rounds of reading before a call proposes the messages it has found.
 const ROUNDS: usize = 32;
 
-/// The block of a message: messages without a message group share one.
+/// The block of a message. Messages without a message group share one.
 fn block_of(message: &v2::Message) -> u64 {
     let system = message.system_properties.as_ref();
     tag_hash(system.and_then(|system| system.message_group.as_deref()).unwrap_or_default())
 }
 
-/// Whether a message is wanted, and its block; `None` if it is gone.
+/// Whether a message matches the filter, and its block; `None` if it is gone.
 fn read_block(
     view: &View,
     filter: &Filter,
@@ -40,7 +40,7 @@ fn read_block(
         Err(_) if view.is_gone(position) => return Ok(None),
         read => read?,
     };
-    // Tags were compared by hash, and are compared by name before the message goes out.
+    // Tags were compared by hash, and are compared by name before the message is sent.
     let wanted = matches!(filter, Filter::Tags(_)) || filter.matches(&message);
     Ok(Some((position, wanted, block_of(&message))))
 }
@@ -48,12 +48,12 @@ fn read_block(
 enum Look {
     Taking(Box<Taking>),
     Nothing,
-    /// These must be read first.
+    /// These messages must be read first.
     Unread(Vec<(LogOffset, u32)>),
 }
 
 impl Broker {
-    /// Proposes what there is to hand out in order; `None` if there is nothing.
+    /// Proposes the FIFO delivery of available messages; `None` if there are none.
     pub(in crate::ops) async fn try_take_in_order(
         &self,
         poll: &Poll,
@@ -87,7 +87,7 @@ impl Broker {
         unreachable!("the last round does not ask for more")
     }
 
-    /// Reads the message groups of messages; those that are gone meanwhile are left out.
+    /// Reads the message groups of messages, omitting those that are gone.
     async fn read_blocks(
         &self,
         poll: &Poll,
@@ -103,8 +103,8 @@ impl Broker {
         if cold { off_thread(read).await } else { read() }
     }
 
-    /// Looks, marks and proposes in one go. With `may_read` it asks for what is unread rather than
-    /// take less than is wished for.
+    /// Plans, reserves and proposes under one lock. With `may_read`, returns the unread messages
+    /// instead of proposing a partial batch.
     async fn look_in_order(
         &self,
         poll: &Poll,
@@ -172,7 +172,7 @@ impl Broker {
         move |plan| Box::new(Taking::new(proposal, first, reservation, plan, true))
     }
 
-    /// Whether messages are handed out to the group in order.
+    /// Whether the consumer group is FIFO.
     pub(in crate::ops) fn keeps_order(&self, poll: &Poll) -> bool {
         self.view.consumer_group(&poll.group).is_some_and(|config| config.fifo)
     }

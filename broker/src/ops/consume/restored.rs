@@ -18,7 +18,7 @@ use crate::{
     ops::{Broker, Pull, Reading},
 };
 
-/// How long after a queue's first new message the positions of unknown groups are doubted.
+/// How long after a queue's first new message the positions of unknown groups are distrusted.
 /// Broadcasting groups never become known, and new ones must be able to start at the end.
 const UNKNOWN_GROUP_WINDOW: Duration = Duration::from_mins(10);
 /// Resumed clients that are remembered. Beyond it all are forgotten, and sent back once more.
@@ -79,7 +79,7 @@ impl Broker {
             return Ok(None);
         };
         if reading == Reading::Applied {
-            // Only the leader knows who has resumed.
+            // Only the leader knows which clients have resumed.
             return Err(self.elsewhere());
         }
         let queue = (pull.group.clone(), pull.topic.clone(), pull.queue);

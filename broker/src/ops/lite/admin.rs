@@ -12,7 +12,7 @@ use crate::{
     state::Backlog,
 };
 
-/// Subscribed lite topics looked at while nothing is applied.
+/// Subscribed lite topics scanned per lock of the state, which blocks applying.
 const PAGE: usize = 256;
 
 impl Broker {

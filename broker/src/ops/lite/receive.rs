@@ -22,7 +22,7 @@ use crate::{
 
 enum Look {
     Taking(Box<Taking>),
-    /// Nothing, at least until this time.
+    /// No message is available before this time.
     Wait(Option<Timestamp>),
 }
 
@@ -76,8 +76,8 @@ impl Broker {
     ) -> Result<Option<Taking>, Error> {
         let subscriber = self.view.subscribers().of(&poll.group, &poll.client);
         loop {
-            // Both are registered before the look, so that no wake-up is missed. The line bounds the
-            // waiting polls, and tells of a new leader.
+            // Both are registered before the scan, so that no wake-up is missed. The wait queue
+            // limits the number of polls, and signals a leader change.
             let changed = pin!(subscriber.changed.notified());
             let line = self.waiting.join(place);
             if self.is_stopping() {
@@ -109,7 +109,7 @@ impl Broker {
         }
     }
 
-    /// Looks, marks and proposes in one step.
+    /// Plans, reserves and proposes under one lock.
     async fn look_lite(
         &self,
         poll: &Poll,

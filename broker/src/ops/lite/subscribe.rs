@@ -1,4 +1,4 @@
-//! Changes lite subscriptions, and tells clients of those that they lose.
+//! Changes lite subscriptions, and notifies clients of revoked ones.
 
 use std::{
     collections::BTreeSet,
@@ -57,7 +57,7 @@ impl Broker {
         })
     }
 
-    /// A client that misses this is told again when it next sends its whole set.
+    /// A client that misses this is notified again when it next sends its whole set.
     fn notify_revoked(self: &Arc<Self>, topic: Topic, mut revoked: Vec<(ClientId, LiteTopic)>) {
         let Some(config) = self.view.topic(&topic).filter(|_| !revoked.is_empty()) else { return };
         // Only the broker group that stores a lite topic sees its takeovers in their order.

@@ -1,4 +1,4 @@
-//! Removes a topic from this broker group, or lists what that would lose.
+//! Removes a topic from this broker group, or lists the pending work that a removal would lose.
 
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
@@ -19,7 +19,7 @@ use crate::{
 };
 
 impl Broker {
-    /// The topic must be closed here, unless it is internal, and nothing of it may be pending.
+    /// The topic must be closed here, unless it is internal, and must have no pending work.
     pub(crate) async fn remove_drained_topic(
         &self,
         topic: Topic,
@@ -43,7 +43,7 @@ impl Broker {
         Ok(())
     }
 
-    /// What removing every topic would lose.
+    /// The pending work that removing every topic would lose.
     pub(crate) async fn list_pending(&self, deadline: Instant) -> Result<Vec<Pending>, Error> {
         let clients = self.all_classic_clients(deadline).await?;
         let mut pending = Vec::new();

@@ -1,4 +1,5 @@
-//! What this leader has seen of classic clients that the replicated state does not know.
+//! Recent sends and pull positions of classic clients, which this leader tracks outside the
+//! replicated state.
 
 use std::{
     collections::HashMap,

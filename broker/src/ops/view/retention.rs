@@ -1,4 +1,4 @@
-//! What is kept, and what need not be any more.
+//! Read access to the retention state: retained messages, and those that have expired.
 
 use std::ops::Range;
 
@@ -14,11 +14,11 @@ use crate::{
     state::{Kept, Lying, TopicState, Walk},
 };
 
-/// What is known of the first message of a queue: its offset, and when it entered.
+/// The cached first message of a queue: its offset, and when it entered the queue.
 pub type Head = Option<(QueueOffset, Timestamp)>;
 
 impl View {
-    /// How much of a topic is kept.
+    /// A topic's retention setting.
     pub fn retention(&self, topic: &Topic) -> Retention {
         self.state.read().topic(topic).map(TopicState::retention).unwrap_or_default()
     }
@@ -28,19 +28,19 @@ impl View {
         self.state.read().level()
     }
 
-    /// All topics, how much of each is kept, and how many queues it has.
+    /// Every topic with its retention setting and number of queues.
     pub fn topics_kept(&self) -> Vec<(Topic, Retention, u32)> {
         let state = self.state.read();
         let kept = |t: &TopicState| (t.name().clone(), t.retention(), t.readable());
         state.topics().map(kept).collect()
     }
 
-    /// How much of the log is kept.
+    /// Retention statistics of the log.
     pub fn kept(&self) -> Kept {
         self.state.read().kept()
     }
 
-    /// What is kept of a topic.
+    /// The retained data of a topic.
     pub fn kept_of(&self, topic: &Topic) -> Live {
         self.state.read().kept_of(topic)
     }
@@ -50,9 +50,9 @@ impl View {
         self.state.read().segment_started(base)
     }
 
-    /// Queues whose first message entered before `before`, and up to where they hold only messages
-    /// that entered before `since`, `most` of each at most. `heads`, by queue, remembers what was
-    /// seen: queues are looked at again when that has changed.
+    /// For each queue whose first message entered before `before`, the offset below which all
+    /// messages entered before `since`, covering at most `most` messages. `heads` caches each
+    /// queue's first message, which is read again only when it has changed.
     pub fn overdue_in(
         &self,
         topic: &Topic,
@@ -114,8 +114,8 @@ impl View {
         self.state.read().lying_in(base, from, most).map_err(|error| store(&error))
     }
 
-    /// The encoded message of an entry that was seen to lie at a place. It may have been carried
-    /// since; `None` when it is kept no longer.
+    /// Reads the encoded message of an entry last seen at `position`, following it if it was
+    /// relocated since. `None` if it is no longer retained.
     pub fn message_of(
         &self,
         (topic, queue, offset): (&Topic, QueueId, QueueOffset),
@@ -134,12 +134,13 @@ impl View {
         }
     }
 
-    /// Nobody refers to what lies there any more: who saw it there has to look again.
+    /// Whether `position` is below the floor. Nothing refers to it any more, so the caller must
+    /// look the message up again.
     pub fn is_gone(&self, position: LogOffset) -> bool {
         position < self.state.read().floor()
     }
 
-    /// What is stored at a place of the log.
+    /// Reads bytes from the log.
     pub fn stored_at(&self, position: LogOffset, len: u32) -> Result<Bytes, Error> {
         self.log.bytes(position, len).map_err(|error| Error::unreadable(position, len, &error))
     }

@@ -1,4 +1,4 @@
-//! What operations read of delayed messages, and how the leader's task hears of earlier ones.
+//! Read access to pending delayed messages, and the alarm that wakes the leader's timer task.
 
 use proto::{Timestamp, Topic};
 
@@ -6,7 +6,7 @@ use super::{View, store};
 use crate::{Error, command::TimerId, ops::alarm::Alarm, state::TimerPage};
 
 impl View {
-    /// Rings when a delayed message is stored that is due before the sleeper wakes.
+    /// Fires when a delayed message is stored that is due before the timer task would wake.
     pub fn timer_alarm(&self) -> &Alarm {
         &self.signals.timers
     }
@@ -16,18 +16,18 @@ impl View {
         self.state.read().next_timer()
     }
 
-    /// Delayed messages that wait.
+    /// Number of pending delayed messages.
     pub fn timers_pending(&self) -> u64 {
         self.state.read().timers_pending()
     }
 
-    /// Delayed messages of a topic that wait.
+    /// Number of pending delayed messages of a topic.
     pub fn timers_pending_of(&self, topic: &Topic) -> u64 {
         self.state.read().timers_pending_of(topic)
     }
 
-    /// Delayed messages of a topic that wait: how many, and a stretch of them. Looks at `looked_at`
-    /// timers at most.
+    /// The number of a topic's pending delayed messages, and one page of them. Scans at most
+    /// `looked_at` timers.
     pub fn timer_page(
         &self,
         topic: &Topic,

@@ -43,11 +43,11 @@ impl View {
         self.signals.users.subscribe()
     }
 
-    /// Calls `take` with every record now and after each change, before that change is acknowledged.
-    /// A node that has become the leader so never goes by older users than its state's.
+    /// Calls `take` with every record now and after each change, before that change is
+    /// acknowledged. So a new leader never authorizes with older users than those in its state.
     ///
     /// # Panics
-    /// It was called before.
+    /// If called twice.
     pub(crate) fn on_users(&self, take: impl Fn(Vec<Arc<Record>>) + Send + Sync + 'static) {
         let state = self.state.clone();
         let hook = move || {

@@ -1,4 +1,4 @@
-//! Deliveries end well: the message is consumed.
+//! Applies `Ack`: marks delivered messages as consumed.
 
 use proto::QueueId;
 
@@ -25,7 +25,7 @@ impl State {
             if outcome != AckOutcome::Acked {
                 continue;
             }
-            // There is room again: pops that found none go on.
+            // This frees in-flight capacity, so wake the pops that were waiting for it.
             let room = was_full.then_some(at.stamp);
             if let Some(visible) = room.or_else(|| self.block_moved(at.stamp, &place, order)) {
                 self.change.effects.push(Effect::Visible {
@@ -56,12 +56,12 @@ impl State {
                 self.subscriptions.remove(&place);
                 AckOutcome::Acked
             }
-            // A delivery from before a reset is none any more, and one by another topic or to
-            // another group of the name never was.
+            // A reset invalidates earlier deliveries. Those of an earlier topic or group with the
+            // same name were never valid here.
             None if handle.delivery < self.oldest_delivery(group, topic, handle.queue) => {
                 AckOutcome::InvalidHandle
             }
-            // Whoever acknowledged it held a delivery of it: a repeated ack finds it done.
+            // The message is already consumed, so a repeated ack succeeds.
             None if handle.offset < self.subscriptions.next(group, topic, handle.queue) => {
                 AckOutcome::Acked
             }
@@ -71,7 +71,7 @@ impl State {
 }
 
 impl State {
-    /// Deliveries named below this are not of this group on this topic, or from before a reset.
+    /// The lowest valid delivery id. Lower ids predate this group, this topic or the latest reset.
     pub(in crate::state) fn oldest_delivery(
         &self,
         group: ConsumerGroupId,
@@ -117,7 +117,7 @@ mod tests {
         let repeat = Pick { again: vec![again], ..crate::state::script::pick(0, 0..0, &[]) };
         let second = script.pops(crate::state::script::pop("other", vec![repeat]));
         assert_eq!(script.acks(&[handle(&first[1]), handle(&second[0])]), [InvalidHandle, Acked]);
-        // Consumed is consumed, whoever asks.
+        // Once the message is consumed, an ack with an old handle succeeds too.
         assert_eq!(script.acks(&[handle(&first[1])]), [Acked]);
         assert_eq!(script.progress(), (2, 2, 0));
     }

@@ -1,8 +1,8 @@
-//! Which messages hold which others back: the deliveries of one consumer group on one topic, by
-//! queue and message group.
+//! FIFO blocks: the unacknowledged messages of one consumer group on one topic, by queue and
+//! message group.
 //!
-//! A block is *ready* when none of its deliveries lasts: then it can be delivered again, from its
-//! first message on. Messages that wait were never delivered, and last no time.
+//! A block is *ready* when it has no active delivery, and can then be redelivered from its first
+//! message. Waiting messages were never delivered, so they do not delay it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,26 +11,26 @@ use proto::{QueueId, QueueOffset, Timestamp};
 use crate::kv::in_flight::Delivery;
 use crate::kv::offset_page::Page;
 
-/// Messages of one message group in one queue that are not acknowledged.
+/// The unacknowledged messages of one message group in one queue.
 #[derive(Debug, Default)]
 pub(in crate::state) struct Block {
     messages: BTreeMap<Page, u64>,
-    /// The delivered ones, by the end of their delivery.
+    /// The delivered messages, by deadline.
     ends: BTreeSet<(Timestamp, QueueOffset)>,
 }
 
 impl Block {
-    /// The first message, and since when it can be delivered.
+    /// The time at which the block is ready, and its first message.
     fn head(&self) -> Option<(Timestamp, QueueOffset)> {
         Some((self.ready_at(), self.next(None)?))
     }
 
-    /// When the last delivery ends; the beginning of time when all messages wait.
+    /// The latest delivery deadline; 0 if all messages are waiting.
     pub(in crate::state) fn ready_at(&self) -> Timestamp {
         self.ends.last().map_or(Timestamp(0), |(end, _)| *end)
     }
 
-    /// The next message behind one, or the first.
+    /// The message after `last`, or the first message.
     pub(in crate::state) fn next(&self, last: Option<QueueOffset>) -> Option<QueueOffset> {
         let from = last.map_or(QueueOffset(0), QueueOffset::next);
         let mut pages = self.messages.range(Page::locate(from).0..);
@@ -41,13 +41,13 @@ impl Block {
         self.messages.last_key_value().map(|(page, mask)| page.last(*mask))
     }
 
-    /// In order.
+    /// The offsets, ascending.
     pub(in crate::state) fn messages(&self) -> impl Iterator<Item = QueueOffset> {
         self.messages.iter().flat_map(|(page, mask)| page.offsets(*mask))
     }
 }
 
-/// All blocks. The order by readiness always holds every block once.
+/// All blocks of a subscription. `ready` always lists every block exactly once.
 #[derive(Debug, Default)]
 pub(in crate::state) struct Blocks {
     map: BTreeMap<(QueueId, u64), Block>,
@@ -90,7 +90,7 @@ impl Blocks {
         self.ready.first().map(|(at, ..)| *at)
     }
 
-    /// The first messages of the blocks that are ready at `until`, the longest ago first.
+    /// The first message of each block that is ready at `until`, earliest ready first.
     pub(in crate::state) fn ready(
         &self,
         until: Timestamp,

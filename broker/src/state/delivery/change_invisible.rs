@@ -1,4 +1,4 @@
-//! A consumer asks for more time, or gives a message back.
+//! Applies `ChangeInvisible`: a consumer extends a delivery or releases the message.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ impl State {
         let due = at.stamp.plus(Duration::from_millis(c.invisible_ms));
         self.subscriptions.update(&place, |delivery| {
             delivery.due = due;
-            // The consumer has said when; renewing would overrule it.
+            // The consumer chose this deadline, and a renewal would override it.
             delivery.auto_renew = false;
         });
         self.change.effects.push(Effect::Visible {
@@ -36,7 +36,7 @@ impl State {
         Outcome::InvisibleChanged { due }
     }
 
-    /// The same, and an ordered delivery does not count as an attempt.
+    /// Like `change_invisible`, but an ordered delivery then does not count as an attempt.
     pub(in crate::state) fn suspend(&mut self, at: At, c: &ChangeInvisible) -> Outcome {
         let outcome = self.change_invisible(at, c);
         if let (Outcome::InvisibleChanged { .. }, Some(group), Some(topic)) =

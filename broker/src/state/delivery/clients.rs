@@ -1,21 +1,21 @@
-//! Short stand-ins for the ids of clients that hold deliveries.
+//! Interns the ids of clients that hold deliveries.
 
 use std::collections::HashMap;
 
 use proto::ClientId;
 
-/// Stands for a client as long as it holds something. Local to this process: replicas may differ.
+/// An interned client id, valid while it is referenced. Local to this process: replicas may differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::state) struct ClientSlot(u32);
 
 #[derive(Debug)]
 struct Client {
     id: ClientId,
-    /// How often the slot is in use.
+    /// The slot's reference count.
     uses: usize,
 }
 
-/// Clients with uses, by slot and by id.
+/// Referenced clients, by slot and by id.
 #[derive(Debug, Default)]
 pub(in crate::state) struct Clients {
     slots: Vec<Option<Client>>,
@@ -32,7 +32,7 @@ impl Clients {
         &self.slots[slot.0 as usize].as_ref().expect("the slot is in use").id
     }
 
-    /// The slot of a client, with one more use.
+    /// Returns a client's slot, and increments its reference count.
     pub(in crate::state) fn take(&mut self, id: &ClientId) -> ClientSlot {
         let slot = match self.find(id) {
             Some(slot) => slot,
@@ -46,7 +46,7 @@ impl Clients {
         self.client_mut(slot).uses += 1;
     }
 
-    /// One use less. The slot of a client without uses goes to another.
+    /// Decrements the reference count. At 0 the slot is freed for reuse.
     pub(in crate::state) fn give_back(&mut self, slot: ClientSlot) {
         let client = self.client_mut(slot);
         client.uses -= 1;

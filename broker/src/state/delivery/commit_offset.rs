@@ -1,4 +1,4 @@
-//! A consumer group says how far it has consumed a queue.
+//! Applies `CommitOffset` and `FollowReset`.
 
 use proto::QueueOffset;
 
@@ -22,7 +22,7 @@ impl State {
             kv::progress::put(&mut self.change.batch, place, next);
         }
         if ended > 0 {
-            // There is room again, and what waited for these waits no longer: pops go on.
+            // This frees in-flight capacity and unblocks waiting messages, so wake the pops.
             self.change.effects.push(Effect::Visible {
                 group: c.group.clone(),
                 topic: c.topic.clone(),
@@ -33,7 +33,7 @@ impl State {
         Outcome::OffsetCommitted { offset: self.committed(place) }
     }
 
-    /// Everything of a queue below this is consumed by the group, or not kept any more.
+    /// The committed offset: every message below it is consumed by the group or has expired.
     pub(in crate::state) fn committed(
         &self,
         (group, topic, queue): kv::progress::Place,
@@ -43,7 +43,7 @@ impl State {
         committed.max(min).unwrap_or_default()
     }
 
-    /// The topic, if its queue can have this offset committed.
+    /// Checks that the offset can be committed, and returns the topic id.
     fn committable(&self, c: &CommitOffset) -> Result<TopicId, Rejection> {
         let (id, topic) = self.topics.find(&c.topic).ok_or(Rejection::TopicNotFound)?;
         let queues = topic.readable();
@@ -58,8 +58,7 @@ impl State {
         }
     }
 
-    /// Ends the deliveries of a queue below an offset, as if they were acknowledged. How many
-    /// there were.
+    /// Removes a queue's deliveries below an offset as if acknowledged, and returns their number.
     pub(in crate::state) fn end_deliveries(
         &mut self,
         place: kv::progress::Place,

@@ -1,5 +1,5 @@
-//! Messages are given up: they leave their queue for the dead-letter queue of the consumer group,
-//! as an entry that points to where they always were.
+//! Moves messages to a consumer group's dead-letter queue. The new entry points to the message's
+//! existing log position.
 
 use commitlog::position::LogOffset;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
@@ -76,8 +76,8 @@ impl State {
         Outcome::Appended { stamp: at.stamp, messages: vec![placed] }
     }
 
-    /// Moves a message in flight to the dead-letter queue. False, and nothing is changed, when
-    /// there can be no such queue.
+    /// Moves an in-flight message to the dead-letter queue. Returns false and changes nothing if
+    /// that queue cannot be created.
     pub(in crate::state) fn bury(
         &mut self,
         stamp: Timestamp,
@@ -96,8 +96,8 @@ impl State {
         Ok(true)
     }
 
-    /// Adds a dead letter that points to the message of an entry. `None`, and nothing is changed,
-    /// when there can be no dead-letter queue.
+    /// Adds a dead letter that points to an entry's message. Returns `None` and changes nothing if
+    /// the dead-letter queue cannot be created.
     pub(in crate::state) fn add_dead_letter(
         &mut self,
         stamp: Timestamp,
@@ -131,7 +131,8 @@ impl State {
         offset
     }
 
-    /// The topic for a group's dead letters; `None` when there can be no further topic or queue.
+    /// Returns the group's dead-letter topic, creating it if needed. `None` at the topic or queue
+    /// limit.
     fn ensure_dead_letter_topic(
         &mut self,
         group: &ConsumerGroup,
@@ -144,7 +145,7 @@ impl State {
                 || self.topics.queues() >= limits::QUEUES;
             return (!full).then(|| self.add_dead_letter_topic(topic, placement));
         };
-        // Consumers look for dead letters wherever the group's topics are.
+        // Consumers look for dead letters on every broker group that hosts the group's topics.
         let mut config = known.config().clone();
         let hosts =
             |name: &proto::BrokerName| config.placement.iter().any(|(known, _)| known == name);
@@ -171,7 +172,7 @@ impl State {
             // Only the server puts messages there.
             permission: v2::Permission::Read,
             accepts: vec![v2::MessageType::Normal],
-            // The more broker groups host it, the newer it is.
+            // The version grows with the number of broker groups that host the topic.
             version: placement.len() as u64,
             placement,
         };

@@ -1,4 +1,5 @@
-//! A message whose last attempt has ended becomes a dead letter, without waiting for a receive.
+//! Applies `DeadLetterExpired`: dead-letters messages whose last attempt timed out, without waiting
+//! for a receive.
 
 use proto::{ConsumerGroup, Timestamp, Topic};
 

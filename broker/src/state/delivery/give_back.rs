@@ -1,7 +1,7 @@
-//! An answer did not reach its client: what it carried is visible again at once.
+//! Applies `GiveBack`: makes the messages of a lost receive response visible again immediately.
 //!
-//! A message that its client cannot have seen was not attempted: it stands as it did before it was
-//! handed out, and in a group that keeps order it waits for its turn.
+//! A message that the client cannot have seen does not count as attempted. It returns to its state
+//! before the delivery, and in a FIFO group it waits for its turn.
 
 use std::collections::BTreeSet;
 
@@ -47,7 +47,7 @@ pub(super) fn end(delivery: &mut Delivery, now: Timestamp, attempt: u32) {
     delivery.auto_renew = false;
     delivery.attempt = delivery.attempt.min(attempt);
     if let Some(order) = &mut delivery.order {
-        // Whoever repeats the call gets what is free then.
+        // A retry of the call is then treated as a new receive.
         order.attempt_id = None;
         if delivery.attempt == 0 {
             delivery.due = Timestamp(0);
@@ -75,7 +75,7 @@ mod tests {
         script.does(Command::PutGroup(PutGroup { group: group(), config }));
     }
 
-    /// A pick of what is new from an offset on, of one block.
+    /// A pick of `count` new messages of one block, starting at `from`.
     fn fresh(from: u64, count: u64) -> FifoPick {
         let new = |offset| FifoFresh { offset: QueueOffset(offset), block: 1, deliver: true };
         FifoPick {
@@ -87,7 +87,7 @@ mod tests {
         }
     }
 
-    /// The same behind everything of the block that was handed out before.
+    /// Like `fresh`, preceded by all unacknowledged messages of the block.
     fn whole(script: &Script, from: u64, count: u64) -> FifoPick {
         let held = script.state.block_of(&group(), &topic(), QueueId(0), 1, usize::MAX);
         let again = |held: &crate::state::DueDelivery| FifoAgain {
@@ -195,7 +195,7 @@ mod tests {
         assert_eq!(gives_back(&mut script, lost), NONE);
         let lost = repeated.iter().map(|granted| returned(granted, granted.before)).collect();
         assert_eq!(gives_back(&mut script, lost), Outcome::GivenBack { count: 2 });
-        // From now on the same call is one like any other.
+        // The same attempt id no longer replays anything.
         assert_eq!(pops_in_order(&mut script, "a", Some(7), fresh(2, 0)), []);
     }
 

@@ -144,7 +144,7 @@ impl InFlight {
         update(&mut self.by_attempt, Record::attempt_and_due, change);
     }
 
-    /// The messages behind a part of an index, by key, queue and offset.
+    /// The messages that a range of an index refers to, by key, queue and offset.
     fn expand<'a, K: PartialEq + Copy + 'a>(
         &'a self,
         index: impl Iterator<Item = &'a (K, QueueId, Page)>,
@@ -192,7 +192,7 @@ impl InFlight {
         offsets.take_while(|offset| *offset < end).count()
     }
 
-    /// Deliveries of a queue that have not ended at `now`.
+    /// Number of a queue's deliveries that have not expired at `now`.
     pub(super) fn lasting(&self, queue: QueueId, now: Timestamp) -> u32 {
         let entries = self.pages_of(queue).flat_map(|(_, entries)| entries);
         entries
@@ -215,8 +215,8 @@ impl InFlight {
         due.filter_map(below).take(1).chain(ready.filter_map(below).take(1)).min()
     }
 
-    /// What can be delivered again at `until`: deliveries that have ended, in the order in which
-    /// they ended, then the first message of each block that is ready.
+    /// The messages that can be redelivered at `until`: expired deliveries in deadline order, then
+    /// the first message of each ready block.
     pub(in crate::state) fn due(
         &self,
         until: Timestamp,
@@ -225,7 +225,7 @@ impl InFlight {
         self.expand(self.due.range(..=last(until)), Record::unordered_due).chain(ready)
     }
 
-    /// Auto-renewed deliveries that end at `until` or before.
+    /// Auto-renewed deliveries that expire at or before `until`.
     pub(in crate::state) fn ending(
         &self,
         until: Timestamp,
@@ -233,7 +233,7 @@ impl InFlight {
         self.expand(self.renewals.range(..=last(until)), Record::renewal_due)
     }
 
-    /// Deliveries of this attempt or a later one that have ended at `now`.
+    /// Deliveries of this attempt number or higher that have expired at `now`.
     pub(super) fn ended_from_attempt(
         &self,
         attempt: u32,
@@ -243,9 +243,9 @@ impl InFlight {
         self.expand(pages.filter(move |((_, due), ..)| *due <= now), Record::attempt_and_due)
     }
 
-    /// What one receive call was granted, is not acknowledged, and can be granted again: what stands
-    /// before it in its block is, too. Once a delivery has ended, others may have the first messages
-    /// of a block, and the rest still bears the call's name.
+    /// The unacknowledged messages of one receive call that can be replayed: those whose
+    /// predecessors in the block can be replayed too. After a delivery expires, another client may
+    /// hold the first messages of a block while the rest still has this call's attempt id.
     pub(in crate::state) fn of_attempt(
         &self,
         attempt_id: u64,

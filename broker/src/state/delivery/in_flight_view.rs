@@ -1,18 +1,18 @@
-//! What administrators ask about deliveries that are not acknowledged.
+//! Admin queries on unacknowledged deliveries.
 
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
 
 use crate::kv::in_flight::Delivery;
 use crate::state::State;
 
-/// A delivery, and where and with whom the message is.
+/// An in-flight message: its location, client and delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InFlightAt {
     pub topic: Topic,
     pub queue: QueueId,
     pub offset: QueueOffset,
     pub client: ClientId,
-    /// With attempt 0 it only waits for its message group.
+    /// Attempt 0 means that the message is waiting for its message group.
     pub delivery: Delivery,
 }
 

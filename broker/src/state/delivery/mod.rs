@@ -1,8 +1,4 @@
 //! The replicated delivery state: each consumer group's progress and unacknowledged messages.
-//!
-//! `subscriptions` holds progress and budgets, `in_flight` the records of one subscription, and
-//! `blocks` their order within message groups. The other files apply one command each, or answer
-//! queries.
 
 mod ack;
 mod blocks;

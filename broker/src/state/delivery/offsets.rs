@@ -1,4 +1,4 @@
-//! What the leader asks about offsets and backlogs.
+//! Read-only queries on consumer offsets and backlogs.
 
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
@@ -6,15 +6,15 @@ use crate::kv::reset::Reset;
 use crate::state::State;
 use crate::state::view::QueueProgress;
 
-/// What a consumer group has before it in a queue. Exact, but for filters: messages that its
-/// members would filter out count until they have been looked at.
+/// A consumer group's backlog in a queue. Exact except for filters: messages that would be filtered
+/// out count until they are evaluated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Backlog {
     pub progress: QueueProgress,
-    /// In nobody's hands: never delivered, or delivered without success and due again. Where order
-    /// matters, another message of the same message group may have to be acknowledged first.
+    /// Messages that are not in flight: never delivered, or due for redelivery. With FIFO, an
+    /// earlier message of the same message group may have to be acknowledged first.
     pub ready: u64,
-    /// Handed out, neither acknowledged nor due again.
+    /// Delivered messages that are neither acknowledged nor due for redelivery.
     pub in_flight: u64,
     /// When the last message below the committed offset entered the queue, if there is one.
     pub last_consumed: Option<Timestamp>,
@@ -30,26 +30,26 @@ impl Backlog {
     }
 }
 
-/// What became of one message in a consumer group.
+/// The status of one message in a consumer group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Consumption {
     /// Acknowledged, committed, skipped, or filtered out.
     Consumed,
-    /// Handed out and not acknowledged.
+    /// Delivered and not acknowledged.
     InFlight {
-        /// When it was handed out.
+        /// The delivery time.
         since: Timestamp,
-        /// When it may be handed out again; in the past when that has not happened yet.
+        /// When the message may be redelivered. In the past if the redelivery is overdue.
         due: Timestamp,
         attempt: u32,
     },
-    /// Not handed out yet.
+    /// Not delivered yet.
     Waiting,
 }
 
 impl State {
-    /// Everything of the queue below this is consumed by the group. `None` when the group has
-    /// never been given or committed anything there.
+    /// The group's committed offset in the queue. `None` if the group has never received or
+    /// committed anything there.
     #[must_use]
     pub fn committed_offset(
         &self,
@@ -80,7 +80,7 @@ impl State {
         self.subscriptions.reset(group, topic, queue).filter(|reset| reset.pending)
     }
 
-    /// What the group has before it in the queue at `now`; `None` when there is no such queue.
+    /// The group's backlog in the queue at `now`; `None` if there is no such queue.
     ///
     /// # Errors
     /// The store failed.
@@ -116,13 +116,13 @@ impl State {
         ids.is_some_and(|(group, topic)| self.subscriptions.room(group, topic, queue) == 0)
     }
 
-    /// The consumer groups for which that is so in any queue.
+    /// The consumer groups that are at an in-flight limit in any queue.
     pub fn groups_at_limit(&self) -> impl Iterator<Item = &ConsumerGroup> {
         self.subscriptions.at_limit().map(|group| self.groups.name(group))
     }
 
-    /// What became of a message in every consumer group that has been given, or has committed,
-    /// anything of its topic.
+    /// The status of a message in every consumer group that has received or committed anything of
+    /// its topic.
     #[must_use]
     pub fn consumptions(
         &self,

@@ -1,4 +1,4 @@
-//! Messages are handed to a client.
+//! Applies `Pop`: delivers messages to a client.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use crate::kv::in_flight::{Delivery, Order, Place};
 use crate::kv::{self, ConsumerGroupId, TopicId};
 use crate::state::{At, State};
 
-/// What one pick gets, before it is known where the messages lie.
+/// A granted message whose log position is not resolved yet.
 pub(in crate::state) struct Grant {
     pub(in crate::state) offset: QueueOffset,
     pub(in crate::state) attempt: u32,
-    /// The attempts before it.
+    /// Number of earlier attempts.
     pub(in crate::state) before: u32,
 }
 
-/// Whom to deliver to, and until when.
+/// The recipient and deadline of a pop's deliveries.
 #[derive(Clone, Copy)]
 pub(in crate::state) struct Receiver {
     pub(in crate::state) group: ConsumerGroupId,
@@ -39,7 +39,7 @@ impl State {
             Err(rejection) => return Ok(Outcome::Rejected(rejection)),
         };
         if self.groups.config(group).fifo {
-            // It began to keep order on the way: what was proposed does not.
+            // The group became FIFO after this unordered pop was proposed.
             return Ok(Outcome::Popped { granted: vec![] });
         }
         let due = at.stamp.plus(Duration::from_millis(c.invisible_ms));
@@ -64,7 +64,7 @@ impl State {
         Ok(Outcome::Popped { granted })
     }
 
-    /// The topic, if every pick makes sense.
+    /// Validates the topic and every pick, and returns the topic id.
     fn readable(&self, c: &Pop) -> Result<TopicId, Rejection> {
         let (topic, queues) = self.readable_topic(&c.topic)?;
         for pick in &c.picks {
@@ -73,7 +73,7 @@ impl State {
         Ok(topic)
     }
 
-    /// A topic that may be consumed, and how many queues it has.
+    /// Checks that a topic is readable, and returns its id and queue count.
     pub(in crate::state) fn readable_topic(
         &self,
         topic: &Topic,
@@ -88,7 +88,7 @@ impl State {
         Ok((id, topic.readable()))
     }
 
-    /// The consumer group, which comes into being if need be, unless it may not consume.
+    /// Returns the consumer group's id, creating the group if needed. Rejects a disabled group.
     pub(in crate::state) fn enabled(
         &mut self,
         group: &ConsumerGroup,
@@ -100,8 +100,8 @@ impl State {
         }
     }
 
-    /// Delivers again what is still the ended delivery that the leader saw. A message whose
-    /// attempts are used up is a dead letter instead.
+    /// Redelivers the messages whose expired delivery is still the one that the leader saw. A
+    /// message without attempts left is dead-lettered instead.
     fn deliver_again(
         &mut self,
         at: At,
@@ -129,7 +129,8 @@ impl State {
         Ok(grants)
     }
 
-    /// Delivers what is new to the consumer group, and moves its progress over what was evaluated.
+    /// Delivers messages that are new to the consumer group, and advances its progress over the
+    /// evaluated range.
     fn deliver_fresh(&mut self, at: At, to: Receiver, pick: &Pick) -> Vec<Grant> {
         let Some((offsets, _)) = self.advance(to, pick.queue, pick.from..pick.to, |range| {
             pick.fresh.iter().copied().filter(|o| range.contains(o)).map(|o| (o, ())).collect()
@@ -145,9 +146,9 @@ impl State {
         offsets.into_iter().map(|offset| Grant { offset, attempt: 1, before: 0 }).collect()
     }
 
-    /// Moves the group's progress over what the leader evaluated, as far as there is room for
-    /// messages in flight. What `fresh` gives of the range that is new, as far as progress moved,
-    /// and where it stands now; `None` when nothing is new.
+    /// Advances the group's progress over the evaluated range, as far as in-flight capacity allows.
+    /// Returns the messages that `fresh` selects from the newly covered offsets, and the new
+    /// progress. `None` if the range has no new offsets.
     pub(in crate::state) fn advance<T>(
         &mut self,
         to: Receiver,
@@ -167,7 +168,7 @@ impl State {
         fresh.retain(|(offset, _)| {
             self.recipient((to.topic, queue, *offset)).is_none_or(|only| only == to.group)
         });
-        // The first message that found no room is where the next pop goes on.
+        // The next pop resumes at the first message that exceeds the in-flight capacity.
         let end = fresh.get(room).map_or(end, |(offset, _)| *offset);
         fresh.truncate(room);
         if next < end {
@@ -188,7 +189,7 @@ impl State {
         self.subscriptions.put(place, to.record(at, attempt, order));
     }
 
-    /// Looks up where the granted messages lie in the log.
+    /// Looks up the log positions of the granted messages.
     pub(in crate::state) fn locate(
         &self,
         at: At,
@@ -228,7 +229,7 @@ impl Receiver {
     }
 }
 
-/// Whether a pick makes sense: the queue exists, and what is new ascends within its range.
+/// Validates a pick: the queue exists, and the new offsets ascend within the evaluated range.
 pub(in crate::state) fn check_pick(
     queues: u32,
     queue: QueueId,
@@ -333,7 +334,7 @@ mod tests {
         let second = script.pops(repeat());
         assert_eq!(offsets(&second), [1, 0]);
         assert!(second.iter().all(|g| g.attempt == 2 && g.due == Timestamp(120_000)));
-        // The delivery that the leader saw is not the last one any more.
+        // The delivery that the leader saw is no longer the latest.
         assert_eq!(offsets(&script.at(999_999).pops(repeat())), [0_u64; 0]);
         assert_eq!(script.progress(), (2, 0, 2));
         let third = script.pops(pop("other", vec![again(&[&second[0]])]));

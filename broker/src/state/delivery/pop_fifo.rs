@@ -1,7 +1,7 @@
-//! Messages are handed to a client in the order of their message groups.
+//! Applies `PopFifo`: delivers messages to a client in message group order.
 //!
-//! The leader says to which block each message belongs; what is free is decided here, by the
-//! deliveries in flight. So a block has one holder at a time, whatever was proposed.
+//! The leader assigns each message to a block, but the in-flight deliveries decide here whether a
+//! block is free. A block therefore has one holder at a time, whatever was proposed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl State {
         let mut granted = self.replay(at, to, c)?;
         if granted.is_empty() {
             for pick in &c.picks {
-                // The client may have lost the subscription since the leader looked.
+                // The client may have lost the subscription since the leader planned the pop.
                 if is_lite(pick.queue)
                     && !self.is_subscribed((&c.group, &c.topic, &c.client), pick.queue)
                 {
@@ -69,8 +69,7 @@ impl State {
         Ok(topic)
     }
 
-    /// Grants again what an earlier attempt of the same call got: the same deliveries, with a new
-    /// end.
+    /// Replays the deliveries that an earlier attempt of the same call got, with a new deadline.
     fn replay(&mut self, at: At, to: Receiver, c: &PopFifo) -> Result<Vec<Granted>, kv::Error> {
         let subscription = self.subscriptions.get(to.group, to.topic);
         let (Some(attempt), Some(subscription)) = (c.attempt_id, subscription) else {
@@ -82,7 +81,8 @@ impl State {
             let place = to.place(queue, offset);
             let delivery = self.subscriptions.update(&place, |delivery| {
                 delivery.due = to.due;
-                // Later than before, so that what became of the first answer does not concern it.
+                // Strictly later than before, so that requeuing the first response does not affect
+                // this one.
                 delivery.since = at.stamp.max(Timestamp(delivery.since.0 + 1));
                 delivery.auto_renew = to.auto_renew;
             });
@@ -119,7 +119,8 @@ impl State {
             {
                 continue;
             }
-            // Whoever keeps order stops at the first failure: what stood behind was not tried.
+            // An ordered consumer stops at the first failure, so the later messages were not
+            // attempted.
             let attempt = match behind {
                 true => ended.attempt.max(1),
                 false => ended.counted_attempts().saturating_add(1),
@@ -131,7 +132,7 @@ impl State {
         Ok(grants)
     }
 
-    /// The ended delivery to repeat, if it is the next of its block and the block is free.
+    /// The expired delivery to repeat, if it is next in its block and the block is free.
     fn next_of_block(
         &self,
         at: At,
@@ -159,7 +160,7 @@ impl State {
             return None;
         }
         let next = block.next(last);
-        // One that was handed out while the group kept no order is in no block yet.
+        // A message delivered before the group became FIFO is in no block yet.
         let is_next = match delivery.order {
             Some(_) => next == Some(again.offset),
             None => next.is_none_or(|next| again.offset < next),
@@ -167,7 +168,7 @@ impl State {
         is_next.then_some(delivery)
     }
 
-    /// Delivers what is new and whose block is free, passes over what is held back, and moves the
+    /// Delivers new messages whose block is free, records the others as waiting, and advances the
     /// group's progress over both.
     fn deliver_fresh_in_order(
         &mut self,
@@ -198,7 +199,7 @@ impl State {
         grants
     }
 
-    /// Whether a message behind all others of its block can be delivered.
+    /// Whether a new message at the end of its block can be delivered.
     fn is_free(&self, to: Receiver, queue: QueueId, block: u64, taken: &Taken) -> bool {
         let subscription = self.subscriptions.get(to.group, to.topic);
         let held = subscription.and_then(|s| s.in_flight.blocks.get(queue, block));
@@ -223,7 +224,8 @@ impl State {
         self.subscriptions.put(place, shared.unwrap_or(Record { delivery, client: to.client }));
     }
 
-    /// After a message left its block: whoever waits for the next one looks again.
+    /// Called after a message left its block. Returns when waiting receivers should check again, if
+    /// at all.
     pub(in crate::state) fn block_moved(
         &mut self,
         stamp: Timestamp,
@@ -252,7 +254,7 @@ mod tests {
     use crate::command::{AckOutcome, Backoff, Command, GroupConfig, PutGroup, Rejection};
     use crate::state::script::{Script, group, handle, message, put_topic, topic};
 
-    /// A group that keeps order, and one queue of messages.
+    /// A FIFO group, and one queue of messages.
     fn script(count: usize) -> Script {
         let mut script = Script::with_messages(count);
         keeps_order(&mut script, true);
@@ -276,7 +278,7 @@ mod tests {
         }
     }
 
-    /// All from an offset on, of these blocks, to be delivered.
+    /// A pick that delivers consecutive messages of these blocks, starting at `from`.
     fn fresh(from: u64, blocks: &[u64]) -> FifoPick {
         let offsets = (from..).map(QueueOffset);
         let fresh = offsets.zip(blocks).map(|(offset, block)| FifoFresh {
@@ -293,7 +295,7 @@ mod tests {
         }
     }
 
-    /// What is due, in the order in which the state tells it, of one block.
+    /// A pick that redelivers these offsets of one block, in the state's order.
     fn again(script: &Script, offsets: &[u64], block: u64) -> FifoPick {
         let all = script.state.block_of(&group(), &topic(), QueueId(0), block, usize::MAX);
         let again = all.iter().filter(|held| offsets.contains(&held.offset.0));
@@ -393,8 +395,8 @@ mod tests {
         assert_eq!(pops(&mut script, pop("a", Some(7), fresh(3, &[4]))), [(3, 1)]);
     }
 
-    /// A call that is asked again comes late: what it had has ended, and somebody else, who wanted
-    /// less, has the first of it.
+    /// A retried call arrives late: its deliveries have expired, and another client has received
+    /// the first of them.
     #[test]
     fn a_repeated_attempt_gets_nothing_behind_what_another_holds() {
         let mut script = script(4);
@@ -417,7 +419,7 @@ mod tests {
         keeps_order(&mut script, true);
         assert!(script.pops_range(2..4).is_empty());
         script.at(60_000);
-        // What was handed out without order takes its place in it.
+        // Messages that were delivered unordered join their block.
         let again =
             loose.iter().map(|g| FifoAgain { offset: g.offset, delivery: g.delivery, block: 1 });
         let pick = FifoPick { again: again.rev().collect(), ..fresh(2, &[1]) };

@@ -1,4 +1,4 @@
-//! Dead letters go back to the queues that they come from.
+//! Applies `Redrive`: returns dead letters to their original queues.
 
 use std::collections::BTreeSet;
 
@@ -67,8 +67,8 @@ impl State {
         Ok(groups.map(|group| self.groups.name(group).clone()).collect())
     }
 
-    /// Whether the message came from a topic or lite topic that still exists. If its queue takes no messages any
-    /// more, another one does.
+    /// Re-enqueues one dead letter. Returns false if its topic or lite topic no longer exists. If
+    /// its queue no longer accepts messages, another queue gets it.
     fn put_back(
         &mut self,
         at: At,
@@ -104,7 +104,7 @@ impl State {
         }
     }
 
-    /// How far the dead letters of a queue were put back.
+    /// The next offset to redrive in a dead-letter queue.
     #[must_use]
     pub fn redriven_to(&self, topic: &Topic, queue: QueueId) -> QueueOffset {
         let id = self.topics.id(topic);

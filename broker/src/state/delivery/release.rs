@@ -1,4 +1,4 @@
-//! A client is gone: what the leader renewed for it becomes visible again.
+//! Applies `Release`: makes a departed client's auto-renewed messages visible again.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -72,7 +72,7 @@ mod tests {
         let due = script.state.due(&group(), &topic(), None, script.now(), 9);
         let facts: Vec<_> = due.iter().map(|d| (d.queue.0, d.offset.0)).collect();
         assert_eq!(facts, [(0, 0), (1, 0)]);
-        // Nothing is renewed for it any more, and what is due already stays so.
+        // The client has no auto-renewed deliveries left, and due messages stay due.
         assert_eq!(script.releases("worker", 1_000), Outcome::Released { count: 0 });
     }
 

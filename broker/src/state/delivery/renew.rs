@@ -1,4 +1,4 @@
-//! The leader extends what a live client holds.
+//! Applies `Renew`: extends the auto-renewed deliveries of a live client.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use crate::kv::in_flight::Place;
 use crate::state::{At, State};
 
 impl State {
-    /// A delivery that has ended, but was not made again since, is extended too: its client is
-    /// alive and still at work, and nobody else holds the message.
+    /// Also extends an expired delivery that has not been redelivered: its client is alive and
+    /// still processing, and no other client holds the message.
     pub(in crate::state) fn renew(&mut self, at: At, c: &Renew) -> Outcome {
         let Some(topic) = self.topics.id(&c.topic) else {
             return Outcome::Rejected(Rejection::TopicNotFound);
@@ -100,7 +100,7 @@ mod tests {
         let first = script.state.due(&group(), &topic(), Some(QueueId(0)), Timestamp(u64::MAX), 9);
         let mine = first.iter().find(|d| d.offset.0 == 0).unwrap();
         assert_eq!(mine.due, Timestamp(3 * HOUR));
-        // Nothing is left to propose for it.
+        // It needs no further renewal.
         assert!(!holdings(&script, u64::MAX).contains(&(0, "worker".into(), 3 * HOUR)));
         let late = script.at(3 * HOUR).does(renew("worker", 0, 60_000));
         assert_eq!(late, Outcome::Renewed { count: 0 });
@@ -149,7 +149,7 @@ mod tests {
         script.at(20_000).pops(auto(pick(0, 1..2, &[1])));
         let doubtful =
             |client: &ClientId| Timestamp(if client.as_str() == "worker" { 20_001 } else { 0 });
-        // The first was renewed by a leader that had reason to.
+        // The first delivery is confirmed, because a leader has already renewed it.
         let held = script.state.holdings(Timestamp(80_000), 9, doubtful);
         assert_eq!(held.iter().map(|h| h.due.0).collect::<Vec<_>>(), [75_000]);
         assert_eq!(held[0].trusted_since, Timestamp(20_001));

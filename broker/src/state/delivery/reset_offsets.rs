@@ -1,4 +1,4 @@
-//! A consumer group is put somewhere else in its queues.
+//! Applies `ResetOffsets` and `RewindOffset`: moves a consumer group's offsets.
 
 use proto::{QueueId, QueueOffset};
 
@@ -16,7 +16,7 @@ impl State {
         let mut queues = Vec::with_capacity(targets.len());
         for (queue, to) in targets {
             queues.push(self.reset_queue(at, (group, topic, queue), to, true));
-            // Whoever waits looks again: there may be more for it, or something else.
+            // Wake waiting consumers: the available messages may have changed.
             self.change.effects.push(Effect::Reset {
                 group: c.group.clone(),
                 topic: c.topic.clone(),
@@ -27,7 +27,7 @@ impl State {
         Outcome::OffsetsReset { queues }
     }
 
-    /// Commits the offset; if the group is further on then, puts it back there.
+    /// Commits the offset, and resets the group to it if the group is further ahead.
     pub(in crate::state) fn rewind_offset(&mut self, at: At, c: &CommitOffset) -> Outcome {
         let committed = match self.commit_offset(at, c) {
             Outcome::OffsetCommitted { offset } => offset,
@@ -44,7 +44,7 @@ impl State {
         Outcome::OffsetCommitted { offset: to.min(committed) }
     }
 
-    /// Where each queue goes, if all of them can.
+    /// Validates the reset of every queue, and returns the target offsets.
     #[expect(clippy::type_complexity, reason = "used once")]
     fn targets(
         &self,

@@ -1,4 +1,4 @@
-//! What each consumer group has been given of each topic.
+//! The progress and in-flight messages of each consumer group on each topic.
 //!
 //! Invariants, per queue: `committed <= next <= max`, where `committed` is the first offset in
 //! flight, or `next` when nothing is; every offset in flight is below `next`.
@@ -16,25 +16,26 @@ use crate::kv::reset::Reset;
 use crate::kv::{self, ConsumerGroupId, Kv, TopicId};
 use crate::state::limits;
 
-/// A consumer group's place in one queue.
+/// A consumer group's progress in one queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(in crate::state) struct Progress {
     /// The first offset that was neither delivered nor filtered out.
     pub(in crate::state) next: QueueOffset,
-    /// Messages below it that are not acknowledged.
+    /// Unacknowledged messages below `next`.
     pub(in crate::state) in_flight: u32,
-    /// The group has been given or has committed something, or was put here: 0 is a place too.
+    /// Whether `next` was set by a delivery, commit or reset. Distinguishes offset 0 from no
+    /// offset.
     pub(in crate::state) known: bool,
-    /// Those of them that wait for their message group.
+    /// The unacknowledged messages that wait for their message group.
     pub(in crate::state) waiting: u32,
 }
 
-/// A consumer group on a topic.
+/// The state of one consumer group on one topic.
 #[derive(Debug, Default)]
 pub(in crate::state) struct Subscription {
     /// By queue; queues beyond the end have not been touched.
     progress: Vec<Progress>,
-    /// The same for lite topics.
+    /// Progress in lite topics.
     lite: BTreeMap<QueueId, Progress>,
     resets: BTreeMap<QueueId, Reset>,
     pub(in crate::state) in_flight: InFlight,
@@ -91,7 +92,7 @@ struct Dirty {
 }
 
 impl Dirty {
-    /// Notes that an entry's mask changed; 0 stands for no entry.
+    /// Records that an entry's mask changed; 0 means no entry.
     fn note(&mut self, before: u64, after: u64) {
         let key = |mask: u64| mask.checked_ilog2().map_or(0, |bit| 1 << bit);
         self.deleted |= key(before) & !self.written;
@@ -99,13 +100,13 @@ impl Dirty {
     }
 }
 
-/// All consumer groups on all topics.
+/// The subscriptions of all consumer groups on all topics.
 #[derive(Debug, Default)]
 pub(in crate::state) struct Subscriptions {
     map: BTreeMap<(ConsumerGroupId, TopicId), Subscription>,
-    /// How many were removed since the state was opened.
+    /// Subscriptions removed since the state was opened.
     ended: u64,
-    /// When the next delivery of each subscription ends, earliest first.
+    /// The next delivery deadline of each subscription, earliest first.
     next_due: BTreeSet<(Timestamp, ConsumerGroupId, TopicId)>,
     clients: Clients,
     /// In-flight entries of all consumer groups, and of each that has any.
@@ -141,7 +142,8 @@ impl Subscriptions {
             Ok(())
         })?;
         all.dirty.clear();
-        // Only now: entries that were stored apart stay apart, as on a replica that did not restart.
+        // Set the level last, so that entries stored separately are not merged, as on a replica
+        // that did not restart.
         all.set_level(level);
         Ok(all)
     }
@@ -206,7 +208,7 @@ impl Subscriptions {
         self.map.iter().map(|(key, subscription)| (*key, subscription))
     }
 
-    /// Of one consumer group, by topic.
+    /// The subscriptions of one consumer group, by topic.
     pub(in crate::state) fn of_group(
         &self,
         group: ConsumerGroupId,
@@ -215,7 +217,7 @@ impl Subscriptions {
         self.map.range(topics).map(|((_, topic), subscription)| (*topic, subscription))
     }
 
-    /// Subscriptions with a delivery that ends at `until` or before.
+    /// Subscriptions with a delivery that expires at or before `until`.
     pub(in crate::state) fn due(
         &self,
         until: Timestamp,
@@ -226,13 +228,13 @@ impl Subscriptions {
             .map(|(_, group, topic)| ((*group, *topic), &self.map[&(*group, *topic)]))
     }
 
-    /// Consumer groups that have anything to do with a topic, ascending. Looks at everything.
+    /// The consumer groups that subscribe to a topic, ascending. Scans all subscriptions.
     pub(in crate::state) fn groups_of(&self, topic: TopicId) -> Vec<ConsumerGroupId> {
         let found = self.map.keys().filter(|(_, of)| *of == topic);
         found.map(|(group, _)| *group).collect()
     }
 
-    /// Forgets everything that a consumer group has to do with a topic.
+    /// Removes all state of a consumer group for a topic.
     pub(in crate::state) fn end(&mut self, group: ConsumerGroupId, topic: TopicId) {
         let Some(gone) = self.map.remove(&(group, topic)) else { return };
         self.ended += 1;
@@ -244,7 +246,7 @@ impl Subscriptions {
         }
     }
 
-    /// Forgets a consumer group's progress in a lite topic of which it has nothing in flight.
+    /// Removes a consumer group's progress in a lite topic of which it has nothing in flight.
     pub(in crate::state) fn forget_lite(
         &mut self,
         batch: &mut kv::Batch,
@@ -258,7 +260,8 @@ impl Subscriptions {
         if subscription.resets.remove(&queue).is_some() {
             kv::reset::delete(batch, place);
         }
-        // A restart would not bring an empty subscription back. `write` skips those that are gone.
+        // Remove an empty subscription, because a restart would not restore it. Write first:
+        // `write` skips removed subscriptions.
         let is_empty = subscription.progress().next().is_none() && subscription.resets.is_empty();
         if is_empty && subscription.since.is_none() {
             self.write(batch);
@@ -266,7 +269,7 @@ impl Subscriptions {
         }
     }
 
-    /// The earliest end of a delivery.
+    /// The earliest delivery deadline.
     pub(in crate::state) fn next_due(&self) -> Option<Timestamp> {
         self.next_due.first().map(|(due, ..)| *due)
     }
@@ -297,7 +300,7 @@ impl Subscriptions {
         in_queue(progress.in_flight - progress.waiting).min(budget.saturating_sub(used))
     }
 
-    /// Consumer groups that hold messages and have a queue without room.
+    /// Consumer groups that hold messages and have a queue at its in-flight limit.
     pub(super) fn at_limit(&self) -> impl Iterator<Item = ConsumerGroupId> {
         self.entries_of.keys().copied().filter(|group| {
             self.of_group(*group).any(|(topic, subscription)| {
@@ -345,7 +348,7 @@ impl Subscriptions {
         self.get(group, topic)?.resets.get(&queue).copied()
     }
 
-    /// Deliveries named below this are from before the latest reset of the queue.
+    /// The id of the queue's latest reset. Deliveries with a lower id predate it.
     pub(in crate::state) fn reset_id(
         &self,
         group: ConsumerGroupId,
@@ -355,7 +358,7 @@ impl Subscriptions {
         self.reset(group, topic, queue).map_or(0, |reset| reset.id)
     }
 
-    /// Remembers a reset, or what became of it.
+    /// Stores or updates a reset.
     pub(in crate::state) fn put_reset(
         &mut self,
         group: ConsumerGroupId,
@@ -366,7 +369,7 @@ impl Subscriptions {
         self.map.entry((group, topic)).or_default().resets.insert(queue, reset);
     }
 
-    /// Moves a consumer group anywhere in a queue that it holds nothing of.
+    /// Moves a consumer group to any offset of a queue in which it has nothing in flight.
     pub(in crate::state) fn reset_to(
         &mut self,
         group: ConsumerGroupId,
@@ -380,7 +383,8 @@ impl Subscriptions {
         self.put_reset(group, topic, queue, reset);
     }
 
-    /// The slot of a client that is about to be given messages. It is kept until it is let go of.
+    /// Pins the slot of a client that is about to receive messages, until `let_go_of_client` is
+    /// called.
     pub(in crate::state) fn hold_client(&mut self, client: &ClientId) -> ClientSlot {
         self.clients.take(client)
     }
@@ -389,9 +393,9 @@ impl Subscriptions {
         self.clients.give_back(client);
     }
 
-    /// Puts a delivery in flight, in place of the former one of the same message.
+    /// Puts a delivery in flight, replacing the message's previous one.
     pub(in crate::state) fn put(&mut self, place: &Place, record: Record) {
-        // The former record may be the last use of the same client.
+        // The previous record may hold the last reference to the same client.
         self.clients.take_again(record.client);
         self.remove(place);
         let (page, mask) = Page::locate(place.offset);
@@ -413,13 +417,13 @@ impl Subscriptions {
         }
     }
 
-    /// Ends a delivery, if there is one.
+    /// Removes a delivery, if there is one.
     pub(super) fn remove(&mut self, place: &Place) {
         let (page, bit) = Page::locate(place.offset);
         self.remove_from_entry(queue_of(place), page, bit);
     }
 
-    /// Ends the deliveries of a queue below an offset, and returns their number.
+    /// Removes the deliveries of a queue below an offset, and returns their number.
     pub(super) fn remove_below(&mut self, place: kv::progress::Place, end: QueueOffset) -> u32 {
         let ((group, topic, queue), mut count) = (place, 0);
         while let Some(first) = self.get(group, topic).and_then(|s| s.in_flight.first_of(queue))
@@ -485,8 +489,8 @@ impl Subscriptions {
         }
     }
 
-    /// The record that a further waiting message of a block shares: that of its last message, if
-    /// that one waits too.
+    /// The record that another waiting message of a block can share: that of the block's last
+    /// message, if it is waiting too.
     pub(super) fn waiting_record(&self, place: &Place, block: u64) -> Option<Record> {
         let in_flight = &self.get(place.group, place.topic).filter(|_| self.shared)?.in_flight;
         let last = in_flight.blocks.get(place.queue, block)?.last()?;
@@ -497,7 +501,7 @@ impl Subscriptions {
         self.get(place.group, place.topic)?.in_flight.get(place.queue, place.offset).copied()
     }
 
-    /// Changes a delivery that is in flight, and returns what it is now.
+    /// Updates an in-flight delivery, and returns its new value.
     pub(in crate::state) fn update(
         &mut self,
         place: &Place,
@@ -509,7 +513,7 @@ impl Subscriptions {
         record.delivery
     }
 
-    /// Runs `f` and keeps the order by next end right.
+    /// Runs `f`, and updates the index by next deadline.
     fn change<R>(
         &mut self,
         (group, topic, _): kv::progress::Place,

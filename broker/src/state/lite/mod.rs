@@ -1,7 +1,7 @@
 //! Lite topics, their subscriptions, and the attributes of topics and consumer groups.
 //!
 //! A lite topic is a queue of its parent with an id from [`proto::lite::FIRST_QUEUE`] on. The queue
-//! is one message group, so the ordered delivery of `delivery/` keeps its order.
+//! is one message group, so FIFO delivery keeps its order.
 
 mod attributes;
 mod queues;

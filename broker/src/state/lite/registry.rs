@@ -1,4 +1,4 @@
-//! Attributes, and which clients subscribe to which lite topics.
+//! The in-memory registry of attributes and lite topic subscriptions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,7 @@ impl Group {
 
 #[derive(Debug, Default)]
 pub(in crate::state) struct Registry {
-    /// With their versions.
+    /// Topic attributes, with their versions.
     pub(in crate::state) topics: BTreeMap<TopicId, (u64, TopicAttributes)>,
     groups: BTreeMap<ConsumerGroupId, Group>,
     /// The consumer groups by their parent topic.
@@ -66,7 +66,7 @@ impl Registry {
         self.bound.range(first..=last).map(|(_, group)| *group)
     }
 
-    /// Of all consumer groups.
+    /// Number of lite subscriptions of all consumer groups.
     pub(super) fn subscriptions(&self) -> usize {
         self.subscriptions
     }

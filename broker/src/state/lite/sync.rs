@@ -10,7 +10,7 @@ use crate::command::{Effect, LiteAction, LiteRejection, LiteStart, Outcome, Reje
 use crate::kv::{self, ConsumerGroupId, TopicId};
 use crate::state::{At, State, limits};
 
-/// What a command changes for its client.
+/// The subscription changes of one command.
 #[derive(Default)]
 struct Diff {
     added: Vec<LiteTopic>,

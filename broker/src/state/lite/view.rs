@@ -1,4 +1,4 @@
-//! What the leader reads of lite topics.
+//! Read-only queries on lite topics.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -13,12 +13,12 @@ use crate::kv::ConsumerGroupId;
 use crate::kv::lite::LiteQueue;
 use crate::state::{QueueProgress, State};
 
-/// What a subscriber can get next of a lite topic.
+/// The next messages of a lite topic that are available to a subscriber.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// It is consumed, deleted, or not subscribed to.
+    /// The lite topic is consumed, deleted, or not subscribed to.
     Nothing,
-    /// Unacknowledged messages, once their deliveries have ended at this time.
+    /// Unacknowledged messages, whose deliveries expire at this time.
     Again(Timestamp),
     /// New messages from this offset on.
     Fresh(QueueOffset),
@@ -29,23 +29,23 @@ pub(crate) enum Next {
 pub(crate) struct LiteTopicStats {
     pub(crate) queue: QueueId,
     pub(crate) lite: LiteQueue,
-    /// Of the consumer group that was asked about.
+    /// The progress of the requested consumer group.
     pub(crate) progress: Option<QueueProgress>,
     pub(crate) subscribers: Vec<ClientId>,
 }
 
-/// What is to be deleted of some lite topics.
+/// The lite topics and messages that an expiry scan selected for deletion.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Expiry {
-    /// To be deleted whole.
+    /// Lite topics to delete entirely.
     pub(crate) whole: Vec<QueueId>,
-    /// Those whose first messages are to be deleted, with the time before which they were stored.
+    /// Lite topics to trim, each with the time before which its messages are deleted.
     pub(crate) partly: Vec<(QueueId, Timestamp)>,
     /// Where the scan continues.
     pub(crate) next: Option<QueueId>,
 }
 
-/// Lite topics looked at while nothing is applied.
+/// Maximum lite topics per scan, which blocks `apply`.
 const SCAN: usize = 4096;
 /// Messages that one command deletes with their lite topics.
 const DELETED_MESSAGES: u64 = 1024;
@@ -192,9 +192,9 @@ impl State {
         stats.collect()
     }
 
-    /// Scans some lite topics from a queue on. Those whose last message was stored before
-    /// `idle_before` expire whole; one whose first message was stored before `before` loses those
-    /// before `since`.
+    /// Scans a batch of lite topics, starting at a queue. Those whose last message was stored
+    /// before `idle_before` expire entirely. One whose first message was stored before `before`
+    /// loses the messages before `since`.
     pub(crate) fn lite_expiry(
         &self,
         topic: &Topic,

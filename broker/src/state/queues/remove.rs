@@ -1,4 +1,5 @@
-//! Removes a topic from this broker group once nothing of it is pending.
+//! Applies `RemoveDrainedTopic`: removes a topic from this broker group once it has no pending
+//! data.
 
 use proto::{ConsumerGroup, QueueId, Topic, queues::is_internal};
 
@@ -6,12 +7,13 @@ use crate::command::{DeleteTopic, Outcome, Rejection, RemoveDrainedTopic};
 use crate::kv::{ConsumerGroupId, TopicId};
 use crate::state::State;
 
-/// What a topic's removal would lose.
+/// The pending data that removing a topic would lose.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Undrained {
-    /// Queues that take messages. Those of an internal topic do not count.
+    /// Number of writable queues. Those of an internal topic do not count.
     pub(crate) writable: u32,
-    /// By consumer group. While the topic has none, its messages wait for one.
+    /// Unconsumed messages by consumer group. If the topic has no group, all its messages count,
+    /// under `None`.
     pub(crate) unconsumed: Vec<(Option<ConsumerGroup>, u64)>,
     pub(crate) delayed: u64,
     pub(crate) half: u64,

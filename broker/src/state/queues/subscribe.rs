@@ -1,4 +1,4 @@
-//! Which consumer groups read a topic, and since when.
+//! Applies `AddSubscriptions`: records which consumer groups read a topic, and since when.
 
 use proto::{ConsumerGroup, Timestamp, Topic};
 

@@ -1,4 +1,4 @@
-//! Stores what little is left of old segments again, so that they can go.
+//! Relocates the few retained messages of old segments, so that those can be deleted.
 
 use std::{
     collections::BTreeMap,
@@ -17,23 +17,23 @@ use crate::{
     state::{Lying, Walk},
 };
 
-/// A segment of which less than this part is kept is carried.
+/// A segment is relocated when less than `1 / SHARE` of it is retained.
 const SHARE: u64 = 5;
-/// Segments carried in one round: others wait for their retention meanwhile.
+/// Maximum segments relocated per round, because expiry waits meanwhile.
 const SEGMENTS: usize = 8;
-/// Things looked at while nothing is applied.
+/// Maximum records scanned per lock of the state, which blocks applying.
 const LOOKED_AT: usize = 2048;
-/// Bytes of messages in one command, unless a single one has more.
+/// Maximum bytes of messages per command. A single message may exceed it.
 const COMMAND_BYTES: u64 = 1 << 20;
-/// References in one command.
+/// Maximum references per command.
 const COMMAND_REFERENCES: usize = 2048;
-/// Bytes carried in a second: sends go on meanwhile.
+/// Rate limit of relocation, which leaves capacity for sends.
 const BYTES_PER_SECOND: u64 = 32 << 20;
 
 const _: () = assert!(COMMAND_REFERENCES <= Carry::MAX_MESSAGES);
 const _: () = assert!(COMMAND_REFERENCES <= CarriedMessage::MAX_REFERENCES);
 
-/// Carries from the oldest segments while that is worth it. Whether there may be more.
+/// Relocates the oldest segments while that is worthwhile. Returns whether more may be left.
 pub(super) async fn forward(broker: &Arc<Broker>, pressed: bool) -> Result<bool, Error> {
     for _ in 0..SEGMENTS {
         let Some((base, live)) = broker.view().worth_carrying(SHARE, pressed) else {
@@ -48,11 +48,11 @@ pub(super) async fn forward(broker: &Arc<Broker>, pressed: bool) -> Result<bool,
     Ok(true)
 }
 
-/// Carries what refers into a segment, `expected` references. How many moved.
+/// Relocates the `expected` references into a segment. Returns how many moved.
 async fn segment(broker: &Arc<Broker>, base: LogOffset, expected: u64) -> Result<u64, Error> {
     let mut load = Load::default();
     let (mut walk, mut found, mut moved) = (Walk::BEGIN, 0, 0);
-    // All that refers to the segment is old: when it is found, the rest need not be looked at.
+    // All references to the segment are old, so the scan can stop once they are found.
     while walk != Walk::Done && found < expected {
         let (some, next) = broker.view().lying_in(base, walk, LOOKED_AT)?;
         found += some.len() as u64;
@@ -69,10 +69,10 @@ async fn segment(broker: &Arc<Broker>, base: LogOffset, expected: u64) -> Result
     Ok(moved)
 }
 
-/// What goes into one command.
+/// The messages of one command.
 #[derive(Debug, Default)]
 struct Load {
-    /// By position and length, those who refer there.
+    /// The references to each message, by its position and length.
     messages: BTreeMap<(LogOffset, u32), Vec<Lying>>,
     references: usize,
     bytes: u64,
@@ -93,7 +93,7 @@ impl Load {
         self.references += 1;
     }
 
-    /// How many references moved.
+    /// Proposes the batch. Returns how many references moved.
     async fn propose(self, broker: &Arc<Broker>) -> Result<u64, Error> {
         if self.references == 0 {
             return Ok(0);

@@ -7,7 +7,7 @@ use tracing::warn;
 
 use crate::{metrics::EvictionCause, ops::Broker};
 
-/// What an eviction takes from one topic.
+/// The messages that an eviction deletes from one topic.
 #[derive(Debug, Default)]
 pub(super) struct Eviction {
     messages: u64,
@@ -15,7 +15,7 @@ pub(super) struct Eviction {
 }
 
 impl Eviction {
-    /// Of the messages below an offset in each queue. Call it before they are deleted.
+    /// Counts the messages below an offset in each queue. Call it before they are deleted.
     pub(super) fn of(broker: &Broker, topic: &Topic, ends: &[(QueueId, QueueOffset)]) -> Self {
         broker.view().read(|state| {
             let messages = ends.iter().filter_map(|(queue, end)| {

@@ -1,9 +1,9 @@
-//! Ends what is kept no longer, and makes room in the log.
+//! The leader's retention task: expires and evicts messages, and frees space in the log.
 //!
-//! A round looks at every queue's first message, then at what topics and the log hold beyond
-//! their bounds, then at transactions that were given up; last it carries forward what little is
-//! left of old segments. It only proposes: what ends is decided where the command is applied, the
-//! same on all replicas, and each frees its files by itself when nothing refers to them.
+//! A round checks each queue's first message, then the size limits of topics and of the log, then
+//! parked transactions; finally it relocates the few retained messages of old segments. The task
+//! only proposes: the state machine decides what expires, identically on all replicas, and each
+//! replica deletes its own files once nothing refers to them.
 
 mod carry;
 mod evictions;
@@ -31,15 +31,15 @@ use crate::{
 use evictions::Eviction;
 use rules::{RecentSpans, Rules, cut};
 
-/// Between two rounds.
+/// Interval between rounds.
 const EVERY: Duration = Duration::from_secs(5);
-/// At least that, however often topics change.
+/// Minimum interval between rounds, however often topics change.
 const AFTER_CHANGE: Duration = Duration::from_millis(500);
-/// When a round has left something over.
+/// Interval after a round that left work undone.
 const SOON: Duration = Duration::from_millis(50);
-/// Messages that one command ends: about a millisecond of applying.
+/// Maximum messages expired per command, which takes about a millisecond to apply.
 const MOST_MESSAGES: u64 = 16_384;
-/// Queues looked at while nothing is applied.
+/// Queues scanned per lock of the state, which blocks applying.
 const QUEUES_AT_A_TIME: u32 = 256;
 /// Proposals in flight.
 const AT_ONCE: usize = 32;
@@ -58,14 +58,14 @@ pub(super) async fn run(broker: Arc<Broker>) {
         let more = match task.round().await {
             Ok(more) => more,
             Err(error) => {
-                // Somebody else leads, or the log is full: the next round tries again.
+                // Leadership was lost, or the log is full; the next round retries.
                 debug!(%error, "retention stopped half way");
                 false
             }
         };
         tokio::time::sleep(if more { SOON } else { AFTER_CHANGE }).await;
         if !more {
-            // A topic that keeps less from now on is looked at soon.
+            // A topic whose retention was shortened is checked promptly.
             tokio::select! {
                 biased;
                 _ = timeout(EVERY, changed.changed()) => {}
@@ -77,15 +77,15 @@ pub(super) async fn run(broker: Arc<Broker>) {
 
 struct Task {
     broker: Arc<Broker>,
-    /// What was seen of the first message of each queue.
+    /// The cached first message of each queue.
     heads: HashMap<Topic, Vec<Head>>,
     spans: RecentSpans,
-    /// The log or the disk was over its bound in the last round.
+    /// Whether the log or the disk was over its limit in the last round.
     pressed: bool,
 }
 
 impl Task {
-    /// Whether it left something over.
+    /// Runs one round. Returns whether work may be left.
     async fn round(&mut self) -> Result<bool, Error> {
         let (settings, kept) = (self.broker.tunables().retention, self.broker.view().kept());
         let span =
@@ -156,7 +156,7 @@ impl Task {
         Ok(more)
     }
 
-    /// What the topic holds beyond its bytes.
+    /// Evicts the messages that exceed the topic's size limit.
     async fn end_excess(&self, topic: &Topic, retention: Retention) -> Result<bool, Error> {
         if retention.bytes == 0 {
             return Ok(false);
@@ -207,7 +207,7 @@ async fn expire(
     {
         match outcome {
             Ok(eviction) => evicted.add(eviction.unwrap_or_default()),
-            // The topic or the queue went meanwhile.
+            // The topic or the queue was deleted meanwhile.
             Err(error @ Error::Rejected(_)) => debug!(%topic, %error, "nothing to end"),
             Err(error) => result = Err(error),
         }

@@ -1,4 +1,4 @@
-//! How long what is kept: settings, the clock, and the space there is.
+//! Computes retention cut-offs from the settings, the clock and the available space.
 
 use std::{
     collections::VecDeque,
@@ -15,16 +15,16 @@ use crate::{
     state::Kept,
 };
 
-/// Messages go in steps of this part of the time that they are kept, so that what is kept for days
-/// does not cost a command every few seconds; and of this at most.
+/// Messages expire in steps of `1 / STEP` of their retention time, at most `LONGEST_STEP`, so that
+/// a retention of days does not cost a command every few seconds.
 const STEP: u64 = 100;
 const LONGEST_STEP: Duration = Duration::from_secs(5 * 60);
-/// A topic that is over its bytes goes below them by this part.
+/// A topic over its size limit is trimmed to `1 / SLACK` below it.
 const SLACK: u64 = 100;
 /// How long it takes until freed segments show in the replicas' disk reports.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
 
-/// What holds in one round.
+/// The settings and the time of one round.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rules {
     pub(super) settings: RetentionSettings,
@@ -32,7 +32,7 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    /// How long messages of a topic are kept; `None` is for ever.
+    /// A topic's retention time in ms; `None` is unlimited.
     fn time(&self, topic: &Topic, ms: u64) -> Option<u64> {
         let default = match is_dead_letter_topic(topic) {
             true => self.settings.dead_letter_time,
@@ -45,8 +45,8 @@ impl Rules {
         }
     }
 
-    /// Messages that entered before the first go, in queues whose first message entered before the
-    /// second.
+    /// Returns `(since, before)`: messages that entered before `since` expire, in queues whose
+    /// first message entered before `before`.
     pub(super) fn bounds(&self, topic: &Topic, ms: u64) -> Option<(Timestamp, Timestamp)> {
         self.time(topic, ms).map(|ms| {
             let since = self.now.0.saturating_sub(ms);
@@ -55,13 +55,13 @@ impl Rules {
         })
     }
 
-    /// Transactions that were given up before this are kept no longer.
+    /// Transactions that were parked before this time expire.
     pub(super) fn parked_until(&self, topic: &Topic, ms: u64) -> Option<Timestamp> {
         self.time(topic, ms).map(|ms| Timestamp(self.now.0.saturating_sub(ms)))
     }
 }
 
-/// Bytes that a topic is to lose, if it holds more than it may.
+/// Bytes to evict from a topic that exceeds its size limit.
 pub(super) fn excess(kept: u64, bound: u64) -> Option<u64> {
     (kept > bound).then(|| kept - bound + bound / SLACK)
 }
@@ -84,9 +84,9 @@ impl RecentSpans {
     }
 }
 
-/// The first segment that there is space for; `None` when there is for all. The segment that is
-/// written and the one before it are never without. `span` is the log on the disks, `disk` how
-/// many bytes they are over their bound.
+/// The first segment to keep; `None` if all fit. The active segment and the one before it are
+/// always kept. `span` is the log's extent on the disks, and `disk` the bytes by which they exceed
+/// their limit.
 pub(super) fn cut(
     settings: &RetentionSettings,
     kept: &Kept,
@@ -98,7 +98,7 @@ pub(super) fn cut(
         0 => 0,
         bound => bytes.saturating_sub(bound),
     };
-    // Files below the floor are about to go.
+    // Files below the floor are about to be deleted.
     let going = span.map_or(0, |span| kept.floor.0.saturating_sub(span.start.0));
     let over = over.max(disk.saturating_sub(going));
     let cut = kept.floor.0 + over.next_multiple_of(kept.segment);
