@@ -221,18 +221,18 @@ fn size_of(dir: &Path) -> u64 {
 }
 
 /// Reads a process metric from a file of `name value` lines.
-fn figure(file: &str, name: &str) -> u64 {
+fn read_metric(file: &str, name: &str) -> u64 {
     let text = fs::read_to_string(file).unwrap();
     let line = text.lines().find(|line| line.starts_with(name)).unwrap();
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
 fn memory(name: &str) -> u64 {
-    figure("/proc/self/status", name)
+    read_metric("/proc/self/status", name)
 }
 
 fn written_bytes() -> u64 {
-    figure("/proc/self/io", "wchar:")
+    read_metric("/proc/self/io", "wchar:")
 }
 
 fn cpu_micros() -> u64 {

@@ -1,5 +1,7 @@
 //! Creates and locks the data directory, which one process uses at a time.
 
+pub use crate::compat::data_dir::*;
+
 use std::{
     fs::{File, OpenOptions, Permissions, TryLockError},
     io,
@@ -51,7 +53,7 @@ pub(crate) const RAFT_DIR: &str = "raft";
 pub(crate) const STATE_DIR: &str = "state";
 const ROCKETMQ_FILES: [&str; 4] = ["commitlog", "consumequeue", "checkpoint", "abort"];
 /// Marker file: the state is corrupt and must not be used.
-const CONDEMNED: &str = "state.damaged";
+const CORRUPT_MARKER: &str = "state.damaged";
 /// Tolerated, because a file system has this directory at its root.
 pub(crate) const LOST_FOUND: &str = "lost+found";
 /// `mqadmin localCluster` keeps its data under the default data directory.
@@ -72,7 +74,7 @@ impl DataDir {
             move |source| DataDirError::Io { action, path, source }
         };
         std::fs::create_dir_all(path).map_err(failed("create data directory", path))?;
-        if let Some(found) = foreign(path).map_err(failed("list", path))? {
+        if let Some(found) = find_foreign_file(path).map_err(failed("list", path))? {
             return Err(DataDirError::Foreign { path: path.to_owned(), found });
         }
         let lock_path = path.join(LOCK_FILE);
@@ -97,15 +99,15 @@ impl DataDir {
     }
 
     /// Marks the state as corrupt, so that the next start discards it.
-    pub fn condemn_state(&self) -> io::Result<()> {
-        let file = File::create(self.path.join(CONDEMNED))?;
+    pub fn mark_state_corrupt(&self) -> io::Result<()> {
+        let file = File::create(self.path.join(CORRUPT_MARKER))?;
         file.sync_all()?;
         File::open(&self.path)?.sync_all()
     }
 
-    /// Whether [`DataDir::condemn_state`] was called since the state was last removed.
-    pub fn state_is_condemned(&self) -> bool {
-        self.path.join(CONDEMNED).exists()
+    /// Whether [`DataDir::mark_state_corrupt`] was called since the state was last removed.
+    pub fn is_state_marked_corrupt(&self) -> bool {
+        self.path.join(CORRUPT_MARKER).exists()
     }
 
     /// Removes the state. It is rebuilt from a snapshot and the log, or from another replica.
@@ -116,7 +118,7 @@ impl DataDir {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
-        match std::fs::remove_file(self.path.join(CONDEMNED)) {
+        match std::fs::remove_file(self.path.join(CORRUPT_MARKER)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
@@ -142,7 +144,7 @@ pub(crate) fn empty(dir: &Path) -> io::Result<()> {
 }
 
 /// Returns a file showing that the directory was never used by a broker and is not meant for one.
-fn foreign(path: &Path) -> io::Result<Option<String>> {
+fn find_foreign_file(path: &Path) -> io::Result<Option<String>> {
     // RocketMQ's store has a lock file too.
     if !path.join(RAFT_DIR).exists()
         && let Some(name) = ROCKETMQ_FILES.iter().find(|name| path.join(name).exists())

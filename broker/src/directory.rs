@@ -1,5 +1,7 @@
 //! Publishes this node's own broker group to its access point, with or without NameServers.
 
+pub use crate::compat::directory::*;
+
 use std::{sync::Arc, time::Duration};
 
 use gateway::{GroupView, MemberView, RemoteDirectory, TopicRoute};
@@ -9,10 +11,10 @@ use raft::Status;
 use crate::{command::TopicConfig, ops::Broker};
 
 /// Poll interval, because members announce their client addresses asynchronously.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Publishes changes of the group and its topics to the directory. Runs until dropped.
-pub async fn inform(broker: Arc<Broker>, cluster: String, directory: Arc<RemoteDirectory>) {
+pub async fn publish_group(broker: Arc<Broker>, cluster: String, directory: Arc<RemoteDirectory>) {
     let mut role = broker.role();
     let mut topics = broker.view().topics_changed();
     topics.mark_changed();
@@ -31,7 +33,7 @@ pub async fn inform(broker: Arc<Broker>, cluster: String, directory: Arc<RemoteD
         tokio::select! {
             Ok(()) = role.changed() => (),
             Ok(()) = topics.changed() => topics.mark_changed(),
-            () = tokio::time::sleep(LOOK_AGAIN) => (),
+            () = tokio::time::sleep(POLL_INTERVAL) => (),
         }
     }
 }

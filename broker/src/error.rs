@@ -1,5 +1,7 @@
 //! Errors of broker operations, and the outcome that each implies.
 
+pub use crate::compat::error::*;
+
 use std::time::Duration;
 
 use proto::{
@@ -10,11 +12,11 @@ use proto::{
 };
 use raft::{LogOffset, ProposeError};
 
-use crate::command::{Limited, Rejection};
+use crate::command::{administration::QuotaTarget, outcome::Rejection};
 
 /// The outcome of a failed operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub enum ErrorOutcome {
     /// Not applied. The same request would fail again.
     Rejected,
     /// Not applied. The request can be retried.
@@ -169,7 +171,7 @@ pub enum Error {
     Overloaded(Bound),
     /// A quota is exhausted; nothing was proposed.
     #[error("too many requests: the quota of {0} is exceeded")]
-    QuotaExceeded(Limited),
+    QuotaExceeded(QuotaTarget),
     /// This node is not the leader. There may be none.
     #[error("this node is not the leader")]
     NotLeader {
@@ -239,10 +241,10 @@ impl Failure {
 
 fn listed(pending: &[Pending]) -> String {
     /// A topic may have thousands of consumer groups.
-    const LISTED: usize = 20;
-    let mut texts: Vec<_> = pending.iter().take(LISTED).map(Pending::to_string).collect();
-    if pending.len() > LISTED {
-        texts.push(format!("and {} more", pending.len() - LISTED));
+    const MAX_LISTED: usize = 20;
+    let mut texts: Vec<_> = pending.iter().take(MAX_LISTED).map(Pending::to_string).collect();
+    if pending.len() > MAX_LISTED {
+        texts.push(format!("and {} more", pending.len() - MAX_LISTED));
     }
     texts.join("; ")
 }
@@ -297,7 +299,7 @@ pub(crate) fn store(error: &crate::kv::Error) -> Error {
 
 impl Error {
     /// The outcome that this error implies.
-    pub fn fate(&self) -> Fate {
+    pub fn outcome(&self) -> ErrorOutcome {
         match self {
             Error::Name(_)
             | Error::Message(_)
@@ -327,7 +329,7 @@ impl Error {
             | Error::IllegalOffset(_)
             | Error::NoOffset
             | Error::BadSetting { .. }
-            | Error::LiveSetting { .. } => Fate::Rejected,
+            | Error::LiveSetting { .. } => ErrorOutcome::Rejected,
             Error::Overloaded(_)
             | Error::PlacedElsewhere(_)
             | Error::ClosedHere
@@ -335,8 +337,8 @@ impl Error {
             | Error::QuotaExceeded(_)
             | Error::NotLeader { .. }
             | Error::Stopped
-            | Error::Store { .. } => Fate::NotDone,
-            Error::Unknown | Error::Unreadable { .. } => Fate::Unknown,
+            | Error::Store { .. } => ErrorOutcome::NotDone,
+            Error::Unknown | Error::Unreadable { .. } => ErrorOutcome::Unknown,
         }
     }
 

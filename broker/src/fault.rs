@@ -4,6 +4,8 @@
 //! process proposes, either just before the proposal, or after it is applied and before the
 //! response. Builds without `fault-injection` reject the key.
 
+pub use crate::compat::fault::*;
+
 use std::{
     str::FromStr,
     sync::{
@@ -15,10 +17,10 @@ use std::{
 
 use tracing::warn;
 
-use crate::command::tag_named;
+use crate::state::table::tag_named;
 
 /// A longer duration is assumed to be a typo.
-const LONGEST: Duration = Duration::from_secs(60);
+const MAX_HOLD: Duration = Duration::from_secs(60);
 
 /// Whether to pause before the proposal or after the apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,8 +54,8 @@ impl FromStr for Hold {
         let tag = tag_named(command).ok_or_else(|| format!("no command {command:?} to hold"))?;
         let time = humantime_serde::re::humantime::parse_duration(time);
         let time = time.map_err(|error| error.to_string())?;
-        if time > LONGEST {
-            return Err(format!("at most {LONGEST:?}"));
+        if time > MAX_HOLD {
+            return Err(format!("at most {MAX_HOLD:?}"));
         }
         Ok(Hold { side, command: command.to_owned(), tag, time })
     }

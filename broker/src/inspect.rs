@@ -1,6 +1,8 @@
 //! `broker inspect DIR`: prints and verifies a data directory offline, with the same code that a
 //! broker reads it with.
 
+pub use crate::compat::inspect::*;
+
 use std::{
     collections::BTreeMap,
     fmt::Write as _,
@@ -17,13 +19,18 @@ use serde_json::{Value, json};
 
 use crate::{
     data_dir::{LOCK_FILE, RAFT_DIR, STATE_DIR},
-    kv::{self, Family, Frontier, Kv, Rocks, RocksConfig},
+    kv::{
+        self, Family, Kv,
+        frontier::Frontier,
+        prefix,
+        rocks::{Rocks, RocksConfig},
+    },
 };
 
 /// Exit code when corruption was found.
-const DAMAGED: u8 = 3;
+const EXIT_CORRUPT: u8 = 3;
 /// Bytes of the state read per step.
-const PIECE: u64 = 4 << 20;
+const CHUNK_BYTES: u64 = 4 << 20;
 
 /// Prints the contents of a data directory. Exit code: 0 intact, 3 corruption found, 1 the
 /// directory cannot be read.
@@ -71,7 +78,7 @@ impl Inspect {
         };
         std::io::Write::write_all(&mut std::io::stdout(), text.as_bytes())?;
         let damaged = parts.iter().any(|part| part.problem.is_some());
-        Ok(if damaged { ExitCode::from(DAMAGED) } else { ExitCode::SUCCESS })
+        Ok(if damaged { ExitCode::from(EXIT_CORRUPT) } else { ExitCode::SUCCESS })
     }
 
     /// Prevents a broker from starting during the inspection.
@@ -100,11 +107,11 @@ impl Inspect {
         let path = self.dir.join(STATE_DIR);
         let part = Part::new("state");
         if !path.is_dir() {
-            return vec![part.wrong("it is missing")];
+            return vec![part.with_problem("it is missing")];
         }
         match self.open_state(&path) {
             Ok(parts) => parts,
-            Err(error) => vec![part.wrong(format!("{:#}", anyhow::Error::new(error)))],
+            Err(error) => vec![part.with_problem(format!("{:#}", anyhow::Error::new(error)))],
         }
     }
 
@@ -121,12 +128,12 @@ impl Inspect {
                         part = part.fact(kind, format!("{records} records, {bytes} bytes"));
                     }
                 }
-                Err(error) => part = part.wrong(format!("{:#}", anyhow::Error::new(error))),
+                Err(error) => part = part.with_problem(format!("{:#}", anyhow::Error::new(error))),
             }
             if self.check
                 && let Err(error) = reread(&store, family)
             {
-                part = part.wrong(format!("{:#}", anyhow::Error::new(error)));
+                part = part.with_problem(format!("{:#}", anyhow::Error::new(error)));
             }
             parts.push(part);
         }
@@ -138,7 +145,7 @@ impl Inspect {
 fn counts(store: &Rocks, family: Family) -> Result<BTreeMap<&'static str, (u64, u64)>, kv::Error> {
     let mut counts: BTreeMap<&'static str, (u64, u64)> = BTreeMap::new();
     store.scan(family, &[], &[0xff; 32], &mut |key, value| {
-        let (records, bytes) = counts.entry(kv::kind(family, key)).or_default();
+        let (records, bytes) = counts.entry(prefix::kind(family, key)).or_default();
         *records += 1;
         *bytes += (key.len() + value.len()) as u64;
         Ok(std::ops::ControlFlow::Continue(()))
@@ -149,12 +156,12 @@ fn counts(store: &Rocks, family: Family) -> Result<BTreeMap<&'static str, (u64, 
 fn reread(store: &Rocks, family: Family) -> Result<(), kv::Error> {
     let mut from = Some(Vec::new());
     while let Some(at) = from {
-        (_, from) = store.reread(family, &at, PIECE)?;
+        (_, from) = store.reread(family, &at, CHUNK_BYTES)?;
     }
     Ok(())
 }
 
-type Entries = [commitlog::inspect::Listed];
+type Entries = [commitlog::inspect::EntryInfo];
 
 fn as_text(parts: &[Part], entries: &Entries) -> String {
     let mut text = String::new();
@@ -185,7 +192,7 @@ fn as_json(parts: &[Part], entries: &Entries) -> Value {
             part.facts.iter().map(|(name, value)| ((*name).to_owned(), json!(value))).collect();
         json!({ "name": part.name, "facts": facts, "problem": part.problem })
     };
-    let entry = |entry: &commitlog::inspect::Listed| {
+    let entry = |entry: &commitlog::inspect::EntryInfo| {
         json!({
             "term": entry.log_id.term.0,
             "index": entry.log_id.index.0,

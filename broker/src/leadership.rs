@@ -3,6 +3,8 @@
 //! Requests are gated by the role that consensus publishes, which becomes `Leader` once all
 //! previously committed entries are applied. This task only updates the volatile state.
 
+pub use crate::compat::leadership::*;
+
 use std::sync::Arc;
 
 use raft::Role;
@@ -13,19 +15,19 @@ use crate::{ops::Broker, tasks};
 
 /// Follows role changes until consensus stops.
 pub async fn follow(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {
-    let mut duties = JoinSet::new();
+    let mut leader_tasks = JoinSet::new();
     let mut leading_term = None;
     loop {
         let now = *role.borrow_and_update();
         let term = now.is_leader().then_some(now.term);
         if term != leading_term {
-            stop(&broker, &mut duties).await;
+            stop(&broker, &mut leader_tasks).await;
             if let Some(term) = term {
                 info!(%term, broker = %broker.name(), "leading");
                 // The previous leader's last responses may have been lost with it.
-                broker.doubt_all();
-                broker.meet_all(term);
-                tasks::start(&broker, &mut duties);
+                broker.mark_all_unconfirmed();
+                broker.start_announce_period(term);
+                tasks::start(&broker, &mut leader_tasks);
             } else {
                 info!(term = %now.term, leader = ?now.leader.map(|node| node.0), "following");
             }
@@ -35,16 +37,16 @@ pub async fn follow(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {
             break;
         }
     }
-    stop(&broker, &mut duties).await;
+    stop(&broker, &mut leader_tasks).await;
 }
 
 /// Stops the tasks, wakes long polls so that they move to the new leader, and clears reservations.
-async fn stop(broker: &Broker, duties: &mut JoinSet<()>) {
-    duties.shutdown().await;
-    broker.waiting.call_all();
-    broker.readers.call_all();
-    broker.lanes.clear();
+async fn stop(broker: &Broker, leader_tasks: &mut JoinSet<()>) {
+    leader_tasks.shutdown().await;
+    broker.waiting.wake_all();
+    broker.readers.wake_all();
+    broker.reservations.clear();
     broker.view().subscribers().clear();
     broker.classic.clear();
-    broker.forget_answers();
+    broker.clear_unconfirmed();
 }

@@ -23,6 +23,7 @@
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
 pub mod command;
+mod compat;
 pub mod config;
 pub mod data_dir;
 pub mod delivery;
@@ -46,5 +47,8 @@ pub mod sessions;
 pub mod state;
 pub mod tasks;
 
-pub use error::{Error, Fate};
+pub use error::{Error, ErrorOutcome};
 pub use raft::connections;
+
+#[doc(hidden)]
+pub use self::ErrorOutcome as Fate;

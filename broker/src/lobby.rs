@@ -6,32 +6,32 @@ use gateway::pages::Pages;
 use raft::Startup;
 use serde_json::json;
 
-use crate::pages::NodePages;
+use crate::pages::NodeEndpoints;
 
 /// An empty OpenMetrics text exposition.
 const NO_METRICS: &str = "# EOF\n";
 
 /// Serves the startup status, and delegates to the node's endpoints once it has started.
 #[derive(Debug)]
-pub(crate) struct Lobby {
+pub(crate) struct StartupEndpoints {
     broker_name: String,
     node_id: u64,
     startup: Startup,
-    node: OnceLock<Arc<NodePages>>,
+    node: OnceLock<Arc<NodeEndpoints>>,
 }
 
-impl Lobby {
+impl StartupEndpoints {
     /// Reports the progress of `startup`.
     pub(crate) fn new(broker_name: &str, node_id: u64, startup: Startup) -> Arc<Self> {
         let broker_name = broker_name.to_owned();
-        Arc::new(Lobby { broker_name, node_id, startup, node: OnceLock::new() })
+        Arc::new(StartupEndpoints { broker_name, node_id, startup, node: OnceLock::new() })
     }
 
     /// Switches to the endpoints of the started node.
     ///
     /// # Panics
     /// If called twice.
-    pub(crate) fn open(&self, node: Arc<NodePages>) {
+    pub(crate) fn open(&self, node: Arc<NodeEndpoints>) {
         assert!(self.node.set(node).is_ok(), "a node starts once");
     }
 
@@ -40,7 +40,7 @@ impl Lobby {
     }
 }
 
-impl Pages for Lobby {
+impl Pages for StartupEndpoints {
     fn metrics(&self) -> String {
         self.node.get().map_or_else(|| NO_METRICS.to_owned(), |node| node.metrics())
     }
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn a_node_that_starts_is_not_ready_and_says_who_it_is() {
-        let lobby = Lobby::new("broker-a", 3, Startup::default());
+        let lobby = StartupEndpoints::new("broker-a", 3, Startup::default());
         let why = lobby.not_ready().expect("it is not ready");
         assert!(why.starts_with("starting: "), "{why}");
         let status: serde_json::Value = serde_json::from_str(&lobby.status()).expect("JSON");

@@ -30,11 +30,11 @@ use tokio::signal::unix::{SignalKind, signal};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Environment variable that counts how often this process has re-executed itself.
-const STARTED_OVER: &str = "BROKER_STARTED_OVER";
+const RESTART_COUNT_VAR: &str = "BROKER_STARTED_OVER";
 /// Maximum re-executions: a disk that keeps corrupting the state is not worth another try.
-const START_OVER_MOST: u32 = 16;
+const MAX_RESTARTS: u32 = 16;
 /// Grace period for tasks that are still running at exit.
-const LAST_TASKS_WAIT: Duration = Duration::from_millis(200);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
     let mut args = Args::parse();
@@ -83,29 +83,30 @@ fn serve(args: &Args) -> anyhow::Result<()> {
         .enable_all()
         .build()
         .context("start threads")?;
-    let told_to_end = Arc::new(AtomicBool::new(false));
-    let ended = runtime.block_on(run(effective, log, &told_to_end));
+    let shutdown_requested = Arc::new(AtomicBool::new(false));
+    let ended = runtime.block_on(run(effective, log, &shutdown_requested));
     // Drops the tasks that still use the store, which must be closed before the process exits.
-    runtime.shutdown_timeout(LAST_TASKS_WAIT);
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     match ended {
-        Err(error) if is_damaged_state(&error) && told_to_end.load(Ordering::Relaxed) => {
+        Err(error) if is_corrupt_state(&error) && shutdown_requested.load(Ordering::Relaxed) => {
             tracing::info!("shutdown requested; the next start discards the corrupt state");
             Ok(())
         }
-        Err(error) if is_damaged_state(&error) => Err(start_over(error)),
+        Err(error) if is_corrupt_state(&error) => Err(restart_process(error)),
         ended => ended,
     }
 }
 
-fn is_damaged_state(error: &anyhow::Error) -> bool {
+fn is_corrupt_state(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(ServerError::StateDamaged { .. }))
 }
 
 /// Re-executes the binary, which then discards the corrupt state. Returns only if that fails or the
 /// limit is reached, with the error to exit with.
-fn start_over(error: anyhow::Error) -> anyhow::Error {
-    let before = std::env::var(STARTED_OVER).ok().and_then(|times| times.parse().ok()).unwrap_or(0);
-    if before >= START_OVER_MOST {
+fn restart_process(error: anyhow::Error) -> anyhow::Error {
+    let before =
+        std::env::var(RESTART_COUNT_VAR).ok().and_then(|times| times.parse().ok()).unwrap_or(0);
+    if before >= MAX_RESTARTS {
         return error.context(format!("already restarted {before} times"));
     }
     tracing::warn!("corruption detected: starting over without the damaged state");
@@ -114,21 +115,22 @@ fn start_over(error: anyhow::Error) -> anyhow::Error {
         Err(why) => return error.context(why),
     };
     let mut command = std::process::Command::new(program);
-    command.args(std::env::args_os().skip(1)).env(STARTED_OVER, (before + 1).to_string());
+    command.args(std::env::args_os().skip(1)).env(RESTART_COUNT_VAR, (before + 1).to_string());
     error.context(command.exec())
 }
 
-/// Runs the server. Sets `told_to_end` on SIGTERM or SIGINT, even while no future awaits the
+/// Runs the server. Sets `shutdown_requested` on SIGTERM or SIGINT, even while no future awaits the
 /// signal.
 async fn run(
     effective: EffectiveConfig,
     log: LogLevel,
-    told_to_end: &Arc<AtomicBool>,
+    shutdown_requested: &Arc<AtomicBool>,
 ) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("wait for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("wait for SIGINT")?;
     for number in [SIGTERM, SIGINT] {
-        flag::register(number, Arc::clone(told_to_end)).context("install signal handlers")?;
+        flag::register(number, Arc::clone(shutdown_requested))
+            .context("install signal handlers")?;
     }
     // Startup may wait for other replicas. A signal aborts it, which is equivalent to a kill.
     let started = tokio::select! {
@@ -148,7 +150,7 @@ async fn run(
     match &ended {
         // After state corruption or removal the node can still stop gracefully and respond to its
         // clients.
-        Err(error) if !is_damaged_state(error) && !is_removal(error) => {}
+        Err(error) if !is_corrupt_state(error) && !is_removal(error) => {}
         _ => server.stop().await,
     }
     ended

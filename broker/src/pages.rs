@@ -1,5 +1,7 @@
 //! This node's HTTP endpoints for metrics, readiness and status.
 
+pub use crate::compat::pages::*;
+
 use std::{
     ops::Range,
     sync::{
@@ -13,20 +15,20 @@ use proto::clock::millis;
 use raft::{Health, LogIndex, Status};
 use serde_json::json;
 
-use crate::{command, metrics::Sample, ops::Broker};
+use crate::{command::level, metrics::Sample, ops::Broker};
 
 /// This node's HTTP endpoints.
 #[derive(Debug)]
-pub struct NodePages {
+pub struct NodeEndpoints {
     broker: Arc<Broker>,
     hops: Hops,
     stopping: AtomicBool,
 }
 
-impl NodePages {
+impl NodeEndpoints {
     /// Reports on `broker`, and on the calls that its access point forwards.
     pub fn new(broker: Arc<Broker>, hops: Hops) -> Arc<Self> {
-        Arc::new(NodePages { broker, hops, stopping: AtomicBool::new(false) })
+        Arc::new(NodeEndpoints { broker, hops, stopping: AtomicBool::new(false) })
     }
 
     /// Start and end offset of the log on this node; empty before there is a log.
@@ -46,7 +48,7 @@ fn index(index: Option<LogIndex>) -> u64 {
 }
 
 /// Why the replica is not ready to serve, or `None` if it is.
-fn lacks(status: &Status, health: &Health, caught_up: bool) -> Option<String> {
+fn not_ready_reason(status: &Status, health: &Health, caught_up: bool) -> Option<String> {
     if status.waits_to_be_added {
         return Some("waiting to be added to the group (mqadmin addLearner)".to_owned());
     }
@@ -75,12 +77,12 @@ fn lacks(status: &Status, health: &Health, caught_up: bool) -> Option<String> {
     }
 }
 
-impl Pages for NodePages {
+impl Pages for NodeEndpoints {
     fn metrics(&self) -> String {
         let status = self.broker.group.status();
-        let (kept, now) = (self.broker.view.kept(), self.broker.view.clock().wall());
+        let (kept, now) = (self.broker.view.retention_stats(), self.broker.view.clock().wall());
         let oldest_ms = kept.since.map_or(0, |since| millis(now.since(since)));
-        let standing = self.broker.standing().unwrap_or_else(|error| {
+        let group_stats = self.broker.group_stats().unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to collect consumer group metrics");
             None
         });
@@ -104,13 +106,13 @@ impl Pages for NodePages {
             log_time_ahead_ms: millis(self.broker.view.log_time().since(now)),
             disk_percent: self.broker.disk.space().used_percent(),
             forwarded: self.hops.count(),
-            upkeep: self.broker.group.upkeep(),
+            upkeep: self.broker.group.maintenance_stats(),
             fullest_disk_percent: self.broker.disk.fullest_percent(),
             short_replicas: self.broker.disk.short_replicas(),
             feature_level: self.broker.view.level().into(),
         };
-        let by_type = standing.as_ref().map(|it| self.broker.type_stats(it)).unwrap_or_default();
-        self.broker.metrics.text_with(&sample, standing.as_ref(), &by_type)
+        let by_type = group_stats.as_ref().map(|it| self.broker.type_stats(it)).unwrap_or_default();
+        self.broker.metrics.text_with(&sample, group_stats.as_ref(), &by_type)
     }
 
     fn not_ready(&self) -> Option<String> {
@@ -119,7 +121,7 @@ impl Pages for NodePages {
         }
         let status = self.broker.group.status();
         let caught_up = self.broker.group.has_caught_up();
-        let mut why = lacks(&status, &self.broker.group.health().borrow(), caught_up)?;
+        let mut why = not_ready_reason(&status, &self.broker.group.health().borrow(), caught_up)?;
         for (node, mismatch) in &status.mismatches {
             why.push_str(&format!(
                 "; node {node} has an incompatible protocol version: {mismatch}"
@@ -157,7 +159,7 @@ impl Pages for NodePages {
             "committed": index(status.committed),
             "last": index(status.last),
             "log_start": self.span().start,
-            "log_floor": self.broker.view.kept().floor.0,
+            "log_floor": self.broker.view.retention_stats().floor.0,
             "log_end": self.span().end,
             "members": members,
             "waiting_for": status.waiting_for.iter().map(|node| node.0).collect::<Vec<_>>(),
@@ -170,7 +172,7 @@ impl Pages for NodePages {
             "drained": status.drained,
             "suspect": status.suspect,
             "feature_level": self.broker.view.level(),
-            "understands_level": command::level::understood(),
+            "understands_level": level::supported_level(),
         })
         .to_string()
     }

@@ -3,6 +3,8 @@
 //! NameServers keep no state across restarts and do not talk to each other, so each gets the full
 //! registration. An unreachable one blocks nothing: it has its own task, which retries.
 
+pub use crate::compat::registration::*;
+
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
     sync::{Arc, OnceLock},
@@ -10,10 +12,12 @@ use std::{
 };
 
 use commitlog::Bug;
-use proto::registry::{
-    self, RegisterRequest, RegisterResponse, UnregisterRequest, registry_client::RegistryClient,
+use proto::{
+    registry::{
+        self, RegisterRequest, RegisterResponse, UnregisterRequest, registry_client::RegistryClient,
+    },
+    wire,
 };
-use proto::wire;
 use raft::{Platform, Role, RoleKind};
 use tokio::{
     sync::watch,
@@ -28,13 +32,13 @@ use crate::{command::TopicConfig, ops::Broker};
 /// Interval between registrations without a change.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 /// Timeout of a request to a NameServer, after which it is retried.
-const ANSWER_WAIT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay after a failed registration; short, so that a restarted NameServer is noticed soon.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Delay that merges consecutive changes into one registration.
-const CHANGES_MERGE: Duration = Duration::from_millis(5);
+const DEBOUNCE: Duration = Duration::from_millis(5);
 /// Timeout for deregistering at shutdown.
-const GOOD_BYE_WAIT: Duration = Duration::from_secs(1);
+const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// For [`Bug::B32`] only: the first status that was reported.
 static FIRST: OnceLock<raft::Status> = OnceLock::new();
@@ -67,9 +71,9 @@ impl Registration {
             let reporter = Reporter {
                 registration: self.clone(),
                 address: address.clone(),
-                told_version: None,
+                sent_version: None,
                 refusal: None,
-                away: false,
+                unreachable: false,
             };
             tasks.spawn(reporter.run(reached.clone()));
         }
@@ -79,7 +83,7 @@ impl Registration {
     /// Removes this node from all routes, with a timeout. An unreachable NameServer times the node
     /// out instead.
     pub async fn unregister(&self) {
-        let mut farewells = JoinSet::new();
+        let mut requests = JoinSet::new();
         for address in &self.name_servers {
             let (address, client) = (address.clone(), self.connect(address));
             let request = UnregisterRequest {
@@ -88,32 +92,32 @@ impl Registration {
                 node_id: self.node_id,
                 boot_id: self.boot_id,
             };
-            farewells.spawn(async move {
-                let farewell = async {
+            requests.spawn(async move {
+                let deregister = async {
                     client?.unregister(request).await.map_err(|status| status.to_string())
                 };
-                match timeout(GOOD_BYE_WAIT, farewell).await {
+                match timeout(UNREGISTER_TIMEOUT, deregister).await {
                     Ok(Ok(_)) => (),
                     Ok(Err(reason)) => debug!(%address, %reason, "good-bye not heard"),
                     Err(_) => debug!(%address, "good-bye not answered"),
                 }
             });
         }
-        while farewells.join_next().await.is_some() {}
+        while requests.join_next().await.is_some() {}
     }
 
     /// Connects lazily, and reconnects whenever the connection breaks.
     fn connect(&self, address: &str) -> Result<RegistryClient<Channel>, String> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| error.to_string())?
-            .connect_timeout(ANSWER_WAIT)
+            .connect_timeout(REQUEST_TIMEOUT)
             .tcp_nodelay(true);
         Ok(RegistryClient::new(self.platform.channel(&endpoint)))
     }
 
     fn report(&self, version: u64, with_topics: bool) -> RegisterRequest {
         let status = self.broker.group.status();
-        let status = if Bug::B32.is_sown() && status.leader.is_some() {
+        let status = if Bug::B32.is_injected() && status.leader.is_some() {
             FIRST.get_or_init(|| status).clone()
         } else {
             status
@@ -146,8 +150,8 @@ impl Registration {
             has_topics: with_topics,
             topics,
             boot_id: self.boot_id,
-            wire_oldest: wire::ours().oldest(),
-            wire_newest: wire::ours().newest(),
+            wire_oldest: wire::supported().oldest(),
+            wire_newest: wire::supported().newest(),
         }
     }
 
@@ -175,10 +179,10 @@ struct Reporter {
     registration: Registration,
     address: String,
     /// The version of the topics last sent to it.
-    told_version: Option<u64>,
+    sent_version: Option<u64>,
     /// The last refusal, so that it is logged once and not every five seconds.
     refusal: Option<String>,
-    away: bool,
+    unreachable: bool,
 }
 
 impl Reporter {
@@ -198,61 +202,61 @@ impl Reporter {
             health.mark_unchanged();
             topics.mark_unchanged();
             reached.mark_unchanged();
-            let pause = if self.tell(&mut client).await { HEARTBEAT } else { RETRY_PAUSE };
+            let pause = if self.register_once(&mut client).await { HEARTBEAT } else { RETRY_PAUSE };
             let next = Instant::now() + pause;
             tokio::select! {
                 () = sleep_until(next) => (),
                 Ok(()) = role.changed() => (),
                 Ok(()) = health.changed() => (),
-                Ok(()) = topics.changed() => tokio::time::sleep(CHANGES_MERGE).await,
-                Ok(()) = reached.changed() => self.told_version = None,
+                Ok(()) = topics.changed() => tokio::time::sleep(DEBOUNCE).await,
+                Ok(()) = reached.changed() => self.sent_version = None,
             }
         }
     }
 
     /// Sends one registration, and returns whether it succeeded. A node whose group has not formed,
     /// or that is not a member yet, has nothing to register.
-    async fn tell(&mut self, client: &mut RegistryClient<Channel>) -> bool {
+    async fn register_once(&mut self, client: &mut RegistryClient<Channel>) -> bool {
         let status = self.registration.broker.group.status();
         if status.group_id.is_none() || status.waits_to_be_added {
             return false;
         }
         let version = version_of(&self.registration.broker.view().topics());
-        let with_topics = self.told_version != Some(version);
+        let with_topics = self.sent_version != Some(version);
         let report = self.registration.report(version, with_topics);
-        match timeout(ANSWER_WAIT, client.register(report)).await {
+        match timeout(REQUEST_TIMEOUT, client.register(report)).await {
             Ok(Ok(response)) => {
                 let response = response.into_inner();
-                self.told_version = (!response.topics_wanted).then_some(version);
-                self.note_back();
+                self.sent_version = (!response.topics_wanted).then_some(version);
+                self.note_reachable();
                 self.note_refusal(&response);
                 // If the topics were requested, the next registration is due promptly and includes
                 // them.
                 !response.topics_wanted
             }
-            Ok(Err(status)) => self.note_away(&status.to_string()),
+            Ok(Err(status)) => self.note_unreachable(&status.to_string()),
             Err(_) => {
                 // The connection may be dead without having been closed.
                 if let Ok(fresh) = self.registration.connect(&self.address) {
                     *client = fresh;
                 }
-                self.note_away("timed out")
+                self.note_unreachable("timed out")
             }
         }
     }
 
-    fn note_back(&mut self) {
-        if self.away {
+    fn note_reachable(&mut self) {
+        if self.unreachable {
             info!(name_server = %self.address, "registered again");
-            self.away = false;
+            self.unreachable = false;
         }
     }
 
-    fn note_away(&mut self, reason: &str) -> bool {
-        self.told_version = None;
-        if !self.away {
+    fn note_unreachable(&mut self, reason: &str) -> bool {
+        self.sent_version = None;
+        if !self.unreachable {
             warn!(name_server = %self.address, %reason, "failed to register with a NameServer");
-            self.away = true;
+            self.unreachable = true;
         }
         false
     }

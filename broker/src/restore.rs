@@ -1,19 +1,25 @@
 //! `broker restore`: creates a replica of a new group from a backup, offline.
 
-use std::io::{self, IsTerminal as _, Write as _};
-use std::path::PathBuf;
-use std::time::{Duration, Instant};
+pub use crate::compat::restore::*;
+
+use std::{
+    io::{self, IsTerminal as _, Write as _},
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
 use anyhow::Context as _;
 use clap::Args;
 use proto::BrokerName;
 use raft::{NodeId, RestoreStep};
 
-use crate::config::{Peers, Size};
-use crate::data_dir::{self, DataDir};
+use crate::{
+    config::{Peers, Size},
+    data_dir::{self, DataDir},
+};
 
 /// Interval between progress lines.
-const TELL_EVERY: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Restores a backup into the data directory of one replica of a new group. Run it for each node of
 /// --raft-peers, with the same backup and peer list; then start them.
@@ -55,8 +61,8 @@ impl Restore {
         let node = NodeId(self.node_id);
         let name = self.broker_name.as_str();
         let config = raft::Config::new(node, name, peers, "", data_dir.raft());
-        let mut told = Told { at: started, shown: io::stderr().is_terminal() };
-        let restored = raft::restore(&self.from, &config, &mut |step| told.tell(step));
+        let mut progress = ProgressPrinter { at: started, enabled: io::stderr().is_terminal() };
+        let restored = raft::restore(&self.from, &config, &mut |step| progress.print(step));
         let restored = restored.with_context(|| format!("restore {}", self.from.display()))?;
         let mut out = io::stdout().lock();
         writeln!(
@@ -75,14 +81,14 @@ impl Restore {
 }
 
 /// Prints progress lines if standard error is a terminal.
-struct Told {
+struct ProgressPrinter {
     at: Instant,
-    shown: bool,
+    enabled: bool,
 }
 
-impl Told {
-    fn tell(&mut self, step: RestoreStep) {
-        if !self.shown || self.at.elapsed() < TELL_EVERY {
+impl ProgressPrinter {
+    fn print(&mut self, step: RestoreStep) {
+        if !self.enabled || self.at.elapsed() < PROGRESS_INTERVAL {
             return;
         }
         self.at = Instant::now();

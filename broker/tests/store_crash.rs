@@ -126,9 +126,9 @@ fn a_killed_broker_comes_back_as_it_was_with_little_to_repeat() {
     let (live, killed) = (dir.path().join("live"), dir.path().join("killed"));
     fs::create_dir(&killed).unwrap();
     let mut state = open(&live);
-    let mut answers = vec![];
+    let mut expected = vec![];
     for entries in log.chunks(4) {
-        answers.extend(state.apply(entries.to_vec()).unwrap().outcomes);
+        expected.extend(state.apply(entries.to_vec()).unwrap().outcomes);
     }
     // Copying a manifest while it grows would tear it, so wait until the flushes complete.
     let deadline = Instant::now() + Duration::from_secs(20);
@@ -143,7 +143,7 @@ fn a_killed_broker_comes_back_as_it_was_with_little_to_repeat() {
 
     assert!(replayed > 0, "a kill loses what was not flushed");
     assert!(replayed < 2000, "{replayed} entries had to be applied again");
-    assert_eq!(outcomes.outcomes, answers[usize::try_from(applied).unwrap() + 1..]);
+    assert_eq!(outcomes.outcomes, expected[usize::try_from(applied).unwrap() + 1..]);
     assert_eq!(again.digest(), state.digest());
     check_everything(&state, &again);
 }

@@ -35,7 +35,7 @@ fn a_store_that_ran_out_of_space_takes_writes_when_there_is_some_again() {
         }
         thread::yield_now();
     };
-    assert!(failed.is_full() && !failed.is_damage(), "{failed:?}");
+    assert!(failed.is_full() && !failed.is_corruption(), "{failed:?}");
     mount.empty();
     write(&store, 2_001, &value).unwrap();
     store.flush(Durable::Now).unwrap();

@@ -5,7 +5,7 @@ use std::fmt;
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
 
 /// Deletes a topic, its queues and all consumer group state for it. Returns
-/// [`super::Outcome::Done`].
+/// `Outcome::Done`.
 ///
 /// A topic created later under the same name is a new topic: it starts at offset 0, and receipt
 /// handles of the old one are invalid for it.
@@ -16,37 +16,37 @@ pub struct DeleteTopic {
 
 /// Deletes a topic like [`DeleteTopic`], but only if it no longer accepts messages here and is
 /// drained: every subscribed group has consumed every message, and there are no delayed or half
-/// messages. Returns [`super::Outcome::Done`].
+/// messages. Returns `Outcome::Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetireTopic {
     pub topic: Topic,
 }
 
 /// Deletes a consumer group with its progress, deliveries and quota. Returns
-/// [`super::Outcome::Done`]. A later group of the same name starts from scratch.
+/// `Outcome::Done`. A later group of the same name starts from scratch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteGroup {
     pub group: ConsumerGroup,
 }
 
 /// Enables or disables a consumer group, creating it if needed. A disabled group receives nothing,
-/// but can still acknowledge its in-flight messages. Returns [`super::Outcome::Done`].
+/// but can still acknowledge its in-flight messages. Returns `Outcome::Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SwitchGroup {
     pub group: ConsumerGroup,
     pub enabled: bool,
 }
 
-/// Sets a rate limit. Returns [`super::Outcome::Done`].
+/// Sets a rate limit. Returns `Outcome::Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutQuota {
-    pub of: Limited,
+    pub of: QuotaTarget,
     pub quota: Quota,
 }
 
 /// The target of a quota.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Limited {
+pub enum QuotaTarget {
     /// Limits sends to the topic. The topic need not exist yet; deleting it deletes the quota.
     Topic(Topic),
     /// Limits deliveries to the group. The group need not exist yet; deleting it deletes the quota.
@@ -55,7 +55,7 @@ pub enum Limited {
     Client(ClientId),
 }
 
-impl fmt::Display for Limited {
+impl fmt::Display for QuotaTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Topic(topic) => write!(f, "topic {topic}"),
@@ -73,7 +73,7 @@ pub struct Quota {
 }
 
 /// Sets a topic's retention time and size, in addition to the limits of the whole log. Returns
-/// [`super::Outcome::Done`].
+/// `Outcome::Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutRetention {
     pub topic: Topic,
@@ -84,7 +84,7 @@ pub struct PutRetention {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Retention {
     /// Maximum age in milliseconds, counted from when the message entered its queue. 0 uses the
-    /// broker's settings; [`Retention::FOR_EVER`] is unlimited.
+    /// broker's settings; [`Retention::FOREVER`] is unlimited.
     pub ms: u64,
     /// Maximum message bytes across the topic's queues in this broker group; 0 means unlimited.
     pub bytes: u64,
@@ -92,11 +92,11 @@ pub struct Retention {
 
 impl Retention {
     /// Messages are retained regardless of age.
-    pub const FOR_EVER: u64 = u64::MAX;
+    pub const FOREVER: u64 = u64::MAX;
 }
 
 /// Expires the messages of a queue below `to`. They are never delivered afterwards, whether or not
-/// they were delivered before. Returns [`super::Outcome::Done`].
+/// they were delivered before. Returns `Outcome::Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Expire {
     pub topic: Topic,
@@ -105,7 +105,7 @@ pub struct Expire {
 }
 
 /// Removes drained queues beyond a topic's queue count, highest id first. Does nothing if there are
-/// none. Returns [`super::Outcome::Done`].
+/// none. Returns `Outcome::Done`.
 ///
 /// Leaders no longer propose it, but logs of earlier releases contain it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,10 +5,10 @@ use proto::{ClientId, ConsumerGroup, MessageId, Queue, QueueId, QueueOffset, Top
 use super::NewMessage;
 
 /// Queues that a client locks or unlocks for its consumer group. Both commands return
-/// [`super::Outcome::Done`]; read the state to learn which locks the client holds.
+/// `Outcome::Done`; read the state to learn which locks the client holds.
 ///
 /// A lock is granted if it is free, expired or already held by the client, and lasts for
-/// [`crate::state::limits::QUEUE_LOCK`] of log time. Only its holder can unlock it.
+/// `limits::QUEUE_LOCK` of log time. Only its holder can unlock it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueLocks {
     pub group: ConsumerGroup,
@@ -22,7 +22,7 @@ impl QueueLocks {
     pub const MAX_QUEUES: usize = 8192;
 }
 
-/// Appends a message to a consumer group's dead-letter queue. Returns [`super::Outcome::Appended`].
+/// Appends a message to a consumer group's dead-letter queue. Returns `Outcome::Appended`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppendDeadLetter {
     pub group: ConsumerGroup,
@@ -35,7 +35,7 @@ pub struct AppendDeadLetter {
 }
 
 /// Redelivers a stored message through a consumer group's retry topic, which must exist, or
-/// dead-letters it. Neither copies the message. Returns [`super::Outcome::Done`].
+/// dead-letters it. Neither copies the message. Returns `Outcome::Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SendBack {
     pub group: ConsumerGroup,

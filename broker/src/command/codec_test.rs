@@ -3,9 +3,30 @@
 use bytes::{Bytes, BytesMut};
 use commitlog::position::LogOffset;
 use proptest::prelude::*;
-use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Topic, v2};
+use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
-use super::*;
+use super::{
+    Ack, Append, Backoff, ChangeInvisible, GroupConfig, Handle, NewMessage, Pick, Pop, PutGroup,
+    PutTopic, Redelivery, Release, Renew, TopicConfig,
+    administration::{
+        CloseQueues, DeleteGroup, DeleteTopic, Expire, PutQuota, PutRetention, Quota, QuotaTarget,
+        Retention, RetireTopic, SwitchGroup,
+    },
+    codec::DecodeError,
+    level::RaiseLevel,
+    mark::Mark,
+    offsets::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
+    ordered::{DeadLetterExpired, Redrive, RedriveToGroup},
+    requeue::{Requeue, RequeuedDelivery},
+    retention::{ExpireTransactions, Reference, Relocate, RelocatedMessage},
+    setting::{PutLiveSetting, PutSetting, Setting},
+    timers::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
+    transactions::{
+        AppendHalf, CheckTransactions, EndTransaction, Orphan, ParkTransactions, Resolver, Verdict,
+    },
+    users::PutUser,
+};
+use crate::state::table::{self, Command};
 
 fn joined(command: &Command) -> Bytes {
     let mut bytes = BytesMut::new();
@@ -73,7 +94,7 @@ prop_compose! {
         queue in queue(), from in offset(), to in offset(), fresh in few(offset()),
         again in few((offset(), any::<u64>())),
     ) -> Pick {
-        let again = again.into_iter().map(|(offset, delivery)| Again { offset, delivery });
+        let again = again.into_iter().map(|(offset, delivery)| Redelivery { offset, delivery });
         Pick { queue, from, to, fresh, again: again.collect() }
     }
 }
@@ -84,11 +105,11 @@ prop_compose! {
     }
 }
 
-fn limited() -> impl Strategy<Value = Limited> {
+fn quota_target() -> impl Strategy<Value = QuotaTarget> {
     prop_oneof![
-        topic().prop_map(Limited::Topic),
-        group().prop_map(Limited::Group),
-        client().prop_map(Limited::Client),
+        topic().prop_map(QuotaTarget::Topic),
+        group().prop_map(QuotaTarget::Group),
+        client().prop_map(QuotaTarget::Client),
     ]
 }
 
@@ -98,7 +119,7 @@ fn administration() -> impl Strategy<Value = Command> {
         group().prop_map(|group| Command::DeleteGroup(DeleteGroup { group })),
         (group(), any::<bool>())
             .prop_map(|(group, enabled)| Command::SwitchGroup(SwitchGroup { group, enabled })),
-        (limited(), any::<u64>(), any::<u64>()).prop_map(
+        (quota_target(), any::<u64>(), any::<u64>()).prop_map(
             |(of, messages_per_second, bytes_per_second)| {
                 let quota = Quota { messages_per_second, bytes_per_second };
                 Command::PutQuota(PutQuota { of, quota })
@@ -131,7 +152,7 @@ fn put_setting() -> impl Strategy<Value = Command> {
         }),
         (group(), any::<bool>())
             .prop_map(|(group, enabled)| Setting::Switch(SwitchGroup { group, enabled })),
-        (limited(), any::<u64>()).prop_map(|(of, messages_per_second)| {
+        (quota_target(), any::<u64>()).prop_map(|(of, messages_per_second)| {
             let quota = Quota { messages_per_second, bytes_per_second: 0 };
             Setting::Quota(PutQuota { of, quota })
         }),
@@ -167,8 +188,8 @@ fn reference() -> impl Strategy<Value = Reference> {
 }
 
 prop_compose! {
-    fn carried()(from: u64, references in few(reference()), bytes: Vec<u8>) -> CarriedMessage {
-        CarriedMessage { from: LogOffset(from), references, bytes: bytes.into() }
+    fn carried()(from: u64, references in few(reference()), bytes: Vec<u8>) -> RelocatedMessage {
+        RelocatedMessage { from: LogOffset(from), references, bytes: bytes.into() }
     }
 }
 
@@ -231,10 +252,10 @@ fn command() -> impl Strategy<Value = Command> {
             |(group, topic, back)| {
                 let returned = |(handle, since, attempt)| {
                     let since = Timestamp(since);
-                    Returned { handle, since, attempt }
+                    RequeuedDelivery { handle, since, attempt }
                 };
                 let deliveries = back.into_iter().map(returned).collect();
-                Command::GiveBack(GiveBack { group, topic, deliveries })
+                Command::GiveBack(Requeue { group, topic, deliveries })
             }
         ),
         (group(), topic(), queue(), offset()).prop_map(|(group, topic, queue, offset)| {
@@ -260,7 +281,7 @@ fn command() -> impl Strategy<Value = Command> {
             Command::CheckTransactions(CheckTransactions { next_ms, orphans })
         }),
         few(orphan()).prop_map(|orphans| Command::ParkTransactions(ParkTransactions { orphans })),
-        few(carried()).prop_map(|messages| Command::Carry(Carry { messages })),
+        few(carried()).prop_map(|messages| Command::Carry(Relocate { messages })),
         few(any::<u64>()).prop_map(|transactions| {
             Command::ExpireTransactions(ExpireTransactions { transactions })
         }),
@@ -389,7 +410,7 @@ fn golden() {
         from: QueueOffset(3),
         to: QueueOffset(5),
         fresh: vec![QueueOffset(4)],
-        again: vec![Again { offset: QueueOffset(1), delivery: 6 }],
+        again: vec![Redelivery { offset: QueueOffset(1), delivery: 6 }],
     };
     check(
         &Command::Pop(Pop {
@@ -428,9 +449,9 @@ fn golden() {
         }),
         "07 0001 67 0001 74 00000002 0001 63 0000000000000006 0000000000000005",
     );
-    let returned = Returned { handle, since: Timestamp(6), attempt: 1 };
+    let returned = RequeuedDelivery { handle, since: Timestamp(6), attempt: 1 };
     check(
-        &Command::GiveBack(GiveBack {
+        &Command::GiveBack(Requeue {
             group: group.clone(),
             topic: "t".parse().unwrap(),
             deliveries: vec![returned],
@@ -450,7 +471,7 @@ fn golden_retention() {
     let entry =
         Reference::Entry { topic: "t".parse().unwrap(), queue: QueueId(2), offset: QueueOffset(3) };
     let timer = Reference::Timer(TimerId { due: Timestamp(4), number: 5 });
-    let message = |from, references, bytes| CarriedMessage {
+    let message = |from, references, bytes| RelocatedMessage {
         from: LogOffset(from),
         references,
         bytes: Bytes::from_static(bytes),
@@ -458,7 +479,7 @@ fn golden_retention() {
     let messages =
         vec![message(1, vec![entry, timer], b"ab"), message(6, vec![Reference::Half(7)], b"c")];
     check(
-        &Command::Carry(Carry { messages }),
+        &Command::Carry(Relocate { messages }),
         "4b 0002 \
          0000000000000001 00000002 0002 00 0001 74 00000002 0000000000000003 \
          01 0000000000000004 0000000000000005 \
@@ -571,7 +592,7 @@ fn golden_transactions() {
 fn golden_administration() {
     let (topic, group): (Topic, ConsumerGroup) = ("t".parse().unwrap(), "g".parse().unwrap());
     let quota = Quota { messages_per_second: 1, bytes_per_second: 2 };
-    let client = Limited::Client("c".parse().unwrap());
+    let client = QuotaTarget::Client("c".parse().unwrap());
     let (queue, to) = (QueueId(2), QueueOffset(3));
     let retention = Retention { ms: 4, bytes: 5 };
     let cases = [
@@ -582,11 +603,11 @@ fn golden_administration() {
             "3e 0001 67 01",
         ),
         (
-            Command::PutQuota(PutQuota { of: Limited::Topic(topic.clone()), quota }),
+            Command::PutQuota(PutQuota { of: QuotaTarget::Topic(topic.clone()), quota }),
             "3f 00 0001 74 0000000000000001 0000000000000002",
         ),
         (
-            Command::PutQuota(PutQuota { of: Limited::Group(group), quota }),
+            Command::PutQuota(PutQuota { of: QuotaTarget::Group(group), quota }),
             "3f 01 0001 67 0000000000000001 0000000000000002",
         ),
         (

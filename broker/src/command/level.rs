@@ -8,6 +8,8 @@
 //!
 //! The first new command after a release raises [`LEVEL`] by one.
 
+pub use crate::compat::command::level::*;
+
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::{BufMut, BytesMut};
@@ -36,7 +38,7 @@ impl Encoding for RaiseLevel {
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let (found, supported) = (input.u32()?, understood());
+        let (found, supported) = (input.u32()?, supported_level());
         match found <= supported {
             true => Ok(Self { level: found }),
             false => Err(DecodeError::NewerLevel { found, supported }),
@@ -46,23 +48,23 @@ impl Encoding for RaiseLevel {
 
 /// The supported level. Global because it is a property of the build; tests override it to simulate
 /// another release.
-static UNDERSTOOD: AtomicU32 = AtomicU32::new(LEVEL);
+static SUPPORTED_LEVEL: AtomicU32 = AtomicU32::new(LEVEL);
 
 /// The highest feature level that this process supports.
-pub fn understood() -> u32 {
-    UNDERSTOOD.load(Ordering::Relaxed)
+pub fn supported_level() -> u32 {
+    SUPPORTED_LEVEL.load(Ordering::Relaxed)
 }
 
 /// Makes this process behave like a release that supports `level`. For tests; call it before
 /// anything starts.
-pub fn pretend(level: u32) {
-    UNDERSTOOD.store(level, Ordering::Relaxed);
+pub fn override_supported_level(level: u32) {
+    SUPPORTED_LEVEL.store(level, Ordering::Relaxed);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::Command;
+    use crate::state::table::Command;
 
     #[test]
     fn a_level_that_this_release_does_not_understand_stops_it() {

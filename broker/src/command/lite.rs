@@ -12,16 +12,16 @@ use super::{Append, ChangeInvisible};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LiteCommand {
     /// Appends to a lite topic, which is created if it does not exist. The queue of `append` is
-    /// ignored. Returns [`super::Outcome::Appended`].
+    /// ignored. Returns `Outcome::Appended`.
     Append { lite_topic: LiteTopic, append: Append },
-    /// Returns [`super::Outcome::LiteSynced`].
+    /// Returns `Outcome::LiteSynced`.
     Sync(SyncLite),
     /// Deletes those of `queues` that are empty, or whose last message was stored before
-    /// `idle_before`. Returns [`super::Outcome::Done`].
+    /// `idle_before`. Returns `Outcome::Done`.
     Expire { topic: Topic, queues: Vec<QueueId>, idle_before: Timestamp },
     /// A [`ChangeInvisible`] after which the delivery does not count as an attempt.
     Suspend(ChangeInvisible),
-    /// The higher version wins, as for [`super::PutSetting`]. Returns [`super::Outcome::Done`].
+    /// The higher version wins, as for `PutSetting`. Returns `Outcome::Done`.
     PutAttributes { version: u64, attributes: Attributes },
 }
 

@@ -1,9 +1,17 @@
 //! Golden bytes of the commands of feature level 5. Released logs hold them, so they never change.
 
 use bytes::Bytes;
-use proto::lite::{GroupAttributes, TopicAttributes};
+use proto::{
+    ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic,
+    lite::{GroupAttributes, TopicAttributes},
+};
 
-use super::*;
+use super::{
+    Append, ChangeInvisible, Handle, NewMessage,
+    codec::DecodeError,
+    lite::{Attributes, LiteAction, LiteCommand, LiteStart, SyncLite},
+};
+use crate::state::table::{self, Command};
 
 fn check(command: LiteCommand, expected: &str) {
     let command = Command::Lite(command);

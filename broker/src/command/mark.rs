@@ -5,7 +5,7 @@ use bytes::BytesMut;
 use super::codec::{DecodeError, Encoding, Input};
 
 /// Makes each replica record its state digest as of the entry that contains this command. Does not
-/// change the state. Returns [`Outcome::Marked`](super::Outcome::Marked).
+/// change the state. Returns `Outcome::Marked`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Mark;
 

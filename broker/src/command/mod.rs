@@ -1,73 +1,41 @@
-//! Replicated commands: every change to a broker group's state is one [`Command`].
+//! Replicated commands: every change to a broker group's state is one `Command`.
 //!
 //! The leader proposes a command, Raft replicates it, and every replica applies it in log order.
 //! Its encoding is described in `docs/protocol/commands.md` and never changes meaning: a new layout
 //! gets a new tag.
 
-mod administration;
-mod classic;
+pub(crate) mod administration;
+pub(crate) mod classic;
 pub(crate) mod codec;
 #[cfg(test)]
 mod codec_test;
-mod give_back;
 pub mod level;
-mod lite;
+pub(crate) mod lite;
 #[cfg(test)]
 mod lite_test;
-mod mark;
-mod offsets;
-mod ordered;
+pub(crate) mod mark;
+pub(crate) mod offsets;
+pub(crate) mod ordered;
 mod ordered_codec;
-mod outcome;
-mod queues;
-mod retention;
-mod setting;
-mod timers;
-mod transactions;
-mod users;
+pub(crate) mod outcome;
+pub(crate) mod queues;
+pub(crate) mod requeue;
+pub(crate) mod retention;
+pub(crate) mod setting;
+pub(crate) mod timers;
+pub(crate) mod transactions;
+pub(crate) mod users;
+
+pub use crate::compat::command::*;
 
 use bytes::Bytes;
 use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
-pub use crate::state::table::Command;
-pub(crate) use crate::state::table::{self, Added, tag_named};
-pub use administration::{
-    CloseQueues, DeleteGroup, DeleteTopic, Expire, Limited, PutQuota, PutRetention, Quota,
-    Retention, RetireTopic, SwitchGroup,
-};
-pub use classic::{AppendDeadLetter, QueueLocks, Retry, SendBack};
-pub use codec::DecodeError;
-pub(crate) use codec::{
-    decode_attributes, decode_group_config, decode_limited, decode_topic_config, encode_attributes,
-    encode_group_config, encode_limited, encode_topic_config, verdict_byte, verdict_of,
-};
-pub use give_back::{GiveBack, Returned};
-pub use level::RaiseLevel;
-pub use lite::{Attributes, LiteAction, LiteCommand, LiteRejection, LiteStart, SyncLite};
-pub use mark::Mark;
-pub use offsets::{CommitOffset, FollowReset, ResetOffsets, ResetTo};
-pub(crate) use ordered::dead_letter_placement;
-pub use ordered::{
-    DEAD_LETTER_PREFIX, DeadLetter, DeadLetterExpired, FifoAgain, FifoFresh, FifoPick, PopFifo,
-    Redrive, RedriveToGroup, dead_letter_topic, is_dead_letter_topic,
-};
-pub use outcome::{
-    Accepted, AckOutcome, Effect, Granted, Outcome, Placed, QueueReset, RecallOutcome, Rejection,
-};
-pub(crate) use queues::{AddSubscriptions, PutQueues, QueueCounts, RemoveDrainedTopic, Subscribe};
-pub use retention::{CarriedMessage, Carry, ExpireTransactions, Reference};
-pub use setting::{PutLiveSetting, PutSetting, Setting, SettingKind, SettingOf};
-pub use timers::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId};
-pub use transactions::{
-    AppendHalf, CheckTransactions, EndTransaction, Orphan, ParkTransactions, Resolver, Verdict,
-};
-pub use users::PutUser;
-
-/// Creates a topic, or replaces its settings. Returns [`Outcome::TopicPut`].
+/// Creates a topic, or replaces its settings. Returns `Outcome::TopicPut`.
 ///
 /// An existing topic accepts only a higher version, or identical settings. If the queue count is
 /// lowered, the surplus queues stop accepting messages and are erased once drained; see
-/// [`CloseQueues`]. Leaders therefore no longer propose it with a lower count.
+/// `CloseQueues`. Leaders therefore no longer propose it with a lower count.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutTopic {
     pub topic: Topic,
@@ -80,7 +48,7 @@ pub struct PutTopic {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicConfig {
     /// Number of queues in this broker group that accept messages: ids `0..queues`. 0 if the topic
-    /// is only being drained; see [`RetireTopic`].
+    /// is only being drained; see `RetireTopic`.
     pub queues: u32,
     pub permission: v2::Permission,
     /// Message types that may be sent, ascending. The API layer enforces them; the state only
@@ -93,7 +61,7 @@ pub struct TopicConfig {
     pub version: u64,
 }
 
-/// Creates a consumer group, or replaces its settings. Returns [`Outcome::Done`].
+/// Creates a consumer group, or replaces its settings. Returns `Outcome::Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutGroup {
     pub group: ConsumerGroup,
@@ -103,7 +71,7 @@ pub struct PutGroup {
 /// Settings of a consumer group. A group created implicitly by its first [`Pop`] has the defaults.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupConfig {
-    /// Deliver the messages of each message group in order, see [`PopFifo`].
+    /// Deliver the messages of each message group in order, see `PopFifo`.
     pub fifo: bool,
     /// Delivery attempts after which a message is dead-lettered; 0 counts as 1.
     pub max_attempts: u32,
@@ -150,7 +118,7 @@ impl Default for Backoff {
     }
 }
 
-/// Appends messages to a queue, in order. Returns [`Outcome::Appended`].
+/// Appends messages to a queue, in order. Returns `Outcome::Appended`.
 ///
 /// The messages are stored in the log entry that contains the command, and are not copied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -185,7 +153,7 @@ impl NewMessage {
     pub const MAX_KEYS: usize = u8::MAX as usize;
 }
 
-/// Delivers messages to a client. Returns [`Outcome::Popped`] with those that were still available.
+/// Delivers messages to a client. Returns `Outcome::Popped` with those that were still available.
 ///
 /// The leader scans the queues before it proposes, so a concurrent pop may take the messages first.
 /// The first pop creates the consumer group.
@@ -219,12 +187,12 @@ pub struct Pick {
     /// count as consumed.
     pub fresh: Vec<QueueOffset>,
     /// Deliveries whose invisible duration has expired, to be redelivered.
-    pub again: Vec<Again>,
+    pub again: Vec<Redelivery>,
 }
 
 /// A message to redeliver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Again {
+pub struct Redelivery {
     pub offset: QueueOffset,
     /// The id of the delivery that expired without an ack. A mismatch means that a concurrent pop
     /// has redelivered the message.
@@ -239,7 +207,7 @@ pub struct Handle {
     pub delivery: u64,
 }
 
-/// Acknowledges deliveries, marking the messages as consumed. Returns [`Outcome::Acked`], with one
+/// Acknowledges deliveries, marking the messages as consumed. Returns `Outcome::Acked`, with one
 /// result per handle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ack {
@@ -255,7 +223,7 @@ impl Ack {
 }
 
 /// Sets one delivery's deadline to `invisible_ms` after log time, and stops its automatic renewal.
-/// Returns [`Outcome::InvisibleChanged`].
+/// Returns `Outcome::InvisibleChanged`.
 ///
 /// The delivery keeps its id, so existing handles stay valid until the message is redelivered.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -268,7 +236,7 @@ pub struct ChangeInvisible {
 
 /// Extends every auto-renewed delivery of one client in one queue to `invisible_ms` after log time,
 /// but at most to [`proto::limits::AUTO_RENEW_TOTAL`] after it was delivered. Returns
-/// [`Outcome::Renewed`].
+/// `Outcome::Renewed`.
 ///
 /// Deliveries made before `trusted_since` and never renewed are skipped: their response may have
 /// been lost, in which case they would never be acknowledged.
@@ -283,7 +251,7 @@ pub struct Renew {
 }
 
 /// Releases every auto-renewed delivery of a departed client. Each becomes visible `after_ms` after
-/// log time, or at its deadline if that is earlier. Returns [`Outcome::Released`].
+/// log time, or at its deadline if that is earlier. Returns `Outcome::Released`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
     pub client: ClientId,

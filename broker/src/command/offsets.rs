@@ -3,7 +3,7 @@
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
 /// Marks all messages of a queue below `offset` as consumed by the group. Returns
-/// [`super::Outcome::OffsetCommitted`].
+/// `Outcome::OffsetCommitted`.
 ///
 /// Never moves back: an offset at or below the committed one changes nothing. Pull and pop share
 /// the group's offset: in-flight deliveries below `offset` count as acknowledged, and pops continue
@@ -17,7 +17,7 @@ pub struct CommitOffset {
 }
 
 /// Moves a consumer group's offsets in queues of a topic, forward or back, atomically. Returns
-/// [`super::Outcome::OffsetsReset`].
+/// `Outcome::OffsetsReset`.
 ///
 /// In-flight deliveries in these queues end, and their receipt handles become invalid. Commits are
 /// rejected until the group has pulled from the new offset (see [`FollowReset`]), so that a running
@@ -47,7 +47,7 @@ pub enum ResetTo {
 }
 
 /// Records that the group has pulled from a reset's offset, so commits are accepted again. Returns
-/// [`super::Outcome::Done`].
+/// `Outcome::Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FollowReset {
     pub group: ConsumerGroup,

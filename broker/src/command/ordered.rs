@@ -4,7 +4,7 @@ use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
 
 use super::Handle;
 
-/// Delivers messages in message group order. Returns [`super::Outcome::Popped`], with each message
+/// Delivers messages in message group order. Returns `Outcome::Popped`, with each message
 /// group's messages in order.
 ///
 /// The messages of one message group in one queue form a *block*. A block is delivered from its
@@ -19,7 +19,7 @@ pub struct PopFifo {
     pub group: ConsumerGroup,
     pub topic: Topic,
     pub client: ClientId,
-    /// The leader renews the delivery while the client is alive; see [`super::Renew`].
+    /// The leader renews the delivery while the client is alive; see `Renew`.
     pub auto_renew: bool,
     pub invisible_ms: u64,
     /// Identifies the receive call across its retries. If an earlier attempt's messages are still
@@ -38,18 +38,18 @@ impl PopFifo {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FifoPick {
     pub queue: QueueId,
-    /// The leader has evaluated the offsets `from..to`, as in [`super::Pick`].
+    /// The leader has evaluated the offsets `from..to`, as in `Pick`.
     pub from: QueueOffset,
     pub to: QueueOffset,
     /// Expired or waiting messages to deliver, ascending within each block.
-    pub again: Vec<FifoAgain>,
+    pub again: Vec<FifoRedelivery>,
     /// Strictly ascending offsets within `from..to` that pass the filter.
     pub fresh: Vec<FifoFresh>,
 }
 
 /// A message to deliver that was delivered or skipped before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FifoAgain {
+pub struct FifoRedelivery {
     pub offset: QueueOffset,
     /// The id of the expired delivery. A mismatch means that a concurrent pop has redelivered the
     /// message.
@@ -69,7 +69,7 @@ pub struct FifoFresh {
 }
 
 /// Moves a message to the consumer group's dead-letter queue at the consumer's request. Returns
-/// [`super::Outcome::DeadLettered`].
+/// `Outcome::DeadLettered`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadLetter {
     pub group: ConsumerGroup,
@@ -78,7 +78,7 @@ pub struct DeadLetter {
 }
 
 /// Returns dead letters to their original queues, in order and once each. Returns
-/// [`super::Outcome::Redriven`].
+/// `Outcome::Redriven`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Redrive {
     /// The dead-letter topic.
@@ -92,7 +92,7 @@ pub struct Redrive {
 }
 
 /// Moves messages whose last attempt has timed out to the dead-letter queue; other handles are
-/// ignored. Returns [`super::Outcome::Done`].
+/// ignored. Returns `Outcome::Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadLetterExpired {
     pub group: ConsumerGroup,

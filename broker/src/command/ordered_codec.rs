@@ -1,11 +1,14 @@
-//! Binary encoding of the FIFO and dead-letter commands: [`super::PopFifo`], [`super::DeadLetter`]
-//! and [`super::Redrive`].
+//! Binary encoding of the FIFO and dead-letter commands: [`PopFifo`], [`DeadLetter`]
+//! and [`Redrive`].
 
 use bytes::{BufMut, BytesMut};
 
-use super::codec::{DecodeError, Encoding, Input, count_u16, handle, text};
 use super::{
-    DeadLetter, DeadLetterExpired, FifoAgain, FifoFresh, FifoPick, PopFifo, Redrive, RedriveToGroup,
+    codec::{DecodeError, Encoding, Input, count_u16, handle, text},
+    ordered::{
+        DeadLetter, DeadLetterExpired, FifoFresh, FifoPick, FifoRedelivery, PopFifo, Redrive,
+        RedriveToGroup,
+    },
 };
 
 impl Encoding for PopFifo {
@@ -125,7 +128,7 @@ impl Input {
             from: self.offset()?,
             to: self.offset()?,
             again: self.list(24, |i| {
-                Ok(FifoAgain { offset: i.offset()?, delivery: i.u64()?, block: i.u64()? })
+                Ok(FifoRedelivery { offset: i.offset()?, delivery: i.u64()?, block: i.u64()? })
             })?,
             fresh: self.list(17, |i| {
                 let (offset, block) = (i.offset()?, i.u64()?);
@@ -142,14 +145,14 @@ mod tests {
     use proto::{QueueId, QueueOffset};
 
     use super::*;
-    use crate::command::{Command, Handle};
+    use crate::{command::Handle, state::table::Command};
 
     fn bytes(command: &Command) -> Bytes {
         command.encode().concat().into()
     }
 
     fn pop(attempt_id: Option<u64>, n: (u64, u64, u64), deliver: bool) -> Command {
-        let again = FifoAgain { offset: QueueOffset(n.0), delivery: n.1, block: n.2 };
+        let again = FifoRedelivery { offset: QueueOffset(n.0), delivery: n.1, block: n.2 };
         let fresh = FifoFresh { offset: QueueOffset(n.0), block: n.2, deliver };
         let pick = FifoPick {
             queue: QueueId(2),

@@ -3,7 +3,7 @@
 use commitlog::position::{LogIndex, LogOffset};
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, lite::LiteTopic};
 
-use super::{LiteRejection, TimerId};
+use super::{lite::LiteRejection, timers::TimerId};
 
 /// The result of applying a command, equal on all replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub enum Outcome {
     Appended {
         /// Log time of the entry that contains the command.
         stamp: Timestamp,
-        messages: Vec<Placed>,
+        messages: Vec<AppendResult>,
     },
     /// Result of `Pop`: the granted messages by pick, redeliveries first, then by ascending offset.
     Popped { granted: Vec<Granted> },
@@ -42,7 +42,7 @@ pub enum Outcome {
         /// Index of the entry that contains the command.
         index: LogIndex,
     },
-    /// Result of `GiveBack`.
+    /// Result of `Requeue`.
     GivenBack {
         /// Deliveries that were requeued.
         count: u32,
@@ -51,7 +51,7 @@ pub enum Outcome {
     Delayed {
         /// Log time of the entry that contains the command.
         stamp: Timestamp,
-        messages: Vec<Accepted>,
+        messages: Vec<ScheduleResult>,
     },
     /// Result of `Fire`.
     Fired {
@@ -105,7 +105,7 @@ pub enum Outcome {
         /// Transactions that were parked.
         count: u32,
     },
-    /// Result of `Carry`.
+    /// Result of `Relocate`.
     Carried {
         /// References that now point to the new position.
         references: u32,
@@ -130,7 +130,7 @@ pub enum Outcome {
 
 /// The queue and offset assigned to a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Placed {
+pub struct AppendResult {
     pub queue: QueueId,
     pub offset: QueueOffset,
     /// An earlier attempt of the same send had already appended the message, at this queue and
@@ -140,7 +140,7 @@ pub struct Placed {
 
 /// The result for one message of an `AppendDelayed`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Accepted {
+pub enum ScheduleResult {
     /// The message has a timer.
     Waits {
         timer: TimerId,
@@ -148,7 +148,7 @@ pub enum Accepted {
         repeated: bool,
     },
     /// The message was already due, and entered its queue.
-    Queued(Placed),
+    Queued(AppendResult),
 }
 
 /// The result of a recall.

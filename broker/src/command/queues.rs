@@ -4,8 +4,8 @@ use bytes::{BufMut, BytesMut};
 use proto::{ConsumerGroup, Timestamp, Topic, v2::Permission};
 
 use super::{
-    DecodeError, TopicConfig,
-    codec::{Encoding, Input, count_u16, encode_topic_config, enum_byte, text},
+    TopicConfig,
+    codec::{DecodeError, Encoding, Input, count_u16, encode_topic_config, enum_byte, text},
 };
 
 /// A topic's queue counts and permission on this broker group, as set by an administrator.

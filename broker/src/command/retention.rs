@@ -4,36 +4,36 @@ use bytes::Bytes;
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Topic};
 
-use super::TimerId;
+use super::timers::TimerId;
 
 /// Rewrites messages at the end of the log, so that their old segments can be deleted. Returns
-/// [`super::Outcome::Carried`].
+/// `Outcome::Carried`.
 ///
 /// Only positions change: every reference that still points to a message's old position is moved
 /// into the entry that contains this command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Carry {
-    /// At most [`Carry::MAX_MESSAGES`].
-    pub messages: Vec<CarriedMessage>,
+pub struct Relocate {
+    /// At most [`Relocate::MAX_MESSAGES`].
+    pub messages: Vec<RelocatedMessage>,
 }
 
-impl Carry {
+impl Relocate {
     /// Maximum number of messages in one command.
     pub const MAX_MESSAGES: usize = u16::MAX as usize;
 }
 
 /// A message to relocate.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CarriedMessage {
+pub struct RelocatedMessage {
     /// The old position.
     pub from: LogOffset,
-    /// At most [`CarriedMessage::MAX_REFERENCES`].
+    /// At most [`RelocatedMessage::MAX_REFERENCES`].
     pub references: Vec<Reference>,
     /// The bytes stored at the old position.
     pub bytes: Bytes,
 }
 
-impl CarriedMessage {
+impl RelocatedMessage {
     /// Maximum number of references to one message in one command.
     pub const MAX_REFERENCES: usize = u16::MAX as usize;
 }
@@ -50,9 +50,9 @@ pub enum Reference {
 }
 
 /// Deletes parked transactions and their half messages; other transactions are ignored. Returns
-/// [`super::Outcome::TransactionsExpired`].
+/// `Outcome::TransactionsExpired`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExpireTransactions {
-    /// At most [`super::CheckTransactions::MAX_ORPHANS`].
+    /// At most `CheckTransactions::MAX_ORPHANS`.
     pub transactions: Vec<u64>,
 }

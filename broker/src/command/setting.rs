@@ -1,8 +1,11 @@
 //! Commands for versioned settings that several broker groups share.
 
-use super::{Limited, PutGroup, PutQuota, PutRetention, SwitchGroup};
+use super::{
+    PutGroup,
+    administration::{PutQuota, PutRetention, QuotaTarget, SwitchGroup},
+};
 
-/// Changes a versioned setting. Returns [`super::Outcome::Done`].
+/// Changes a versioned setting. Returns `Outcome::Done`.
 ///
 /// The admin client sends the same value and version to every broker group. The higher version
 /// wins, so a delayed call cannot undo a newer one. Repeating a call changes nothing.
@@ -12,7 +15,7 @@ pub struct PutSetting {
     pub setting: Setting,
 }
 
-/// Changes a broker setting at run time, on all replicas. Returns [`super::Outcome::Done`].
+/// Changes a broker setting at run time, on all replicas. Returns `Outcome::Done`.
 ///
 /// Keys and values are opaque to the state: each replica overlays them on its own configuration.
 /// Versions work as for [`PutSetting`].
@@ -42,13 +45,13 @@ pub enum Setting {
 impl Setting {
     /// The key under which the setting's version is stored.
     #[must_use]
-    pub fn of(&self) -> SettingOf {
+    pub fn of(&self) -> SettingKey {
         match self {
-            Self::Group(c) => SettingOf { kind: SettingKind::Group, name: c.group.to_string() },
-            Self::Switch(c) => SettingOf { kind: SettingKind::Switch, name: c.group.to_string() },
-            Self::Quota(c) => SettingOf::quota(&c.of),
+            Self::Group(c) => SettingKey { kind: SettingKind::Group, name: c.group.to_string() },
+            Self::Switch(c) => SettingKey { kind: SettingKind::Switch, name: c.group.to_string() },
+            Self::Quota(c) => SettingKey::quota(&c.of),
             Self::Retention(c) => {
-                SettingOf { kind: SettingKind::Retention, name: c.topic.to_string() }
+                SettingKey { kind: SettingKind::Retention, name: c.topic.to_string() }
             }
         }
     }
@@ -56,24 +59,24 @@ impl Setting {
 
 /// Identifies a versioned setting.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct SettingOf {
+pub struct SettingKey {
     pub kind: SettingKind,
     /// The name of the topic, consumer group or client.
     pub name: String,
 }
 
-impl SettingOf {
+impl SettingKey {
     /// The quota of a topic, a consumer group or a client.
     #[must_use]
-    pub fn quota(of: &Limited) -> Self {
+    pub fn quota(of: &QuotaTarget) -> Self {
         match of {
-            Limited::Topic(topic) => {
+            QuotaTarget::Topic(topic) => {
                 Self { kind: SettingKind::TopicQuota, name: topic.to_string() }
             }
-            Limited::Group(group) => {
+            QuotaTarget::Group(group) => {
                 Self { kind: SettingKind::GroupQuota, name: group.to_string() }
             }
-            Limited::Client(client) => {
+            QuotaTarget::Client(client) => {
                 Self { kind: SettingKind::ClientQuota, name: client.to_string() }
             }
         }
@@ -104,7 +107,7 @@ impl SettingKind {
 
     /// The kind with this number.
     #[must_use]
-    pub fn numbered(number: u8) -> Option<Self> {
+    pub fn from_number(number: u8) -> Option<Self> {
         Self::ALL.get(usize::from(number)).copied()
     }
 }

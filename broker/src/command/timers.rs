@@ -4,16 +4,16 @@ use proto::{QueueId, Timestamp, Topic};
 
 use super::NewMessage;
 
-/// Stores messages of which at least one is delayed. Returns [`super::Outcome::Delayed`].
+/// Stores messages of which at least one is delayed. Returns `Outcome::Delayed`.
 ///
 /// A message that is already due in log time enters its queue immediately, as with
-/// [`super::Append`]. The others get a timer, and enter their queue when a [`Fire`] finds them due.
+/// `Append`. The others get a timer, and enter their queue when a [`Fire`] finds them due.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppendDelayed {
     pub topic: Topic,
     /// The queue that the messages enter when they are due.
     pub queue: QueueId,
-    /// At least one, at most [`super::Append::MAX_MESSAGES`].
+    /// At least one, at most `Append::MAX_MESSAGES`.
     pub messages: Vec<DelayedMessage>,
 }
 
@@ -26,7 +26,7 @@ pub struct DelayedMessage {
 }
 
 /// Enqueues the messages that are due at the command's log time, ordered by due time and then by
-/// send order. Returns [`super::Outcome::Fired`].
+/// send order. Returns `Outcome::Fired`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fire {
     /// Maximum number of timers to fire.
@@ -42,7 +42,7 @@ pub struct TimerId {
     pub number: u64,
 }
 
-/// Cancels a delayed message that has not been delivered yet. Returns [`super::Outcome::Recalled`].
+/// Cancels a delayed message that has not been delivered yet. Returns `Outcome::Recalled`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recall {
     pub topic: Topic,

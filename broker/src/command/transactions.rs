@@ -5,9 +5,9 @@ use proto::{ClientId, QueueId, Topic};
 use super::NewMessage;
 
 /// Stores a half message, which is invisible to consumers until its transaction is committed.
-/// Returns [`super::Outcome::HalfAppended`] with the transaction's number.
+/// Returns `Outcome::HalfAppended` with the transaction's number.
 ///
-/// As with [`super::Append`], the message is stored in the log entry that contains the command; the
+/// As with `Append`, the message is stored in the log entry that contains the command; the
 /// commit will point there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppendHalf {
@@ -39,7 +39,7 @@ pub enum Resolver {
     Administrator,
 }
 
-/// Resolves a transaction. Returns [`super::Outcome::TransactionEnded`].
+/// Resolves a transaction. Returns `Outcome::TransactionEnded`.
 ///
 /// The first verdict wins. Repeating it succeeds and changes nothing; a conflicting verdict is
 /// rejected.
@@ -60,7 +60,7 @@ pub struct Orphan {
 }
 
 /// Records that these transactions were checked with their producers, and schedules the next check
-/// no earlier than `next_ms` after log time. Returns [`super::Outcome::TransactionsChecked`].
+/// no earlier than `next_ms` after log time. Returns `Outcome::TransactionsChecked`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckTransactions {
     pub next_ms: u64,
@@ -74,7 +74,7 @@ impl CheckTransactions {
 }
 
 /// Parks transactions: they are no longer checked, and only an administrator can resolve them.
-/// Returns [`super::Outcome::TransactionsParked`].
+/// Returns `Outcome::TransactionsParked`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ParkTransactions {
     /// At most [`CheckTransactions::MAX_ORPHANS`].

@@ -6,7 +6,7 @@ use proto::users::Record;
 
 use super::codec::{DecodeError, Encoding, Input};
 
-/// Stores a user, or a tombstone for a deleted one. Returns [`super::Outcome::Done`].
+/// Stores a user, or a tombstone for a deleted one. Returns `Outcome::Done`.
 ///
 /// A record that is not newer than the stored one changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -9,61 +9,68 @@ use std::{
 use proto::{QueueId, Topic};
 use tokio::sync::watch;
 
-use super::long_poll::Full;
+use super::long_poll::TooManyWaiters;
 
 /// The waiting pulls of this node.
 #[derive(Debug)]
-pub struct Readers {
+pub struct PullWaiters {
     bound: usize,
     inner: Mutex<Inner>,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
-    topics: HashMap<Topic, HashMap<QueueId, Line>>,
+    topics: HashMap<Topic, HashMap<QueueId, WaitQueue>>,
     waiting: usize,
 }
 
 /// The waiters of one queue. Removed when the last one leaves.
 #[derive(Debug)]
-struct Line {
-    bell: watch::Sender<()>,
+struct WaitQueue {
+    waker: watch::Sender<()>,
     waiting: usize,
 }
 
-impl Readers {
+impl PullWaiters {
     /// Creates an empty registry for at most `bound` waiters.
     pub fn new(bound: usize) -> Arc<Self> {
-        Arc::new(Readers { bound, inner: Mutex::default() })
+        Arc::new(PullWaiters { bound, inner: Mutex::default() })
     }
 
     /// Registers a waiter. Register before reading the queue, so that no wake-up is missed.
-    pub fn join(self: &Arc<Self>, topic: &Topic, queue: QueueId) -> Result<Reader, Full> {
+    pub fn join(
+        self: &Arc<Self>,
+        topic: &Topic,
+        queue: QueueId,
+    ) -> Result<PullWaiter, TooManyWaiters> {
         let mut inner = self.lock();
         if inner.waiting >= self.bound {
-            return Err(Full);
+            return Err(TooManyWaiters);
         }
         inner.waiting += 1;
-        let lines = inner.topics.entry(topic.clone()).or_default();
-        let line =
-            lines.entry(queue).or_insert_with(|| Line { bell: watch::Sender::new(()), waiting: 0 });
-        line.waiting += 1;
-        let called = line.bell.subscribe();
-        Ok(Reader { readers: Arc::clone(self), topic: topic.clone(), queue, called })
+        let wait_queues = inner.topics.entry(topic.clone()).or_default();
+        let wait_queue = wait_queues
+            .entry(queue)
+            .or_insert_with(|| WaitQueue { waker: watch::Sender::new(()), waiting: 0 });
+        wait_queue.waiting += 1;
+        let woken = wait_queue.waker.subscribe();
+        Ok(PullWaiter { readers: Arc::clone(self), topic: topic.clone(), queue, woken })
     }
 
     /// Wakes the waiters of a queue.
-    pub fn call(&self, topic: &Topic, queue: QueueId) {
+    pub fn wake(&self, topic: &Topic, queue: QueueId) {
         let inner = self.lock();
-        if let Some(line) = inner.topics.get(topic).and_then(|lines| lines.get(&queue)) {
-            line.bell.send_replace(());
+        if let Some(wait_queue) =
+            inner.topics.get(topic).and_then(|wait_queues| wait_queues.get(&queue))
+        {
+            wait_queue.waker.send_replace(());
         }
     }
 
     /// Wakes all waiters.
-    pub fn call_all(&self) {
-        for line in self.lock().topics.values().flat_map(HashMap::values) {
-            line.bell.send_replace(());
+    pub fn wake_all(&self) {
+        for wait_queue in self.lock().topics.values().flat_map(HashMap::values) {
+            wait_queue.waker.send_replace(());
         }
     }
 
@@ -84,32 +91,32 @@ impl Readers {
 
 /// A waiter at the end of a queue, deregistered on drop.
 #[derive(Debug)]
-pub struct Reader {
-    readers: Arc<Readers>,
+pub struct PullWaiter {
+    readers: Arc<PullWaiters>,
     topic: Topic,
     queue: QueueId,
-    called: watch::Receiver<()>,
+    woken: watch::Receiver<()>,
 }
 
-impl Reader {
+impl PullWaiter {
     /// Waits for a wake-up. Returns at once if one arrived since the last call.
-    pub async fn called(&mut self) {
+    pub async fn woken(&mut self) {
         // The sender lives as long as the queue has a waiter.
-        let _ = self.called.changed().await;
+        let _ = self.woken.changed().await;
     }
 }
 
-impl Drop for Reader {
+impl Drop for PullWaiter {
     fn drop(&mut self) {
         let mut inner = self.readers.lock();
         inner.waiting -= 1;
-        let lines = inner.topics.get_mut(&self.topic).expect("the line stands");
-        let line = lines.get_mut(&self.queue).expect("the line stands");
-        line.waiting -= 1;
-        if line.waiting == 0 {
-            lines.remove(&self.queue);
+        let wait_queues = inner.topics.get_mut(&self.topic).expect("the line stands");
+        let wait_queue = wait_queues.get_mut(&self.queue).expect("the line stands");
+        wait_queue.waiting -= 1;
+        if wait_queue.waiting == 0 {
+            wait_queues.remove(&self.queue);
         }
-        if lines.is_empty() {
+        if wait_queues.is_empty() {
             inner.topics.remove(&self.topic);
         }
     }
@@ -129,23 +136,23 @@ mod tests {
 
     #[tokio::test]
     async fn everybody_at_the_queue_is_called_and_nobody_else() {
-        let readers = Readers::new(3);
+        let readers = PullWaiters::new(3);
         let mut first = readers.join(&topic(), QueueId(0)).expect("room");
         let mut second = readers.join(&topic(), QueueId(0)).expect("room");
         let mut other = readers.join(&topic(), QueueId(1)).expect("room");
-        assert_eq!(readers.join(&topic(), QueueId(0)).expect_err("full"), Full);
-        readers.call(&topic(), QueueId(0));
-        tokio::time::timeout(SOON, first.called()).await.expect("called");
-        tokio::time::timeout(SOON, second.called()).await.expect("called");
-        let early = tokio::time::timeout(Duration::from_millis(20), other.called()).await;
+        assert_eq!(readers.join(&topic(), QueueId(0)).expect_err("full"), TooManyWaiters);
+        readers.wake(&topic(), QueueId(0));
+        tokio::time::timeout(SOON, first.woken()).await.expect("called");
+        tokio::time::timeout(SOON, second.woken()).await.expect("called");
+        let early = tokio::time::timeout(Duration::from_millis(20), other.woken()).await;
         assert!(early.is_err(), "nothing happened there");
-        readers.call_all();
-        tokio::time::timeout(SOON, other.called()).await.expect("called");
+        readers.wake_all();
+        tokio::time::timeout(SOON, other.woken()).await.expect("called");
     }
 
     #[test]
     fn who_leaves_makes_room() {
-        let readers = Readers::new(1);
+        let readers = PullWaiters::new(1);
         drop(readers.join(&topic(), QueueId(0)).expect("room"));
         assert!(readers.is_empty());
         assert!(readers.lock().topics.is_empty());

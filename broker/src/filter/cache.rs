@@ -12,28 +12,28 @@ use proto::{
 };
 
 /// Cache capacity, the same as RocketMQ's. A consumer group has one expression per topic.
-const KEPT: usize = 100;
+const CAPACITY: usize = 100;
 
 /// An LRU cache of parsed SQL expressions.
 #[derive(Debug, Default)]
-pub struct Compiled {
-    kept: Mutex<Kept>,
+pub struct FilterCache {
+    entries: Mutex<Entries>,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
-    by_text: HashMap<Box<str>, Used>,
+struct Entries {
+    by_text: HashMap<Box<str>, CacheEntry>,
     uses: u64,
 }
 
 #[derive(Debug)]
-struct Used {
+struct CacheEntry {
     expression: Arc<Expression>,
     /// Sequence number of its last use.
     last: u64,
 }
 
-impl Compiled {
+impl FilterCache {
     /// Parses the filter of a request.
     ///
     /// # Errors
@@ -51,29 +51,29 @@ impl Compiled {
         }
         // Parsed outside the lock: parsing is slow, and a concurrent duplicate is harmless.
         let expression: Arc<Expression> = Arc::new(text.parse()?);
-        self.keep(text, &expression);
+        self.insert(text, &expression);
         Ok(Filter::Sql(expression))
     }
 
     fn find(&self, text: &str) -> Option<Arc<Expression>> {
-        let mut kept = self.kept.lock().expect("no holder panics");
-        kept.uses += 1;
-        let last = kept.uses;
-        let found = kept.by_text.get_mut(text)?;
+        let mut entries = self.entries.lock().expect("no holder panics");
+        entries.uses += 1;
+        let last = entries.uses;
+        let found = entries.by_text.get_mut(text)?;
         found.last = last;
         Some(Arc::clone(&found.expression))
     }
 
     /// Inserts an expression, evicting the least recently used one if the cache is full.
-    fn keep(&self, text: &str, expression: &Arc<Expression>) {
-        let mut kept = self.kept.lock().expect("no holder panics");
-        if kept.by_text.len() >= KEPT {
-            let oldest = kept.by_text.iter().min_by_key(|(_, used)| used.last);
+    fn insert(&self, text: &str, expression: &Arc<Expression>) {
+        let mut entries = self.entries.lock().expect("no holder panics");
+        if entries.by_text.len() >= CAPACITY {
+            let oldest = entries.by_text.iter().min_by_key(|(_, used)| used.last);
             let oldest = oldest.map(|(text, _)| text.clone()).expect("it is full");
-            kept.by_text.remove(&oldest);
+            entries.by_text.remove(&oldest);
         }
-        let used = Used { expression: Arc::clone(expression), last: kept.uses };
-        kept.by_text.insert(text.into(), used);
+        let used = CacheEntry { expression: Arc::clone(expression), last: entries.uses };
+        entries.by_text.insert(text.into(), used);
     }
 }
 
@@ -85,7 +85,7 @@ mod tests {
         FilterExpression { r#type: FilterType::Sql.into(), expression: text.into() }
     }
 
-    fn compiled(cache: &Compiled, text: &str) -> Arc<Expression> {
+    fn compiled(cache: &FilterCache, text: &str) -> Arc<Expression> {
         match cache.filter(Some(&sql(text))).expect("an expression") {
             Filter::Sql(expression) => expression,
             Filter::Tags(_) => panic!("SQL was asked for"),
@@ -94,24 +94,24 @@ mod tests {
 
     #[test]
     fn an_expression_is_parsed_once_while_it_is_in_use() {
-        let cache = Compiled::default();
+        let cache = FilterCache::default();
         let first = compiled(&cache, "a > 1");
-        for n in 0..2 * KEPT {
+        for n in 0..2 * CAPACITY {
             compiled(&cache, &format!("a > {n}"));
             assert!(Arc::ptr_eq(&first, &compiled(&cache, "a > 1")), "after {n}");
         }
-        assert_eq!(cache.kept.lock().unwrap().by_text.len(), KEPT);
+        assert_eq!(cache.entries.lock().unwrap().by_text.len(), CAPACITY);
         let early = compiled(&cache, "a > 2");
         assert!(Arc::ptr_eq(&early, &compiled(&cache, "a > 2")));
     }
 
     #[test]
     fn what_is_wrong_is_refused_every_time() {
-        let cache = Compiled::default();
+        let cache = FilterCache::default();
         for _ in 0..2 {
             let refused = cache.filter(Some(&sql("a >")));
             assert!(matches!(refused, Err(InvalidFilter::Sql(_))), "{refused:?}");
         }
-        assert!(cache.kept.lock().unwrap().by_text.is_empty());
+        assert!(cache.entries.lock().unwrap().by_text.is_empty());
     }
 }

@@ -1,7 +1,6 @@
 //! Evaluation of message filters on the leader. `proto::filter` defines their semantics.
 
-mod cache;
-mod sieve;
+pub(crate) mod cache;
+pub(crate) mod sieve;
 
-pub use cache::Compiled;
-pub(crate) use sieve::{Sieve, Verdict, Verdicts};
+pub use crate::compat::filter::*;

@@ -6,13 +6,13 @@ use commitlog::position::LogOffset;
 
 /// Decides which queue entries match a receive call's filter.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Sieve<'a> {
+pub(crate) enum FilterState<'a> {
     /// Matches every entry.
     All,
     /// Matches tags with these hashes.
     Tags(&'a [u64]),
     /// Results of evaluating an expression on the messages read so far.
-    Judged(&'a Verdicts),
+    Evaluated(&'a Verdicts),
 }
 
 /// Whether a message matches the filter.
@@ -36,13 +36,13 @@ impl Verdicts {
     }
 }
 
-impl Sieve<'_> {
+impl FilterState<'_> {
     /// Whether the message at `position` with this tag hash matches.
     pub(crate) fn verdict(&self, position: LogOffset, tag_hash: u64) -> Verdict {
         let wanted = match self {
             Self::All => Some(true),
             Self::Tags(hashes) => Some(hashes.contains(&tag_hash)),
-            Self::Judged(verdicts) => verdicts.0.get(&position).copied(),
+            Self::Evaluated(verdicts) => verdicts.0.get(&position).copied(),
         };
         match wanted {
             Some(true) => Verdict::Wanted,

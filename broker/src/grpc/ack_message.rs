@@ -6,10 +6,10 @@ use proto::{
     v2::{AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry, Status},
 };
 
-use super::{local::Edge, status};
+use super::{local::GrpcAdapter, status};
 use crate::Error;
 
-impl Edge {
+impl GrpcAdapter {
     pub(super) async fn ack(
         &self,
         caller: &Caller,
@@ -25,7 +25,7 @@ impl Edge {
         let statuses: Vec<Status> = match outcome.await {
             Ok(acknowledged) => acknowledged.iter().map(status_of).collect(),
             // If the request fails, every entry reports that failure.
-            Err(error) => vec![status::answer(&error)?; entries.len()],
+            Err(error) => vec![status::for_client(&error)?; entries.len()],
         };
         Ok(response(request.entries, statuses))
     }

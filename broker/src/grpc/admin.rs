@@ -37,21 +37,25 @@ use tonic::{Request, Response, Status};
 use super::{
     admin_lite, admin_node, admin_queues,
     admin_topics::{placement_to, spec_of, topic_info},
-    administration,
     local::miss,
     membership, status,
 };
 use crate::{
-    Error, Fate,
-    command::{self, SettingKind, SettingOf},
+    Error,
+    command::{
+        self, administration,
+        setting::{SettingKey, SettingKind},
+        transactions,
+    },
     directory,
+    error::ErrorOutcome,
     metrics::Rpc,
-    ops::{Broker, GroupSpec, ListedTransaction},
-    sessions::Client,
+    ops::{Broker, admin::GroupSpec, transactions::ListedTransaction},
+    sessions::clients::Client,
 };
 
 /// Timeout of an admin call, longer than a producer's.
-const CALL_WAIT: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// This node's admin service.
 #[derive(Debug, Clone)]
@@ -73,17 +77,17 @@ impl LocalAdmin {
     }
 
     /// A topic's retention setting and its version.
-    fn retention(&self, topic: &Topic) -> (command::Retention, u64) {
+    fn retention(&self, topic: &Topic) -> (administration::Retention, u64) {
         let version = self.version(SettingKind::Retention, topic.as_str());
         (self.broker.view().retention(topic), version)
     }
 
     fn version(&self, kind: SettingKind, name: &str) -> u64 {
-        self.broker.view().setting_version(&SettingOf { kind, name: name.to_owned() })
+        self.broker.view().setting_version(&SettingKey { kind, name: name.to_owned() })
     }
 
     /// The status for a call during which this node lost leadership.
-    fn elsewhere(&self) -> Status {
+    fn not_leader(&self) -> Status {
         match self.leading() {
             Err(status) => status,
             Ok(()) => gateway::status::refusal(&miss(&Error::NotLeader { leader: None })),
@@ -97,20 +101,20 @@ impl LocalAdmin {
 }
 
 /// Converts an error for the response. Returns `Err` if another node may be able to serve the call.
-pub(super) fn told(error: &Error) -> Result<WireError, Status> {
-    if let Err(missed) = status::answer(error) {
+pub(super) fn to_wire_error(error: &Error) -> Result<WireError, Status> {
+    if let Err(missed) = status::for_client(error) {
         return Err(gateway::status::refusal(&missed));
     }
-    let fate = match error.fate() {
-        Fate::Rejected => WireFate::Rejected,
-        Fate::NotDone => WireFate::NotDone,
-        Fate::Unknown => WireFate::Unknown,
+    let fate = match error.outcome() {
+        ErrorOutcome::Rejected => WireFate::Rejected,
+        ErrorOutcome::NotDone => WireFate::NotDone,
+        ErrorOutcome::Unknown => WireFate::Unknown,
     };
     Ok(WireError { fate: fate.into(), message: error.to_string() })
 }
 
 pub(super) fn deadline() -> Instant {
-    Instant::now() + CALL_WAIT
+    Instant::now() + CALL_TIMEOUT
 }
 
 fn connection(id: &proto::ClientId, client: &Client, now: Instant) -> Connection {
@@ -163,7 +167,9 @@ impl Admin for LocalAdmin {
                 version: config.version,
                 placement: placement_to(&config.placement),
             },
-            Err(error) => PutTopicResponse { error: Some(told(&error)?), ..Default::default() },
+            Err(error) => {
+                PutTopicResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
+            }
         }))
     }
 
@@ -179,7 +185,7 @@ impl Admin for LocalAdmin {
             self.broker.put_queues(spec, Some(counts), deadline()).await
         };
         let mut response = UpdateTopicResponse::default();
-        response.error = outcome.await.err().as_ref().map(told).transpose()?;
+        response.error = outcome.await.err().as_ref().map(to_wire_error).transpose()?;
         Ok(Response::new(response))
     }
 
@@ -191,7 +197,7 @@ impl Admin for LocalAdmin {
         let mut response = ListQueueConfigsResponse::default();
         match admin_queues::list(&self.broker, request.get_ref(), deadline()).await {
             Ok(listed) => response = listed,
-            Err(error) => response.error = Some(told(&error)?),
+            Err(error) => response.error = Some(to_wire_error(&error)?),
         }
         Ok(Response::new(response))
     }
@@ -203,7 +209,7 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let added = admin_queues::add_subscriptions(&self.broker, request.into_inner(), deadline());
         let mut response = AddSubscriptionsResponse::default();
-        response.error = added.await.err().as_ref().map(told).transpose()?;
+        response.error = added.await.err().as_ref().map(to_wire_error).transpose()?;
         Ok(Response::new(response))
     }
 
@@ -215,7 +221,7 @@ impl Admin for LocalAdmin {
         let mut response = ListPendingResponse::default();
         match self.broker.list_pending(deadline()).await {
             Ok(pending) => response.pending = pending,
-            Err(error) => response.error = Some(told(&error)?),
+            Err(error) => response.error = Some(to_wire_error(&error)?),
         }
         Ok(Response::new(response))
     }
@@ -233,7 +239,9 @@ impl Admin for LocalAdmin {
                     .map(|(topic, config)| topic_info(topic, config, self.retention(topic)))
                     .collect(),
             },
-            Err(error) => ListTopicsResponse { error: Some(told(&error)?), ..Default::default() },
+            Err(error) => {
+                ListTopicsResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
+            }
         }))
     }
 
@@ -245,7 +253,7 @@ impl Admin for LocalAdmin {
         let outcome = async {
             let topic: Topic = request.into_inner().topic.parse()?;
             let (config, queues) = self.broker.describe_topic(&topic, deadline()).await?;
-            let queue = |range: crate::ops::QueueRange| QueueInfo {
+            let queue = |range: crate::ops::admin::QueueRange| QueueInfo {
                 broker_name: self.broker.name().to_string(),
                 queue_id: range.queue.0,
                 min_offset: range.min.0,
@@ -260,7 +268,7 @@ impl Admin for LocalAdmin {
         Ok(Response::new(match outcome.await {
             Ok(response) => response,
             Err(error) => {
-                DescribeTopicResponse { error: Some(told(&error)?), ..Default::default() }
+                DescribeTopicResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
             }
         }))
     }
@@ -283,7 +291,7 @@ impl Admin for LocalAdmin {
         };
         let error = match outcome.await {
             Ok(()) => None,
-            Err(error) => Some(told(&error)?),
+            Err(error) => Some(to_wire_error(&error)?),
         };
         Ok(Response::new(PutGroupResponse { error }))
     }
@@ -319,7 +327,9 @@ impl Admin for LocalAdmin {
             Ok(groups) => {
                 ListGroupsResponse { error: None, groups: groups.into_iter().map(group).collect() }
             }
-            Err(error) => ListGroupsResponse { error: Some(told(&error)?), ..Default::default() },
+            Err(error) => {
+                ListGroupsResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
+            }
         }))
     }
 
@@ -335,7 +345,7 @@ impl Admin for LocalAdmin {
             self.broker.backlog(&group, topic.as_ref(), deadline()).await
         };
         let name = self.broker.name();
-        let queue = |(topic, backlog): (Topic, crate::state::Backlog)| {
+        let queue = |(topic, backlog): (Topic, crate::state::delivery::offsets::Backlog)| {
             super::admin_queries::progress(name, &topic, &backlog)
         };
         Ok(Response::new(match outcome.await {
@@ -344,7 +354,7 @@ impl Admin for LocalAdmin {
                 queues: queues.into_iter().map(queue).collect(),
             },
             Err(error) => {
-                GroupProgressResponse { error: Some(told(&error)?), ..Default::default() }
+                GroupProgressResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
             }
         }))
     }
@@ -365,9 +375,10 @@ impl Admin for LocalAdmin {
                 let other_groups = others.iter().map(ToString::to_string).collect();
                 RedriveDeadLettersResponse { error: None, count, other_groups }
             }
-            Err(error) => {
-                RedriveDeadLettersResponse { error: Some(told(&error)?), ..Default::default() }
-            }
+            Err(error) => RedriveDeadLettersResponse {
+                error: Some(to_wire_error(&error)?),
+                ..Default::default()
+            },
         }))
     }
 
@@ -376,12 +387,14 @@ impl Admin for LocalAdmin {
         request: Request<ChangeRequest>,
     ) -> Result<Response<ChangeResponse>, Status> {
         self.leading()?;
-        let changed = administration::change(&self.broker, request.into_inner(), deadline());
+        let changed = super::administration::change(&self.broker, request.into_inner(), deadline());
         Ok(Response::new(match changed.await {
             Ok(changed) => ChangeResponse { error: None, absent: !changed },
             Err(failure) => {
-                let error =
-                    WireError { message: failure.to_string(), ..told(&failure.to_released())? };
+                let error = WireError {
+                    message: failure.to_string(),
+                    ..to_wire_error(&failure.to_released())?
+                };
                 ChangeResponse { error: Some(error), absent: false }
             }
         }))
@@ -392,15 +405,17 @@ impl Admin for LocalAdmin {
         _: Request<ListQuotasRequest>,
     ) -> Result<Response<ListQuotasResponse>, Status> {
         let versioned = |(of, quota)| {
-            let version = self.broker.view().setting_version(&SettingOf::quota(&of));
-            administration::quota((of, quota), version)
+            let version = self.broker.view().setting_version(&SettingKey::quota(&of));
+            super::administration::quota((of, quota), version)
         };
         Ok(Response::new(match self.broker.list_quotas(deadline()).await {
             Ok(quotas) => ListQuotasResponse {
                 error: None,
                 quotas: quotas.into_iter().map(versioned).collect(),
             },
-            Err(error) => ListQuotasResponse { error: Some(told(&error)?), quotas: vec![] },
+            Err(error) => {
+                ListQuotasResponse { error: Some(to_wire_error(&error)?), quotas: vec![] }
+            }
         }))
     }
 
@@ -438,9 +453,10 @@ impl Admin for LocalAdmin {
                 error: None,
                 transactions: found.into_iter().map(transaction_to).collect(),
             },
-            Err(error) => {
-                ListTransactionsResponse { error: Some(told(&error)?), ..Default::default() }
-            }
+            Err(error) => ListTransactionsResponse {
+                error: Some(to_wire_error(&error)?),
+                ..Default::default()
+            },
         }))
     }
 
@@ -450,11 +466,12 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<ResolveTransactionResponse>, Status> {
         self.leading()?;
         let ResolveTransactionRequest { transaction_id, commit } = request.into_inner();
-        let verdict = if commit { command::Verdict::Commit } else { command::Verdict::Rollback };
+        let verdict =
+            if commit { transactions::Verdict::Commit } else { transactions::Verdict::Rollback };
         let outcome = self.broker.resolve_transaction(&transaction_id, verdict, deadline()).await;
         let error = match outcome {
             Ok(()) => None,
-            Err(error) => Some(told(&error)?),
+            Err(error) => Some(to_wire_error(&error)?),
         };
         Ok(Response::new(ResolveTransactionResponse { error }))
     }
@@ -502,7 +519,9 @@ impl Admin for LocalAdmin {
         self.leading()?;
         Ok(Response::new(match self.reset(request.into_inner()).await {
             Ok(response) => response,
-            Err(error) => ResetOffsetsResponse { error: Some(told(&error)?), ..Default::default() },
+            Err(error) => {
+                ResetOffsetsResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
+            }
         }))
     }
 
@@ -511,15 +530,15 @@ impl Admin for LocalAdmin {
         request: Request<QueryMessagesRequest>,
     ) -> Result<Response<QueryMessagesResponse>, Status> {
         let start = Instant::now();
-        let (answer, code) = match self.query(request.into_inner()).await {
+        let (response, code) = match self.query(request.into_inner()).await {
             Ok(response) => (response, Code::Ok),
             Err(error) => {
-                let error = Some(told(&error)?);
+                let error = Some(to_wire_error(&error)?);
                 (QueryMessagesResponse { error, ..Default::default() }, Code::BadRequest)
             }
         };
-        self.broker.metrics.answered(Rpc::Query, code.into(), start.elapsed());
-        Ok(Response::new(answer))
+        self.broker.metrics.rpc_completed(Rpc::Query, code.into(), start.elapsed());
+        Ok(Response::new(response))
     }
 
     async fn list_timers(
@@ -529,7 +548,9 @@ impl Admin for LocalAdmin {
         self.leading()?;
         Ok(Response::new(match self.timers(request.into_inner()).await {
             Ok(response) => response,
-            Err(error) => ListTimersResponse { error: Some(told(&error)?), ..Default::default() },
+            Err(error) => {
+                ListTimersResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
+            }
         }))
     }
 
@@ -540,7 +561,9 @@ impl Admin for LocalAdmin {
         self.leading()?;
         Ok(Response::new(match self.track(request.into_inner()).await {
             Ok(response) => response,
-            Err(error) => TrackMessageResponse { error: Some(told(&error)?), ..Default::default() },
+            Err(error) => {
+                TrackMessageResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
+            }
         }))
     }
 
@@ -551,7 +574,7 @@ impl Admin for LocalAdmin {
         self.leading()?;
         match membership::change(&self.broker, request.into_inner()).await {
             Ok(response) => Ok(Response::new(response)),
-            Err(membership::NotLeading) => Err(self.elsewhere()),
+            Err(membership::NotLeaderError) => Err(self.not_leader()),
         }
     }
 
@@ -560,7 +583,7 @@ impl Admin for LocalAdmin {
         _: Request<RaftStatusRequest>,
     ) -> Result<Response<RaftStatusResponse>, Status> {
         self.leading()?;
-        membership::status(&self.broker).map(Response::new).ok_or_else(|| self.elsewhere())
+        membership::status(&self.broker).map(Response::new).ok_or_else(|| self.not_leader())
     }
 
     async fn drain(
@@ -598,7 +621,9 @@ impl Admin for LocalAdmin {
         self.leading()?;
         Ok(Response::new(match self.in_flight(request.into_inner()).await {
             Ok(response) => response,
-            Err(error) => ListInFlightResponse { error: Some(told(&error)?), ..Default::default() },
+            Err(error) => {
+                ListInFlightResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
+            }
         }))
     }
 
@@ -609,7 +634,7 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let attributes = request.into_inner().attributes.unwrap_or_default();
         let outcome = admin_lite::put_attributes(&self.broker, attributes).await;
-        let error = outcome.err().as_ref().map(told).transpose()?;
+        let error = outcome.err().as_ref().map(to_wire_error).transpose()?;
         Ok(Response::new(PutAttributesResponse { error }))
     }
 
@@ -621,9 +646,10 @@ impl Admin for LocalAdmin {
         Ok(Response::new(
             match admin_lite::list_attributes(&self.broker, request.into_inner()).await {
                 Ok(attributes) => ListAttributesResponse { error: None, attributes },
-                Err(error) => {
-                    ListAttributesResponse { error: Some(told(&error)?), attributes: vec![] }
-                }
+                Err(error) => ListAttributesResponse {
+                    error: Some(to_wire_error(&error)?),
+                    attributes: vec![],
+                },
             },
         ))
     }
@@ -636,9 +662,10 @@ impl Admin for LocalAdmin {
         Ok(Response::new(
             match admin_lite::list_lite_topics(&self.broker, request.into_inner()).await {
                 Ok(response) => response,
-                Err(error) => {
-                    ListLiteTopicsResponse { error: Some(told(&error)?), ..Default::default() }
-                }
+                Err(error) => ListLiteTopicsResponse {
+                    error: Some(to_wire_error(&error)?),
+                    ..Default::default()
+                },
             },
         ))
     }

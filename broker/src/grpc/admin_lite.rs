@@ -12,7 +12,8 @@ use proto::{
 
 use super::admin::deadline;
 use crate::{
-    Error, command::Attributes, error::LiteError, ops::Broker, state::lite::LiteTopicStats,
+    Error, command::lite::Attributes, error::LiteError, ops::Broker,
+    state::lite::view::LiteTopicStats,
 };
 
 pub(super) async fn put_attributes(broker: &Broker, wire: admin::Attributes) -> Result<(), Error> {

@@ -13,7 +13,10 @@ use proto::{
 };
 
 use super::admin::{LocalAdmin, deadline};
-use crate::{Error, config::Entry, metrics::Flow, ops::Broker, state::InFlightAt};
+use crate::{
+    Error, config::Entry, metrics::rates::Flow, ops::Broker,
+    state::delivery::in_flight_view::InFlightAt,
+};
 
 pub(super) fn stats(broker: &Broker) -> BrokerStatsResponse {
     let status = broker.group.status();

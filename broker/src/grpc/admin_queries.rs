@@ -15,9 +15,14 @@ use proto::{
 use super::admin::{LocalAdmin, deadline};
 use crate::{
     Error,
-    command::{self, TimerId},
-    ops::{Found, ListedTimer, Query, Question, Reading, Spot, TimerSpan, Track},
-    state::{Backlog, Consumption},
+    command::{outcome, timers::TimerId},
+    ops::{
+        ReadConsistency,
+        offsets::OffsetSpec,
+        queries::{Found, MessageQuery, Query, Track},
+        timers::{ListedTimer, TimerSpan},
+    },
+    state::delivery::offsets::{Backlog, Consumption},
 };
 
 impl LocalAdmin {
@@ -29,10 +34,10 @@ impl LocalAdmin {
         let topic: Topic = request.topic.parse()?;
         let why = "must be begin, end, a time or an offset";
         let spot = match request.to {
-            Some(To::Begin(_)) => Spot::Begin,
-            Some(To::End(_)) => Spot::End,
-            Some(To::TimeMs(ms)) => Spot::Time(Timestamp(ms)),
-            Some(To::Offset(offset)) => Spot::Offset(QueueOffset(offset)),
+            Some(To::Begin(_)) => OffsetSpec::Begin,
+            Some(To::End(_)) => OffsetSpec::End,
+            Some(To::TimeMs(ms)) => OffsetSpec::Time(Timestamp(ms)),
+            Some(To::Offset(offset)) => OffsetSpec::Offset(QueueOffset(offset)),
             None => return Err(Error::BadSetting { field: "to", why }),
         };
         let queue = request.queue_id.map(QueueId);
@@ -49,10 +54,12 @@ impl LocalAdmin {
         let why = "must say which messages";
         let reading = reading(request.reading());
         let question = match request.by {
-            Some(By::MessageId(id)) => Question::Id(id),
-            Some(By::Key(key)) => Question::Key(key),
-            Some(By::Place(at)) => Question::Offset(QueueId(at.queue_id), QueueOffset(at.offset)),
-            Some(By::Any(choice)) => Question::Any(choice.queue_id.map(QueueId)),
+            Some(By::MessageId(id)) => MessageQuery::Id(id),
+            Some(By::Key(key)) => MessageQuery::Key(key),
+            Some(By::Place(at)) => {
+                MessageQuery::Offset(QueueId(at.queue_id), QueueOffset(at.offset))
+            }
+            Some(By::Any(choice)) => MessageQuery::Any(choice.queue_id.map(QueueId)),
             None => return Err(Error::BadSetting { field: "by", why }),
         };
         let query = Query {
@@ -63,10 +70,10 @@ impl LocalAdmin {
             most: most(request.max),
             reading,
         };
-        let answer = self.broker().query(&query, deadline()).await?;
+        let result = self.broker().query(&query, deadline()).await?;
         let name = self.broker().name();
-        let messages = answer.found.into_iter().map(|found| stored(name, found)).collect();
-        Ok(QueryMessagesResponse { error: None, messages, truncated: answer.truncated })
+        let messages = result.found.into_iter().map(|found| stored(name, found)).collect();
+        Ok(QueryMessagesResponse { error: None, messages, truncated: result.truncated })
     }
 
     pub(super) async fn timers(
@@ -118,11 +125,11 @@ pub(super) fn progress(name: &BrokerName, topic: &Topic, backlog: &Backlog) -> Q
     }
 }
 
-fn reading(wire: WireReading) -> Option<Reading> {
+fn reading(wire: WireReading) -> Option<ReadConsistency> {
     match wire {
         WireReading::Unspecified => None,
-        WireReading::Latest => Some(Reading::Latest),
-        WireReading::Applied => Some(Reading::Applied),
+        WireReading::Latest => Some(ReadConsistency::Latest),
+        WireReading::Applied => Some(ReadConsistency::Applied),
     }
 }
 
@@ -148,7 +155,7 @@ fn timer(listed: &ListedTimer) -> Timer {
     }
 }
 
-fn queue_reset(name: &BrokerName, reset: &command::QueueReset) -> QueueReset {
+fn queue_reset(name: &BrokerName, reset: &outcome::QueueReset) -> QueueReset {
     QueueReset {
         broker_name: name.to_string(),
         queue_id: reset.queue.0,

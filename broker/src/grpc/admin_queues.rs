@@ -13,9 +13,9 @@ use proto::{
 
 use crate::{
     Error,
-    command::{QueueCounts, Subscribe},
+    command::queues::{QueueCounts, Subscribe},
     ops::Broker,
-    state::TopicState,
+    state::topics::TopicState,
 };
 
 /// The counts of a request that an access point has completed.

@@ -6,7 +6,11 @@ use proto::admin::{self, ChangeRequest, LimitedKind, change_request::Change};
 
 use crate::{
     Error,
-    command::{Limited, PutLiveSetting, Quota, Rejection, Retention},
+    command::{
+        administration::{Quota, QuotaTarget, Retention},
+        outcome::Rejection,
+        setting::PutLiveSetting,
+    },
     error::Failure,
     ops::Broker,
 };
@@ -46,7 +50,7 @@ async fn perform(
                 messages_per_second: wire.messages_per_second,
                 bytes_per_second: wire.bytes_per_second,
             };
-            broker.put_quota(limited(&wire)?, quota, wire.version, deadline).await
+            broker.put_quota(quota_target(&wire)?, quota, wire.version, deadline).await
         }
         Change::PutRetention(wire) => {
             let retention = Retention { ms: wire.ms, bytes: wire.bytes };
@@ -67,11 +71,11 @@ async fn perform(
     }?)
 }
 
-fn limited(wire: &admin::Quota) -> Result<Limited, Error> {
+fn quota_target(wire: &admin::Quota) -> Result<QuotaTarget, Error> {
     Ok(match wire.kind() {
-        LimitedKind::Topic => Limited::Topic(wire.name.parse()?),
-        LimitedKind::Group => Limited::Group(wire.name.parse()?),
-        LimitedKind::Client => Limited::Client(wire.name.parse()?),
+        LimitedKind::Topic => QuotaTarget::Topic(wire.name.parse()?),
+        LimitedKind::Group => QuotaTarget::Group(wire.name.parse()?),
+        LimitedKind::Client => QuotaTarget::Client(wire.name.parse()?),
         LimitedKind::Unspecified => {
             let why = "must be a topic, a consumer group or a client";
             return Err(Error::BadSetting { field: "kind", why });
@@ -80,11 +84,11 @@ fn limited(wire: &admin::Quota) -> Result<Limited, Error> {
 }
 
 /// Converts a quota and its version for a listing.
-pub(super) fn quota((of, quota): (Limited, Quota), version: u64) -> admin::Quota {
+pub(super) fn quota((of, quota): (QuotaTarget, Quota), version: u64) -> admin::Quota {
     let (kind, name) = match of {
-        Limited::Topic(topic) => (LimitedKind::Topic, topic.to_string()),
-        Limited::Group(group) => (LimitedKind::Group, group.to_string()),
-        Limited::Client(client) => (LimitedKind::Client, client.to_string()),
+        QuotaTarget::Topic(topic) => (LimitedKind::Topic, topic.to_string()),
+        QuotaTarget::Group(group) => (LimitedKind::Group, group.to_string()),
+        QuotaTarget::Client(client) => (LimitedKind::Client, client.to_string()),
     };
     admin::Quota {
         kind: kind.into(),

@@ -1,16 +1,20 @@
 //! The backup service, which streams this replica's data to a backup client.
 
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use proto::backup_rpc::{
     Begin, Busy, Chunk, Done, End, File, Manifest, MarkRequest, MarkResponse, Part, Segment,
     TakeRequest, TakeResponse, backup_server::Backup, take_request, take_response::Step,
 };
-use raft::{BackupError, LogIndex, Reach, Wish};
-use tokio::sync::mpsc;
-use tokio::time::{interval, timeout};
+use raft::{BackupError, BackupOptions, BackupTarget, LogIndex};
+use tokio::{
+    sync::mpsc,
+    time::{interval, timeout},
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
@@ -21,17 +25,17 @@ use crate::{Error, ops::Broker};
 /// Minimum and maximum bytes per chunk.
 const CHUNK: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 20;
 /// Chunks per second under a low rate limit, so that the client does not time out between them.
-const PER_SECOND: u64 = 4;
+const CHUNKS_PER_SECOND: u64 = 4;
 /// Chunks buffered between the disk and the network.
-const AHEAD: usize = 4;
+const CHANNEL_CAPACITY: usize = 4;
 /// Interval between `Busy` keep-alive messages.
-const BUSY_EVERY: Duration = Duration::from_secs(1);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for confirming that this node is the leader.
-const MARK_WAIT: Duration = Duration::from_secs(10);
+const MARK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a lagging replica to reach the requested index.
-const REACH_WAIT: Duration = Duration::from_secs(60);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for an unresponsive backup client.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// This node's backup service.
 #[derive(Debug, Clone)]
@@ -40,7 +44,7 @@ pub struct BackupService {
     cluster: String,
 }
 
-type Answers = mpsc::Sender<Result<TakeResponse, Status>>;
+type ResponseSender = mpsc::Sender<Result<TakeResponse, Status>>;
 
 impl BackupService {
     /// Creates the service for `broker`, a member of `cluster`.
@@ -60,26 +64,26 @@ impl BackupService {
         }
     }
 
-    async fn serve(self, mut requests: Streaming<TakeRequest>, answers: Answers) {
+    async fn serve(self, mut requests: Streaming<TakeRequest>, responses: ResponseSender) {
         let result = tokio::select! {
-            result = self.take(&mut requests, &answers) => result,
-            () = busy(answers.clone()) => unreachable!("it never ends"),
+            result = self.take(&mut requests, &responses) => result,
+            () = busy(responses.clone()) => unreachable!("it never ends"),
         };
         let last = match result {
-            Ok(()) => answer(Step::Done(Done {})),
+            Ok(()) => response(Step::Done(Done {})),
             Err(status) => {
                 info!(%status, "backup failed");
                 Err(status)
             }
         };
         // The client may have disconnected.
-        let _ = answers.send(last).await;
+        let _ = responses.send(last).await;
     }
 
     async fn take(
         &self,
         requests: &mut Streaming<TakeRequest>,
-        answers: &Answers,
+        responses: &ResponseSender,
     ) -> Result<(), Status> {
         let take_request::Step::Begin(begin) = next(requests).await? else {
             return Err(Status::invalid_argument("a backup begins with Begin"));
@@ -87,19 +91,20 @@ impl BackupService {
         self.check_name(&begin.broker_name)?;
         let started = Instant::now();
         let rate = Some(begin.rate).filter(|rate| *rate > 0);
-        let backup = self.broker.group.backup(wish(&begin, rate)).await;
+        let backup = self.broker.group.backup(backup_options(&begin, rate)).await;
         let backup = backup.map_err(|error| refusal(&error))?;
         let offer = self.manifest(&backup);
         info!(last = offer.index, segments = offer.segments.len(), "backup offered");
-        send(answers, Step::Offer(offer)).await?;
+        send(responses, Step::Offer(offer)).await?;
         let take_request::Step::Wants(wants) = next(requests).await? else {
             return Err(Status::invalid_argument("an offer must be followed by Wants"));
         };
-        let chunk = rate
-            .map_or(*CHUNK.end(), |rate| (rate / PER_SECOND).clamp(*CHUNK.start(), *CHUNK.end()));
+        let chunk = rate.map_or(*CHUNK.end(), |rate| {
+            (rate / CHUNKS_PER_SECOND).clamp(*CHUNK.start(), *CHUNK.end())
+        });
         let mut sent = 0;
         for part in wants.parts {
-            sent += feed(&backup, part, chunk, answers).await?;
+            sent += feed(&backup, part, chunk, responses).await?;
         }
         info!(bytes = sent, took = ?started.elapsed(), "backup completed");
         Ok(())
@@ -139,12 +144,12 @@ impl BackupService {
     }
 }
 
-fn wish(begin: &Begin, rate: Option<u64>) -> Wish {
+fn backup_options(begin: &Begin, rate: Option<u64>) -> BackupOptions {
     let reach = match begin.at_least_index {
-        0 => Reach::Stored,
-        index => Reach::AtLeast(LogIndex(index)),
+        0 => BackupTarget::Stored,
+        index => BackupTarget::AtLeast(LogIndex(index)),
     };
-    Wish { reach, rate, deadline: Instant::now() + REACH_WAIT }
+    BackupOptions { reach, rate, deadline: Instant::now() + CATCH_UP_TIMEOUT }
 }
 
 /// Sends the requested part of a file, and returns its size in bytes.
@@ -152,7 +157,7 @@ async fn feed(
     backup: &raft::Backup,
     part: Part,
     chunk: u64,
-    answers: &Answers,
+    responses: &ResponseSender,
 ) -> Result<u64, Status> {
     let number = usize::try_from(part.file).expect("indexes fit");
     let no_file = || Status::invalid_argument("a file or a part that was not offered");
@@ -164,35 +169,35 @@ async fn feed(
         let data = backup.read(number, at, chunk.min(len - at)).await;
         let data = data.map_err(|error| refusal(&error))?;
         let (file, crc, next) = (part.file, crc32fast::hash(&data), at + data.len() as u64);
-        send(answers, Step::Chunk(Chunk { file, at, crc, data })).await?;
+        send(responses, Step::Chunk(Chunk { file, at, crc, data })).await?;
         at = next;
     }
-    send(answers, Step::End(End { file: part.file, crc })).await?;
+    send(responses, Step::End(End { file: part.file, crc })).await?;
     Ok(len - part.from)
 }
 
-async fn busy(answers: Answers) {
-    let mut ticks = interval(BUSY_EVERY);
+async fn busy(responses: ResponseSender) {
+    let mut ticks = interval(KEEP_ALIVE_INTERVAL);
     loop {
         ticks.tick().await;
         // If the channel is full, the unread messages serve as the keep-alive.
-        let _ = answers.try_send(answer(Step::Busy(Busy {})));
+        let _ = responses.try_send(response(Step::Busy(Busy {})));
     }
 }
 
 #[allow(clippy::result_large_err, reason = "tonic's own error type")]
-fn answer(step: Step) -> Result<TakeResponse, Status> {
+fn response(step: Step) -> Result<TakeResponse, Status> {
     Ok(TakeResponse { step: Some(step) })
 }
 
-async fn send(answers: &Answers, step: Step) -> Result<(), Status> {
-    let sent = timeout(PATIENCE, answers.send(answer(step))).await;
+async fn send(responses: &ResponseSender, step: Step) -> Result<(), Status> {
+    let sent = timeout(CLIENT_TIMEOUT, responses.send(response(step))).await;
     let silent = || Status::cancelled("the backup client stopped reading");
     sent.map_err(|_elapsed| silent())?.map_err(|_gone| silent())
 }
 
 async fn next(requests: &mut Streaming<TakeRequest>) -> Result<take_request::Step, Status> {
-    let message = timeout(PATIENCE, requests.message()).await;
+    let message = timeout(CLIENT_TIMEOUT, requests.message()).await;
     let message =
         message.map_err(|_elapsed| Status::cancelled("the backup client timed out"))??;
     let ended = || Status::cancelled("the backup client disconnected");
@@ -222,7 +227,7 @@ fn refusal(error: &BackupError) -> Status {
 impl Backup for BackupService {
     async fn mark(&self, request: Request<MarkRequest>) -> Result<Response<MarkResponse>, Status> {
         self.check_name(&request.into_inner().broker_name)?;
-        let confirmed = self.broker.group.read_barrier(Instant::now() + MARK_WAIT).await;
+        let confirmed = self.broker.group.read_barrier(Instant::now() + MARK_TIMEOUT).await;
         confirmed.map_err(|error| gateway::status::refusal(&miss(&Error::from(error))))?;
         let applied = self.broker.group.status().applied;
         Ok(Response::new(MarkResponse { index: applied.map_or(0, |index| index.0) }))
@@ -234,8 +239,8 @@ impl Backup for BackupService {
         &self,
         request: Request<Streaming<TakeRequest>>,
     ) -> Result<Response<Self::TakeStream>, Status> {
-        let (answers, outbound) = mpsc::channel(AHEAD);
-        tokio::spawn(self.clone().serve(request.into_inner(), answers));
+        let (responses, outbound) = mpsc::channel(CHANNEL_CAPACITY);
+        tokio::spawn(self.clone().serve(request.into_inner(), responses));
         Ok(Response::new(ReceiverStream::new(outbound)))
     }
 }

@@ -8,10 +8,10 @@ use proto::{
     v2::{ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse},
 };
 
-use super::{local::Edge, status};
+use super::{local::GrpcAdapter, status};
 use crate::Error;
 
-impl Edge {
+impl GrpcAdapter {
     pub(super) async fn change_invisible(
         &self,
         caller: &Caller,
@@ -32,7 +32,7 @@ impl Edge {
         };
         let status = match outcome.await {
             Ok(()) => status::ok(),
-            Err(error) => status::answer(&error)?,
+            Err(error) => status::for_client(&error)?,
         };
         // The delivery keeps its id, so the new handle equals the old one. After a rejection the
         // client also continues with its old handle.

@@ -16,16 +16,19 @@ use proto::{
     v2::ClientType,
 };
 
-use super::{local::Edge, status};
+use super::{local::GrpcAdapter, status};
 use crate::{
     Error,
-    command::{CommitOffset, QueueLocks, Verdict},
+    command::{classic::QueueLocks, offsets::CommitOffset, transactions::Verdict},
     metrics::Rpc,
-    ops::{Broker, Query, Question},
+    ops::{
+        Broker,
+        queries::{MessageQuery, Query},
+    },
 };
 
 #[tonic::async_trait]
-impl Operations for Edge {
+impl Operations for GrpcAdapter {
     async fn call(
         &self,
         request: tonic::Request<Request>,
@@ -36,7 +39,7 @@ impl Operations for Edge {
     }
 }
 
-impl Edge {
+impl GrpcAdapter {
     pub(super) async fn run_classic(
         &self,
         caller: &Caller,
@@ -54,7 +57,7 @@ impl Edge {
         };
         let response = match run(&self.broker, request, caller.deadline).await {
             Ok(response) => Ok(Response { status: Some(status::ok()), ..response }),
-            Err(error) => status::answer(&error)
+            Err(error) => status::for_client(&error)
                 .map(|status| Response { status: Some(status), ..Response::default() }),
         };
         if let Some(rpc) = rpc {
@@ -185,7 +188,7 @@ async fn send(
     let alone = results.len() == 1;
     let result = |result: Result<classic::SendResult, Error>| match result {
         Ok(stored) => Ok(stored),
-        Err(error) => match status::answer(&error) {
+        Err(error) => match status::for_client(&error) {
             Ok(status) => Ok(classic::SendResult { status: Some(status), ..Default::default() }),
             Err(_) if alone => Err(error),
             Err(_) => Err(Error::Unknown),
@@ -216,9 +219,9 @@ fn query(wire: classic::Query) -> Result<Query, Error> {
     Ok(Query {
         topic: wire.topic.parse()?,
         question: match wire.by.ok_or(Error::Unsupported("this kind of query"))? {
-            By::Key(key) => Question::Key(key),
-            By::MessageId(id) => Question::Id(id),
-            By::Offset(offset) => Question::Offset(QueueId(wire.queue_id), QueueOffset(offset)),
+            By::Key(key) => MessageQuery::Key(key),
+            By::MessageId(id) => MessageQuery::Id(id),
+            By::Offset(offset) => MessageQuery::Offset(QueueId(wire.queue_id), QueueOffset(offset)),
         },
         from: Timestamp(wire.from_ms),
         until: Timestamp(wire.until_ms),

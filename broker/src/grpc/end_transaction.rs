@@ -8,10 +8,10 @@ use proto::{
     v2::{EndTransactionRequest, EndTransactionResponse, TransactionResolution},
 };
 
-use super::{local::Edge, status};
-use crate::{Error, command::Verdict, metrics::Rpc};
+use super::{local::GrpcAdapter, status};
+use crate::{Error, command::transactions::Verdict, metrics::Rpc};
 
-impl Edge {
+impl GrpcAdapter {
     pub(super) async fn end(
         &self,
         caller: &Caller,
@@ -24,12 +24,12 @@ impl Edge {
             let (id, deadline) = (&request.transaction_id, caller.deadline);
             self.broker.end_transaction(&topic, id, verdict, deadline).await
         };
-        let answer = match outcome.await {
+        let response = match outcome.await {
             Ok(()) => Ok(status::ok()),
-            Err(error) => status::answer(&error),
+            Err(error) => status::for_client(&error),
         };
-        self.count(Rpc::EndTransaction, start, &answer, |status| Some(status.code));
-        Ok(EndTransactionResponse { status: Some(answer?) })
+        self.count(Rpc::EndTransaction, start, &response, |status| Some(status.code));
+        Ok(EndTransactionResponse { status: Some(response?) })
     }
 }
 

@@ -6,9 +6,9 @@ use proto::{
     v2::{ForwardMessageToDeadLetterQueueRequest, ForwardMessageToDeadLetterQueueResponse},
 };
 
-use super::{local::Edge, status};
+use super::{local::GrpcAdapter, status};
 
-impl Edge {
+impl GrpcAdapter {
     pub(super) async fn forward_to_dead_letter_queue(
         &self,
         caller: &Caller,
@@ -17,11 +17,11 @@ impl Edge {
         let outcome = async {
             let group = ConsumerGroup::from_resource(request.group.as_ref())?;
             let topic = Topic::from_resource(request.topic.as_ref())?;
-            self.broker.give_up(group, topic, &request.receipt_handle, caller.deadline).await
+            self.broker.dead_letter(group, topic, &request.receipt_handle, caller.deadline).await
         };
         let status = match outcome.await {
             Ok(()) => status::ok(),
-            Err(error) => status::answer(&error)?,
+            Err(error) => status::for_client(&error)?,
         };
         Ok(ForwardMessageToDeadLetterQueueResponse { status: Some(status) })
     }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures::future::{Either, Ready, ready};
-use proto::operator::{OperatorSecret, PROOF};
+use proto::operator::{OperatorSecret, TOKEN_HEADER};
 use tonic::{Status, body::Body};
 use tower::{Layer, Service};
 use tracing::warn;
@@ -36,8 +36,9 @@ impl Guard {
         if !gateway::is_administrative_change(path) {
             return Ok(());
         }
-        let proof = request.headers().get(PROOF).map(|proof| proof.to_str().unwrap_or_default());
-        secret.check_now(proof).map_err(|error| {
+        let token =
+            request.headers().get(TOKEN_HEADER).map(|token| token.to_str().unwrap_or_default());
+        secret.check_now(token).map_err(|error| {
             warn!(path, %error, "request rejected");
             Status::unauthenticated(error.to_string())
         })
@@ -81,6 +82,8 @@ where
 
 #[cfg(test)]
 mod tests {
+    use prost::Message as _;
+
     use super::*;
 
     /// The calls that the release guards.
@@ -153,8 +156,6 @@ mod tests {
             .collect()
     }
 
-    use prost::Message as _;
-
     #[test]
     fn every_administrative_call_is_guarded_or_open_by_decision() {
         let paths = paths();
@@ -172,18 +173,18 @@ mod tests {
     #[test]
     fn without_a_secret_everything_passes_and_with_one_only_who_knows_it() {
         let secret = OperatorSecret::new("sixteen bytes or more").expect("long enough");
-        let request = |path: &str, proof: Option<&str>| {
+        let request = |path: &str, token: Option<&str>| {
             let mut request = http::Request::builder().uri(path);
-            if let Some(proof) = proof {
-                request = request.header(PROOF, proof);
+            if let Some(token) = token {
+                request = request.header(TOKEN_HEADER, token);
             }
             request.body(Body::empty()).expect("a request")
         };
-        let proof = secret.proof(proto::clock::wall_now());
+        let token = secret.token(proto::clock::wall_now());
         let guard = Guard::new(Some(secret));
         for path in GUARDED {
             assert!(Guard::new(None).admit(&request(path, None)).is_ok());
-            assert!(guard.admit(&request(path, Some(&proof))).is_ok());
+            assert!(guard.admit(&request(path, Some(&token))).is_ok());
             for bad in [None, Some("1.00"), Some("")] {
                 let refused = guard.admit(&request(path, bad)).expect_err("no proof");
                 assert_eq!(refused.code(), tonic::Code::Unauthenticated);

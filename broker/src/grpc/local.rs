@@ -22,22 +22,23 @@ use tracing::error;
 
 use super::{admin_queues, status};
 use crate::{
-    Error, Fate,
+    Error,
     directory::route,
+    error::ErrorOutcome,
     metrics::Rpc,
-    ops::{Broker, LONGEST_LOOK_UP},
+    ops::{Broker, LOOKUP_TIMEOUT},
 };
 
 /// Adapts the broker to the gateway.
 #[derive(Debug, Clone)]
-pub struct Edge {
+pub struct GrpcAdapter {
     pub(super) broker: Arc<Broker>,
 }
 
-impl Edge {
+impl GrpcAdapter {
     /// Creates the adapter for `broker`.
     pub fn new(broker: Arc<Broker>) -> Self {
-        Edge { broker }
+        GrpcAdapter { broker }
     }
 
     /// Records an RPC that began at `start`. A call that is returned to the gateway has code 0.
@@ -45,21 +46,21 @@ impl Edge {
         &self,
         rpc: Rpc,
         start: Instant,
-        answer: &Result<T, Miss>,
+        response: &Result<T, Miss>,
         status: impl Fn(&T) -> Option<i32>,
     ) {
-        let code = answer.as_ref().ok().and_then(status).unwrap_or_default();
-        self.broker.metrics.answered(rpc, code, start.elapsed());
+        let code = response.as_ref().ok().and_then(status).unwrap_or_default();
+        self.broker.metrics.rpc_completed(rpc, code, start.elapsed());
     }
 }
 
 /// Converts the error of a lookup to a [`Miss`]. A lookup is not expected to be rejected.
 pub(super) fn miss(error: &Error) -> Miss {
-    match status::answer(error) {
+    match status::for_client(error) {
         Err(miss) => miss,
-        Ok(_) => match error.fate() {
-            Fate::NotDone => Miss::NotDone,
-            Fate::Rejected | Fate::Unknown => {
+        Ok(_) => match error.outcome() {
+            ErrorOutcome::NotDone => Miss::NotDone,
+            ErrorOutcome::Rejected | ErrorOutcome::Unknown => {
                 error!(%error, "query failed");
                 Miss::NotDone
             }
@@ -68,7 +69,7 @@ pub(super) fn miss(error: &Error) -> Miss {
 }
 
 #[tonic::async_trait]
-impl Local for Edge {
+impl Local for GrpcAdapter {
     fn broker_name(&self) -> Option<&BrokerName> {
         Some(self.broker.name())
     }
@@ -79,9 +80,9 @@ impl Local for Edge {
         request: SendMessageRequest,
     ) -> Result<SendMessageResponse, Miss> {
         let start = Instant::now();
-        let answer = self.send(caller, request).await;
-        self.count(Rpc::Send, start, &answer, |a| a.status.as_ref().map(|s| s.code));
-        answer
+        let response = self.send(caller, request).await;
+        self.count(Rpc::Send, start, &response, |a| a.status.as_ref().map(|s| s.code));
+        response
     }
 
     async fn receive_message(
@@ -98,9 +99,9 @@ impl Local for Edge {
         request: AckMessageRequest,
     ) -> Result<AckMessageResponse, Miss> {
         let start = Instant::now();
-        let answer = self.ack(caller, request).await;
-        self.count(Rpc::Ack, start, &answer, |a| a.status.as_ref().map(|s| s.code));
-        answer
+        let response = self.ack(caller, request).await;
+        self.count(Rpc::Ack, start, &response, |a| a.status.as_ref().map(|s| s.code));
+        response
     }
 
     async fn change_invisible_duration(
@@ -109,9 +110,9 @@ impl Local for Edge {
         request: ChangeInvisibleDurationRequest,
     ) -> Result<ChangeInvisibleDurationResponse, Miss> {
         let start = Instant::now();
-        let answer = self.change_invisible(caller, request).await;
-        self.count(Rpc::ChangeInvisible, start, &answer, |a| a.status.as_ref().map(|s| s.code));
-        answer
+        let response = self.change_invisible(caller, request).await;
+        self.count(Rpc::ChangeInvisible, start, &response, |a| a.status.as_ref().map(|s| s.code));
+        response
     }
 
     async fn pull_message(
@@ -128,9 +129,9 @@ impl Local for Edge {
         request: UpdateOffsetRequest,
     ) -> Result<UpdateOffsetResponse, Miss> {
         let start = Instant::now();
-        let answer = self.update(caller, request).await;
-        self.count(Rpc::UpdateOffset, start, &answer, |a| a.status.as_ref().map(|s| s.code));
-        answer
+        let response = self.update(caller, request).await;
+        self.count(Rpc::UpdateOffset, start, &response, |a| a.status.as_ref().map(|s| s.code));
+        response
     }
 
     async fn get_offset(
@@ -154,7 +155,7 @@ impl Local for Edge {
         group: &ConsumerGroup,
         topic: &Topic,
     ) -> Result<Vec<ClientId>, Miss> {
-        self.broker.pulling(group, topic).await.map_err(|error| miss(&error))
+        self.broker.pull_members(group, topic).await.map_err(|error| miss(&error))
     }
 
     async fn recall_message(
@@ -179,11 +180,11 @@ impl Local for Edge {
         request: ForwardMessageToDeadLetterQueueRequest,
     ) -> Result<ForwardMessageToDeadLetterQueueResponse, Miss> {
         let start = Instant::now();
-        let answer = Edge::forward_to_dead_letter_queue(self, caller, request).await;
-        self.count(Rpc::ForwardToDeadLetterQueue, start, &answer, |a| {
+        let response = GrpcAdapter::forward_to_dead_letter_queue(self, caller, request).await;
+        self.count(Rpc::ForwardToDeadLetterQueue, start, &response, |a| {
             a.status.as_ref().map(|s| s.code)
         });
-        answer
+        response
     }
 
     async fn describe_topic(
@@ -192,7 +193,7 @@ impl Local for Edge {
         create: bool,
     ) -> Result<Option<TopicRoute>, Miss> {
         self.broker.leading().map_err(|error| miss(&error))?;
-        let deadline = Instant::now() + LONGEST_LOOK_UP;
+        let deadline = Instant::now() + LOOKUP_TIMEOUT;
         let found = if create {
             self.broker.find_topic(topic, deadline).await
         } else {
@@ -225,7 +226,7 @@ impl Local for Edge {
         request: ListQueueConfigsRequest,
     ) -> Result<ListQueueConfigsResponse, Miss> {
         self.broker.leading().map_err(|error| miss(&error))?;
-        let deadline = Instant::now() + LONGEST_LOOK_UP;
+        let deadline = Instant::now() + LOOKUP_TIMEOUT;
         admin_queues::list(&self.broker, &request, deadline).await.map_err(|error| miss(&error))
     }
 

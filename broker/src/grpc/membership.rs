@@ -16,17 +16,17 @@ use super::admin::deadline;
 use crate::ops::Broker;
 
 /// This node is not the leader; another may be able to serve the call.
-pub(super) struct NotLeading;
+pub(super) struct NotLeaderError;
 
 pub(super) async fn change(
     broker: &Broker,
     request: ChangeMembershipRequest,
-) -> Result<ChangeMembershipResponse, NotLeading> {
+) -> Result<ChangeMembershipResponse, NotLeaderError> {
     let refused = |fate, message| {
         let error = Some(error(fate, message));
         Ok(ChangeMembershipResponse { error, ..Default::default() })
     };
-    let change = match wanted(broker, request) {
+    let change = match parse_change(broker, request) {
         Ok(change) => change,
         Err(message) => return refused(Fate::Rejected, message),
     };
@@ -41,7 +41,7 @@ pub(super) async fn change(
         Err(made) => made,
     };
     let fate = match &made {
-        ChangeError::NotLeader => return Err(NotLeading),
+        ChangeError::NotLeader => return Err(NotLeaderError),
         ChangeError::Busy(_) | ChangeError::NotHandedOver(_) | ChangeError::Stopped => {
             Fate::NotDone
         }
@@ -59,13 +59,13 @@ pub(super) async fn change(
     refused(fate, message)
 }
 
-fn wanted(broker: &Broker, request: ChangeMembershipRequest) -> Result<Change, String> {
+fn parse_change(broker: &Broker, request: ChangeMembershipRequest) -> Result<Change, String> {
     Ok(match request.change.ok_or("the change is missing")? {
         Wire::AddLearner(add) => {
             let node = id(add.node_id)?;
             let raft_addr = match add.raft_address {
                 given if !given.is_empty() => given,
-                _ => waits_at(broker, node)?,
+                _ => raft_address_of(broker, node)?,
             };
             Change::AddLearner { node, raft_addr }
         }
@@ -92,7 +92,7 @@ fn id(node: u64) -> Result<NodeId, String> {
 }
 
 /// The Raft address of a node that is waiting to join or is already a member.
-fn waits_at(broker: &Broker, node: NodeId) -> Result<String, String> {
+fn raft_address_of(broker: &Broker, node: NodeId) -> Result<String, String> {
     let replication = broker.group.replication();
     let waiting = replication.map(|replication| replication.waiting).unwrap_or_default();
     let waits = waiting.iter().find(|one| one.node_id == node).map(|one| one.raft_addr.clone());

@@ -9,10 +9,10 @@ use proto::{
     },
 };
 
-use super::{local::Edge, status};
-use crate::{Error, command::CommitOffset, ops::Spot};
+use super::{local::GrpcAdapter, status};
+use crate::{Error, command::offsets::CommitOffset, ops::offsets::OffsetSpec};
 
-impl Edge {
+impl GrpcAdapter {
     pub(super) async fn update(
         &self,
         caller: &Caller,
@@ -26,7 +26,7 @@ impl Edge {
         };
         let status = match outcome.await {
             Ok(_committed) => status::ok(),
-            Err(error) => status::answer(&error)?,
+            Err(error) => status::for_client(&error)?,
         };
         Ok(UpdateOffsetResponse { status: Some(status) })
     }
@@ -41,7 +41,7 @@ impl Edge {
             let (topic, queue) = queue(request.message_queue.as_ref())?;
             self.broker.committed_offset(&group, &topic, queue, caller.deadline).await
         };
-        let (status, offset) = answered(outcome.await)?;
+        let (status, offset) = status_and_offset(outcome.await)?;
         Ok(GetOffsetResponse { status: Some(status), offset })
     }
 
@@ -55,15 +55,17 @@ impl Edge {
             let spot = spot(&request)?;
             self.broker.find_offset(&topic, queue, spot, caller.deadline).await
         };
-        let (status, offset) = answered(outcome.await)?;
+        let (status, offset) = status_and_offset(outcome.await)?;
         Ok(QueryOffsetResponse { status: Some(status), offset })
     }
 }
 
-fn answered(outcome: Result<QueueOffset, Error>) -> Result<(proto::v2::Status, i64), Miss> {
+fn status_and_offset(
+    outcome: Result<QueueOffset, Error>,
+) -> Result<(proto::v2::Status, i64), Miss> {
     Ok(match outcome {
         Ok(offset) => (status::ok(), i64::try_from(offset.0).unwrap_or(i64::MAX)),
-        Err(error) => (status::answer(&error)?, 0),
+        Err(error) => (status::for_client(&error)?, 0),
     })
 }
 
@@ -80,18 +82,18 @@ pub(super) fn offset(wire: i64) -> Result<QueueOffset, Error> {
     QueueOffset::try_from(wire).map_err(|_| Error::IllegalOffset(wire))
 }
 
-fn spot(request: &QueryOffsetRequest) -> Result<Spot, Error> {
+fn spot(request: &QueryOffsetRequest) -> Result<OffsetSpec, Error> {
     let bad = |field, why| Error::BadSetting { field, why };
     match QueryOffsetPolicy::try_from(request.query_offset_policy) {
-        Ok(QueryOffsetPolicy::Beginning) => Ok(Spot::Begin),
-        Ok(QueryOffsetPolicy::End) => Ok(Spot::End),
+        Ok(QueryOffsetPolicy::Beginning) => Ok(OffsetSpec::Begin),
+        Ok(QueryOffsetPolicy::End) => Ok(OffsetSpec::End),
         Ok(QueryOffsetPolicy::Timestamp) => {
             let time = request.timestamp.as_ref();
             let time = time.ok_or(bad("timestamp", "must be set for this policy"))?;
             // A time before 1970 precedes the first message, so it is clamped.
             let seconds = u64::try_from(time.seconds).unwrap_or(0);
             let millis = u64::try_from(time.nanos).unwrap_or(0) / 1_000_000;
-            Ok(Spot::Time(Timestamp(seconds.saturating_mul(1000).saturating_add(millis))))
+            Ok(OffsetSpec::Time(Timestamp(seconds.saturating_mul(1000).saturating_add(millis))))
         }
         Err(_) => Err(bad("query_offset_policy", "is unknown")),
     }
@@ -101,7 +103,7 @@ fn spot(request: &QueryOffsetRequest) -> Result<Spot, Error> {
 mod tests {
     use super::*;
 
-    fn asked(policy: i32, timestamp: Option<prost_types::Timestamp>) -> Result<Spot, Error> {
+    fn asked(policy: i32, timestamp: Option<prost_types::Timestamp>) -> Result<OffsetSpec, Error> {
         let request =
             QueryOffsetRequest { query_offset_policy: policy, timestamp, ..Default::default() };
         spot(&request)
@@ -111,8 +113,8 @@ mod tests {
     fn a_time_needs_a_timestamp_and_may_be_any() {
         let time = |seconds, nanos| Some(prost_types::Timestamp { seconds, nanos });
         let policy = QueryOffsetPolicy::Timestamp.into();
-        assert_eq!(asked(policy, time(2, 7_999_999)), Ok(Spot::Time(Timestamp(2007))));
-        assert_eq!(asked(policy, time(-5, 1)), Ok(Spot::Time(Timestamp(0))));
+        assert_eq!(asked(policy, time(2, 7_999_999)), Ok(OffsetSpec::Time(Timestamp(2007))));
+        assert_eq!(asked(policy, time(-5, 1)), Ok(OffsetSpec::Time(Timestamp(0))));
         assert!(asked(policy, time(i64::MAX, 0)).is_ok());
         assert!(matches!(asked(policy, None), Err(Error::BadSetting { .. })));
         assert!(matches!(asked(77, None), Err(Error::BadSetting { .. })));

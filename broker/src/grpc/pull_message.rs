@@ -11,15 +11,18 @@ use proto::{
 };
 use tonic::Status;
 
-use super::{local::Edge, status};
+use super::{local::GrpcAdapter, status};
 use crate::{
     Error,
-    filter::Compiled,
+    filter::cache::FilterCache,
     metrics::Rpc,
-    ops::{Broker, Pull, Pulled, pulling_time},
+    ops::{
+        Broker,
+        consume::pull::{Pull, Pulled, pulling_time},
+    },
 };
 
-impl Edge {
+impl GrpcAdapter {
     pub(super) fn pull(
         &self,
         caller: &Caller,
@@ -29,19 +32,19 @@ impl Edge {
         let start = Instant::now();
         let broker = Arc::clone(&self.broker);
         let pull = parse(&broker.filters, caller, request, start);
-        let answer = stream::once(async move {
+        let response = stream::once(async move {
             let pulled = match pull {
                 Ok(pull) => broker.pull(pull).await,
                 Err(error) => Err(error),
             };
-            answer(&broker, pulled, start)
+            response(&broker, pulled, start)
         });
-        Ok(Box::pin(answer.flatten()))
+        Ok(Box::pin(response.flatten()))
     }
 }
 
 fn parse(
-    filters: &Compiled,
+    filters: &FilterCache,
     caller: &Caller,
     request: &PullMessageRequest,
     now: Instant,
@@ -66,16 +69,16 @@ fn parse(
 type Parts = std::pin::Pin<Box<dyn Stream<Item = Result<PullMessageResponse, Status>> + Send>>;
 
 /// The response stream: status, messages, next offset.
-fn answer(broker: &Broker, pulled: Result<Pulled, Error>, start: Instant) -> Parts {
+fn response(broker: &Broker, pulled: Result<Pulled, Error>, start: Instant) -> Parts {
     let status = match &pulled {
-        Ok(pulled) => told(pulled),
-        Err(error) => match status::answer(error) {
+        Ok(pulled) => pull_status(pulled),
+        Err(error) => match status::for_client(error) {
             Ok(status) => status,
             // Nothing has been sent yet, so the gateway retries at the current leader.
             Err(miss) => return Box::pin(stream::iter([Err(refusal(&miss))])),
         },
     };
-    broker.metrics.answered(Rpc::Pull, status.code, start.elapsed());
+    broker.metrics.rpc_completed(Rpc::Pull, status.code, start.elapsed());
     let first = stream::iter([Ok(part(Content::Status(status)))]);
     let Ok(mut pulled) = pulled else { return Box::pin(first) };
     let messages = std::mem::take(&mut pulled.messages);
@@ -90,7 +93,7 @@ fn answer(broker: &Broker, pulled: Result<Pulled, Error>, start: Instant) -> Par
     Box::pin(first.chain(stream::iter(rest)))
 }
 
-fn told(pulled: &Pulled) -> v2::Status {
+fn pull_status(pulled: &Pulled) -> v2::Status {
     match pulled.misplaced {
         None if pulled.messages.is_empty() => status::no_new_message(),
         None => status::ok(),

@@ -8,10 +8,10 @@ use proto::{
     v2::{RecallMessageRequest, RecallMessageResponse},
 };
 
-use super::{local::Edge, status};
+use super::{local::GrpcAdapter, status};
 use crate::metrics::Rpc;
 
-impl Edge {
+impl GrpcAdapter {
     pub(super) async fn recall(
         &self,
         caller: &Caller,
@@ -22,14 +22,14 @@ impl Edge {
             let topic = Topic::from_resource(request.topic.as_ref())?;
             self.broker.recall(&topic, &request.recall_handle, caller.deadline).await
         };
-        let answer = match outcome.await {
+        let response = match outcome.await {
             Ok(message_id) => Ok(RecallMessageResponse { status: Some(status::ok()), message_id }),
-            Err(error) => status::answer(&error).map(|status| RecallMessageResponse {
+            Err(error) => status::for_client(&error).map(|status| RecallMessageResponse {
                 status: Some(status),
                 message_id: String::new(),
             }),
         };
-        self.count(Rpc::Recall, start, &answer, |a| a.status.as_ref().map(|s| s.code));
-        answer
+        self.count(Rpc::Recall, start, &response, |a| a.status.as_ref().map(|s| s.code));
+        response
     }
 }

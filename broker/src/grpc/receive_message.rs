@@ -6,7 +6,7 @@ use std::{
     future::Future,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll as Ready},
+    task::{Context, Poll},
     time::Instant,
 };
 
@@ -21,15 +21,18 @@ use proto::{
 use tokio::sync::oneshot;
 use tonic::Status;
 
-use super::{local::Edge, status};
+use super::{local::GrpcAdapter, status};
 use crate::{
     Error,
     metrics::Rpc,
-    ops::{Broker, Delivery, Poll, invisible_duration, polling_time},
-    sessions::{End, Outgoing, Parcel},
+    ops::{
+        Broker,
+        consume::receive::{Delivery, ReceiveRequest, invisible_duration, polling_time},
+    },
+    sessions::handed_out::{DeliveryBatch, Outgoing, ResponseOutcome},
 };
 
-impl Edge {
+impl GrpcAdapter {
     pub(super) fn receive(
         &self,
         caller: &Caller,
@@ -43,13 +46,13 @@ impl Edge {
             Ok(poll) => poll,
             Err(error) => {
                 let status = status::of(&error);
-                self.broker.metrics.answered(Rpc::Receive, status.code, start.elapsed());
-                return Ok(Box::pin(Answer::told(status)));
+                self.broker.metrics.rpc_completed(Rpc::Receive, status.code, start.elapsed());
+                return Ok(Box::pin(ResponseStream::status_only(status)));
             }
         };
-        let (result, answer) = oneshot::channel();
+        let (result, response) = oneshot::channel();
         tokio::spawn(serve(Arc::clone(&self.broker), poll, caller.bulk_receive, result));
-        Ok(Box::pin(Answer { state: State::Waiting(answer) }))
+        Ok(Box::pin(ResponseStream { state: State::Waiting(response) }))
     }
 }
 
@@ -58,7 +61,7 @@ fn parse(
     caller: &Caller,
     request: ReceiveMessageRequest,
     now: Instant,
-) -> Result<Poll, Error> {
+) -> Result<ReceiveRequest, Error> {
     let client = caller.client_id.clone().ok_or(Error::NoClientId)?;
     let group = ConsumerGroup::from_resource(request.group.as_ref())?;
     let queue = request.message_queue.unwrap_or_default();
@@ -70,7 +73,7 @@ fn parse(
         request.long_polling_timeout.as_ref().map(|d| clock::duration(d).unwrap_or_default());
     let wait = polling_time(asked, caller.remaining(now))?;
     let most = if caller.bulk_receive { limits::BULK_RECEIVE_BATCH } else { limits::RECEIVE_BATCH };
-    Ok(Poll {
+    Ok(ReceiveRequest {
         client,
         group,
         topic,
@@ -95,7 +98,12 @@ type Outcome = Result<Batch, Error>;
 
 /// Waits for messages, pops them and passes them to the stream. Nothing is popped for a client that
 /// disconnects while it waits.
-async fn serve(broker: Arc<Broker>, poll: Poll, crc32: bool, mut result: oneshot::Sender<Outcome>) {
+async fn serve(
+    broker: Arc<Broker>,
+    poll: ReceiveRequest,
+    crc32: bool,
+    mut result: oneshot::Sender<Outcome>,
+) {
     let start = Instant::now();
     let outcome = loop {
         let found = tokio::select! {
@@ -105,11 +113,11 @@ async fn serve(broker: Arc<Broker>, poll: Poll, crc32: bool, mut result: oneshot
         match found {
             Ok(None) => break Ok(Delivery::default()),
             Err(error) => break Err(error),
-            Ok(Some(taking)) => {
-                let is_last = taking.is_final_skip() && Instant::now() >= poll.wait_until;
+            Ok(Some(pending_pop)) => {
+                let is_last = pending_pop.is_final_skip() && Instant::now() >= poll.wait_until;
                 let taken = match crc32 {
-                    true => broker.take_with_crc32(&poll, taking).await,
-                    false => broker.take(&poll, taking).await,
+                    true => broker.take_with_crc32(&poll, pending_pop).await,
+                    false => broker.take(&poll, pending_pop).await,
                 };
                 match taken {
                     // Other calls or the previous leader won these messages, but others may be
@@ -126,7 +134,7 @@ async fn serve(broker: Arc<Broker>, poll: Poll, crc32: bool, mut result: oneshot
         Ok(_) => status::ok(),
         Err(error) => status::of(error),
     };
-    broker.metrics.answered(Rpc::Receive, status.code, start.elapsed());
+    broker.metrics.rpc_completed(Rpc::Receive, status.code, start.elapsed());
     let outcome = outcome.map(|delivery| Batch::new(broker, poll, delivery));
     // If the receiver is gone, dropping the batch releases its messages.
     let _ = result.send(outcome);
@@ -137,13 +145,13 @@ async fn serve(broker: Arc<Broker>, poll: Poll, crc32: bool, mut result: oneshot
 struct Batch {
     broker: Arc<Broker>,
     rest: VecDeque<ReceiveMessageResponse>,
-    unnamed: Option<Parcel>,
+    unnamed: Option<DeliveryBatch>,
     written: usize,
     _delivery: Delivery,
 }
 
 impl Batch {
-    fn new(broker: Arc<Broker>, poll: Poll, mut delivery: Delivery) -> Self {
+    fn new(broker: Arc<Broker>, poll: ReceiveRequest, mut delivery: Delivery) -> Self {
         let messages = std::mem::take(&mut delivery.messages);
         let deliveries: Vec<Outgoing> = messages.iter().map(|message| message.outgoing).collect();
         let status = if messages.is_empty() { status::no_new_message() } else { status::ok() };
@@ -153,11 +161,11 @@ impl Batch {
         rest.push_back(item(Content::DeliveryTimestamp(wall_now().into())));
         let mut unnamed = None;
         if !deliveries.is_empty() {
-            let Poll { group, topic, client, call, .. } = poll;
-            let parcel = Parcel { group, topic, client, deliveries };
+            let ReceiveRequest { group, topic, client, call, .. } = poll;
+            let delivery_batch = DeliveryBatch { group, topic, client, deliveries };
             match call {
-                Some(call) => broker.send_out(call, parcel),
-                None => unnamed = Some(parcel),
+                Some(call) => broker.track_response(call, delivery_batch),
+                None => unnamed = Some(delivery_batch),
             }
         }
         Batch { broker, rest, unnamed, written: 0, _delivery: delivery }
@@ -175,8 +183,11 @@ impl Batch {
 
 impl Drop for Batch {
     fn drop(&mut self) {
-        if let Some(parcel) = self.unnamed.take() {
-            self.broker.take_back(parcel, End { passed: self.written, read: false });
+        if let Some(delivery_batch) = self.unnamed.take() {
+            self.broker.release_batch(
+                delivery_batch,
+                ResponseOutcome { passed: self.written, read: false },
+            );
         }
     }
 }
@@ -186,57 +197,57 @@ fn item(content: Content) -> ReceiveMessageResponse {
 }
 
 /// The response stream: status, messages, delivery timestamp.
-struct Answer {
+struct ResponseStream {
     state: State,
 }
 
 enum State {
     Waiting(oneshot::Receiver<Outcome>),
     Writing(Box<Batch>),
-    Telling(VecDeque<ReceiveMessageResponse>),
+    StatusOnly(VecDeque<ReceiveMessageResponse>),
     Done,
 }
 
-impl Answer {
-    fn told(status: v2::Status) -> Self {
-        Answer { state: State::telling(status) }
+impl ResponseStream {
+    fn status_only(status: v2::Status) -> Self {
+        ResponseStream { state: State::only_status(status) }
     }
 }
 
 impl State {
-    fn telling(status: v2::Status) -> Self {
+    fn only_status(status: v2::Status) -> Self {
         let now = item(Content::DeliveryTimestamp(wall_now().into()));
-        State::Telling(VecDeque::from([item(Content::Status(status)), now]))
+        State::StatusOnly(VecDeque::from([item(Content::Status(status)), now]))
     }
 }
 
-impl Stream for Answer {
+impl Stream for ResponseStream {
     type Item = Result<ReceiveMessageResponse, Status>;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Ready<Option<Self::Item>> {
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
             let next = match &mut self.state {
                 State::Waiting(outcome) => match Pin::new(outcome).poll_outcome(context) {
-                    Ready::Pending => return Ready::Pending,
-                    Ready::Ready(Ok(batch)) => State::Writing(Box::new(batch)),
-                    Ready::Ready(Err(error)) => match status::answer(&error) {
-                        Ok(status) => State::telling(status),
+                    Poll::Pending => return Poll::Pending,
+                    Poll::Ready(Ok(batch)) => State::Writing(Box::new(batch)),
+                    Poll::Ready(Err(error)) => match status::for_client(&error) {
+                        Ok(status) => State::only_status(status),
                         // Nothing has been sent yet, so the gateway retries at the current leader.
                         Err(miss) => {
                             self.state = State::Done;
-                            return Ready::Ready(Some(Err(refusal(&miss))));
+                            return Poll::Ready(Some(Err(refusal(&miss))));
                         }
                     },
                 },
                 State::Writing(batch) => match batch.next() {
-                    Some(item) => return Ready::Ready(Some(Ok(item))),
+                    Some(item) => return Poll::Ready(Some(Ok(item))),
                     None => State::Done,
                 },
-                State::Telling(items) => match items.pop_front() {
-                    Some(item) => return Ready::Ready(Some(Ok(item))),
+                State::StatusOnly(items) => match items.pop_front() {
+                    Some(item) => return Poll::Ready(Some(Ok(item))),
                     None => State::Done,
                 },
-                State::Done => return Ready::Ready(None),
+                State::Done => return Poll::Ready(None),
             };
             self.state = next;
         }
@@ -244,12 +255,12 @@ impl Stream for Answer {
 }
 
 trait PollOutcome {
-    fn poll_outcome(self: Pin<&mut Self>, context: &mut Context<'_>) -> Ready<Outcome>;
+    fn poll_outcome(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Outcome>;
 }
 
 impl PollOutcome for oneshot::Receiver<Outcome> {
     /// A dropped sender means that the server is stopping.
-    fn poll_outcome(self: Pin<&mut Self>, context: &mut Context<'_>) -> Ready<Outcome> {
+    fn poll_outcome(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Outcome> {
         self.poll(context).map(|result| result.unwrap_or(Err(Error::Stopped)))
     }
 }

@@ -19,15 +19,16 @@ use tonic::{Request, Response, Status};
 
 use super::admin::deadline;
 use crate::{
-    command::{Command, Mark, Outcome},
+    command::{mark::Mark, outcome::Outcome},
     ops::{Broker, unexpected},
+    state::table::Command,
 };
 
 /// Timeout for a replica to apply the log up to the mark.
-const CATCH_UP: Duration = Duration::from_secs(10);
-const LOOK: Duration = Duration::from_millis(10);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Segment results buffered ahead of the client.
-const AHEAD: usize = 4;
+const CHANNEL_CAPACITY: usize = 4;
 
 /// Serves comparisons of this node's replica.
 #[derive(Debug, Clone)]
@@ -44,7 +45,7 @@ impl ReplicaService {
     }
 
     async fn digest_at(&self, index: LogIndex) -> Result<String, Status> {
-        let give_up = Instant::now() + CATCH_UP;
+        let wait_until = Instant::now() + CATCH_UP_TIMEOUT;
         loop {
             if let Some(digest) = self.broker.view().digest_at(index) {
                 return Ok(digest);
@@ -54,12 +55,12 @@ impl ReplicaService {
                 let text = "this replica passed the mark without recording a digest";
                 return Err(Status::not_found(text));
             }
-            if Instant::now() >= give_up {
+            if Instant::now() >= wait_until {
                 let applied = applied.map_or(0, |applied| applied.0);
                 let text = format!("this replica has applied {applied} of {index}");
                 return Err(Status::deadline_exceeded(text));
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -105,7 +106,7 @@ impl Replicas for ReplicaService {
         let ReadRequest { index, digest_only } = request.into_inner();
         let digest = self.digest_at(LogIndex(index)).await?;
         let node_id = self.broker.group.status().node_id.0;
-        let (sender, parts) = mpsc::channel(AHEAD);
+        let (sender, parts) = mpsc::channel(CHANNEL_CAPACITY);
         let first = ReadResponse { part: Some(Part::Digest(Digest { node_id, digest })) };
         // The channel is new, so it has capacity.
         let _ = sender.try_send(Ok(first));

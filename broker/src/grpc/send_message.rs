@@ -6,10 +6,10 @@ use proto::{
     v2::{Code, SendMessageResponse, SendResultEntry, Status},
 };
 
-use super::{local::Edge, status};
-use crate::ops::Sent;
+use super::{local::GrpcAdapter, status};
+use crate::ops::send::Sent;
 
-impl Edge {
+impl GrpcAdapter {
     pub(super) async fn send(
         &self,
         caller: &Caller,
@@ -21,7 +21,7 @@ impl Edge {
             .await;
         match sent {
             Ok(sent) => Ok(stored(sent)),
-            Err(error) => status::answer(&error).map(refused),
+            Err(error) => status::for_client(&error).map(refused),
         }
     }
 }

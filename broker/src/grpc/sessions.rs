@@ -21,8 +21,8 @@ use tracing::{debug, warn};
 use super::local::miss;
 use crate::{
     Error,
-    ops::{Broker, LONGEST_LOOK_UP},
-    sessions::SessionId,
+    ops::{Broker, LOOKUP_TIMEOUT},
+    sessions::couriers::SessionId,
 };
 
 /// Maximum messages queued for an access point that is not reading.
@@ -64,7 +64,7 @@ impl Sessions for SessionService {
             return Err(refuse(&Error::Stopped));
         }
         let (down, outgoing) = mpsc::channel(DOWN_MAX);
-        tokio::spawn(converse(Arc::clone(&self.broker), request.into_inner(), down));
+        tokio::spawn(serve_session(Arc::clone(&self.broker), request.into_inner(), down));
         Ok(Response::new(Box::pin(ReceiverStream::new(outgoing))))
     }
 
@@ -84,7 +84,8 @@ impl Sessions for SessionService {
         let ListMembersRequest { group, topic } = request.into_inner();
         let group: ConsumerGroup = group.parse().map_err(|error| bad_name(&error))?;
         let topic: Topic = topic.parse().map_err(|error| bad_name(&error))?;
-        let members = self.broker.pulling(&group, &topic).await.map_err(|error| refuse(&error))?;
+        let members =
+            self.broker.pull_members(&group, &topic).await.map_err(|error| refuse(&error))?;
         let client_ids = members.iter().map(ToString::to_string).collect();
         Ok(Response::new(ListMembersResponse { client_ids }))
     }
@@ -96,7 +97,7 @@ impl Sessions for SessionService {
         self.broker.leading().map_err(|error| refuse(&error))?;
         let DescribeTopicRequest { topic, create } = request.into_inner();
         let topic: Topic = topic.parse().map_err(|error| bad_name(&error))?;
-        let deadline = Instant::now() + LONGEST_LOOK_UP;
+        let deadline = Instant::now() + LOOKUP_TIMEOUT;
         let found = if create {
             self.broker.find_topic(&topic, deadline).await
         } else {
@@ -130,22 +131,22 @@ struct Session {
 }
 
 /// Serves one access point until it disconnects or this node loses leadership.
-async fn converse(
+async fn serve_session(
     broker: Arc<Broker>,
     incoming: Streaming<Up>,
     down: mpsc::Sender<Result<Down, Status>>,
 ) {
-    let id = broker.couriers.open(down.clone());
+    let id = broker.client_channels.open(down.clone());
     let mut session = Session { id, access_point: None, clients: HashSet::new() };
     follow(&broker, &mut session, incoming, &down).await;
-    broker.couriers.close(id);
+    broker.client_channels.close(id);
     if let Some(access_point) = session.access_point {
         broker.access_point_closed(access_point, id);
     }
     if !session.clients.is_empty() && broker.leading().is_ok() && !*broker.stopping().borrow() {
         // If it crashed, its client connections broke too, possibly losing responses reported as
         // read.
-        broker.doubt(session.clients);
+        broker.mark_unconfirmed(session.clients);
     }
 }
 
@@ -162,14 +163,14 @@ async fn follow(
         tokio::select! {
             said = incoming.message() => match said {
                 Ok(Some(up)) => {
-                    if let Err(mismatch) = understood(&up) {
+                    if let Err(mismatch) = check_version(&up) {
                         warn!(%mismatch, "access point has an incompatible protocol version");
                         let end = Status::failed_precondition(mismatch.to_string());
                         // The access point may already have disconnected.
                         let _ = down.try_send(Err(end));
                         return;
                     }
-                    hear(broker, session, up);
+                    handle_event(broker, session, up);
                 }
                 Ok(None) => return,
                 Err(error) => {
@@ -195,7 +196,7 @@ async fn follow(
                     Err(Error::NotLeader { leader }) => leader,
                     _ => None,
                 };
-                let end = hop::not_done("no longer the leader", leader.as_deref());
+                let end = hop::not_applied("no longer the leader", leader.as_deref());
                 // The access point may already have disconnected.
                 let _ = down.try_send(Err(end));
                 return;
@@ -208,13 +209,13 @@ async fn follow(
 }
 
 /// Checks that a `Hello` names a protocol version that this node supports.
-fn understood(up: &Up) -> Result<(), wire::Mismatch> {
+fn check_version(up: &Up) -> Result<(), wire::Mismatch> {
     let Some(up::Event::Hello(hello)) = &up.event else { return Ok(()) };
     let theirs = wire::Versions::told(hello.wire_oldest, hello.wire_newest);
-    wire::ours().meet(theirs).map(drop)
+    wire::supported().negotiate(theirs).map(drop)
 }
 
-fn hear(broker: &Arc<Broker>, session: &mut Session, up: Up) {
+fn handle_event(broker: &Arc<Broker>, session: &mut Session, up: Up) {
     let now = Instant::now();
     match up.event {
         Some(up::Event::Hello(hello)) => {
@@ -225,7 +226,7 @@ fn hear(broker: &Arc<Broker>, session: &mut Session, up: Up) {
         Some(up::Event::Client(client)) => {
             if let Ok(id) = client.client_id.parse::<ClientId>() {
                 session.clients.insert(id.clone());
-                broker.couriers.met(session.id, id);
+                broker.client_channels.add_client(session.id, id);
             }
             for conflict in broker.clients().announce(&client, now) {
                 warn!(%conflict, "conflicting subscriptions");
@@ -234,7 +235,7 @@ fn hear(broker: &Arc<Broker>, session: &mut Session, up: Up) {
             broker.view().check_alarm().ring();
         }
         Some(up::Event::Receipt(receipt)) => {
-            broker.couriers.receipt(receipt.nonce, receipt.handed);
+            broker.client_channels.receipt(receipt.nonce, receipt.handed);
         }
         Some(up::Event::Alive(alive)) => {
             let mut clients = broker.clients();
@@ -245,15 +246,15 @@ fn hear(broker: &Arc<Broker>, session: &mut Session, up: Up) {
         Some(up::Event::Gone(gone)) => {
             session.clients.remove(gone.client_id.as_str());
             if let Ok(id) = gone.client_id.parse() {
-                broker.couriers.left(session.id, &id);
+                broker.client_channels.remove_client(session.id, &id);
             }
             depart(broker, &gone, now);
         }
         Some(up::Event::Answered(answered)) => match session.access_point {
-            Some(access_point) => broker.answered(access_point, &answered.answers),
+            Some(access_point) => broker.confirm_responses(access_point, &answered.answers),
             None => debug!("answers of an access point that has not said who it is"),
         },
-        Some(up::Event::Lost(lost)) => broker.doubt(lost.client_id.parse::<ClientId>()),
+        Some(up::Event::Lost(lost)) => broker.mark_unconfirmed(lost.client_id.parse::<ClientId>()),
         None => (),
     }
 }
@@ -262,7 +263,7 @@ fn depart(broker: &Arc<Broker>, gone: &Gone, now: Instant) {
     let Ok(id) = gone.client_id.parse::<ClientId>() else { return };
     if !gone.terminated {
         // Its connection broke, possibly losing a response reported as read.
-        broker.doubt([id.clone()]);
+        broker.mark_unconfirmed([id.clone()]);
     }
     let departed = broker.clients().gone(&id, gone.terminated, now);
     let known = departed.and_then(|departed| departed.group);
@@ -282,7 +283,7 @@ mod tests {
     fn an_access_point_that_speaks_only_newer_versions_is_told_so() {
         let says = |wire_oldest, wire_newest| {
             let hello = Hello { wire_oldest, wire_newest, ..Hello::default() };
-            understood(&Up { event: Some(up::Event::Hello(hello)) })
+            check_version(&Up { event: Some(up::Event::Hello(hello)) })
         };
         assert_eq!((says(0, 0), says(1, 2)), (Ok(()), Ok(())));
         let text = says(2, 2).expect_err("too new").to_string();

@@ -1,21 +1,23 @@
 //! Maps errors to RocketMQ status codes. No other module of this crate names a code.
 #![deny(clippy::wildcard_enum_match_arm)]
 
+pub use crate::compat::grpc::status::*;
+
 use gateway::Miss;
 use proto::{
-    InvalidMessage, Word,
+    InvalidMessage, NameKind,
     v2::{self, Code},
 };
 
 use crate::{
     Error,
-    command::{LiteRejection, Rejection},
+    command::{lite::LiteRejection, outcome::Rejection},
     error::LiteError,
 };
 
 /// The status for the client. Returns `Err` for errors that the gateway handles, by trying another
 /// node or reporting an unknown outcome.
-pub fn answer(error: &Error) -> Result<v2::Status, Miss> {
+pub fn for_client(error: &Error) -> Result<v2::Status, Miss> {
     if let Error::NotLeader { leader } = error {
         return Err(Miss::NotLeader { leader: leader.clone() });
     }
@@ -28,7 +30,7 @@ pub fn answer(error: &Error) -> Result<v2::Status, Miss> {
     Ok(of(error))
 }
 
-/// Like [`answer`], but with a status for every error.
+/// Like [`for_client`], but with a status for every error.
 pub fn of(error: &Error) -> v2::Status {
     v2::Status { code: code(error).into(), message: error.to_string() }
 }
@@ -44,18 +46,18 @@ pub fn no_new_message() -> v2::Status {
 }
 
 /// The status of a pull from an illegal offset.
-pub fn misplaced(why: crate::ops::Misplaced) -> v2::Status {
+pub fn misplaced(why: crate::ops::consume::pull::InvalidPullOffset) -> v2::Status {
     v2::Status { code: Code::IllegalOffset.into(), message: why.to_string() }
 }
 
 /// The overall status of a request: that of its entries if they all have the same code.
 pub fn common(entries: &[v2::Status]) -> v2::Status {
-    let told =
+    let make_status =
         |code: Code, message: &str| v2::Status { code: code.into(), message: message.into() };
     match entries {
-        [] => told(Code::InternalServerError, "the request has no entries"),
+        [] => make_status(Code::InternalServerError, "the request has no entries"),
         [first, rest @ ..] if rest.iter().all(|other| other.code == first.code) => first.clone(),
-        _ => told(Code::MultipleResults, "multiple results"),
+        _ => make_status(Code::MultipleResults, "multiple results"),
     }
 }
 
@@ -102,14 +104,14 @@ fn code(error: &Error) -> Code {
     }
 }
 
-fn name_code(word: Word) -> Code {
+fn name_code(word: NameKind) -> Code {
     match word {
-        Word::Topic => Code::IllegalTopic,
-        Word::ConsumerGroup => Code::IllegalConsumerGroup,
-        Word::BrokerName => Code::BadRequest,
-        Word::ClientId => Code::ClientIdRequired,
-        Word::MessageGroup => Code::IllegalMessageGroup,
-        Word::MessageId => Code::IllegalMessageId,
+        NameKind::Topic => Code::IllegalTopic,
+        NameKind::ConsumerGroup => Code::IllegalConsumerGroup,
+        NameKind::BrokerName => Code::BadRequest,
+        NameKind::ClientId => Code::ClientIdRequired,
+        NameKind::MessageGroup => Code::IllegalMessageGroup,
+        NameKind::MessageId => Code::IllegalMessageId,
     }
 }
 
@@ -192,10 +194,10 @@ mod tests {
     use proto::InvalidRecallHandle;
 
     use super::*;
-    use crate::{Fate, error::Bound};
+    use crate::error::{Bound, ErrorOutcome};
 
-    fn told(error: &Error) -> i32 {
-        answer(error).expect("an answer").code
+    fn make_status(error: &Error) -> i32 {
+        for_client(error).expect("an answer").code
     }
 
     #[test]
@@ -231,7 +233,7 @@ mod tests {
             (Error::Message(InvalidMessage::DeliveryTime { ahead: wait, max: wait }), 40012),
         ];
         for (error, code) in cases {
-            assert_eq!(told(&error), code, "{error}");
+            assert_eq!(make_status(&error), code, "{error}");
         }
     }
 
@@ -239,16 +241,16 @@ mod tests {
     fn what_the_gateway_can_mend_is_not_told_to_the_client() {
         let leader = Some("h:1".to_owned());
         let elsewhere = Error::NotLeader { leader: leader.clone() };
-        assert_eq!(answer(&elsewhere), Err(Miss::NotLeader { leader }));
-        assert_eq!(answer(&Error::Stopped), Err(Miss::NotDone));
-        assert_eq!(answer(&Error::Unknown), Err(Miss::Unknown));
+        assert_eq!(for_client(&elsewhere), Err(Miss::NotLeader { leader }));
+        assert_eq!(for_client(&Error::Stopped), Err(Miss::NotDone));
+        assert_eq!(for_client(&Error::Unknown), Err(Miss::Unknown));
     }
 
     #[test]
     fn overload_is_not_done_and_a_lost_proposal_is_unknown() {
-        assert_eq!(Error::Overloaded(Bound::Proposals).fate(), Fate::NotDone);
-        assert_eq!(Error::Unknown.fate(), Fate::Unknown);
-        assert_eq!(Error::StaleHandle.fate(), Fate::Rejected);
+        assert_eq!(Error::Overloaded(Bound::Proposals).outcome(), ErrorOutcome::NotDone);
+        assert_eq!(Error::Unknown.outcome(), ErrorOutcome::Unknown);
+        assert_eq!(Error::StaleHandle.outcome(), ErrorOutcome::Rejected);
     }
 
     #[test]

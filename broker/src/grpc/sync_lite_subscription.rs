@@ -10,13 +10,13 @@ use proto::{
     },
 };
 
-use super::{local::Edge, status};
+use super::{local::GrpcAdapter, status};
 use crate::{
     Error,
-    command::{LiteAction, LiteStart, SyncLite},
+    command::lite::{LiteAction, LiteStart, SyncLite},
 };
 
-impl Edge {
+impl GrpcAdapter {
     pub(super) async fn sync_lite(
         &self,
         caller: &Caller,
@@ -26,7 +26,7 @@ impl Edge {
             async { self.broker.sync_lite(parse(caller, &request)?, caller.deadline).await };
         let status = match outcome.await {
             Ok(()) => status::ok(),
-            Err(error) => status::answer(&error)?,
+            Err(error) => status::for_client(&error)?,
         };
         Ok(SyncLiteSubscriptionResponse { status: Some(status) })
     }

@@ -18,10 +18,10 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
 use super::{
-    admin::{deadline, told},
+    admin::{deadline, to_wire_error},
     sessions::refuse,
 };
-use crate::{Error, command::Rejection, ops::Broker};
+use crate::{Error, command::outcome::Rejection, ops::Broker};
 
 #[derive(Debug)]
 pub(crate) struct UserRecordService(Arc<Broker>);
@@ -62,7 +62,7 @@ impl UserRecords for UserRecordService {
             Err(Error::Rejected(Rejection::StaleVersion { .. })) => {
                 WriteResponse { error: None, conflict: true }
             }
-            Err(error) => WriteResponse { error: Some(told(&error)?), conflict: false },
+            Err(error) => WriteResponse { error: Some(to_wire_error(&error)?), conflict: false },
         }))
     }
 

@@ -9,13 +9,15 @@
 //! a queue are contiguous. Run boundaries depend on how commands were batched, and are not
 //! observable.
 
+pub use crate::compat::kv::consume_queue::*;
+
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut};
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::{Batch, Error, Family, Kv, TopicId, corrupt};
+use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId};
 
 /// Maximum entries per record: 3.5 KiB, about one block of the store.
 pub const RUN_MAX: usize = 128;
@@ -115,7 +117,7 @@ pub(crate) fn delete_all(
 ///
 /// # Errors
 /// The store cannot be read, holds a corrupt record, or no run holds the offset.
-pub fn carry(
+pub fn relocate(
     kv: &dyn Kv,
     batch: &mut Batch,
     (topic, queue): (TopicId, QueueId),
@@ -186,7 +188,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::kv::Memory;
+    use crate::kv::memory::Memory;
 
     fn entry(n: u64) -> Entry {
         let len = u32::try_from(n % 1000).unwrap();
@@ -245,7 +247,7 @@ mod tests {
         let all = [2, 3, 4, 150, 203].map(|n| (QueueOffset(n), LogOffset(9000 + n)));
         let mut left = &all[..];
         while !left.is_empty() {
-            let done = carry(&kv, &mut batch, (TopicId(1), QueueId(2)), left).unwrap();
+            let done = relocate(&kv, &mut batch, (TopicId(1), QueueId(2)), left).unwrap();
             left = &left[done..];
         }
         kv.write(&batch).unwrap();
@@ -257,7 +259,7 @@ mod tests {
         let expected: Vec<_> = expected.into_iter().map(moved).collect();
         assert_eq!(read(&kv, 0).0, expected);
         let beyond = [(QueueOffset(204), LogOffset(1))];
-        assert!(carry(&kv, &mut batch, (TopicId(1), QueueId(2)), &beyond).is_err());
+        assert!(relocate(&kv, &mut batch, (TopicId(1), QueueId(2)), &beyond).is_err());
     }
 
     #[test]

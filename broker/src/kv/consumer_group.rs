@@ -6,13 +6,18 @@
 //! ```
 //! Written by PutGroup, deleted by DeleteGroup.
 
+pub use crate::compat::kv::consumer_group::*;
+
 use std::ops::ControlFlow;
 
 use bytes::{Bytes, BytesMut};
 use proto::ConsumerGroup;
 
-use super::{Batch, ConsumerGroupId, Error, Family, Kv, corrupt, prefix, text};
-use crate::command::{GroupConfig, decode_group_config, encode_group_config};
+use super::{Batch, Error, Family, Kv, corrupt, ids::ConsumerGroupId, prefix, text};
+use crate::command::{
+    GroupConfig,
+    codec::{decode_group_config, encode_group_config},
+};
 
 pub fn put(batch: &mut Batch, id: ConsumerGroupId, name: &ConsumerGroup, config: &GroupConfig) {
     batch.put(Family::State, &key(id), &value(name, config));

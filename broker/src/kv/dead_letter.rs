@@ -7,13 +7,15 @@
 //! Written when a message is dead-lettered, read when it is redriven, and deleted when the dead
 //! letter expires.
 
+pub use crate::compat::kv::dead_letter::*;
+
 use bytes::{Buf, BufMut};
 use proto::{QueueId, QueueOffset};
 
-use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
+use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
 
 /// One entry of a queue.
-pub type Place = (TopicId, QueueId, QueueOffset);
+pub type EntryKey = (TopicId, QueueId, QueueOffset);
 
 /// The original queue entry of a dead letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +27,7 @@ pub struct Origin {
     pub attempts: u32,
 }
 
-pub fn put(batch: &mut Batch, place: Place, origin: &Origin) {
+pub fn put(batch: &mut Batch, place: EntryKey, origin: &Origin) {
     batch.put(Family::State, &key(place), &value(origin));
 }
 
@@ -33,14 +35,14 @@ pub fn put(batch: &mut Batch, place: Place, origin: &Origin) {
 ///
 /// # Errors
 /// The store cannot be read, or the record is corrupt.
-pub fn get(kv: &dyn Kv, place: Place) -> Result<Option<Origin>, Error> {
+pub fn get(kv: &dyn Kv, place: EntryKey) -> Result<Option<Origin>, Error> {
     let key = key(place);
     let Some(value) = kv.get(Family::State, &key)? else { return Ok(None) };
-    let damaged = || corrupt("dead letter", "value has a wrong length", &key);
-    parse_value(&value).ok_or_else(damaged).map(Some)
+    let invalid = || corrupt("dead letter", "value has a wrong length", &key);
+    parse_value(&value).ok_or_else(invalid).map(Some)
 }
 
-pub(super) fn key((topic, queue, offset): Place) -> [u8; 17] {
+pub(super) fn key((topic, queue, offset): EntryKey) -> [u8; 17] {
     let mut key = [prefix::DEAD_LETTER; 17];
     key[1..5].copy_from_slice(&topic.0.to_be_bytes());
     key[5..9].copy_from_slice(&queue.0.to_be_bytes());

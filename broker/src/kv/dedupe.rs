@@ -7,18 +7,20 @@
 //! Recorded sends are numbered consecutively within the broker group. A record holds the sends of
 //! one log entry; old records are trimmed.
 
+pub use crate::compat::kv::dedupe::*;
+
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut};
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::{Batch, Error, Family, Kv, TopicId, corrupt};
+use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId};
 
-const SEEN: usize = 32;
+const ENTRY_BYTES: usize = 32;
 
 /// A send's dedup id and the location of its message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Seen {
+pub struct DedupEntry {
     pub id: u128,
     pub topic: TopicId,
     pub queue: QueueId,
@@ -26,7 +28,7 @@ pub struct Seen {
 }
 
 /// Writes sends of one log entry, the first of which has the number `first`.
-pub fn put(batch: &mut Batch, first: u64, stamp: Timestamp, sends: &[Seen]) {
+pub fn put(batch: &mut Batch, first: u64, stamp: Timestamp, sends: &[DedupEntry]) {
     batch.put(Family::Dedupe, &first.to_be_bytes(), &value(stamp, sends));
 }
 
@@ -38,12 +40,12 @@ pub fn put(batch: &mut Batch, first: u64, stamp: Timestamp, sends: &[Seen]) {
 pub fn load(
     kv: &dyn Kv,
     from: u64,
-    mut visit: impl FnMut(u64, Timestamp, Vec<Seen>),
+    mut visit: impl FnMut(u64, Timestamp, Vec<DedupEntry>),
 ) -> Result<(), Error> {
     kv.scan(Family::Dedupe, &from.to_be_bytes(), &u64::MAX.to_be_bytes(), &mut |key, bytes| {
-        let damaged = |problem| corrupt("dedupe", problem, key);
-        let first = key.try_into().map_err(|_| damaged("key has a wrong length"))?;
-        let (stamp, sends) = parse_value(bytes).ok_or_else(|| damaged("value is not readable"))?;
+        let invalid = |problem| corrupt("dedupe", problem, key);
+        let first = key.try_into().map_err(|_| invalid("key has a wrong length"))?;
+        let (stamp, sends) = parse_value(bytes).ok_or_else(|| invalid("value is not readable"))?;
         visit(u64::from_be_bytes(first), stamp, sends);
         Ok(ControlFlow::Continue(()))
     })
@@ -57,8 +59,8 @@ pub fn trim(kv: &dyn Kv, number: u64) -> Result<(), Error> {
     kv.trim(Family::Dedupe, &number.to_be_bytes())
 }
 
-fn value(stamp: Timestamp, sends: &[Seen]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(8 + sends.len() * SEEN);
+fn value(stamp: Timestamp, sends: &[DedupEntry]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(8 + sends.len() * ENTRY_BYTES);
     out.put_u64(stamp.0);
     for seen in sends {
         out.put_u128(seen.id);
@@ -69,17 +71,17 @@ fn value(stamp: Timestamp, sends: &[Seen]) -> Vec<u8> {
     out
 }
 
-fn parse_value(value: &[u8]) -> Option<(Timestamp, Vec<Seen>)> {
+fn parse_value(value: &[u8]) -> Option<(Timestamp, Vec<DedupEntry>)> {
     let (stamp, sends) = value.split_at_checked(8)?;
-    if !sends.len().is_multiple_of(SEEN) {
+    if !sends.len().is_multiple_of(ENTRY_BYTES) {
         return None;
     }
     let stamp = Timestamp(u64::from_be_bytes(stamp.try_into().ok()?));
-    Some((stamp, sends.chunks_exact(SEEN).map(parse_seen).collect()))
+    Some((stamp, sends.chunks_exact(ENTRY_BYTES).map(parse_entry).collect()))
 }
 
-fn parse_seen(mut bytes: &[u8]) -> Seen {
-    Seen {
+fn parse_entry(mut bytes: &[u8]) -> DedupEntry {
+    DedupEntry {
         id: bytes.get_u128(),
         topic: TopicId(bytes.get_u32()),
         queue: QueueId(bytes.get_u32()),
@@ -93,8 +95,8 @@ mod tests {
 
     use super::*;
 
-    fn seen((id, topic, queue, offset): (u128, u32, u32, u64)) -> Seen {
-        Seen { id, topic: TopicId(topic), queue: QueueId(queue), offset: QueueOffset(offset) }
+    fn seen((id, topic, queue, offset): (u128, u32, u32, u64)) -> DedupEntry {
+        DedupEntry { id, topic: TopicId(topic), queue: QueueId(queue), offset: QueueOffset(offset) }
     }
 
     proptest! {
@@ -107,7 +109,7 @@ mod tests {
 
         #[test]
         fn arbitrary_bytes_do_no_harm(bytes: Vec<u8>) {
-            let readable = bytes.len() >= 8 && (bytes.len() - 8).is_multiple_of(SEEN);
+            let readable = bytes.len() >= 8 && (bytes.len() - 8).is_multiple_of(ENTRY_BYTES);
             prop_assert_eq!(parse_value(&bytes).is_some(), readable);
         }
     }

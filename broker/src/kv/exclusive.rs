@@ -5,19 +5,22 @@
 //! value  end offset 8 | consumer group id 4
 //! ```
 
-use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::{Buf, TryGetError};
 use proto::{QueueId, QueueOffset};
 
-use super::dead_letter::{self, Place};
-use super::{Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt, prefix};
+use super::{
+    Batch, Error, Family, Kv, corrupt,
+    dead_letter::{self, EntryKey},
+    ids::{ConsumerGroupId, TopicId},
+    prefix,
+};
 
 /// The end of each range and its consumer group, by its first message.
-pub(crate) type Ranges = BTreeMap<Place, (QueueOffset, ConsumerGroupId)>;
+pub(crate) type Ranges = BTreeMap<EntryKey, (QueueOffset, ConsumerGroupId)>;
 
-pub(crate) fn put(batch: &mut Batch, first: Place, end: QueueOffset, group: ConsumerGroupId) {
+pub(crate) fn put(batch: &mut Batch, first: EntryKey, end: QueueOffset, group: ConsumerGroupId) {
     batch.put(
         Family::State,
         &key(first),
@@ -25,7 +28,7 @@ pub(crate) fn put(batch: &mut Batch, first: Place, end: QueueOffset, group: Cons
     );
 }
 
-pub(crate) fn delete(batch: &mut Batch, first: Place) {
+pub(crate) fn delete(batch: &mut Batch, first: EntryKey) {
     batch.delete(Family::State, &key(first));
 }
 
@@ -55,7 +58,7 @@ pub(crate) fn load(kv: &dyn Kv) -> Result<Ranges, Error> {
     Ok(ranges)
 }
 
-fn key(first: Place) -> [u8; 17] {
+fn key(first: EntryKey) -> [u8; 17] {
     let mut key = dead_letter::key(first);
     key[0] = prefix::EXCLUSIVE;
     key
@@ -67,7 +70,7 @@ mod tests {
 
     #[test]
     fn golden() {
-        let (kv, mut batch) = (crate::kv::Memory::new(), Batch::default());
+        let (kv, mut batch) = (crate::kv::memory::Memory::new(), Batch::default());
         put(
             &mut batch,
             (TopicId(1), QueueId(2), QueueOffset(3)),

@@ -5,8 +5,7 @@
 //! same record, so one flipped bit could keep a broker from starting. RocksDB detects all other
 //! manifest corruption itself.
 
-use std::fs;
-use std::path::Path;
+use std::{fs, path::Path};
 
 use super::Error;
 
@@ -16,7 +15,7 @@ const HEADER: usize = 7;
 /// Valid record types: a full record, or its first, middle or last fragment.
 const TYPES: std::ops::RangeInclusive<u8> = 1..=4;
 /// The record type of preallocated space.
-const NOTHING: u8 = 0;
+const ZERO_TYPE: u8 = 0;
 
 /// Checks the manifest of the store in this directory, if there is one.
 ///
@@ -36,7 +35,7 @@ pub(super) fn check(directory: &Path) -> Result<(), Error> {
 fn has_known_types(mut block: &[u8]) -> bool {
     while let Some((header, rest)) = block.split_first_chunk::<HEADER>() {
         let [.., low, high, kind] = *header;
-        if kind == NOTHING {
+        if kind == ZERO_TYPE {
             return true;
         }
         if !TYPES.contains(&kind) {

@@ -4,9 +4,15 @@
 //! with such a key must be added to the matching list, or its records leak: ids are never reused,
 //! so nothing would read them again.
 
+pub use crate::compat::kv::forget::*;
+
 use proto::{QueueId, QueueOffset};
 
-use super::{Batch, ConsumerGroupId, Family, TopicId, consume_queue, dead_letter, prefix, retry};
+use super::{
+    Batch, Family, consume_queue, dead_letter,
+    ids::{ConsumerGroupId, TopicId},
+    prefix, retry,
+};
 
 /// Keys `prefix | topic id 4 ..`.
 const BY_TOPIC: [u8; 13] = [
@@ -19,7 +25,7 @@ const BY_TOPIC: [u8; 13] = [
     prefix::EXCLUSIVE,
     prefix::TOPIC,
     prefix::QUEUE_HEAD,
-    prefix::TOPIC_STANDING,
+    prefix::TOPIC_METADATA,
     prefix::DEAD_LETTER,
     prefix::REDRIVE,
     prefix::RETAINED,
@@ -33,7 +39,7 @@ const BY_GROUP: [u8; 8] = [
     prefix::PROGRESS,
     prefix::IN_FLIGHT,
     prefix::RESET,
-    prefix::GROUP_STANDING,
+    prefix::GROUP_METADATA,
 ];
 /// Keys `prefix | consumer group id 4 | topic id 4 ..`.
 const BY_SUBSCRIPTION: [u8; 4] =
@@ -107,7 +113,7 @@ fn after(front: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Kv, Memory};
+    use crate::kv::{Kv, memory::Memory};
 
     #[test]
     fn only_what_begins_so_goes() {

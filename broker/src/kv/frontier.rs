@@ -6,6 +6,8 @@
 //!        | dedupe: next 8, digest 8 | keys: next 8, sealed 8, blocks 8
 //! ```
 
+pub use crate::compat::kv::frontier::*;
+
 use bytes::{Buf, BufMut, TryGetError};
 use commitlog::position::{LogId, LogIndex, Term};
 use proto::Timestamp;

@@ -1,11 +1,21 @@
 //! Golden bytes of lite topics, attributes, queue locks, key summaries and the membership. Released
 //! stores hold them, so they never change.
 
-use proto::lite::{GroupAttributes, TopicAttributes};
-use proto::{Queue, QueueId, QueueOffset, Timestamp};
+use std::ops::ControlFlow;
 
-use super::*;
-use crate::command::Attributes;
+use proto::{
+    Queue, QueueId, QueueOffset, Timestamp,
+    lite::{GroupAttributes, TopicAttributes},
+};
+
+use super::{
+    Batch, Family, Kv,
+    ids::{ConsumerGroupId, TopicId},
+    key_summary, lite, membership,
+    memory::Memory,
+    queue_head, queue_lock,
+};
+use crate::command::lite::Attributes;
 
 /// Checks that `write` stores exactly these records, each `KEY = VALUE`, and returns the store.
 fn stored(family: Family, write: impl FnOnce(&mut Batch), expected: &[&str]) -> Memory {
@@ -14,7 +24,7 @@ fn stored(family: Family, write: impl FnOnce(&mut Batch), expected: &[&str]) -> 
     store.write(&batch).unwrap();
     let mut found = Vec::new();
     let mut visit = |key: &[u8], value: &[u8]| {
-        found.push(format!("{}={}", Hex(key.to_vec()), Hex(value.to_vec())));
+        found.push(format!("{}={}", hex::encode(key), hex::encode(value)));
         Ok(ControlFlow::Continue(()))
     };
     store.scan(family, &[], &[u8::MAX], &mut visit).unwrap();

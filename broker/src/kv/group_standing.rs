@@ -7,20 +7,22 @@
 //! One per consumer group. `born` is the id of the command that created it: deliveries with a lower
 //! id belong to an earlier group of the same name.
 
+pub use crate::compat::kv::group_standing::*;
+
 use std::ops::ControlFlow;
 
-use super::{Batch, ConsumerGroupId, Error, Family, Kv, corrupt, prefix};
+use super::{Batch, Error, Family, Kv, corrupt, ids::ConsumerGroupId, prefix};
 
 /// Consumer group metadata that is not part of its settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct GroupStanding {
+pub struct GroupMetadata {
     pub born: u64,
     /// Whether the group may receive messages.
     pub enabled: bool,
 }
 
-pub fn put(batch: &mut Batch, group: ConsumerGroupId, standing: &GroupStanding) {
-    batch.put(Family::State, &key(group), &value(standing));
+pub fn put(batch: &mut Batch, group: ConsumerGroupId, metadata: &GroupMetadata) {
+    batch.put(Family::State, &key(group), &value(metadata));
 }
 
 /// Visits the metadata of every consumer group, by id.
@@ -29,20 +31,20 @@ pub fn put(batch: &mut Batch, group: ConsumerGroupId, standing: &GroupStanding) 
 /// The store cannot be read, holds a corrupt record, or `visit` failed.
 pub fn load(
     kv: &dyn Kv,
-    mut visit: impl FnMut(ConsumerGroupId, GroupStanding) -> Result<(), &'static str>,
+    mut visit: impl FnMut(ConsumerGroupId, GroupMetadata) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
-    let range = ([prefix::GROUP_STANDING], [prefix::GROUP_STANDING + 1]);
+    let range = ([prefix::GROUP_METADATA], [prefix::GROUP_METADATA + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {
-        let damaged = |problem| corrupt("consumer group standing", problem, key);
-        let group = parse_key(key).ok_or_else(|| damaged("key has a wrong length"))?;
-        let standing = parse_value(bytes).ok_or_else(|| damaged("value is not readable"))?;
-        visit(group, standing).map_err(damaged)?;
+        let invalid = |problem| corrupt("consumer group standing", problem, key);
+        let group = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
+        let metadata = parse_value(bytes).ok_or_else(|| invalid("value is not readable"))?;
+        visit(group, metadata).map_err(invalid)?;
         Ok(ControlFlow::Continue(()))
     })
 }
 
 fn key(group: ConsumerGroupId) -> [u8; 5] {
-    let mut key = [prefix::GROUP_STANDING; 5];
+    let mut key = [prefix::GROUP_METADATA; 5];
     key[1..].copy_from_slice(&group.0.to_be_bytes());
     key
 }
@@ -51,18 +53,18 @@ fn parse_key(key: &[u8]) -> Option<ConsumerGroupId> {
     Some(ConsumerGroupId(u32::from_be_bytes(key.get(1..)?.try_into().ok()?)))
 }
 
-fn value(standing: &GroupStanding) -> [u8; 9] {
+fn value(metadata: &GroupMetadata) -> [u8; 9] {
     let mut value = [0; 9];
-    value[..8].copy_from_slice(&standing.born.to_be_bytes());
-    value[8] = standing.enabled.into();
+    value[..8].copy_from_slice(&metadata.born.to_be_bytes());
+    value[8] = metadata.enabled.into();
     value
 }
 
-fn parse_value(value: &[u8]) -> Option<GroupStanding> {
+fn parse_value(value: &[u8]) -> Option<GroupMetadata> {
     let (born, enabled) = value.split_at_checked(8)?;
     let born = u64::from_be_bytes(born.try_into().ok()?);
     match enabled {
-        [flag @ (0 | 1)] => Some(GroupStanding { born, enabled: *flag == 1 }),
+        [flag @ (0 | 1)] => Some(GroupMetadata { born, enabled: *flag == 1 }),
         _ => None,
     }
 }
@@ -76,8 +78,8 @@ mod tests {
     proptest! {
         #[test]
         fn a_standing_survives_the_store(id: u32, born: u64, enabled: bool) {
-            let standing = GroupStanding { born, enabled };
-            prop_assert_eq!(parse_value(&value(&standing)), Some(standing));
+            let metadata = GroupMetadata { born, enabled };
+            prop_assert_eq!(parse_value(&value(&metadata)), Some(metadata));
             prop_assert_eq!(parse_key(&key(ConsumerGroupId(id))), Some(ConsumerGroupId(id)));
         }
 
@@ -90,7 +92,7 @@ mod tests {
     #[test]
     fn golden() {
         assert_eq!(key(ConsumerGroupId(258)), [0x31, 0, 0, 1, 2]);
-        let standing = GroupStanding { born: 1, enabled: true };
-        assert_eq!(value(&standing), [0, 0, 0, 0, 0, 0, 0, 1, 1]);
+        let metadata = GroupMetadata { born: 1, enabled: true };
+        assert_eq!(value(&metadata), [0, 0, 0, 0, 0, 0, 0, 1, 1]);
     }
 }

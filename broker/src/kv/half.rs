@@ -8,13 +8,15 @@
 //! Written by AppendHalf, rewritten by CheckTransactions and ParkTransactions, deleted by
 //! EndTransaction.
 
+pub use crate::compat::kv::half::*;
+
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut, TryGetError};
 use commitlog::position::LogOffset;
 use proto::{ClientId, QueueId, Timestamp};
 
-use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
+use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
 
 /// The stored message of an unresolved transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,10 +58,10 @@ pub fn load(
 ) -> Result<(), Error> {
     let range = ([prefix::HALF], [prefix::HALF + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
-        let damaged = |problem| corrupt("half message", problem, key);
-        let transaction = parse_key(key).ok_or_else(|| damaged("key has a wrong length"))?;
-        let half = parse_value(value).map_err(damaged)?;
-        visit(transaction, half).map_err(damaged)?;
+        let invalid = |problem| corrupt("half message", problem, key);
+        let transaction = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
+        let half = parse_value(value).map_err(invalid)?;
+        visit(transaction, half).map_err(invalid)?;
         Ok(ControlFlow::Continue(()))
     })
 }

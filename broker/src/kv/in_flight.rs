@@ -9,17 +9,23 @@
 //! From feature level 2 on, one record can cover several messages of a page of 64 offsets. The mask
 //! lists them, and the key holds the last one's offset.
 
+pub use crate::compat::kv::in_flight::*;
+
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut};
 use proto::{ClientId, QueueId, QueueOffset, Timestamp};
 
-use super::offset_page::Page;
-use super::{Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt, prefix};
+use super::{
+    Batch, Error, Family, Kv, corrupt,
+    ids::{ConsumerGroupId, TopicId},
+    offset_page::Page,
+    prefix,
+};
 
 /// Identifies an in-flight message of a consumer group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct InFlightKey {
     pub group: ConsumerGroupId,
     pub topic: TopicId,
     pub queue: QueueId,
@@ -73,20 +79,20 @@ impl Delivery {
 
     /// Whether the delivery may not have reached its client: it is auto-renewed, was made before
     /// `trusted_since`, and has never been renewed.
-    pub fn is_doubtful(&self, trusted_since: Timestamp) -> bool {
+    pub fn is_unconfirmed(&self, trusted_since: Timestamp) -> bool {
         let first_end = self.since.plus(proto::limits::AUTO_RENEW_INVISIBLE);
         self.auto_renew && self.since < trusted_since && self.due <= first_end
     }
 }
 
-pub fn put(batch: &mut Batch, place: &Place, delivery: &Delivery, client: &ClientId) {
+pub fn put(batch: &mut Batch, place: &InFlightKey, delivery: &Delivery, client: &ClientId) {
     put_record(batch, place, Page::locate(place.offset).1, delivery, client);
 }
 
 /// Writes one record for the offsets in `mask`, of which `last` is the last.
 pub(crate) fn put_record(
     batch: &mut Batch,
-    last: &Place,
+    last: &InFlightKey,
     mask: u64,
     delivery: &Delivery,
     client: &ClientId,
@@ -95,7 +101,7 @@ pub(crate) fn put_record(
     batch.put(Family::State, &key(last), &value(delivery, mask, client.as_str()));
 }
 
-pub fn delete(batch: &mut Batch, place: &Place) {
+pub fn delete(batch: &mut Batch, place: &InFlightKey) {
     batch.delete(Family::State, &key(place));
 }
 
@@ -105,36 +111,37 @@ pub fn delete(batch: &mut Batch, place: &Place) {
 /// The store cannot be read, holds a corrupt record, or `visit` failed.
 pub fn load(
     kv: &dyn Kv,
-    mut visit: impl FnMut(Place, Delivery, ClientId) -> Result<(), &'static str>,
+    mut visit: impl FnMut(InFlightKey, Delivery, ClientId) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
     load_records(kv, |last, mask, delivery, client| {
         let mut offsets = Page::locate(last.offset).0.offsets(mask);
-        offsets.try_for_each(|offset| visit(Place { offset, ..last }, delivery, client.clone()))
+        offsets
+            .try_for_each(|offset| visit(InFlightKey { offset, ..last }, delivery, client.clone()))
     })
 }
 
 /// Visits every record: its last message, its mask, its delivery and its client.
 pub(crate) fn load_records(
     kv: &dyn Kv,
-    mut visit: impl FnMut(Place, u64, Delivery, ClientId) -> Result<(), &'static str>,
+    mut visit: impl FnMut(InFlightKey, u64, Delivery, ClientId) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
     let range = ([prefix::IN_FLIGHT], [prefix::IN_FLIGHT + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {
-        let damaged = |problem| corrupt("in-flight", problem, key);
-        let place = parse_key(key).ok_or_else(|| damaged("key has a wrong length"))?;
+        let invalid = |problem| corrupt("in-flight", problem, key);
+        let place = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
         let (delivery, mask, client) =
-            parse_value(bytes).ok_or_else(|| damaged("value is not readable"))?;
+            parse_value(bytes).ok_or_else(|| invalid("value is not readable"))?;
         let last = Page::locate(place.offset).1;
         let mask = mask.unwrap_or(last);
         if mask.leading_zeros() != last.leading_zeros() {
-            return Err(damaged("the key is not the last offset of the mask"));
+            return Err(invalid("the key is not the last offset of the mask"));
         }
-        visit(place, mask, delivery, client).map_err(damaged)?;
+        visit(place, mask, delivery, client).map_err(invalid)?;
         Ok(ControlFlow::Continue(()))
     })
 }
 
-fn key(place: &Place) -> [u8; 21] {
+fn key(place: &InFlightKey) -> [u8; 21] {
     let mut key = [prefix::IN_FLIGHT; 21];
     key[1..5].copy_from_slice(&place.group.0.to_be_bytes());
     key[5..9].copy_from_slice(&place.topic.0.to_be_bytes());
@@ -143,10 +150,10 @@ fn key(place: &Place) -> [u8; 21] {
     key
 }
 
-fn parse_key(key: &[u8]) -> Option<Place> {
+fn parse_key(key: &[u8]) -> Option<InFlightKey> {
     let key: &[u8; 21] = key.try_into().ok()?;
     let mut rest = &key[1..];
-    Some(Place {
+    Some(InFlightKey {
         group: ConsumerGroupId(rest.get_u32()),
         topic: TopicId(rest.get_u32()),
         queue: QueueId(rest.get_u32()),
@@ -231,7 +238,7 @@ mod tests {
             place: (u32, u32, u32, u64), n: [u64; 3], attempt: u32, auto_renew: bool,
             client in "[a-z0-9@.-]{1,60}", ordered: Option<(u64, Option<u64>)>, mask: Option<u64>,
         ) {
-            let place = Place {
+            let place = InFlightKey {
                 group: ConsumerGroupId(place.0),
                 topic: TopicId(place.1),
                 queue: QueueId(place.2),
@@ -253,7 +260,7 @@ mod tests {
 
     #[test]
     fn golden() {
-        let place = Place {
+        let place = InFlightKey {
             group: ConsumerGroupId(1),
             topic: TopicId(2),
             queue: QueueId(3),

@@ -6,20 +6,22 @@
 //! ```
 //! Keys are numbered consecutively within the broker group. Inserting them into a sorted index one
 //! by one would be the most expensive part of an append, so they are buffered here and sorted per
-//! block; see [`super::message_key`]. Records that sealed blocks cover are trimmed.
+//! block; see `message_key`. Records that sealed blocks cover are trimmed.
+
+pub use crate::compat::kv::key_log::*;
 
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut};
 use proto::{QueueId, QueueOffset};
 
-use super::{Batch, Error, Family, Kv, TopicId, corrupt};
+use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId};
 
-const KEYED: usize = 24;
+const ENTRY_BYTES: usize = 24;
 
 /// A key index entry: a key hash and its message's location. Sorts by topic, then hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Keyed {
+pub struct KeyIndexEntry {
     pub topic: TopicId,
     pub hash: u64,
     pub queue: QueueId,
@@ -27,7 +29,7 @@ pub struct Keyed {
 }
 
 /// Writes keys, the first of which has the number `first`.
-pub fn put(batch: &mut Batch, first: u64, keys: &[Keyed]) {
+pub fn put(batch: &mut Batch, first: u64, keys: &[KeyIndexEntry]) {
     batch.put(Family::KeyLog, &first.to_be_bytes(), &value(keys));
 }
 
@@ -35,7 +37,7 @@ pub fn put(batch: &mut Batch, first: u64, keys: &[Keyed]) {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv, from: u64) -> Result<Vec<Keyed>, Error> {
+pub fn load(kv: &dyn Kv, from: u64) -> Result<Vec<KeyIndexEntry>, Error> {
     let mut keys = Vec::new();
     kv.scan(Family::KeyLog, &from.to_be_bytes(), &u64::MAX.to_be_bytes(), &mut |key, bytes| {
         let more = parse_value(bytes)
@@ -54,8 +56,8 @@ pub fn trim(kv: &dyn Kv, number: u64) -> Result<(), Error> {
     kv.trim(Family::KeyLog, &number.to_be_bytes())
 }
 
-fn value(keys: &[Keyed]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(keys.len() * KEYED);
+fn value(keys: &[KeyIndexEntry]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(keys.len() * ENTRY_BYTES);
     for key in keys {
         out.put_u32(key.topic.0);
         out.put_u64(key.hash);
@@ -65,11 +67,11 @@ fn value(keys: &[Keyed]) -> Vec<u8> {
     out
 }
 
-fn parse_value(value: &[u8]) -> Option<impl Iterator<Item = Keyed>> {
-    if !value.len().is_multiple_of(KEYED) {
+fn parse_value(value: &[u8]) -> Option<impl Iterator<Item = KeyIndexEntry>> {
+    if !value.len().is_multiple_of(ENTRY_BYTES) {
         return None;
     }
-    Some(value.chunks_exact(KEYED).map(|mut bytes| Keyed {
+    Some(value.chunks_exact(ENTRY_BYTES).map(|mut bytes| KeyIndexEntry {
         topic: TopicId(bytes.get_u32()),
         hash: bytes.get_u64(),
         queue: QueueId(bytes.get_u32()),
@@ -83,8 +85,13 @@ mod tests {
 
     use super::*;
 
-    fn keyed((topic, hash, queue, offset): (u32, u64, u32, u64)) -> Keyed {
-        Keyed { topic: TopicId(topic), hash, queue: QueueId(queue), offset: QueueOffset(offset) }
+    fn keyed((topic, hash, queue, offset): (u32, u64, u32, u64)) -> KeyIndexEntry {
+        KeyIndexEntry {
+            topic: TopicId(topic),
+            hash,
+            queue: QueueId(queue),
+            offset: QueueOffset(offset),
+        }
     }
 
     proptest! {

@@ -11,8 +11,11 @@ use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut};
 
-use super::message_key::{self, SUMMARY_TOPIC};
-use super::{Batch, Error, Family, Kv, TopicId};
+use super::{
+    Batch, Error, Family, Kv,
+    ids::TopicId,
+    message_key::{self, SUMMARY_TOPIC},
+};
 
 /// Blocks that one summary covers.
 pub(crate) const RUN: u32 = 32;

@@ -6,6 +6,8 @@
 //! ```
 //! A missing record means level 1.
 
+pub use crate::compat::kv::level::*;
+
 use super::{Batch, Error, Family, Kv, corrupt, prefix};
 
 const KEY: [u8; 1] = [prefix::LEVEL];
@@ -15,24 +17,24 @@ pub fn put(batch: &mut Batch, level: u32) {
     batch.put(Family::State, &KEY, &level.to_be_bytes());
 }
 
-/// Loads the feature level, and checks that it is at most `understood`.
+/// Loads the feature level, and checks that it is at most `supported_level`.
 ///
 /// # Errors
 /// `Level` if it is higher. Also fails if the store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv, understood: u32) -> Result<u32, Error> {
+pub fn load(kv: &dyn Kv, supported_level: u32) -> Result<u32, Error> {
     let Some(value) = kv.get(Family::State, &KEY)? else { return Ok(FIRST) };
-    let damaged = |_| corrupt("level", "value has a wrong length", &KEY);
-    let found = u32::from_be_bytes(value.as_slice().try_into().map_err(damaged)?);
-    match found <= understood {
+    let invalid = |_| corrupt("level", "value has a wrong length", &KEY);
+    let found = u32::from_be_bytes(value.as_slice().try_into().map_err(invalid)?);
+    match found <= supported_level {
         true => Ok(found),
-        false => Err(Error::Level { found, supported: understood }),
+        false => Err(Error::Level { found, supported: supported_level }),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::Memory;
+    use crate::kv::memory::Memory;
 
     #[test]
     fn a_level_survives_and_a_newer_one_is_refused() {

@@ -13,9 +13,17 @@ use std::ops::ControlFlow;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use proto::{ClientId, QueueId, QueueOffset, Timestamp, lite::LiteTopic};
 
-use super::queue_head::QueueHead;
-use super::{Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt, prefix, text};
-use crate::command::{Attributes, decode_attributes, encode_attributes};
+use super::{
+    Batch, Error, Family, Kv, corrupt,
+    ids::{ConsumerGroupId, TopicId},
+    prefix,
+    queue_head::QueueHead,
+    text,
+};
+use crate::command::{
+    codec::lite::{decode_attributes, encode_attributes},
+    lite::Attributes,
+};
 
 /// A lite topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,7 +43,8 @@ impl LiteQueue {
     }
 }
 
-type Parsed = Result<(), &'static str>;
+pub(crate) type Parsed = Result<(), &'static str>;
+
 const SHORT: &str = "the record is truncated";
 
 pub(crate) fn put_queue(batch: &mut Batch, topic: TopicId, queue: QueueId, lite: &LiteQueue) {
@@ -138,7 +147,7 @@ fn load(
         let mut rest = &key[1..];
         let id = rest.try_get_u32().map_err(|_| SHORT);
         let parsed = id.and_then(|id| visit(id, rest, value));
-        parsed.map_err(|problem| corrupt(super::kind(Family::State, key), problem, key))?;
+        parsed.map_err(|problem| corrupt(super::prefix::kind(Family::State, key), problem, key))?;
         Ok(ControlFlow::Continue(()))
     })
 }

@@ -7,6 +7,8 @@
 //! `set` is 0 if the override was removed. The version is kept, so that a delayed call cannot
 //! restore the value. Written by PutLiveSetting.
 
+pub use crate::compat::kv::live_setting::*;
+
 use std::ops::ControlFlow;
 
 use super::{Batch, Error, Family, Kv, corrupt, prefix};
@@ -30,9 +32,9 @@ pub fn put(batch: &mut Batch, key: &str, setting: &LiveSetting) {
 pub fn load(kv: &dyn Kv, mut visit: impl FnMut(String, LiveSetting)) -> Result<(), Error> {
     let range = ([prefix::LIVE_SETTING], [prefix::LIVE_SETTING + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
-        let damaged = |problem| corrupt("live setting", problem, key);
-        let name = parse_key(key).ok_or_else(|| damaged("key is not readable"))?;
-        let setting = parse_value(value).ok_or_else(|| damaged("value is not readable"))?;
+        let invalid = |problem| corrupt("live setting", problem, key);
+        let name = parse_key(key).ok_or_else(|| invalid("key is not readable"))?;
+        let setting = parse_value(value).ok_or_else(|| invalid("value is not readable"))?;
         visit(name, setting);
         Ok(ControlFlow::Continue(()))
     })

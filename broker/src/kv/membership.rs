@@ -5,6 +5,8 @@
 //! value  opaque
 //! ```
 
+pub use crate::compat::kv::membership::*;
+
 use bytes::Bytes;
 
 use super::{Batch, Error, Family, Kv, prefix};

@@ -1,14 +1,16 @@
 //! An in-memory key-value store, for simulation and tests.
 
-use std::collections::BTreeMap;
-use std::io::Write as _;
-use std::ops::Bound;
-use std::path::Path;
-use std::sync::{Mutex, MutexGuard};
+use std::{
+    collections::BTreeMap,
+    io::Write as _,
+    ops::Bound,
+    path::Path,
+    sync::{Mutex, MutexGuard},
+};
 
 use bytes::{Buf as _, BufMut as _, TryGetError};
 
-use super::{Batch, Durable, Edit, Error, Family, Kv, Look, Visit};
+use super::{Batch, CheckpointVisitor, Durable, Edit, Error, Family, Kv, ScanVisitor};
 
 type Records = [BTreeMap<Vec<u8>, Vec<u8>>; Family::ALL.len()];
 
@@ -61,7 +63,7 @@ impl Kv for Memory {
         family: Family,
         from: &[u8],
         below: &[u8],
-        visit: &mut Visit<'_>,
+        visit: &mut ScanVisitor<'_>,
     ) -> Result<(), Error> {
         if from >= below {
             return Ok(());
@@ -107,20 +109,25 @@ impl Kv for Memory {
         Ok((0, None))
     }
 
-    fn checkpoint(&self, into: &Path, look: &mut Look<'_>) -> Result<(), Error> {
+    fn checkpoint(
+        &self,
+        into: &Path,
+        visit_checkpoint: &mut CheckpointVisitor<'_>,
+    ) -> Result<(), Error> {
         self.flush(Durable::Now)?;
         let copy = self.crashed();
-        let path = into.join(COPY);
-        let io = |action| move |source| Error::Io { action, path: into.join(COPY), source };
+        let path = into.join(CHECKPOINT_FILE);
+        let io =
+            |action| move |source| Error::Io { action, path: into.join(CHECKPOINT_FILE), source };
         std::fs::create_dir(into).map_err(io("create the directory of"))?;
         let mut file = std::fs::File::create(path).map_err(io("create"))?;
         file.write_all(&encode(&copy.lock().durable)).map_err(io("write"))?;
         file.sync_all().map_err(io("sync"))?;
-        look(&copy)
+        visit_checkpoint(&copy)
     }
 
     fn restore(&self, from: &Path) -> Result<(), Error> {
-        let path = from.join(COPY);
+        let path = from.join(CHECKPOINT_FILE);
         let bytes = std::fs::read(&path).map_err(|source| Error::Io {
             action: "read",
             path: path.clone(),
@@ -134,7 +141,7 @@ impl Kv for Memory {
 }
 
 /// Name of a checkpoint's only file.
-const COPY: &str = "records";
+const CHECKPOINT_FILE: &str = "records";
 
 /// `family 1 | key length 4 | value length 4 | key | value`, for each record.
 fn encode(records: &Records) -> Vec<u8> {

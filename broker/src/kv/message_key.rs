@@ -9,14 +9,17 @@
 //! block is rewritten or deleted when most of its messages have expired. A query reads the blocks
 //! that their summaries (`key_summary`) do not rule out.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
+pub use crate::compat::kv::message_key::*;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 
 use bytes::{Buf, BufMut};
 use proto::{QueueId, QueueOffset};
 
-use super::key_log::Keyed;
-use super::{Batch, Error, Family, Kv, TopicId, corrupt};
+use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, key_log::KeyIndexEntry};
 
 /// Keys in one record: 2.5 KiB.
 pub const CHUNK_MAX: usize = 128;
@@ -31,7 +34,7 @@ const RECORD: &str = "message key";
 ///
 /// # Panics
 /// `keys` are not sorted.
-pub fn put(batch: &mut Batch, block: u64, keys: &[Keyed]) {
+pub fn put(batch: &mut Batch, block: u64, keys: &[KeyIndexEntry]) {
     assert!(keys.is_sorted(), "a block of keys is sorted");
     let chunks = keys.chunk_by(|a, b| a.topic == b.topic).flat_map(|t| t.chunks(CHUNK_MAX));
     for (number, chunk) in chunks.enumerate() {
@@ -81,7 +84,7 @@ pub(crate) fn blocks_and_summaries(kv: &dyn Kv) -> Result<BTreeMap<u64, bool>, E
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv, block: u64) -> Result<Vec<Keyed>, Error> {
+pub fn load(kv: &dyn Kv, block: u64) -> Result<Vec<KeyIndexEntry>, Error> {
     let (from, below) = (key(block, TopicId(0), 0, 0), key(block + 1, TopicId(0), 0, 0));
     let mut keys = Vec::new();
     kv.scan(Family::Keys, &from, &below, &mut |key, value| {
@@ -89,7 +92,7 @@ pub fn load(kv: &dyn Kv, block: u64) -> Result<Vec<Keyed>, Error> {
         if !value.len().is_multiple_of(ENTRY) {
             return Err(corrupt(RECORD, "value has a wrong length", key));
         }
-        keys.extend(value.chunks_exact(ENTRY).map(|mut entry| Keyed {
+        keys.extend(value.chunks_exact(ENTRY).map(|mut entry| KeyIndexEntry {
             topic,
             hash: entry.get_u64(),
             queue: QueueId(entry.get_u32()),
@@ -154,7 +157,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::kv::Memory;
+    use crate::kv::memory::Memory;
 
     proptest! {
         /// Uses few distinct hashes, so that equal ones span chunks.
@@ -165,7 +168,7 @@ mod tests {
             let mut keys: Vec<_> = keys
                 .into_iter()
                 .zip(0..)
-                .map(|((topic, hash), offset)| Keyed {
+                .map(|((topic, hash), offset)| KeyIndexEntry {
                     topic: TopicId(topic),
                     hash: hash.wrapping_sub(1),
                     queue: QueueId(1),
@@ -202,7 +205,8 @@ mod tests {
     #[test]
     fn golden() {
         let mut batch = Batch::default();
-        let keyed = Keyed { topic: TopicId(2), hash: 3, queue: QueueId(4), offset: QueueOffset(5) };
+        let keyed =
+            KeyIndexEntry { topic: TopicId(2), hash: 3, queue: QueueId(4), offset: QueueOffset(5) };
         put(&mut batch, 1, &[keyed]);
         let (family, edit) = batch.changes().next().unwrap();
         let crate::kv::Edit::Put { key, value } = edit else { panic!("{edit:?}") };

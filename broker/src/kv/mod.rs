@@ -2,16 +2,16 @@
 //!
 //! The log is the source of truth: everything here can be rebuilt from a checkpoint and the log
 //! after it. The changes of one call of `apply` are written as one [`Batch`], together with the
-//! [`Frontier`] that names the last applied entry. After a crash the store therefore reflects some
+//! `Frontier` that names the last applied entry. After a crash the store therefore reflects some
 //! applied entry, and the log is replayed from there.
 //!
 //! | family | records |
 //! |---|---|
-//! | [`Family::State`] | [`frontier`], [`membership`], [`topic`], [`consumer_group`], [`queue_head`], [`progress`], [`in_flight`], [`dead_letter`], [`redrive`], [`timer`], [`timer_counts`], [`recalled`], [`reset`], [`half`], [`resolution`], [`retained`], [`setting`], [`level`] |
-//! | [`Family::Queue`] | [`consume_queue`] |
-//! | [`Family::Dedupe`] | [`dedupe`] |
-//! | [`Family::KeyLog`] | [`key_log`] |
-//! | [`Family::Keys`] | [`message_key`], `key_summary` |
+//! | [`Family::State`] | `frontier`, `membership`, `topic`, `consumer_group`, `queue_head`, `progress`, `in_flight`, `dead_letter`, `redrive`, `timer`, `timer_counts`, `recalled`, `reset`, `half`, `resolution`, `retained`, `setting`, `level` |
+//! | [`Family::Queue`] | `consume_queue` |
+//! | [`Family::Dedupe`] | `dedupe` |
+//! | [`Family::KeyLog`] | `key_log` |
+//! | [`Family::Keys`] | `message_key`, `key_summary` |
 //!
 //! `docs/protocol/keys.md` shows the record layouts. Integers must stay big-endian, so that keys
 //! sort numerically.
@@ -28,7 +28,7 @@ pub mod frontier;
 mod golden_test;
 pub mod group_standing;
 pub mod half;
-mod ids;
+pub(crate) mod ids;
 pub mod in_flight;
 pub mod key_log;
 pub(crate) mod key_summary;
@@ -36,11 +36,11 @@ pub mod level;
 pub(crate) mod lite;
 pub mod live_setting;
 pub mod membership;
-mod memory;
+pub(crate) mod memory;
 pub mod message_key;
 pub mod next_ids;
 pub(crate) mod offset_page;
-mod prefix;
+pub(crate) mod prefix;
 pub mod progress;
 pub(crate) mod queue_config;
 pub mod queue_head;
@@ -53,7 +53,7 @@ pub mod resolution;
 pub(crate) mod restore_point;
 pub mod retained;
 pub(crate) mod retry;
-mod rocks;
+pub(crate) mod rocks;
 pub mod setting;
 pub(crate) mod subscription;
 mod text;
@@ -63,19 +63,17 @@ pub mod topic;
 pub mod topic_standing;
 pub(crate) mod user;
 
-use std::fmt;
-use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+pub use crate::compat::kv::*;
 
-pub use frontier::Frontier;
-pub use ids::{ConsumerGroupId, TopicId};
-pub use memory::Memory;
-pub use prefix::kind;
-pub use rocks::{Rocks, RocksConfig};
+use std::{
+    fmt,
+    ops::ControlFlow,
+    path::{Path, PathBuf},
+};
 
 /// An ordered key-value store with named families.
 ///
-/// Two implementations: [`Rocks`] on a disk, [`Memory`] for simulation.
+/// Two implementations: `Rocks` on a disk, `Memory` for simulation.
 pub trait Kv: fmt::Debug + Send + Sync + 'static {
     /// The value of `key`, as of the last [`Kv::write`].
     ///
@@ -92,7 +90,7 @@ pub trait Kv: fmt::Debug + Send + Sync + 'static {
         family: Family,
         from: &[u8],
         below: &[u8],
-        visit: &mut Visit<'_>,
+        visit: &mut ScanVisitor<'_>,
     ) -> Result<(), Error>;
 
     /// Applies the batch atomically. It is visible on return, and durable after the next
@@ -122,12 +120,16 @@ pub trait Kv: fmt::Debug + Send + Sync + 'static {
     fn trim(&self, family: Family, key: &[u8]) -> Result<(), Error>;
 
     /// Creates the directory `into` and writes a durable checkpoint there: a prefix of the batches,
-    /// including all written before the call. Calls `look` with the checkpoint's contents. Does not
+    /// including all written before the call. Calls `visit_checkpoint` with the checkpoint's contents. Does not
     /// block writes.
     ///
     /// # Errors
-    /// The checkpoint cannot be written or read, or `look` failed. The store itself is unaffected.
-    fn checkpoint(&self, into: &Path, look: &mut Look<'_>) -> Result<(), Error>;
+    /// The checkpoint cannot be written or read, or `visit_checkpoint` failed. The store itself is unaffected.
+    fn checkpoint(
+        &self,
+        into: &Path,
+        visit_checkpoint: &mut CheckpointVisitor<'_>,
+    ) -> Result<(), Error>;
 
     /// Reads about `bytes` bytes of `family` from the key `from` on, and verifies their checksums
     /// on disk. Returns the number of bytes read, and the key to resume from if there is more.
@@ -150,10 +152,10 @@ pub trait Kv: fmt::Debug + Send + Sync + 'static {
 }
 
 /// A scan callback: receives a key and a value, and returns whether to continue.
-pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, Error> + 'a;
+pub type ScanVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, Error> + 'a;
 
 /// A callback that reads a checkpoint of a store.
-pub type Look<'a> = dyn FnMut(&dyn Kv) -> Result<(), Error> + 'a;
+pub type CheckpointVisitor<'a> = dyn FnMut(&dyn Kv) -> Result<(), Error> + 'a;
 
 /// When a flush must complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -227,7 +229,7 @@ pub enum Error {
 impl Error {
     /// Whether the error indicates data corruption. A full disk or a failed write does not.
     #[must_use]
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         match self {
             Error::Store { source, .. } => {
                 let text = source.as_ref();
@@ -276,12 +278,12 @@ struct Change {
     family: Family,
     start: usize,
     key_len: usize,
-    what: What,
+    op: Op,
 }
 
 /// The operation on a key, with the length of the bytes that follow the key.
 #[derive(Debug, Clone, Copy)]
-enum What {
+enum Op {
     Put(usize),
     Delete,
     /// The key is the start of the range, and the following bytes are its end.
@@ -301,18 +303,13 @@ impl Batch {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
-        self.changes.push(Change {
-            family,
-            start,
-            key_len: key.len(),
-            what: What::Put(value.len()),
-        });
+        self.changes.push(Change { family, start, key_len: key.len(), op: Op::Put(value.len()) });
     }
 
     pub fn delete(&mut self, family: Family, key: &[u8]) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(key);
-        self.changes.push(Change { family, start, key_len: key.len(), what: What::Delete });
+        self.changes.push(Change { family, start, key_len: key.len(), op: Op::Delete });
     }
 
     /// Deletes every key in `from..below`.
@@ -320,8 +317,8 @@ impl Batch {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(from);
         self.bytes.extend_from_slice(below);
-        let what = What::DeleteRange(below.len());
-        self.changes.push(Change { family, start, key_len: from.len(), what });
+        let op = Op::DeleteRange(below.len());
+        self.changes.push(Change { family, start, key_len: from.len(), op });
     }
 
     /// Bytes of all keys and values.
@@ -349,10 +346,10 @@ impl Batch {
     fn changes(&self) -> impl Iterator<Item = (Family, Edit<'_>)> {
         self.changes.iter().map(|c| {
             let (key, rest) = self.bytes[c.start..].split_at(c.key_len);
-            let edit = match c.what {
-                What::Put(len) => Edit::Put { key, value: &rest[..len] },
-                What::Delete => Edit::Delete { key },
-                What::DeleteRange(len) => Edit::DeleteRange { from: key, below: &rest[..len] },
+            let edit = match c.op {
+                Op::Put(len) => Edit::Put { key, value: &rest[..len] },
+                Op::Delete => Edit::Delete { key },
+                Op::DeleteRange(len) => Edit::DeleteRange { from: key, below: &rest[..len] },
             };
             (c.family, edit)
         })

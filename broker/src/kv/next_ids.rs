@@ -6,7 +6,13 @@
 //! ```
 //! Ids are never reused, so leftovers of a deleted topic or group cannot become part of a new one.
 
-use super::{Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt, prefix};
+pub use crate::compat::kv::next_ids::*;
+
+use super::{
+    Batch, Error, Family, Kv, corrupt,
+    ids::{ConsumerGroupId, TopicId},
+    prefix,
+};
 
 const KEY: [u8; 1] = [prefix::NEXT_IDS];
 
@@ -50,7 +56,7 @@ fn parse_value(value: &[u8]) -> Option<NextIds> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::Memory;
+    use crate::kv::memory::Memory;
 
     #[test]
     fn ids_survive_the_store() {

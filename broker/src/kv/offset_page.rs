@@ -10,6 +10,7 @@ pub(crate) struct Page(u64);
 
 impl Page {
     pub(crate) const FIRST: Self = Self(0);
+
     pub(crate) const LAST: Self = Self(u64::MAX / SIZE);
 
     /// The page of an offset, and its bit there.

@@ -38,8 +38,8 @@ prefixes! {
     RESOLUTION = 0x21, "resolution";
     RESET = 0x28, "reset";
     QUEUE_LOCK = 0x29, "queue-lock";
-    TOPIC_STANDING = 0x30, "topic-standing";
-    GROUP_STANDING = 0x31, "group-standing";
+    TOPIC_METADATA = 0x30, "topic-standing";
+    GROUP_METADATA = 0x31, "group-standing";
     NEXT_IDS = 0x32, "next-ids";
     QUOTA = 0x33, "quota";
     QUEUE_CONFIG = 0x34, "queue-config";
@@ -47,7 +47,7 @@ prefixes! {
     RESTORE_POINT = 0x36, "restore-point";
     RETAINED = 0x3c, "retained";
     SEGMENT_START = 0x3d, "segment-start";
-    RETAINED_MARK = 0x3e, "retained-mark";
+    RETENTION_COUNTERS = 0x3e, "retained-mark";
     SETTING = 0x44, "setting";
     LIVE_SETTING = 0x45, "live-setting";
     USER = 0x46, "user";

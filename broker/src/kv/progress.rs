@@ -7,21 +7,27 @@
 //! Every offset below `next` was delivered or filtered out; the in-flight records list those that
 //! are not acknowledged yet. A missing record means 0.
 
+pub use crate::compat::kv::progress::*;
+
 use std::ops::ControlFlow;
 
 use bytes::Buf;
 use proto::{QueueId, QueueOffset};
 
-use super::{Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt, prefix};
+use super::{
+    Batch, Error, Family, Kv, corrupt,
+    ids::{ConsumerGroupId, TopicId},
+    prefix,
+};
 
 /// Identifies a queue as consumed by one consumer group.
-pub type Place = (ConsumerGroupId, TopicId, QueueId);
+pub type ProgressKey = (ConsumerGroupId, TopicId, QueueId);
 
-pub fn put(batch: &mut Batch, place: Place, next: QueueOffset) {
+pub fn put(batch: &mut Batch, place: ProgressKey, next: QueueOffset) {
     batch.put(Family::State, &key(place), &next.0.to_be_bytes());
 }
 
-pub(crate) fn delete(batch: &mut Batch, place: Place) {
+pub(crate) fn delete(batch: &mut Batch, place: ProgressKey) {
     batch.delete(Family::State, &key(place));
 }
 
@@ -31,19 +37,19 @@ pub(crate) fn delete(batch: &mut Batch, place: Place) {
 /// The store cannot be read, holds a corrupt record, or `visit` failed.
 pub fn load(
     kv: &dyn Kv,
-    mut visit: impl FnMut(Place, QueueOffset) -> Result<(), &'static str>,
+    mut visit: impl FnMut(ProgressKey, QueueOffset) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
     let range = ([prefix::PROGRESS], [prefix::PROGRESS + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
-        let damaged = |problem| corrupt("progress", problem, key);
-        let place = parse_key(key).ok_or_else(|| damaged("key has a wrong length"))?;
-        let next = value.try_into().map_err(|_| damaged("value has a wrong length"))?;
-        visit(place, QueueOffset(u64::from_be_bytes(next))).map_err(damaged)?;
+        let invalid = |problem| corrupt("progress", problem, key);
+        let place = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
+        let next = value.try_into().map_err(|_| invalid("value has a wrong length"))?;
+        visit(place, QueueOffset(u64::from_be_bytes(next))).map_err(invalid)?;
         Ok(ControlFlow::Continue(()))
     })
 }
 
-fn key((group, topic, queue): Place) -> [u8; 13] {
+fn key((group, topic, queue): ProgressKey) -> [u8; 13] {
     let mut key = [prefix::PROGRESS; 13];
     key[1..5].copy_from_slice(&group.0.to_be_bytes());
     key[5..9].copy_from_slice(&topic.0.to_be_bytes());
@@ -51,7 +57,7 @@ fn key((group, topic, queue): Place) -> [u8; 13] {
     key
 }
 
-fn parse_key(key: &[u8]) -> Option<Place> {
+fn parse_key(key: &[u8]) -> Option<ProgressKey> {
     let key: &[u8; 13] = key.try_into().ok()?;
     let mut rest = &key[1..];
     Some((ConsumerGroupId(rest.get_u32()), TopicId(rest.get_u32()), QueueId(rest.get_u32())))

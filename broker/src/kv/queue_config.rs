@@ -11,8 +11,8 @@ use std::ops::ControlFlow;
 use bytes::{Buf, BufMut};
 use proto::{Timestamp, v2::Permission};
 
-use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
-use crate::command::QueueCounts;
+use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::command::queues::QueueCounts;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct QueueConfig {

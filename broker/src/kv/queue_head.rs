@@ -7,12 +7,14 @@
 //! One per queue that ever held a message; rewritten when messages are appended. The digest covers
 //! every consume queue entry that the queue ever had, in order.
 
+pub use crate::compat::kv::queue_head::*;
+
 use std::ops::ControlFlow;
 
 use bytes::Buf;
 use proto::{QueueId, QueueOffset};
 
-use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
+use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
 
 /// The offset range `min..max` of a queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -37,10 +39,10 @@ pub fn load(
 ) -> Result<(), Error> {
     let range = ([prefix::QUEUE_HEAD], [prefix::QUEUE_HEAD + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {
-        let damaged = |problem| corrupt("queue head", problem, key);
-        let (topic, queue) = parse_key(key).ok_or_else(|| damaged("key has a wrong length"))?;
-        let head = parse_value(bytes).ok_or_else(|| damaged("value has a wrong length"))?;
-        visit(topic, queue, head).map_err(damaged)?;
+        let invalid = |problem| corrupt("queue head", problem, key);
+        let (topic, queue) = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
+        let head = parse_value(bytes).ok_or_else(|| invalid("value has a wrong length"))?;
+        visit(topic, queue, head).map_err(invalid)?;
         Ok(ControlFlow::Continue(()))
     })
 }

@@ -6,18 +6,23 @@
 //! ```
 //! Kind and name are encoded as in the PutQuota command. Only quotas that set a limit are stored.
 
+pub use crate::compat::kv::quota::*;
+
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{Batch, Error, Family, Kv, corrupt, prefix};
-use crate::command::{Limited, Quota, decode_limited, encode_limited};
+use crate::command::{
+    administration::{Quota, QuotaTarget},
+    codec::administration::{decode_quota_target, encode_quota_target},
+};
 
-pub fn put(batch: &mut Batch, of: &Limited, quota: &Quota) {
+pub fn put(batch: &mut Batch, of: &QuotaTarget, quota: &Quota) {
     batch.put(Family::State, &key(of), &value(quota));
 }
 
-pub fn delete(batch: &mut Batch, of: &Limited) {
+pub fn delete(batch: &mut Batch, of: &QuotaTarget) {
     batch.delete(Family::State, &key(of));
 }
 
@@ -25,26 +30,26 @@ pub fn delete(batch: &mut Batch, of: &Limited) {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv, mut visit: impl FnMut(Limited, Quota)) -> Result<(), Error> {
+pub fn load(kv: &dyn Kv, mut visit: impl FnMut(QuotaTarget, Quota)) -> Result<(), Error> {
     let range = ([prefix::QUOTA], [prefix::QUOTA + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {
-        let damaged = |problem| corrupt("quota", problem, key);
-        let of = parse_key(key).ok_or_else(|| damaged("key is not readable"))?;
-        let quota = parse_value(bytes).ok_or_else(|| damaged("value has a wrong length"))?;
+        let invalid = |problem| corrupt("quota", problem, key);
+        let of = parse_key(key).ok_or_else(|| invalid("key is not readable"))?;
+        let quota = parse_value(bytes).ok_or_else(|| invalid("value has a wrong length"))?;
         visit(of, quota);
         Ok(ControlFlow::Continue(()))
     })
 }
 
-fn key(of: &Limited) -> BytesMut {
+fn key(of: &QuotaTarget) -> BytesMut {
     let mut key = BytesMut::with_capacity(64);
     key.put_u8(prefix::QUOTA);
-    encode_limited(&mut key, of);
+    encode_quota_target(&mut key, of);
     key
 }
 
-fn parse_key(key: &[u8]) -> Option<Limited> {
-    decode_limited(Bytes::copy_from_slice(key.get(1..)?)).ok()
+fn parse_key(key: &[u8]) -> Option<QuotaTarget> {
+    decode_quota_target(Bytes::copy_from_slice(key.get(1..)?)).ok()
 }
 
 fn value(quota: &Quota) -> [u8; 16] {
@@ -75,9 +80,9 @@ mod tests {
             bytes_per_second: u64,
         ) {
             let of = match kind {
-                0 => Limited::Topic(name.parse().unwrap()),
-                1 => Limited::Group(name.parse().unwrap()),
-                _ => Limited::Client(name.parse().unwrap()),
+                0 => QuotaTarget::Topic(name.parse().unwrap()),
+                1 => QuotaTarget::Group(name.parse().unwrap()),
+                _ => QuotaTarget::Client(name.parse().unwrap()),
             };
             let quota = Quota { messages_per_second, bytes_per_second };
             prop_assert_eq!(parse_key(&key(&of)), Some(of));
@@ -92,7 +97,7 @@ mod tests {
 
     #[test]
     fn golden() {
-        let of = Limited::Group("audit".parse().unwrap());
+        let of = QuotaTarget::Group("audit".parse().unwrap());
         assert_eq!(&key(&of)[..], b"\x33\x01\0\x05audit");
         let quota = Quota { messages_per_second: 1, bytes_per_second: 2 };
         assert_eq!(value(&quota), [0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2]);

@@ -6,13 +6,19 @@
 //! ```
 //! Written by Recall. Deleted some time after the message would have been due.
 
+pub use crate::compat::kv::recalled::*;
+
 use std::ops::ControlFlow;
 
 use proto::Timestamp;
 
-use super::timer::{id_bytes, parse_key};
-use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
-use crate::command::TimerId;
+use super::{
+    Batch, Error, Family, Kv, corrupt,
+    ids::TopicId,
+    prefix,
+    timer::{id_bytes, parse_key},
+};
+use crate::command::timers::TimerId;
 
 const RECORD: &str = "recalled timer";
 
@@ -57,7 +63,7 @@ pub fn due_before(kv: &dyn Kv, time: Timestamp, limit: usize) -> Result<Vec<Time
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Edit, Memory};
+    use crate::kv::{Edit, memory::Memory};
 
     fn id(due: u64, number: u64) -> TimerId {
         TimerId { due: Timestamp(due), number }

@@ -6,12 +6,14 @@
 //! ```
 //! A missing record means 0.
 
+pub use crate::compat::kv::redrive::*;
+
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Buf;
 use proto::{QueueId, QueueOffset};
 
-use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
+use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
 
 pub fn put(batch: &mut Batch, topic: TopicId, queue: QueueId, next: QueueOffset) {
     batch.put(Family::State, &key(topic, queue), &next.0.to_be_bytes());
@@ -25,9 +27,9 @@ pub fn load(kv: &dyn Kv) -> Result<BTreeMap<(TopicId, QueueId), QueueOffset>, Er
     let range = ([prefix::REDRIVE], [prefix::REDRIVE + 1]);
     let mut all = BTreeMap::new();
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
-        let damaged = |problem| corrupt("redrive", problem, key);
-        let place = parse_key(key).ok_or_else(|| damaged("key has a wrong length"))?;
-        let next = value.try_into().map_err(|_| damaged("value has a wrong length"))?;
+        let invalid = |problem| corrupt("redrive", problem, key);
+        let place = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
+        let next = value.try_into().map_err(|_| invalid("value has a wrong length"))?;
         all.insert(place, QueueOffset(u64::from_be_bytes(next)));
         Ok(ControlFlow::Continue(()))
     })?;

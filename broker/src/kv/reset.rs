@@ -6,13 +6,19 @@
 //! ```
 //! Written by ResetOffsets, rewritten when a pull has followed the reset.
 
+pub use crate::compat::kv::reset::*;
+
 use std::ops::ControlFlow;
 
 use bytes::Buf;
 use proto::{QueueId, QueueOffset};
 
-use super::progress::Place;
-use super::{Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt, prefix};
+use super::{
+    Batch, Error, Family, Kv, corrupt,
+    ids::{ConsumerGroupId, TopicId},
+    prefix,
+    progress::ProgressKey,
+};
 
 /// A reset of one queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,11 +31,11 @@ pub struct Reset {
     pub pending: bool,
 }
 
-pub fn put(batch: &mut Batch, place: Place, reset: &Reset) {
+pub fn put(batch: &mut Batch, place: ProgressKey, reset: &Reset) {
     batch.put(Family::State, &key(place), &value(reset));
 }
 
-pub(crate) fn delete(batch: &mut Batch, place: Place) {
+pub(crate) fn delete(batch: &mut Batch, place: ProgressKey) {
     batch.delete(Family::State, &key(place));
 }
 
@@ -39,19 +45,19 @@ pub(crate) fn delete(batch: &mut Batch, place: Place) {
 /// The store cannot be read, holds a corrupt record, or `visit` failed.
 pub fn load(
     kv: &dyn Kv,
-    mut visit: impl FnMut(Place, Reset) -> Result<(), &'static str>,
+    mut visit: impl FnMut(ProgressKey, Reset) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
     let range = ([prefix::RESET], [prefix::RESET + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {
-        let damaged = |problem| corrupt("reset", problem, key);
-        let place = parse_key(key).ok_or_else(|| damaged("key has a wrong length"))?;
-        let reset = parse_value(bytes).ok_or_else(|| damaged("value has a wrong length"))?;
-        visit(place, reset).map_err(damaged)?;
+        let invalid = |problem| corrupt("reset", problem, key);
+        let place = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
+        let reset = parse_value(bytes).ok_or_else(|| invalid("value has a wrong length"))?;
+        visit(place, reset).map_err(invalid)?;
         Ok(ControlFlow::Continue(()))
     })
 }
 
-fn key((group, topic, queue): Place) -> [u8; 13] {
+fn key((group, topic, queue): ProgressKey) -> [u8; 13] {
     let mut key = [prefix::RESET; 13];
     key[1..5].copy_from_slice(&group.0.to_be_bytes());
     key[5..9].copy_from_slice(&topic.0.to_be_bytes());
@@ -59,7 +65,7 @@ fn key((group, topic, queue): Place) -> [u8; 13] {
     key
 }
 
-fn parse_key(key: &[u8]) -> Option<Place> {
+fn parse_key(key: &[u8]) -> Option<ProgressKey> {
     let key: &[u8; 13] = key.try_into().ok()?;
     let mut rest = &key[1..];
     Some((ConsumerGroupId(rest.get_u32()), TopicId(rest.get_u32()), QueueId(rest.get_u32())))

@@ -6,13 +6,18 @@
 //! ```
 //! Written by EndTransaction, which also deletes expired ones.
 
+pub use crate::compat::kv::resolution::*;
+
 use std::ops::ControlFlow;
 
 use bytes::Buf;
 use proto::Timestamp;
 
-use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
-use crate::command::{Verdict, verdict_byte, verdict_of};
+use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::command::{
+    codec::transactions::{decode_verdict, encode_verdict},
+    transactions::Verdict,
+};
 
 /// The time and verdict with which a transaction ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,11 +46,11 @@ pub fn load(
 ) -> Result<(), Error> {
     let range = ([prefix::RESOLUTION], [prefix::RESOLUTION + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
-        let damaged = |problem| corrupt("resolution", problem, key);
-        let (at, transaction) = parse_key(key).ok_or_else(|| damaged("key has a wrong length"))?;
+        let invalid = |problem| corrupt("resolution", problem, key);
+        let (at, transaction) = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
         let (topic, verdict) =
-            parse_value(value).ok_or_else(|| damaged("value is not readable"))?;
-        visit(transaction, Resolution { at, topic, verdict }).map_err(damaged)?;
+            parse_value(value).ok_or_else(|| invalid("value is not readable"))?;
+        visit(transaction, Resolution { at, topic, verdict }).map_err(invalid)?;
         Ok(ControlFlow::Continue(()))
     })
 }
@@ -66,14 +71,14 @@ fn parse_key(key: &[u8]) -> Option<(Timestamp, u64)> {
 fn value(resolution: &Resolution) -> [u8; 5] {
     let mut value = [0; 5];
     value[..4].copy_from_slice(&resolution.topic.0.to_be_bytes());
-    value[4] = verdict_byte(resolution.verdict);
+    value[4] = encode_verdict(resolution.verdict);
     value
 }
 
 fn parse_value(value: &[u8]) -> Option<(TopicId, Verdict)> {
     let value: &[u8; 5] = value.try_into().ok()?;
     let mut rest = &value[..];
-    Some((TopicId(rest.get_u32()), verdict_of(rest.get_u8())?))
+    Some((TopicId(rest.get_u32()), decode_verdict(rest.get_u8())?))
 }
 
 #[cfg(test)]

@@ -8,13 +8,12 @@
 //! Written by the entry that a restore appends. No command reads it, and it is not in the digest: a
 //! replica of an earlier release applies that entry without it.
 
-use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Buf;
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
+use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RestorePoint {
@@ -50,7 +49,7 @@ pub(crate) fn load(kv: &dyn Kv) -> Result<RestorePoints, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::Memory;
+    use crate::kv::memory::Memory;
 
     #[test]
     fn golden() {

@@ -10,17 +10,19 @@
 //! started. `end` is the base of the segment in which the last command ended. `carried bytes` is
 //! the total of relocated bytes.
 
+pub use crate::compat::kv::retained::*;
+
 use std::ops::ControlFlow;
 
 use bytes::Buf;
 use commitlog::position::LogOffset;
 use proto::Timestamp;
 
-use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
+use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
 
 /// The live references into a segment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Live {
+pub struct LiveRefs {
     pub references: u64,
     /// Total size of the referenced messages. A message with two references counts twice.
     pub bytes: u64,
@@ -28,7 +30,7 @@ pub struct Live {
 
 /// Log-wide retention counters, stored alongside the rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Mark {
+pub struct RetentionCounters {
     /// The segment size that the rows were computed for.
     pub segment: u64,
     /// The base of the segment in which the last command ended.
@@ -38,7 +40,7 @@ pub struct Mark {
 }
 
 /// Writes a row, or deletes it if it has no references.
-pub fn put(batch: &mut Batch, topic: TopicId, base: LogOffset, live: Live) {
+pub fn put(batch: &mut Batch, topic: TopicId, base: LogOffset, live: LiveRefs) {
     match live.references {
         0 => batch.delete(Family::State, &key(topic, base)),
         _ => batch.put(Family::State, &key(topic, base), &pair(live.references, live.bytes)),
@@ -53,25 +55,25 @@ pub fn delete_start(batch: &mut Batch, base: LogOffset) {
     batch.delete(Family::State, &start_key(base));
 }
 
-pub fn put_mark(batch: &mut Batch, mark: &Mark) {
+pub fn put_counters(batch: &mut Batch, mark: &RetentionCounters) {
     let mut value = [0; 24];
     value[..8].copy_from_slice(&mark.segment.to_be_bytes());
     value[8..16].copy_from_slice(&mark.end.0.to_be_bytes());
     value[16..].copy_from_slice(&mark.carried.to_be_bytes());
-    batch.put(Family::State, &[prefix::RETAINED_MARK], &value);
+    batch.put(Family::State, &[prefix::RETENTION_COUNTERS], &value);
 }
 
 /// Loads the counters; `None` if references were never counted in this store.
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn mark(kv: &dyn Kv) -> Result<Option<Mark>, Error> {
-    let key = [prefix::RETAINED_MARK];
+pub fn load_counters(kv: &dyn Kv) -> Result<Option<RetentionCounters>, Error> {
+    let key = [prefix::RETENTION_COUNTERS];
     let Some(value) = kv.get(Family::State, &key)? else { return Ok(None) };
     let value: [u8; 24] =
         value.try_into().map_err(|_| corrupt("retained mark", "value has a wrong length", &key))?;
     let mut rest = &value[..];
-    Ok(Some(Mark {
+    Ok(Some(RetentionCounters {
         segment: rest.get_u64(),
         end: LogOffset(rest.get_u64()),
         carried: rest.get_u64(),
@@ -82,14 +84,14 @@ pub fn mark(kv: &dyn Kv) -> Result<Option<Mark>, Error> {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv, mut visit: impl FnMut(TopicId, LogOffset, Live)) -> Result<(), Error> {
+pub fn load(kv: &dyn Kv, mut visit: impl FnMut(TopicId, LogOffset, LiveRefs)) -> Result<(), Error> {
     let range = ([prefix::RETAINED], [prefix::RETAINED + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
-        let damaged = |problem| corrupt("retained", problem, key);
-        let (topic, base) = parse_key(key).ok_or_else(|| damaged("key has a wrong length"))?;
+        let invalid = |problem| corrupt("retained", problem, key);
+        let (topic, base) = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
         let (references, bytes) =
-            parse_pair(value).ok_or_else(|| damaged("value has a wrong length"))?;
-        visit(topic, base, Live { references, bytes });
+            parse_pair(value).ok_or_else(|| invalid("value has a wrong length"))?;
+        visit(topic, base, LiveRefs { references, bytes });
         Ok(ControlFlow::Continue(()))
     })
 }
@@ -101,10 +103,10 @@ pub fn load(kv: &dyn Kv, mut visit: impl FnMut(TopicId, LogOffset, Live)) -> Res
 pub fn load_starts(kv: &dyn Kv, mut visit: impl FnMut(LogOffset, Timestamp)) -> Result<(), Error> {
     let range = ([prefix::SEGMENT_START], [prefix::SEGMENT_START + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
-        let damaged = |problem| corrupt("segment start", problem, key);
+        let invalid = |problem| corrupt("segment start", problem, key);
         let base = key.get(1..).and_then(|k| k.try_into().ok());
-        let base = base.ok_or_else(|| damaged("key has a wrong length"))?;
-        let stamp = value.try_into().map_err(|_| damaged("value has a wrong length"))?;
+        let base = base.ok_or_else(|| invalid("key has a wrong length"))?;
+        let stamp = value.try_into().map_err(|_| invalid("value has a wrong length"))?;
         visit(LogOffset(u64::from_be_bytes(base)), Timestamp(u64::from_be_bytes(stamp)));
         Ok(ControlFlow::Continue(()))
     })
@@ -147,25 +149,25 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::kv::Memory;
+    use crate::kv::memory::Memory;
 
     proptest! {
         #[test]
         fn rows_survive_the_store(topic: u32, base: u64, references in 1..u64::MAX, bytes: u64) {
             let kv = Memory::new();
             let mut batch = Batch::default();
-            let row = (TopicId(topic), LogOffset(base), Live { references, bytes });
+            let row = (TopicId(topic), LogOffset(base), LiveRefs { references, bytes });
             put(&mut batch, row.0, row.1, row.2);
             put_start(&mut batch, LogOffset(base), Timestamp(bytes));
-            let mark = Mark { segment: references, end: LogOffset(base), carried: bytes };
-            put_mark(&mut batch, &mark);
+            let mark = RetentionCounters { segment: references, end: LogOffset(base), carried: bytes };
+            put_counters(&mut batch, &mark);
             kv.write(&batch).unwrap();
             let (mut rows, mut starts) = (vec![], vec![]);
             load(&kv, |topic, base, live| rows.push((topic, base, live))).unwrap();
             load_starts(&kv, |base, stamp| starts.push((base, stamp))).unwrap();
             prop_assert_eq!(rows, [row]);
             prop_assert_eq!(starts, [(LogOffset(base), Timestamp(bytes))]);
-            prop_assert_eq!(super::mark(&kv).unwrap(), Some(mark));
+            prop_assert_eq!(crate::kv::retained::load_counters(&kv).unwrap(), Some(mark));
         }
 
         #[test]

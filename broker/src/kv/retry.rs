@@ -9,17 +9,20 @@
 
 use bytes::{Buf, BufMut};
 
-use super::dead_letter::{self, Place};
-use super::{Batch, Error, Family, Kv, corrupt, prefix, text};
-use crate::command::Retry;
+use super::{
+    Batch, Error, Family, Kv, corrupt,
+    dead_letter::{self, EntryKey},
+    prefix, text,
+};
+use crate::command::classic::Retry;
 
-pub(crate) fn put(batch: &mut Batch, place: Place, retry: &Retry) {
+pub(crate) fn put(batch: &mut Batch, place: EntryKey, retry: &Retry) {
     let mut value = Vec::new();
     put_value(&mut value, retry);
     batch.put(Family::State, &key(place), &value);
 }
 
-pub(crate) fn get(kv: &dyn Kv, place: Place) -> Result<Option<Retry>, Error> {
+pub(crate) fn get(kv: &dyn Kv, place: EntryKey) -> Result<Option<Retry>, Error> {
     let key = key(place);
     let Some(value) = kv.get(Family::State, &key)? else { return Ok(None) };
     let mut rest = &value[..];
@@ -27,7 +30,7 @@ pub(crate) fn get(kv: &dyn Kv, place: Place) -> Result<Option<Retry>, Error> {
     retry.ok_or_else(|| corrupt("retry", "value is not readable", &key)).map(Some)
 }
 
-pub(super) fn key(place: Place) -> [u8; 17] {
+pub(super) fn key(place: EntryKey) -> [u8; 17] {
     let mut key = dead_letter::key(place);
     key[0] = prefix::RETRY;
     key
@@ -47,7 +50,7 @@ mod tests {
     use proto::{QueueId, QueueOffset};
 
     use super::*;
-    use crate::kv::TopicId;
+    use crate::kv::ids::TopicId;
 
     #[test]
     fn golden() {

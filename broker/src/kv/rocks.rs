@@ -3,32 +3,31 @@
 //! The write-ahead log is disabled, because the CommitLog serves as one. Memtables of all families
 //! are flushed atomically, so a crash leaves a prefix of the batches.
 
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError, RwLock};
-use std::time::{Duration, Instant};
+use std::{
+    io::ErrorKind,
+    path::{Path, PathBuf},
+    sync::{Mutex, PoisonError, RwLock},
+    time::{Duration, Instant},
+};
 
-use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompactionStyle,
     DBCompressionType, FlushOptions, LogLevel, Options, ReadOptions, UniversalCompactOptions,
-    WriteBatch, WriteOptions,
+    WriteBatch, WriteOptions, checkpoint::Checkpoint,
 };
-
 use tokio::sync::watch;
 
+use super::{Batch, CheckpointVisitor, Durable, Edit, Error, Family, Kv, ScanVisitor, file_list};
 use crate::data_dir::empty;
-
-use super::{Batch, Durable, Edit, Error, Family, Kv, Look, Visit, file_list};
 
 /// Disk space that a flush or checkpoint needs in addition to the memtables: manifests, filters and
 /// indexes.
-const ROOM_BESIDE: u64 = 16 << 20;
+const FLUSH_OVERHEAD_BYTES: u64 = 16 << 20;
 
 /// How long a write waits for RocksDB to recover once disk space is available again. After a flush
 /// runs out of space, RocksDB accepts writes only after its next retry, which happens every 5 s.
-const RECOVERS: Duration = Duration::from_secs(8);
-const RECOVERY_LOOK: Duration = Duration::from_millis(50);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(8);
+const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The location and memory limits of the store.
 #[derive(Debug, Clone)]
@@ -52,19 +51,19 @@ impl RocksConfig {
 pub struct Rocks {
     config: RocksConfig,
     /// `None` only during a restore.
-    db: RwLock<Option<Open>>,
+    db: RwLock<Option<OpenDb>>,
     trims: Mutex<Trims>,
     /// Set once any operation has detected corruption.
-    damaged: watch::Sender<bool>,
+    corrupted: watch::Sender<bool>,
 }
 
-struct Open(DB);
+struct OpenDb(DB);
 
 /// Pending trims. Deleting files is durable immediately, but the batches that made them obsolete
 /// are not, so a trim waits until a flush requested after it has completed.
 #[derive(Debug, Default)]
 struct Trims {
-    asked: Vec<(Family, Vec<u8>)>,
+    requested: Vec<(Family, Vec<u8>)>,
     /// Trims that the last requested flush covers.
     covered: Vec<(Family, Vec<u8>)>,
 }
@@ -75,9 +74,9 @@ impl Rocks {
     /// # Errors
     /// The directory cannot be used, is in use, or holds a corrupt store.
     pub fn open(config: &RocksConfig) -> Result<Self, Error> {
-        let db = RwLock::new(Some(Open::new(config)?));
-        let damaged = watch::Sender::new(false);
-        Ok(Self { config: config.clone(), db, trims: Mutex::default(), damaged })
+        let db = RwLock::new(Some(OpenDb::new(config)?));
+        let corrupted = watch::Sender::new(false);
+        Ok(Self { config: config.clone(), db, trims: Mutex::default(), corrupted })
     }
 
     /// Opens a store read-only. Nothing is written to its directory.
@@ -93,23 +92,23 @@ impl Rocks {
         file_list::check(&config.path)?;
         let opened =
             DB::open_cf_descriptors_read_only(&options, &config.path, families(config), false);
-        let open = Open(opened.map_err(|source| Error::Store { action: "open", source })?);
-        let damaged = watch::Sender::new(false);
+        let open = OpenDb(opened.map_err(|source| Error::Store { action: "open", source })?);
+        let corrupted = watch::Sender::new(false);
         let db = RwLock::new(Some(open));
-        Ok(Self { config: config.clone(), db, trims: Mutex::default(), damaged })
+        Ok(Self { config: config.clone(), db, trims: Mutex::default(), corrupted })
     }
 
     /// Becomes true when any operation detects corruption, however its caller handles the error.
-    pub fn damaged(&self) -> watch::Receiver<bool> {
-        self.damaged.subscribe()
+    pub fn corruption_detected(&self) -> watch::Receiver<bool> {
+        self.corrupted.subscribe()
     }
 
-    fn with<T>(&self, work: impl FnOnce(&Open) -> Result<T, Error>) -> Result<T, Error> {
+    fn with<T>(&self, work: impl FnOnce(&OpenDb) -> Result<T, Error>) -> Result<T, Error> {
         let db = self.db.read().unwrap_or_else(PoisonError::into_inner);
         let done = work(db.as_ref().expect("nobody uses a store that is being replaced"));
         if let Err(error) = &done
-            && error.is_damage()
-            && !self.damaged.send_replace(true)
+            && error.is_corruption()
+            && !self.corrupted.send_replace(true)
         {
             tracing::error!(%error, "the state is corrupt");
         }
@@ -117,7 +116,7 @@ impl Rocks {
     }
 }
 
-impl Open {
+impl OpenDb {
     fn new(config: &RocksConfig) -> Result<Self, Error> {
         std::fs::create_dir_all(&config.path).map_err(io("create directory", &config.path))?;
         file_list::check(&config.path)?;
@@ -145,7 +144,7 @@ impl Open {
     }
 
     /// Bytes in memtables: unflushed, or flushed very recently.
-    fn in_memory(&self) -> u64 {
+    fn memtable_usage(&self) -> u64 {
         let size = |family: Family| {
             let name = "rocksdb.cur-size-all-mem-tables";
             self.0.property_int_value_cf(self.family(family), name).ok().flatten()
@@ -157,7 +156,8 @@ impl Open {
     fn has_room(&self, path: &Path) -> bool {
         // If the free space is unknown, assume that there is enough.
         rustix::fs::statvfs(path).map_or(true, |found| {
-            found.f_bavail.saturating_mul(found.f_frsize) >= self.in_memory() + ROOM_BESIDE
+            found.f_bavail.saturating_mul(found.f_frsize)
+                >= self.memtable_usage() + FLUSH_OVERHEAD_BYTES
         })
     }
 
@@ -178,7 +178,7 @@ impl Kv for Rocks {
         family: Family,
         from: &[u8],
         below: &[u8],
-        visit: &mut Visit<'_>,
+        visit: &mut ScanVisitor<'_>,
     ) -> Result<(), Error> {
         self.with(|open| open.scan(family, from, below, visit))
     }
@@ -186,14 +186,14 @@ impl Kv for Rocks {
     #[expect(clippy::disallowed_methods, reason = "the store tells nobody that it goes on")]
     fn write(&self, batch: &Batch) -> Result<(), Error> {
         self.with(|open| {
-            let until = Instant::now() + RECOVERS;
+            let until = Instant::now() + RECOVERY_TIMEOUT;
             loop {
                 let done = open.write(batch);
                 let is_full = done.as_ref().is_err_and(Error::is_full);
                 if !is_full || !open.has_room(&self.config.path) || until <= Instant::now() {
                     return done;
                 }
-                std::thread::sleep(RECOVERY_LOOK);
+                std::thread::sleep(RECOVERY_POLL_INTERVAL);
             }
         })
     }
@@ -208,8 +208,8 @@ impl Kv for Rocks {
             }
             open.flush(when)
         })?;
-        let asked = std::mem::take(&mut trims.asked);
-        trims.covered.extend(asked);
+        let requested = std::mem::take(&mut trims.requested);
+        trims.covered.extend(requested);
         Ok(())
     }
 
@@ -220,12 +220,16 @@ impl Kv for Rocks {
     fn trim(&self, family: Family, key: &[u8]) -> Result<(), Error> {
         let mut trims = self.trims.lock().unwrap_or_else(PoisonError::into_inner);
         // Keys of trimmed families ascend, so a family's newest trim supersedes the earlier ones.
-        trims.asked.retain(|(other, _)| *other != family);
-        trims.asked.push((family, key.to_vec()));
+        trims.requested.retain(|(other, _)| *other != family);
+        trims.requested.push((family, key.to_vec()));
         Ok(())
     }
 
-    fn checkpoint(&self, into: &Path, look: &mut Look<'_>) -> Result<(), Error> {
+    fn checkpoint(
+        &self,
+        into: &Path,
+        visit_checkpoint: &mut CheckpointVisitor<'_>,
+    ) -> Result<(), Error> {
         if !self.has_room() {
             return Err(io("copy the store to", into)(ErrorKind::StorageFull.into()));
         }
@@ -239,12 +243,12 @@ impl Kv for Rocks {
             let config = RocksConfig { path: into.to_owned(), ..self.config.clone() };
             let (options, families) = (options(config.memtable_bytes), families(&config));
             let opened = DB::open_cf_descriptors_read_only(&options, into, families, false);
-            let db = RwLock::new(Some(Open(opened.map_err(store("open the copy of"))?)));
-            look(&Self {
+            let db = RwLock::new(Some(OpenDb(opened.map_err(store("open the copy of"))?)));
+            visit_checkpoint(&Self {
                 config,
                 db,
                 trims: Mutex::default(),
-                damaged: watch::Sender::new(false),
+                corrupted: watch::Sender::new(false),
             })?;
         }
         // Remove the log and lock files that opening the checkpoint created.
@@ -287,7 +291,7 @@ impl Kv for Rocks {
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             sync(parent)?;
         }
-        *db = Some(Open::new(&self.config)?);
+        *db = Some(OpenDb::new(&self.config)?);
         Ok(())
     }
 }
@@ -320,7 +324,7 @@ fn sync(path: &Path) -> Result<(), Error> {
     opened.sync_all().map_err(io("sync", path))
 }
 
-impl Open {
+impl OpenDb {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         self.0
             .get_cf(self.family(family), key)
@@ -332,7 +336,7 @@ impl Open {
         family: Family,
         from: &[u8],
         below: &[u8],
-        visit: &mut Visit<'_>,
+        visit: &mut ScanVisitor<'_>,
     ) -> Result<(), Error> {
         let mut options = ReadOptions::default();
         options.set_iterate_upper_bound(below);
@@ -525,7 +529,7 @@ mod tests {
         drop(kv);
         let list = std::fs::read_to_string(good.join("CURRENT")).unwrap();
         let len = std::fs::metadata(good.join(list.trim())).unwrap().len();
-        let mut damaged = 0;
+        let mut corrupted = 0;
         for at in 0..usize::try_from(len).unwrap() {
             let bad = dir.path().join(format!("bad-{at}"));
             std::fs::create_dir(&bad).unwrap();
@@ -542,12 +546,12 @@ mod tests {
             let opened = opened.recv_timeout(Duration::from_secs(10));
             // A corrupt length can look like the end of the manifest, which yields an older state.
             if let Err(error) = opened.expect("it opens or it does not") {
-                assert!(error.is_damage(), "byte {at} of {len}: {error}");
-                damaged += 1;
+                assert!(error.is_corruption(), "byte {at} of {len}: {error}");
+                corrupted += 1;
             }
             std::fs::remove_dir_all(bad).unwrap();
         }
-        assert!(len * 9 / 10 < damaged, "{damaged} of {len}");
+        assert!(len * 9 / 10 < corrupted, "{corrupted} of {len}");
     }
 
     #[test]

@@ -8,16 +8,18 @@
 //! consumer group and a client; 5 a topic's retention. Written by PutSetting, and deleted with the
 //! setting's subject.
 
+pub use crate::compat::kv::setting::*;
+
 use std::ops::ControlFlow;
 
 use super::{Batch, Error, Family, Kv, corrupt, prefix};
-use crate::command::{SettingKind, SettingOf};
+use crate::command::setting::{SettingKey, SettingKind};
 
-pub fn put(batch: &mut Batch, of: &SettingOf, version: u64) {
+pub fn put(batch: &mut Batch, of: &SettingKey, version: u64) {
     batch.put(Family::State, &key(of), &version.to_be_bytes());
 }
 
-pub fn delete(batch: &mut Batch, of: &SettingOf) {
+pub fn delete(batch: &mut Batch, of: &SettingKey) {
     batch.delete(Family::State, &key(of));
 }
 
@@ -25,27 +27,27 @@ pub fn delete(batch: &mut Batch, of: &SettingOf) {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv, mut visit: impl FnMut(SettingOf, u64)) -> Result<(), Error> {
+pub fn load(kv: &dyn Kv, mut visit: impl FnMut(SettingKey, u64)) -> Result<(), Error> {
     let range = ([prefix::SETTING], [prefix::SETTING + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
-        let damaged = |problem| corrupt("setting", problem, key);
-        let of = parse_key(key).ok_or_else(|| damaged("key is not readable"))?;
-        let version = value.try_into().map_err(|_| damaged("value has a wrong length"))?;
+        let invalid = |problem| corrupt("setting", problem, key);
+        let of = parse_key(key).ok_or_else(|| invalid("key is not readable"))?;
+        let version = value.try_into().map_err(|_| invalid("value has a wrong length"))?;
         visit(of, u64::from_be_bytes(version));
         Ok(ControlFlow::Continue(()))
     })
 }
 
-fn key(of: &SettingOf) -> Vec<u8> {
+fn key(of: &SettingKey) -> Vec<u8> {
     let mut key = vec![prefix::SETTING, of.kind as u8];
     key.extend_from_slice(of.name.as_bytes());
     key
 }
 
-fn parse_key(key: &[u8]) -> Option<SettingOf> {
+fn parse_key(key: &[u8]) -> Option<SettingKey> {
     let (kind, name) = key.get(1..)?.split_first()?;
     let name = str::from_utf8(name).ok()?.to_owned();
-    Some(SettingOf { kind: SettingKind::numbered(*kind)?, name })
+    Some(SettingKey { kind: SettingKind::from_number(*kind)?, name })
 }
 
 #[cfg(test)]
@@ -57,7 +59,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_setting_survives_the_store(kind in 0..6_usize, name in "\\PC{0,40}") {
-            let of = SettingOf { kind: SettingKind::ALL[kind], name };
+            let of = SettingKey { kind: SettingKind::ALL[kind], name };
             prop_assert_eq!(parse_key(&key(&of)), Some(of));
         }
 
@@ -70,9 +72,9 @@ mod tests {
     #[test]
     fn golden() {
         for (number, kind) in (0..).zip(SettingKind::ALL) {
-            let of = SettingOf { kind, name: "audit".into() };
+            let of = SettingKey { kind, name: "audit".into() };
             assert_eq!(key(&of), [&[0x44, number], &b"audit"[..]].concat());
         }
-        assert_eq!(SettingKind::numbered(6), None);
+        assert_eq!(SettingKind::from_number(6), None);
     }
 }

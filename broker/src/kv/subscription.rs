@@ -12,7 +12,11 @@ use std::ops::ControlFlow;
 use bytes::Buf;
 use proto::Timestamp;
 
-use super::{Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt, prefix};
+use super::{
+    Batch, Error, Family, Kv, corrupt,
+    ids::{ConsumerGroupId, TopicId},
+    prefix,
+};
 
 pub(crate) fn put(batch: &mut Batch, group: ConsumerGroupId, topic: TopicId, since: Timestamp) {
     let key = [&[prefix::SUBSCRIPTION][..], &group.0.to_be_bytes(), &topic.0.to_be_bytes()];
@@ -37,7 +41,7 @@ pub(crate) fn load(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::Memory;
+    use crate::kv::memory::Memory;
 
     #[test]
     fn golden() {

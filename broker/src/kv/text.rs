@@ -12,7 +12,7 @@ pub(super) fn put(out: &mut Vec<u8>, text: &str) {
 }
 
 /// Consumes a length-prefixed string from `input`.
-pub(super) fn take(input: &mut &[u8]) -> Result<String, &'static str> {
+fn take(input: &mut &[u8]) -> Result<String, &'static str> {
     let len = usize::from(input.try_get_u16().map_err(|_| "text is truncated")?);
     let (text, rest) = input.split_at_checked(len).ok_or("text is truncated")?;
     *input = rest;

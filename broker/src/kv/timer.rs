@@ -8,14 +8,16 @@
 //! Written by AppendDelayed and SendBack, deleted by Fire and Recall. Keys sort in firing order.
 //! The highest bit of the queue field indicates that the value of a retry record follows.
 
+pub use crate::compat::kv::timer::*;
+
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut};
 use commitlog::position::LogOffset;
 use proto::{QueueId, Timestamp};
 
-use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix, retry};
-use crate::command::{Retry, TimerId};
+use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix, retry};
+use crate::command::{classic::Retry, timers::TimerId};
 
 /// A delayed message that has not entered its queue yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,9 +71,9 @@ pub fn scan(
     mut visit: impl FnMut(TimerId, Timer) -> ControlFlow<()>,
 ) -> Result<(), Error> {
     kv.scan(Family::State, &key(from), &[prefix::TIMER + 1], &mut |key, bytes| {
-        let damaged = |problem| corrupt(RECORD, problem, key);
-        let id = parse_key(key).ok_or_else(|| damaged("key has a wrong length"))?;
-        let timer = parse_value(bytes).ok_or_else(|| damaged("value has a wrong length"))?;
+        let invalid = |problem| corrupt(RECORD, problem, key);
+        let id = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
+        let timer = parse_value(bytes).ok_or_else(|| invalid("value has a wrong length"))?;
         Ok(visit(id, timer))
     })
 }

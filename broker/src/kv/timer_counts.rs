@@ -9,9 +9,11 @@
 //! Rewritten with every batch that changes them; a topic without pending timers has no record. The
 //! digest covers all pending timers and is order-independent.
 
+pub use crate::compat::kv::timer_counts::*;
+
 use std::ops::ControlFlow;
 
-use super::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
+use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
 
 const COUNTERS: [u8; 1] = [prefix::TIMER_COUNTERS];
 
@@ -38,12 +40,12 @@ pub fn load(kv: &dyn Kv) -> Result<Counters, Error> {
     let Some(value) = kv.get(Family::State, &COUNTERS)? else {
         return Ok(Counters::default());
     };
-    let damaged = || corrupt("timer counters", "value has a wrong length", &COUNTERS);
-    let value: &[u8; 16] = value.as_slice().try_into().map_err(|_| damaged())?;
+    let invalid = || corrupt("timer counters", "value has a wrong length", &COUNTERS);
+    let value: &[u8; 16] = value.as_slice().try_into().map_err(|_| invalid())?;
     let (next, digest) = value.split_at(8);
     Ok(Counters {
-        next: word(next).ok_or_else(damaged)?,
-        digest: word(digest).ok_or_else(damaged)?,
+        next: word(next).ok_or_else(invalid)?,
+        digest: word(digest).ok_or_else(invalid)?,
     })
 }
 
@@ -62,9 +64,9 @@ pub fn put_pending(batch: &mut Batch, topic: TopicId, pending: u64) {
 pub fn load_pending(kv: &dyn Kv, mut visit: impl FnMut(TopicId, u64)) -> Result<(), Error> {
     let range = ([prefix::TIMER_COUNT], [prefix::TIMER_COUNT + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
-        let damaged = |problem| corrupt("timer count", problem, key);
-        let topic = parse_pending_key(key).ok_or_else(|| damaged("key has a wrong length"))?;
-        visit(topic, word(value).ok_or_else(|| damaged("value has a wrong length"))?);
+        let invalid = |problem| corrupt("timer count", problem, key);
+        let topic = parse_pending_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
+        visit(topic, word(value).ok_or_else(|| invalid("value has a wrong length"))?);
         Ok(ControlFlow::Continue(()))
     })
 }
@@ -87,7 +89,7 @@ fn parse_pending_key(key: &[u8]) -> Option<TopicId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Edit, Memory};
+    use crate::kv::{Edit, memory::Memory};
 
     #[test]
     fn counts_survive_the_store() {

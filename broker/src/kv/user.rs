@@ -32,7 +32,7 @@ pub(crate) fn load(kv: &dyn Kv) -> Result<Vec<Record>, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::Memory;
+    use crate::kv::memory::Memory;
 
     #[test]
     fn golden() {

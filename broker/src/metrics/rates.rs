@@ -1,6 +1,8 @@
 //! Message rates over RocketMQ's time windows, in total and by topic and consumer group. Counted by
 //! this process while it is the leader.
 
+pub use crate::compat::metrics::rates::*;
+
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     hash::Hash,
@@ -22,7 +24,7 @@ const HOUR: Duration = Duration::from_hours(1);
 const HOURS: usize = 24;
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// Maximum topics, and pairs of consumer group and topic, that are counted individually.
-const PLACES: usize = 10_000;
+const MAX_SERIES: usize = 10_000;
 
 /// A count of messages and bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -65,19 +67,19 @@ pub struct Flow {
 
 /// Counters that are sampled every [`TICK`].
 #[derive(Debug, Default)]
-struct Place {
+struct Series {
     now: Tally,
     /// Recent samples, oldest first. A new series has fewer.
-    seen: VecDeque<Tally>,
+    samples: VecDeque<Tally>,
     /// Message counts at the last full hours.
     hours: VecDeque<u64>,
 }
 
-impl Place {
-    fn look(&mut self, most: usize, hour: bool) {
-        self.seen.push_back(self.now);
-        if self.seen.len() > most {
-            self.seen.pop_front();
+impl Series {
+    pub(crate) fn sample(&mut self, most: usize, hour: bool) {
+        self.samples.push_back(self.now);
+        if self.samples.len() > most {
+            self.samples.pop_front();
         }
         if hour {
             self.hours.push_back(self.now.messages);
@@ -89,9 +91,9 @@ impl Place {
 
     /// The increase over the last `back` samples, and the number of samples actually covered.
     fn since(&self, back: usize) -> (Tally, usize) {
-        let back = back.min(self.seen.len());
-        let then = match self.seen.len().checked_sub(back) {
-            Some(at) if back > 0 => self.seen[at],
+        let back = back.min(self.samples.len());
+        let then = match self.samples.len().checked_sub(back) {
+            Some(at) if back > 0 => self.samples[at],
             _ => Tally::default(),
         };
         let more = Tally {
@@ -120,17 +122,17 @@ struct Days {
     today: u64,
 }
 
-struct Book {
-    put: Place,
-    got: Place,
+struct RateState {
+    put: Series,
+    got: Series,
     put_days: Days,
     got_days: Days,
     day: u64,
-    topics: HashMap<Topic, Place>,
-    groups: HashMap<ConsumerGroup, HashMap<Topic, Place>>,
+    topics: HashMap<Topic, Series>,
+    groups: HashMap<ConsumerGroup, HashMap<Topic, Series>>,
     pairs: usize,
     /// Times of the samples, oldest first.
-    looks: VecDeque<Instant>,
+    sample_times: VecDeque<Instant>,
     begun: Instant,
     hour: Instant,
 }
@@ -139,7 +141,7 @@ struct Book {
 #[derive(Debug)]
 pub struct Rates {
     started: Timestamp,
-    book: Mutex<Book>,
+    state: Mutex<RateState>,
 }
 
 impl Default for Rates {
@@ -150,81 +152,86 @@ impl Default for Rates {
 
 impl Rates {
     fn begun_at(started: Timestamp, begun: Instant) -> Self {
-        let book = Book {
-            put: Place::default(),
-            got: Place::default(),
+        let state = RateState {
+            put: Series::default(),
+            got: Series::default(),
             put_days: Days::default(),
             got_days: Days::default(),
             day: started.0 / DAY_MS,
             topics: HashMap::new(),
             groups: HashMap::new(),
             pairs: 0,
-            looks: VecDeque::new(),
+            sample_times: VecDeque::new(),
             begun,
             hour: begun,
         };
-        Self { started, book: Mutex::new(book) }
+        Self { started, state: Mutex::new(state) }
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().expect("no holder panics")
+    fn state(&self) -> MutexGuard<'_, RateState> {
+        self.state.lock().expect("no holder panics")
     }
 
     /// Counts stored messages.
     pub(super) fn sent(&self, topic: &Topic, more: Tally) {
-        let mut book = self.book();
-        book.put.now.add(more);
-        if let Some(place) = find(&mut book.topics, topic, PLACES) {
-            place.now.add(more);
+        let mut state = self.state();
+        state.put.now.add(more);
+        if let Some(series) = find(&mut state.topics, topic, MAX_SERIES) {
+            series.now.add(more);
         }
     }
 
     /// Counts delivered messages.
     pub(super) fn delivered(&self, (group, topic): (&ConsumerGroup, &Topic), more: Tally) {
-        let mut book = self.book();
-        book.got.now.add(more);
-        let book = &mut *book;
-        let Some(topics) = find(&mut book.groups, group, PLACES) else { return };
+        let mut state = self.state();
+        state.got.now.add(more);
+        let state = &mut *state;
+        let Some(topics) = find(&mut state.groups, group, MAX_SERIES) else { return };
         let before = topics.len();
-        let bound = before + PLACES.saturating_sub(book.pairs);
-        if let Some(place) = find(topics, topic, bound) {
-            place.now.add(more);
+        let bound = before + MAX_SERIES.saturating_sub(state.pairs);
+        if let Some(series) = find(topics, topic, bound) {
+            series.now.add(more);
         }
-        book.pairs += topics.len() - before;
+        state.pairs += topics.len() - before;
     }
 
     /// Samples the counters. Call it every [`TICK`].
-    pub fn look(&self) {
-        self.look_at(Instant::now(), wall_now());
+    pub fn sample(&self) {
+        self.sample_at(Instant::now(), wall_now());
     }
 
-    fn look_at(&self, now: Instant, wall: Timestamp) {
-        let mut book = self.book();
-        let book = &mut *book;
-        let hour = now.saturating_duration_since(book.hour) >= HOUR;
+    fn sample_at(&self, now: Instant, wall: Timestamp) {
+        let mut state = self.state();
+        let state = &mut *state;
+        let hour = now.saturating_duration_since(state.hour) >= HOUR;
         if hour {
-            book.hour = now;
+            state.hour = now;
         }
-        book.looks.push_back(now);
-        if book.looks.len() > TICKS {
-            book.looks.pop_front();
+        state.sample_times.push_back(now);
+        if state.sample_times.len() > TICKS {
+            state.sample_times.pop_front();
         }
-        book.put.look(TICKS, hour);
-        book.got.look(TICKS, hour);
-        book.topics.values_mut().for_each(|place| place.look(MINUTE, hour));
-        book.groups.values_mut().flat_map(HashMap::values_mut).for_each(|p| p.look(MINUTE, hour));
+        state.put.sample(TICKS, hour);
+        state.got.sample(TICKS, hour);
+        state.topics.values_mut().for_each(|series| series.sample(MINUTE, hour));
+        state
+            .groups
+            .values_mut()
+            .flat_map(HashMap::values_mut)
+            .for_each(|p| p.sample(MINUTE, hour));
         if hour {
-            book.topics.retain(|_, place| !place.is_idle());
-            book.groups.values_mut().for_each(|topics| topics.retain(|_, p| !p.is_idle()));
-            book.groups.retain(|_, topics| !topics.is_empty());
-            book.pairs = book.groups.values().map(HashMap::len).sum();
+            state.topics.retain(|_, series| !series.is_idle());
+            state.groups.values_mut().for_each(|topics| topics.retain(|_, p| !p.is_idle()));
+            state.groups.retain(|_, topics| !topics.is_empty());
+            state.pairs = state.groups.values().map(HashMap::len).sum();
         }
         let day = wall.0 / DAY_MS;
-        if day != book.day {
-            book.day = day;
-            for (days, place) in [(&mut book.put_days, &book.put), (&mut book.got_days, &book.got)]
+        if day != state.day {
+            state.day = day;
+            for (days, series) in
+                [(&mut state.put_days, &state.put), (&mut state.got_days, &state.got)]
             {
-                (days.yesterday, days.today) = (days.today, place.now.messages);
+                (days.yesterday, days.today) = (days.today, series.now.messages);
             }
         }
     }
@@ -236,87 +243,87 @@ impl Rates {
 
     /// Total of stored messages.
     pub fn put(&self) -> Tally {
-        self.book().put.now
+        self.state().put.now
     }
 
     /// Total of delivered messages.
     pub fn got(&self) -> Tally {
-        self.book().got.now
+        self.state().got.now
     }
 
     /// Messages stored per second.
     pub fn put_windows(&self) -> Windows {
-        let book = self.book();
-        book.windows(&book.put, Instant::now())
+        let state = self.state();
+        state.windows(&state.put, Instant::now())
     }
 
     /// Messages delivered per second.
     pub fn got_windows(&self) -> Windows {
-        let book = self.book();
-        book.windows(&book.got, Instant::now())
+        let state = self.state();
+        state.windows(&state.got, Instant::now())
     }
 
     /// Messages stored up to yesterday's midnight, today's, and now.
     pub fn put_days(&self) -> [u64; 3] {
-        let book = self.book();
-        [book.put_days.yesterday, book.put_days.today, book.put.now.messages]
+        let state = self.state();
+        [state.put_days.yesterday, state.put_days.today, state.put.now.messages]
     }
 
     /// Messages delivered up to yesterday's midnight, today's, and now.
     pub fn got_days(&self) -> [u64; 3] {
-        let book = self.book();
-        [book.got_days.yesterday, book.got_days.today, book.got.now.messages]
+        let state = self.state();
+        [state.got_days.yesterday, state.got_days.today, state.got.now.messages]
     }
 
     /// Send throughput per topic, sorted by name.
     pub fn topics(&self) -> Vec<(Topic, Flow)> {
-        let (book, now) = (self.book(), Instant::now());
-        let sorted: BTreeMap<_, _> = book.topics.iter().collect();
-        sorted.into_iter().map(|(name, place)| (name.clone(), book.flow(place, now))).collect()
+        let (state, now) = (self.state(), Instant::now());
+        let sorted: BTreeMap<_, _> = state.topics.iter().collect();
+        sorted.into_iter().map(|(name, series)| (name.clone(), state.flow(series, now))).collect()
     }
 
     /// Delivery throughput per consumer group and topic, sorted by name.
     pub fn groups(&self) -> Vec<(ConsumerGroup, Topic, Flow)> {
-        let (book, now) = (self.book(), Instant::now());
-        let pairs = book.groups.iter().flat_map(|(group, topics)| {
-            topics.iter().map(move |(topic, place)| ((group, topic), place))
+        let (state, now) = (self.state(), Instant::now());
+        let pairs = state.groups.iter().flat_map(|(group, topics)| {
+            topics.iter().map(move |(topic, series)| ((group, topic), series))
         });
         let sorted: BTreeMap<_, _> = pairs.collect();
-        let flow = |((group, topic), place): ((&ConsumerGroup, &Topic), &Place)| {
-            (group.clone(), topic.clone(), book.flow(place, now))
+        let flow = |((group, topic), series): ((&ConsumerGroup, &Topic), &Series)| {
+            (group.clone(), topic.clone(), state.flow(series, now))
         };
         sorted.into_iter().map(flow).collect()
     }
 }
 
-impl Book {
+impl RateState {
     /// Seconds since the sample `back` samples ago, or since the start.
     fn elapsed(&self, back: usize, now: Instant) -> f64 {
-        let since = match self.looks.len().checked_sub(back) {
-            Some(at) if back > 0 => self.looks[at],
+        let since = match self.sample_times.len().checked_sub(back) {
+            Some(at) if back > 0 => self.sample_times[at],
             // A series without samples is no older than the last sample.
-            _ => self.looks.back().copied().unwrap_or(self.begun),
+            _ => self.sample_times.back().copied().unwrap_or(self.begun),
         };
         now.saturating_duration_since(since).as_secs_f64().max(1.0)
     }
 
     #[expect(clippy::cast_precision_loss, reason = "a rate is for people")]
-    fn windows(&self, place: &Place, now: Instant) -> Windows {
+    fn windows(&self, series: &Series, now: Instant) -> Windows {
         Windows([1, MINUTE, TICKS].map(|back| {
-            let (more, back) = place.since(back);
+            let (more, back) = series.since(back);
             more.messages as f64 / self.elapsed(back, now)
         }))
     }
 
     #[expect(clippy::cast_precision_loss, reason = "a rate is for people")]
-    fn flow(&self, place: &Place, now: Instant) -> Flow {
-        let (more, back) = place.since(MINUTE);
+    fn flow(&self, series: &Series, now: Instant) -> Flow {
+        let (more, back) = series.since(MINUTE);
         let elapsed = self.elapsed(back, now);
         Flow {
             messages_per_second: more.messages as f64 / elapsed,
             bytes_per_second: more.bytes as f64 / elapsed,
-            messages_in_a_day: place.in_a_day(),
-            total: place.now,
+            messages_in_a_day: series.in_a_day(),
+            total: series.now,
         }
     }
 }
@@ -336,9 +343,9 @@ fn find<'a, K: Hash + Eq + Clone, V: Default>(
     map.get_mut(key)
 }
 
-impl std::fmt::Debug for Book {
+impl std::fmt::Debug for RateState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Book").finish_non_exhaustive()
+        f.debug_struct("RateState").finish_non_exhaustive()
     }
 }
 
@@ -359,17 +366,17 @@ mod tests {
             for _ in 0..(if tick <= 6 { 20 } else { 0 }) {
                 rates.sent(&topic, MESSAGE);
             }
-            rates.look_at(at(tick), Timestamp(u64::from(tick)));
+            rates.sample_at(at(tick), Timestamp(u64::from(tick)));
         }
-        let book = rates.book();
-        let windows = book.windows(&book.put, at(12));
+        let state = rates.state();
+        let windows = state.windows(&state.put, at(12));
         assert_eq!(windows, Windows([0.0, 0.0, 100.0 / 110.0]));
-        drop(book);
+        drop(state);
         for _ in 0..30 {
             rates.sent(&topic, MESSAGE);
         }
-        let book = rates.book();
-        let flow = book.flow(&book.topics[&topic], at(13));
+        let state = rates.state();
+        let flow = state.flow(&state.topics[&topic], at(13));
         assert_eq!((flow.messages_per_second, flow.bytes_per_second), (0.5, 50.0));
         assert_eq!((flow.messages_in_a_day, flow.total.messages), (150, 150));
     }
@@ -378,12 +385,12 @@ mod tests {
     fn days_begin_at_midnight() {
         let begun = Instant::now();
         let rates = Rates::begun_at(Timestamp(0), begun);
-        let place = (&"g".parse().unwrap(), &"t".parse().unwrap());
-        rates.delivered(place, MESSAGE);
-        rates.look_at(begun, Timestamp(DAY_MS));
-        rates.delivered(place, MESSAGE);
-        rates.look_at(begun, Timestamp(2 * DAY_MS));
-        rates.delivered(place, MESSAGE);
+        let series = (&"g".parse().unwrap(), &"t".parse().unwrap());
+        rates.delivered(series, MESSAGE);
+        rates.sample_at(begun, Timestamp(DAY_MS));
+        rates.delivered(series, MESSAGE);
+        rates.sample_at(begun, Timestamp(2 * DAY_MS));
+        rates.delivered(series, MESSAGE);
         assert_eq!(rates.got_days(), [1, 2, 3]);
         assert_eq!(rates.groups()[0].2.total.messages, 3);
     }
@@ -396,7 +403,7 @@ mod tests {
         rates.sent(&idle, MESSAGE);
         for hour in 1..=30 {
             rates.sent(&busy, MESSAGE);
-            rates.look_at(begun + HOUR * hour, Timestamp(0));
+            rates.sample_at(begun + HOUR * hour, Timestamp(0));
         }
         let topics = rates.topics();
         assert_eq!(topics.len(), 1, "{topics:?}");

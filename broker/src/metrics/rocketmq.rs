@@ -10,11 +10,12 @@ use prometheus_client::{
 use proto::{ConsumerGroup, Timestamp, Topic, v2::MessageType};
 
 use super::{
-    Rpc, Tally, count,
+    Rpc, count,
     label::Name,
-    standing::{Standing, Storage, TypeStats},
+    rates::Tally,
+    standing::{BrokerGroupStats, Storage, TypeStats},
 };
-use crate::command::Verdict;
+use crate::command::transactions::Verdict;
 
 /// Value of every `is_system` label: RaftMQ has no system topics or groups.
 pub(super) const NOT_SYSTEM: &str = "false";
@@ -22,14 +23,14 @@ pub(super) const GRPC: &str = "grpc";
 
 /// The labels that distinguish this node's metrics from those of other nodes.
 #[derive(Debug, Clone, Default)]
-pub struct Base {
+pub struct NodeLabels {
     /// The cluster's name.
     pub cluster: String,
     /// The broker group's name, as in RocketMQ.
     pub node_id: String,
 }
 
-impl Base {
+impl NodeLabels {
     /// An empty registry for RocketMQ's names.
     pub(super) fn registry(&self) -> Registry {
         self.prefixed("rocketmq")
@@ -79,7 +80,7 @@ type Histograms<L> = Family<L, Histogram, fn() -> Histogram>;
 
 /// Metrics that are updated as events occur on this node.
 pub(super) struct Events {
-    base: Base,
+    base: NodeLabels,
     registry: Mutex<Registry>,
     messages_in: Family<Incoming, Counter>,
     bytes_in: Family<Incoming, Counter>,
@@ -129,7 +130,7 @@ fn message_type(kind: MessageType) -> &'static str {
 }
 
 impl Events {
-    pub(super) fn new(base: Base) -> Self {
+    pub(super) fn new(base: NodeLabels) -> Self {
         let mut registry = base.registry();
         let (messages_in, bytes_in) = (Family::default(), Family::default());
         registry.register("messages_in", "Messages stored", messages_in.clone());
@@ -173,7 +174,7 @@ impl Events {
         }
     }
 
-    pub(super) fn answered(&self, rpc: Rpc, code: i32, took: Duration) {
+    pub(crate) fn rpc_completed(&self, rpc: Rpc, code: i32, took: Duration) {
         let waits = matches!(rpc, Rpc::Receive | Rpc::Pull);
         let call = Call {
             protocol_type: GRPC,
@@ -253,14 +254,16 @@ impl Events {
         &self,
         page: &mut String,
         storage: Storage,
-        standing: Option<&Standing>,
+        group_stats: Option<&BrokerGroupStats>,
         by_type: &TypeStats,
     ) -> fmt::Result {
         let registry = self.registry.lock().expect("no holder panics");
         text::encode_registry(page, &registry)?;
         text::encode_registry(page, &storage.registry(&self.base))?;
-        match standing {
-            Some(standing) => text::encode_registry(page, &standing.registry(&self.base, by_type)),
+        match group_stats {
+            Some(group_stats) => {
+                text::encode_registry(page, &group_stats.registry(&self.base, by_type))
+            }
             None => Ok(()),
         }
     }

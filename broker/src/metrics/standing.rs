@@ -11,7 +11,7 @@ use proto::{ConsumerGroup, Topic};
 
 use super::{
     label::Name,
-    rocketmq::{Base, GRPC, NOT_SYSTEM, OfTopic},
+    rocketmq::{GRPC, NOT_SYSTEM, NodeLabels, OfTopic},
 };
 
 /// A consumer group's lag in a topic.
@@ -31,7 +31,7 @@ pub struct Lag {
 
 /// A client library, as reported by the client.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Program {
+pub struct ClientLibrary {
     /// The library's language.
     pub language: String,
     /// The library's version.
@@ -40,7 +40,7 @@ pub struct Program {
 
 /// Statistics of the broker group. Only the leader reports them, so that nothing is counted twice.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct BrokerGroupStats {
     /// Topics.
     pub topics: u64,
     /// Consumer groups.
@@ -56,9 +56,9 @@ pub struct Standing {
     /// Ms by which the next delayed message is late.
     pub timer_late_ms: u64,
     /// Producers.
-    pub producers: BTreeMap<Program, u64>,
+    pub producers: BTreeMap<ClientLibrary, u64>,
     /// Consumers by group, consume mode and client library.
-    pub consumers: BTreeMap<(ConsumerGroup, &'static str, Program), u64>,
+    pub consumers: BTreeMap<(ConsumerGroup, &'static str, ClientLibrary), u64>,
 }
 
 /// The metrics of PRIORITY and LITE topics.
@@ -95,7 +95,7 @@ struct Consuming {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct GivenUp {
+struct DeadLetterLabels {
     consumer_group: Name<ConsumerGroup>,
     topic: Name<Topic>,
     is_system: &'static str,
@@ -145,8 +145,8 @@ fn by_topic(counts: &BTreeMap<Topic, u64>) -> impl Iterator<Item = (OfTopic, u64
     counts.iter().map(|(topic, count)| (OfTopic { topic: Name(topic.clone()) }, *count))
 }
 
-impl Standing {
-    pub(super) fn registry(&self, base: &Base, by_type: &TypeStats) -> Registry {
+impl BrokerGroupStats {
+    pub(super) fn registry(&self, base: &NodeLabels, by_type: &TypeStats) -> Registry {
         let mut registry = base.registry();
         self.consuming(&mut registry);
         let lags = by_type.priority_lags.iter().map(|((group, topic, priority), lag)| {
@@ -193,30 +193,30 @@ impl Standing {
         gauge(registry, "consumer_ready_messages", help, rows(|lag| lag.ready));
         let help = "Age in ms of the oldest undelivered message";
         gauge(registry, "consumer_queueing_latency", help, rows(|lag| lag.queueing_ms));
-        let given_up = Family::<GivenUp, Counter>::default();
+        let counters = Family::<DeadLetterLabels, Counter>::default();
         for ((group, topic), messages) in &self.dead_letters {
-            let labels = GivenUp {
+            let labels = DeadLetterLabels {
                 consumer_group: Name(group.clone()),
                 topic: Name(topic.clone()),
                 is_system: NOT_SYSTEM,
             };
-            given_up.get_or_create(&labels).inc_by(*messages);
+            counters.get_or_create(&labels).inc_by(*messages);
         }
         registry.register(
             "send_to_dlq_messages",
             "Messages sent to the dead-letter queue",
-            given_up,
+            counters,
         );
     }
 
     fn connected(&self, registry: &mut Registry) {
-        let producers = self.producers.iter().map(|(program, count)| {
-            let Program { language, version } = program.clone();
+        let producers = self.producers.iter().map(|(library, count)| {
+            let ClientLibrary { language, version } = library.clone();
             (Producer { language, version, protocol_type: GRPC }, *count)
         });
         gauge(registry, "producer_connections", "Connected producers", producers);
-        let consumers = self.consumers.iter().map(|((group, mode, program), count)| {
-            let Program { language, version } = program.clone();
+        let consumers = self.consumers.iter().map(|((group, mode, library), count)| {
+            let ClientLibrary { language, version } = library.clone();
             let labels = Consumer {
                 consumer_group: Name(group.clone()),
                 language,
@@ -232,7 +232,7 @@ impl Standing {
 }
 
 impl Storage {
-    pub(super) fn registry(self, base: &Base) -> Registry {
+    pub(super) fn registry(self, base: &NodeLabels) -> Registry {
         let mut registry = base.registry();
         let medium = Medium { storage_type: "local", storage_medium: "disk" };
         let one = |value| once((medium.clone(), value));
@@ -249,10 +249,11 @@ mod tests {
 
     use super::*;
 
-    fn page(standing: &Standing) -> String {
-        let base = Base { cluster: "c".into(), node_id: "broker-a".into() };
+    fn page(group_stats: &BrokerGroupStats) -> String {
+        let base = NodeLabels { cluster: "c".into(), node_id: "broker-a".into() };
         let mut page = String::new();
-        text::encode_registry(&mut page, &standing.registry(&base, &TypeStats::default())).unwrap();
+        text::encode_registry(&mut page, &group_stats.registry(&base, &TypeStats::default()))
+            .unwrap();
         page
     }
 
@@ -261,7 +262,8 @@ mod tests {
         let place = ("g".parse().unwrap(), "t".parse().unwrap());
         let lag =
             Lag { queues_at_limit: 0, ready: 3, in_flight: 2, latency_ms: 900, queueing_ms: 400 };
-        let page = page(&Standing { lags: [(place, lag)].into(), ..Standing::default() });
+        let page =
+            page(&BrokerGroupStats { lags: [(place, lag)].into(), ..BrokerGroupStats::default() });
         let labels = "cluster=\"c\",node_type=\"broker\",node_id=\"broker-a\",\
                       consumer_group=\"g\",topic=\"t\",is_retry=\"false\",is_system=\"false\"";
         for (name, value) in [
@@ -279,7 +281,10 @@ mod tests {
     #[test]
     fn dead_letters_are_a_counter() {
         let place = ("g".parse().unwrap(), "%DLQ%g".parse().unwrap());
-        let page = page(&Standing { dead_letters: [(place, 7)].into(), ..Standing::default() });
+        let page = page(&BrokerGroupStats {
+            dead_letters: [(place, 7)].into(),
+            ..BrokerGroupStats::default()
+        });
         assert!(page.contains("rocketmq_send_to_dlq_messages_total{"), "{page}");
         assert!(page.contains("topic=\"%DLQ%g\",is_system=\"false\"} 7"), "{page}");
     }

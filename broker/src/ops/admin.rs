@@ -11,13 +11,13 @@ use proto::{
 use super::Broker;
 use crate::{
     Error,
-    command::{Backoff, GroupConfig, PutGroup, Setting, TopicConfig},
+    command::{Backoff, GroupConfig, PutGroup, TopicConfig, setting::Setting},
 };
 
 /// Upper limit of a consumer group's `max_attempts`.
-const MOST_ATTEMPTS: u32 = 1000;
+const MAX_ATTEMPTS: u32 = 1000;
 /// The log encodes the count in one byte.
-const MOST_BACKOFF_STEPS: usize = 255;
+const MAX_BACKOFF_STEPS: usize = 255;
 
 /// The requested configuration of a topic.
 #[derive(Debug, Clone)]
@@ -139,7 +139,7 @@ impl Broker {
     /// Creates or changes a consumer group.
     pub async fn put_group(&self, spec: GroupSpec, deadline: Instant) -> Result<(), Error> {
         self.leading()?;
-        if spec.max_attempts > MOST_ATTEMPTS {
+        if spec.max_attempts > MAX_ATTEMPTS {
             let why = "must be at most 1000";
             return Err(Error::BadSetting { field: "max_attempts", why });
         }
@@ -181,7 +181,7 @@ fn check_backoff(backoff: &Backoff) -> Result<(), Error> {
     let bad = |why| Err(Error::BadSetting { field: "backoff", why });
     match backoff {
         Backoff::Customized { steps_ms } if steps_ms.is_empty() => bad("must have a step"),
-        Backoff::Customized { steps_ms } if steps_ms.len() > MOST_BACKOFF_STEPS => {
+        Backoff::Customized { steps_ms } if steps_ms.len() > MAX_BACKOFF_STEPS => {
             bad("must have at most 255 steps")
         }
         Backoff::Customized { .. } => Ok(()),

@@ -9,9 +9,14 @@ use super::{Broker, unexpected};
 use crate::{
     Error,
     command::{
-        Command, DeleteGroup, DeleteTopic, Limited, Outcome, PutQuota, PutRetention, PutSetting,
-        Quota, Retention, Setting, SwitchGroup,
+        administration::{
+            DeleteGroup, DeleteTopic, PutQuota, PutRetention, Quota, QuotaTarget, Retention,
+            SwitchGroup,
+        },
+        outcome::Outcome,
+        setting::{PutSetting, Setting},
     },
+    state::table::Command,
 };
 
 impl Broker {
@@ -37,7 +42,7 @@ impl Broker {
     }
 
     /// Enables or disables consumption for a consumer group. For `version`, here and in the other
-    /// setters, see [`GroupSpec::version`].
+    /// setters, see `GroupSpec::version`.
     ///
     /// [`GroupSpec::version`]: super::GroupSpec::version
     pub async fn switch_group(
@@ -56,7 +61,7 @@ impl Broker {
     /// Sets a per-second quota in this broker group.
     pub async fn put_quota(
         &self,
-        of: Limited,
+        of: QuotaTarget,
         quota: Quota,
         version: u64,
         deadline: Instant,
@@ -69,7 +74,7 @@ impl Broker {
     }
 
     /// All quotas that set a limit.
-    pub async fn list_quotas(&self, deadline: Instant) -> Result<Vec<(Limited, Quota)>, Error> {
+    pub async fn list_quotas(&self, deadline: Instant) -> Result<Vec<(QuotaTarget, Quota)>, Error> {
         self.leading()?;
         self.catch_up(deadline).await?;
         Ok(self.view.quotas())

@@ -9,7 +9,7 @@ use proto::Timestamp;
 use tokio::{sync::Notify, time::timeout};
 
 /// Maximum sleep, because a sleep does not notice when the wall clock is set.
-const LONGEST: Duration = Duration::from_secs(60);
+const MAX_SLEEP: Duration = Duration::from_secs(60);
 
 /// An alarm for one sleeping task, which any number of others may wake.
 #[derive(Debug, Default)]
@@ -41,7 +41,7 @@ impl Alarm {
     pub async fn sleep(&self, until: Option<Timestamp>, now: Timestamp) {
         let Some(until) = until else { return self.rung.notified().await };
         self.until.store(until.0, Ordering::SeqCst);
-        let left = until.since(now).min(LONGEST);
+        let left = until.since(now).min(MAX_SLEEP);
         // Woken or timed out: the caller checks again either way.
         let _ = timeout(left, self.rung.notified()).await;
     }

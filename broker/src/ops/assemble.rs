@@ -8,11 +8,11 @@ use proto::{
     clock::to_wire, encoded_message::Malformed, receipt_handle::group_hash, v2,
 };
 
-use super::{Broker, Poll};
+use super::{Broker, consume::receive::ReceiveRequest};
 use crate::{
     Error,
-    command::Granted,
-    state::{QueueEntry, Transaction},
+    command::outcome::Granted,
+    state::{entries::QueueEntry, transactions_view::Transaction},
 };
 
 /// An encoded message, ready to send.
@@ -26,7 +26,7 @@ pub struct Packed {
 
 /// How to deliver a body that a classic producer compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Body {
+pub(crate) enum Body {
     /// For gRPC clients, which do not know its formats.
     Decompressed,
     /// Decompressed, for a client that accepts a CRC-32 digest.
@@ -55,7 +55,7 @@ fn pack(
 /// producer sent it.
 pub(super) fn assemble(
     broker: &Broker,
-    poll: &Poll,
+    poll: &ReceiveRequest,
     granted: &Granted,
     stamp: Option<Timestamp>,
     message: &EncodedMessage<'_>,
@@ -73,7 +73,7 @@ pub(super) fn assemble(
         receipt_handle: Some(handle.to_string()),
         invisible_duration: Some(to_wire(poll.invisible)),
         delivery_attempt: Some(i32::try_from(granted.attempt).unwrap_or(i32::MAX)),
-        ..broker.place(granted.queue, granted.offset, stamp)
+        ..broker.location_properties(granted.queue, granted.offset, stamp)
     };
     let digest = if body == Body::Decompressed { md5 } else { crc32 };
     pack(message, &poll.topic, known, (digest, body))
@@ -95,9 +95,14 @@ impl Broker {
             return Ok(None);
         };
         let pack = |message: EncodedMessage<'_>| {
-            pack(&message, topic, self.place(queue, offset, Some(entry.visible)), (crc32, body))
+            pack(
+                &message,
+                topic,
+                self.location_properties(queue, offset, Some(entry.visible)),
+                (crc32, body),
+            )
         };
-        let packed = filter.sift(&stored).and_then(|wanted| wanted.map(pack).transpose());
+        let packed = filter.read_matching(&stored).and_then(|wanted| wanted.map(pack).transpose());
         match packed.map_err(|error| Error::unreadable(position, len, &error))? {
             Some(packed) if body == Body::AsSent => {
                 self.with_retry((topic, queue, offset), (position, len), packed, &stored)
@@ -107,7 +112,7 @@ impl Broker {
     }
 
     /// Like [`Self::stored`], but decoded and unfiltered, for operators.
-    pub(super) fn shown(
+    pub(super) fn decoded_message(
         &self,
         topic: &Topic,
         queue: QueueId,
@@ -133,7 +138,7 @@ impl Broker {
                 // There is no delivery, but some clients require these fields and an offset.
                 delivery_attempt: Some(1),
                 receipt_handle: Some(transaction_id.to_owned()),
-                ..self.place(half.queue, QueueOffset(0), Some(half.born))
+                ..self.location_properties(half.queue, QueueOffset(0), Some(half.born))
             };
             Ok(v2::Message::decode(message.with(&half.topic, known)?)?)
         };
@@ -143,13 +148,14 @@ impl Broker {
     /// Like [`Self::half`], for a classic producer.
     pub(super) fn half_as_sent(&self, half: &Transaction) -> Result<Bytes, Error> {
         let stored = self.view.stored_at(half.position, half.len)?;
-        let known = self.place(half.queue, QueueOffset(0), Some(half.born));
-        let shown = EncodedMessage::read(&stored).and_then(|read| read.with(&half.topic, known));
-        shown.map_err(|error| Error::unreadable(half.position, half.len, &error))
+        let known = self.location_properties(half.queue, QueueOffset(0), Some(half.born));
+        let decoded_message =
+            EncodedMessage::read(&stored).and_then(|read| read.with(&half.topic, known));
+        decoded_message.map_err(|error| Error::unreadable(half.position, half.len, &error))
     }
 
     /// The system properties for a message's queue, offset and store time.
-    fn place(
+    fn location_properties(
         &self,
         queue: QueueId,
         offset: QueueOffset,

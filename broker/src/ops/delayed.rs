@@ -2,7 +2,10 @@
 
 use std::time::Instant;
 
-use proto::{QueueId, RecallHandle, Topic, message, v2, v2::MessageType};
+use proto::{
+    QueueId, RecallHandle, Topic, message,
+    v2::{self, MessageType},
+};
 
 use super::{
     Broker,
@@ -12,9 +15,11 @@ use super::{
 use crate::{
     Error,
     command::{
-        Accepted, AppendDelayed, Command, DelayedMessage, NewMessage, Outcome, Recall,
-        RecallOutcome, TimerId,
+        NewMessage,
+        outcome::{Outcome, RecallOutcome, ScheduleResult},
+        timers::{AppendDelayed, DelayedMessage, Recall, TimerId},
     },
+    state::table::Command,
 };
 
 impl Broker {
@@ -52,14 +57,19 @@ impl Broker {
         messages
             .into_iter()
             .zip(accepted)
-            .map(|(message, accepted)| self.told(&topic, id_of(message), accepted))
+            .map(|(message, accepted)| self.delayed_result(&topic, id_of(message), accepted))
             .collect()
     }
 
-    fn told(&self, topic: &Topic, message_id: String, accepted: Accepted) -> Result<Sent, Error> {
+    fn delayed_result(
+        &self,
+        topic: &Topic,
+        message_id: String,
+        accepted: ScheduleResult,
+    ) -> Result<Sent, Error> {
         let (offset, recall) = match accepted {
-            Accepted::Queued(placed) => (Some(placed.offset), None),
-            Accepted::Waits { timer: TimerId { due, number }, .. } => {
+            ScheduleResult::Queued(placed) => (Some(placed.offset), None),
+            ScheduleResult::Waits { timer: TimerId { due, number }, .. } => {
                 let (broker, topic) = (self.settings.name.clone(), topic.clone());
                 let message_id = message_id.parse()?;
                 (None, Some(RecallHandle { broker, topic, due, number, message_id }))

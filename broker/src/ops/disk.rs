@@ -21,7 +21,7 @@ use raft::NodeId;
 use tokio::sync::Notify;
 
 /// Poll interval. A disk takes longer than this to fill up from the `full` threshold.
-const EVERY: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Disk usage thresholds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,7 +67,7 @@ pub struct ReplicaDisk {
 
 /// A disk's usage relative to the thresholds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Use {
+enum Usage {
     Fine,
     High,
     Full,
@@ -80,7 +80,7 @@ pub struct Disk {
     seen: Mutex<Space>,
     replicas: Mutex<Vec<ReplicaDisk>>,
     /// The usage last logged for each replica.
-    said: Mutex<BTreeMap<NodeId, Use>>,
+    logged: Mutex<BTreeMap<NodeId, Usage>>,
     shortage: Notify,
 }
 
@@ -91,31 +91,31 @@ impl Disk {
             settings,
             seen: Mutex::default(),
             replicas: Mutex::default(),
-            said: Mutex::default(),
+            logged: Mutex::default(),
             shortage: Notify::new(),
         }
     }
 
     /// Records the disk reports of all members, including this node.
     pub fn observe_replicas(&self, replicas: Vec<ReplicaDisk>) {
-        let mut said = self.said.lock().expect("no holder panics");
+        let mut logged = self.logged.lock().expect("no holder panics");
         for ReplicaDisk { node, space, .. } in &replicas {
             let Some(space) = *space else { continue };
-            let (before, now) = (said.insert(*node, self.use_of(space)), self.use_of(space));
+            let (before, now) = (logged.insert(*node, self.usage_of(space)), self.usage_of(space));
             let used = space.used_percent();
-            match (before.unwrap_or(Use::Fine), now) {
+            match (before.unwrap_or(Usage::Fine), now) {
                 (before, now) if before == now => {}
-                (_, Use::Full) => tracing::warn!(%node, used, "the disk of a replica is full"),
-                (Use::Fine, Use::High) => {
+                (_, Usage::Full) => tracing::warn!(%node, used, "the disk of a replica is full"),
+                (Usage::Fine, Usage::High) => {
                     tracing::warn!(%node, used, "the disk of a replica is above log.disk_high");
                 }
-                (_, Use::High | Use::Fine) => {
+                (_, Usage::High | Usage::Fine) => {
                     tracing::info!(%node, used, "disk usage of a replica has dropped");
                 }
             }
         }
-        said.retain(|node, _| replicas.iter().any(|replica| replica.node == *node));
-        drop(said);
+        logged.retain(|node, _| replicas.iter().any(|replica| replica.node == *node));
+        drop(logged);
         *self.replicas.lock().expect("no holder panics") = replicas;
         if self.excess() > 0 {
             self.shortage.notify_one();
@@ -127,13 +127,13 @@ impl Disk {
         self.shortage.notified().await;
     }
 
-    fn use_of(&self, space: Space) -> Use {
+    fn usage_of(&self, space: Space) -> Usage {
         if self.is_full_at(space) {
-            Use::Full
+            Usage::Full
         } else if self.excess_of(space) > 0 {
-            Use::High
+            Usage::High
         } else {
-            Use::Fine
+            Usage::Fine
         }
     }
 
@@ -149,7 +149,7 @@ impl Disk {
     pub fn short_replicas(&self) -> u64 {
         let replicas = self.replicas.lock().expect("no holder panics");
         let spaces = replicas.iter().filter_map(|replica| replica.space);
-        spaces.filter(|space| self.use_of(*space) > Use::Fine).count() as u64
+        spaces.filter(|space| self.usage_of(*space) > Usage::Fine).count() as u64
     }
 
     /// Whether no voter is full, or a majority reports space. With one voter down, a full one would
@@ -183,7 +183,7 @@ impl Disk {
     /// Records this node's current disk space.
     pub fn observe(&self, space: Space) {
         let before = std::mem::replace(&mut *self.seen(), space);
-        if Bug::B23.is_sown() && self.is_full_at(before) {
+        if Bug::B23.is_injected() && self.is_full_at(before) {
             *self.seen() = before;
         }
         match (self.is_full_at(before), self.is_full_at(space)) {
@@ -243,7 +243,7 @@ impl Disk {
                 self.observe(fullest);
                 self.observe_replicas(replicas(fullest));
             }
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(INTERVAL).await;
         }
     }
 }

@@ -10,18 +10,22 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 use raft::{LogIndex, Payload, ReadError, Reader};
 use tokio::sync::Semaphore;
 
-use crate::command::{Ack, Command, CommitOffset, DeadLetter, Handle, tag_named};
+use crate::{
+    command::{Ack, Handle, offsets::CommitOffset, ordered::DeadLetter},
+    state::table::{Command, tag_named},
+};
 
 /// Maximum bytes of the log searched after a message: a second or two of disk reads.
-const SEARCHED: usize = 256 << 20;
+const MAX_SEARCH_BYTES: usize = 256 << 20;
 /// Bytes per read.
 const CHUNK: usize = 4 << 20;
+
 /// One search at a time: any caller can start one, and it competes with sends for disk and CPU.
 pub(super) static SEARCHES: Semaphore = Semaphore::const_new(1);
 
 /// The message and the consumer groups to search for.
 #[derive(Debug)]
-pub(super) struct Wanted {
+pub(super) struct SearchTarget {
     pub(super) topic: Topic,
     pub(super) queue: QueueId,
     pub(super) offset: QueueOffset,
@@ -33,17 +37,17 @@ pub(super) struct Wanted {
 /// The first time at which each group acknowledged the message, committed past it, or dead-lettered
 /// it. Groups without a match are omitted. Searches the entries up to `applied`, with heavy
 /// blocking I/O, and stops at `until`.
-pub(super) fn first_done(
+pub(super) fn first_consumed_at(
     log: &Reader,
     applied: LogIndex,
-    mut wanted: Wanted,
+    mut wanted: SearchTarget,
     until: Instant,
 ) -> Result<BTreeMap<ConsumerGroup, Timestamp>, ReadError> {
     let names = ["Ack", "CommitOffset", "DeadLetter"];
     let tags = names.map(|name| tag_named(name).expect("it is a command"));
     let (mut found, mut searched) = (BTreeMap::new(), 0);
     let mut next = first_since(log, applied, wanted.visible);
-    let goes_on = |searched| searched < SEARCHED && Instant::now() < until;
+    let goes_on = |searched| searched < MAX_SEARCH_BYTES && Instant::now() < until;
     while next <= applied && goes_on(searched) && !wanted.groups.is_empty() {
         let entries = log.entries(next, CHUNK)?;
         if entries.is_empty() {
@@ -59,7 +63,7 @@ pub(super) fn first_done(
                 }
                 let command = Command::decode(command.bytes)
                     .map_err(|_| ReadError::Malformed(entry.log_id.index))?;
-                if let Some(group) = wanted.is_done_by(&command) {
+                if let Some(group) = wanted.consumed_by(&command) {
                     wanted.groups.remove(group);
                     found.insert(group.clone(), Timestamp(entry.stamp));
                 }
@@ -83,8 +87,8 @@ fn first_since(log: &Reader, applied: LogIndex, time: Timestamp) -> LogIndex {
     LogIndex(low)
 }
 
-impl Wanted {
-    fn is_done_by<'a>(&self, command: &'a Command) -> Option<&'a ConsumerGroup> {
+impl SearchTarget {
+    fn consumed_by<'a>(&self, command: &'a Command) -> Option<&'a ConsumerGroup> {
         let same = |handle: &Handle| (handle.queue, handle.offset) == (self.queue, self.offset);
         let (group, topic, done) = match command {
             Command::Ack(Ack { group, topic, handles }) => (group, topic, handles.iter().any(same)),

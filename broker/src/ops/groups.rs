@@ -16,12 +16,13 @@ use tokio::sync::broadcast;
 use super::Broker;
 use crate::{
     Error,
-    command::{Backoff, Command, GroupConfig, Release},
+    command::{Backoff, GroupConfig, Release},
+    state::table::Command,
 };
 
 /// Delay until the deliveries of a departed client are visible again.
-const RELEASED_AFTER: Duration = Duration::from_secs(1);
-const RELEASE_WAIT: Duration = Duration::from_secs(10);
+const RELEASE_DELAY: Duration = Duration::from_secs(1);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 const RELEASE_ATTEMPTS: u32 = 3;
 
 impl Broker {
@@ -47,13 +48,13 @@ impl Broker {
         let broker = Arc::clone(self);
         tokio::spawn(async move {
             broker.clear_lite(group.clone(), client.clone()).await;
-            let after_ms = millis(RELEASED_AFTER);
+            let after_ms = millis(RELEASE_DELAY);
             let command = Command::Release(Release { client, group, after_ms });
             for _ in 0..RELEASE_ATTEMPTS {
-                match broker.propose(&command, Instant::now() + RELEASE_WAIT).await {
+                match broker.propose(&command, Instant::now() + RELEASE_TIMEOUT).await {
                     // The command is idempotent.
                     Err(Error::Overloaded(_) | Error::Unknown) => {
-                        tokio::time::sleep(RELEASED_AFTER).await;
+                        tokio::time::sleep(RELEASE_DELAY).await;
                     }
                     // A new leader is notified of the same departure.
                     Ok(_) | Err(_) => return,

@@ -12,12 +12,13 @@ use tracing::{info, warn};
 use super::{Broker, RetentionSettings, TransactionSettings, Tunables, unexpected};
 use crate::{
     Error,
-    command::{Command, Outcome, PutLiveSetting},
+    command::{outcome::Outcome, setting::PutLiveSetting},
     config::{Config, Entry, ReadMode},
+    state::table::Command,
 };
 
 /// Poll interval for settings that arrive in a snapshot, which sends no notification.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Broker {
     /// The settings currently in effect.
@@ -31,22 +32,22 @@ impl Broker {
         let mut seen = self.view.live_settings();
         loop {
             // The channel closes only with the state, and so does this task.
-            let _ = tokio::time::timeout(LOOK_EVERY, changes.changed()).await;
+            let _ = tokio::time::timeout(POLL_INTERVAL, changes.changed()).await;
             let now = self.view.live_settings();
             if now != seen {
-                self.take_over_live_settings();
+                self.apply_live_settings();
                 info!(settings = ?now, "settings changed at run time");
                 seen = now;
             }
         }
     }
 
-    fn take_over_live_settings(&self) {
-        let laid_over = self.settings.book.with(&self.view.live_settings());
-        for (key, why) in &laid_over.refused {
+    fn apply_live_settings(&self) {
+        let effective = self.settings.book.merge(&self.view.live_settings());
+        for (key, why) in &effective.refused {
             warn!(key, %why, "a replicated setting conflicts with this node's settings, and is ignored here");
         }
-        let tunables = Arc::new(tunables(&laid_over.config));
+        let tunables = Arc::new(tunables(&effective.config));
         *self.tunables.write().expect("no holder panics") = tunables;
     }
 
@@ -73,7 +74,7 @@ impl Broker {
             Outcome::Done => {}
             other => unexpected(&other),
         }
-        self.take_over_live_settings();
+        self.apply_live_settings();
         info!(key, value, "setting changed by an administrator");
         Ok(())
     }

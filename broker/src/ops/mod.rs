@@ -4,34 +4,36 @@
 //! An operation reads the replicated state, proposes a command, and returns the outcome. Operations
 //! run on the leader; on another node they fail without effect.
 
-mod admin;
+pub(crate) mod admin;
 mod administration;
-mod alarm;
-mod assemble;
+pub(crate) mod alarm;
+pub(crate) mod assemble;
 mod classic;
-mod consume;
+pub(crate) mod consume;
 mod delayed;
-mod disk;
+pub(crate) mod disk;
 mod done;
 mod groups;
 mod lite;
 mod live;
 mod members;
-mod offsets;
-mod orphans;
-mod queries;
+pub(crate) mod offsets;
+pub(crate) mod orphans;
+pub(crate) mod queries;
 mod queues;
 mod quota;
 mod runtime;
-mod send;
+pub(crate) mod send;
 mod send_half;
 mod sown;
 mod standing;
-mod timers;
+pub(crate) mod timers;
 mod topics;
-mod transactions;
+pub(crate) mod transactions;
 mod users;
-mod view;
+pub(crate) mod view;
+
+pub use crate::compat::ops::*;
 
 use std::{
     sync::{
@@ -47,39 +49,34 @@ use proto::{BrokerName, Topic, message::Rules};
 use raft::{Group, LogOffset, Role};
 use tokio::sync::{Semaphore, watch};
 
-pub use admin::{GroupSpec, QueueRange, TopicSpec};
-pub use alarm::Alarm;
-pub use assemble::Packed;
-pub use consume::{
-    Acknowledged, Delivered, Delivery, Misplaced, Poll, Pull, Pulled, Taking, invisible_duration,
-    polling_time, pulling_time,
-};
-pub use disk::{Disk, DiskSettings, ReplicaDisk, Space};
-pub use offsets::Spot;
-pub use orphans::{Asked, Unheard};
-pub use queries::{Answer, Found, Query, Question, Track};
-pub use send::Sent;
-pub use timers::{ListedTimer, ListedTimers, TimerSpan};
-pub use transactions::ListedTransaction;
-pub use view::{Head, Signals, View};
-
 use crate::{
     Error,
-    command::{Command, Outcome, table::level_of},
-    config::{Book, Loaded},
-    delivery::{Budget, Lanes, Readers, Waiting, plan::Blocks},
+    command::outcome::Outcome,
+    config::{EffectiveConfig, Loaded},
+    delivery::{
+        budget::Budget, lanes::Reservations, plan::message_groups::MessageGroupCache,
+        readers::PullWaiters, waiting::ReceiveWaiters,
+    },
     fault::Fault,
-    filter::Compiled,
+    filter::cache::FilterCache,
     metrics::Metrics,
-    sessions::{Clients, Couriers, HandedOut, classic::ClassicClients},
+    sessions::{
+        classic::ClassicClients, clients::Clients, couriers::ClientChannels,
+        handed_out::UnconfirmedDeliveries,
+    },
+    state::table::{Command, level_of},
 };
+use consume::{doubt, restored};
+use disk::{Disk, DiskSettings};
+use queues::traffic;
+use view::View;
 
 /// Margin between a proposal's deadline and the caller's, for sending the response.
-const WAY_BACK: Duration = Duration::from_millis(50);
+const RESPONSE_MARGIN: Duration = Duration::from_millis(50);
 /// Timeout of a lookup. Callers have deadlines of a few seconds.
-pub const LONGEST_LOOK_UP: Duration = Duration::from_secs(3);
+pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Stored bytes of a response with several messages: gRPC's default limit, less what delivery adds.
-const ANSWER_BYTES: u64 = (4 << 20) - (128 << 10);
+const RESPONSE_BYTES: u64 = (4 << 20) - (128 << 10);
 /// Round-robin counters; a topic uses the one that its name hashes to.
 const TURN_COUNTERS: usize = 1024;
 /// Responses larger than this are read and digested off the request threads.
@@ -92,15 +89,15 @@ const COLD_READS: usize = 8;
 /// Half of the request timeout that clients add to their polling time.
 const CLIENT_RESERVE: Duration = Duration::from_millis(1500);
 /// Margin that lets an empty response arrive before the deadline.
-const ANSWER_RESERVE: Duration = Duration::from_millis(100);
+const RESPONSE_RESERVE: Duration = Duration::from_millis(100);
 /// Maximum responses with messages that no access point has confirmed yet. Each takes about 40
 /// bytes per message.
-const ANSWERS_ON_THEIR_WAY: usize = 32_768;
+const MAX_UNCONFIRMED_RESPONSES: usize = 32_768;
 /// A new group reaches its feature level within a second of its first election.
 const LEVEL_TIMEOUT: Duration = Duration::from_millis(1500);
 const LEVEL_POLL: Duration = Duration::from_millis(20);
 /// Maximum wait for a proposal, after which its outcome is unknown.
-pub(crate) const LONGEST_PROPOSAL: Duration = Duration::from_secs(30);
+pub(crate) const MAX_PROPOSAL_WAIT: Duration = Duration::from_secs(30);
 
 /// Settings of the operations.
 #[derive(Debug, Clone)]
@@ -110,7 +107,7 @@ pub struct Settings {
     /// This node's advertised address.
     pub advertised: String,
     /// The node's full configuration, on which live settings are overlaid.
-    pub book: Book,
+    pub book: EffectiveConfig,
     /// Disk usage thresholds.
     pub disk: DiskSettings,
     /// Maximum number of waiting long polls.
@@ -142,14 +139,14 @@ impl Settings {
             receive_bytes: config.limits.receive_bytes.bytes(),
             clients: config.limits.clients,
             fault: Fault::holding(config.hold().expect("validated")),
-            book: Book::new(loaded),
+            book: EffectiveConfig::new(loaded),
         }
     }
 }
 
 /// The consistency of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reading {
+pub enum ReadConsistency {
     /// Linearizable: sees everything stored before the read began.
     Latest,
     /// Sees what this replica has applied, which may be stale.
@@ -207,27 +204,27 @@ pub struct Broker {
     pub(crate) settings: Settings,
     pub(crate) group: Group<Outcome>,
     pub(crate) view: View,
-    pub(crate) waiting: Arc<Waiting>,
-    pub(crate) readers: Arc<Readers>,
-    pub(crate) lanes: Lanes,
+    pub(crate) waiting: Arc<ReceiveWaiters>,
+    pub(crate) readers: Arc<PullWaiters>,
+    pub(crate) reservations: Reservations,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) disk: Disk,
     pub(crate) send_budget: Arc<Budget>,
     pub(crate) receive_budget: Arc<Budget>,
     cold_reads: Arc<Semaphore>,
-    pub(crate) filters: Compiled,
+    pub(crate) filters: FilterCache,
     pub(crate) buckets: quota::Buckets,
-    pub(crate) couriers: Couriers,
+    pub(crate) client_channels: ClientChannels,
     pub(crate) classic: ClassicClients,
-    classic_traffic: queues::ClassicTraffic,
-    resumed: consume::Resumed,
+    classic_traffic: traffic::ClassicTraffic,
+    resumed: restored::Resumed,
     clients: Mutex<Clients>,
-    introductions: Mutex<members::Introductions>,
-    doubts: Mutex<consume::Doubts>,
-    handed_out: Mutex<HandedOut>,
+    announce_period: Mutex<members::AnnouncePeriod>,
+    confirmation_cutoffs: Mutex<doubt::ConfirmationCutoffs>,
+    unconfirmed: Mutex<UnconfirmedDeliveries>,
     role: watch::Receiver<Role>,
     /// Cached message groups of FIFO messages that await delivery.
-    pub(crate) blocks: Blocks,
+    pub(crate) blocks: MessageGroupCache,
     turns: Box<[AtomicU32]>,
     tunables: RwLock<Arc<Tunables>>,
     stopping: watch::Sender<bool>,
@@ -239,7 +236,7 @@ impl Broker {
         settings: Settings,
         group: Group<Outcome>,
         view: View,
-        waiting: Arc<Waiting>,
+        waiting: Arc<ReceiveWaiters>,
         metrics: Arc<Metrics>,
     ) -> Arc<Self> {
         Arc::new(Broker {
@@ -248,22 +245,22 @@ impl Broker {
             receive_budget: Budget::new(settings.receive_bytes),
             cold_reads: Arc::new(Semaphore::new(COLD_READS)),
             clients: Mutex::new(Clients::new(settings.clients)),
-            introductions: Mutex::default(),
-            doubts: Mutex::default(),
-            handed_out: Mutex::new(HandedOut::new(ANSWERS_ON_THEIR_WAY)),
+            announce_period: Mutex::default(),
+            confirmation_cutoffs: Mutex::default(),
+            unconfirmed: Mutex::new(UnconfirmedDeliveries::new(MAX_UNCONFIRMED_RESPONSES)),
             role: group.role(),
             readers: view.readers(),
-            lanes: Lanes::default(),
-            filters: Compiled::default(),
+            reservations: Reservations::default(),
+            filters: FilterCache::default(),
             buckets: quota::Buckets::default(),
-            couriers: Couriers::default(),
+            client_channels: ClientChannels::default(),
             classic: ClassicClients::default(),
-            classic_traffic: queues::ClassicTraffic::default(),
-            resumed: consume::Resumed::default(),
-            blocks: Blocks::default(),
+            classic_traffic: traffic::ClassicTraffic::default(),
+            resumed: restored::Resumed::default(),
+            blocks: MessageGroupCache::default(),
             turns: (0..TURN_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             tunables: RwLock::new(Arc::new(live::tunables(
-                &settings.book.with(&view.live_settings()).config,
+                &settings.book.merge(&view.live_settings()).config,
             ))),
             stopping: watch::Sender::new(false),
             settings,
@@ -301,26 +298,29 @@ impl Broker {
 
     /// `Ok` while this node is the leader.
     pub fn leading(&self) -> Result<(), Error> {
-        if self.role.borrow().is_leader() { Ok(()) } else { Err(self.elsewhere()) }
+        if self.role.borrow().is_leader() { Ok(()) } else { Err(self.not_leader()) }
     }
 
     /// The consistency with which this node may serve reads. Fails unless it is the leader, or
     /// knows a leader and has follower reads enabled.
-    pub fn reading(&self) -> Result<Reading, Error> {
-        self.reading_as(None)
+    pub fn reading(&self) -> Result<ReadConsistency, Error> {
+        self.read_consistency_with(None)
     }
 
     /// Like [`Self::reading`], but the caller may choose the consistency.
-    pub fn reading_as(&self, asked: Option<Reading>) -> Result<Reading, Error> {
+    pub fn read_consistency_with(
+        &self,
+        asked: Option<ReadConsistency>,
+    ) -> Result<ReadConsistency, Error> {
         let role = *self.role.borrow();
         let follower_reads = || self.tunables().follower_reads;
-        let applied = asked.map_or_else(follower_reads, |asked| asked == Reading::Applied);
+        let applied = asked.map_or_else(follower_reads, |asked| asked == ReadConsistency::Applied);
         if role.is_leader() {
-            Ok(Reading::Latest)
+            Ok(ReadConsistency::Latest)
         } else if applied && role.leader.is_some() {
-            Ok(Reading::Applied)
+            Ok(ReadConsistency::Applied)
         } else {
-            Err(self.elsewhere())
+            Err(self.not_leader())
         }
     }
 
@@ -349,8 +349,8 @@ impl Broker {
     /// sessions with access points.
     pub fn end_waits(&self) {
         self.stopping.send_replace(true);
-        self.waiting.call_all();
-        self.readers.call_all();
+        self.waiting.wake_all();
+        self.readers.wake_all();
     }
 
     /// True once [`Broker::end_waits`] was called.
@@ -362,7 +362,7 @@ impl Broker {
         *self.stopping.borrow()
     }
 
-    fn elsewhere(&self) -> Error {
+    fn not_leader(&self) -> Error {
         let status = self.group.status();
         let leader = status
             .members
@@ -415,7 +415,7 @@ impl Broker {
 
     /// Returns once this node's state holds everything that was committed before the call.
     pub(crate) async fn catch_up(&self, deadline: Instant) -> Result<(), Error> {
-        if Bug::B05.is_sown() {
+        if Bug::B05.is_injected() {
             return Ok(());
         }
         Ok(self.group.read_barrier(proposal_deadline(deadline)).await?)
@@ -445,8 +445,8 @@ async fn propose(
 
 fn proposal_deadline(deadline: Instant) -> Instant {
     let now = Instant::now();
-    let left = deadline.saturating_duration_since(now).saturating_sub(WAY_BACK);
-    now + left.min(LONGEST_PROPOSAL)
+    let left = deadline.saturating_duration_since(now).saturating_sub(RESPONSE_MARGIN);
+    now + left.min(MAX_PROPOSAL_WAIT)
 }
 
 /// Panics on an outcome that the command cannot have: the state machine and its caller disagree.

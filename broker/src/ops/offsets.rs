@@ -5,15 +5,19 @@ use std::time::Instant;
 use commitlog::Bug;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use super::{Broker, consume::Protocol, sown, unexpected};
+use super::{Broker, consume::restored::Protocol, sown, unexpected};
 use crate::{
     Error,
-    command::{Command, CommitOffset, Outcome, QueueReset, Rejection, ResetOffsets, ResetTo},
+    command::{
+        offsets::{CommitOffset, ResetOffsets, ResetTo},
+        outcome::{Outcome, QueueReset, Rejection},
+    },
+    state::table::Command,
 };
 
 /// Specifies an offset in a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Spot {
+pub enum OffsetSpec {
     /// The first retained message.
     Begin,
     /// The offset of the next message.
@@ -54,25 +58,29 @@ impl Broker {
         self.catch_up(deadline).await?;
         self.view.queue(topic, queue)?;
         let committed = self.view.committed_offset(group, topic, queue).ok_or(Error::NoOffset)?;
-        Ok(if Bug::B08.is_sown() { sown::known(topic, queue, committed) } else { committed })
+        Ok(if Bug::B08.is_injected() {
+            sown::stale_offset(topic, queue, committed)
+        } else {
+            committed
+        })
     }
 
-    /// Resolves a [`Spot`] to an offset of the queue. Linearizable.
+    /// Resolves a [`OffsetSpec`] to an offset of the queue. Linearizable.
     pub async fn find_offset(
         &self,
         topic: &Topic,
         queue: QueueId,
-        spot: Spot,
+        spot: OffsetSpec,
         deadline: Instant,
     ) -> Result<QueueOffset, Error> {
         self.leading()?;
         self.catch_up(deadline).await?;
         let range = self.view.queue(topic, queue)?;
         match spot {
-            Spot::Begin => Ok(range.start),
-            Spot::End => Ok(range.end),
-            Spot::Offset(offset) => Ok(offset),
-            Spot::Time(time) => self.view.offset_at(topic, queue, time),
+            OffsetSpec::Begin => Ok(range.start),
+            OffsetSpec::End => Ok(range.end),
+            OffsetSpec::Offset(offset) => Ok(offset),
+            OffsetSpec::Time(time) => self.view.offset_at(topic, queue, time),
         }
     }
 
@@ -82,7 +90,7 @@ impl Broker {
         group: ConsumerGroup,
         topic: Topic,
         queue: Option<QueueId>,
-        spot: Spot,
+        spot: OffsetSpec,
         deadline: Instant,
     ) -> Result<Vec<QueueReset>, Error> {
         self.leading()?;
@@ -121,13 +129,18 @@ impl Broker {
 
     /// Messages that arrive between this lookup and the reset are stamped later than any past time,
     /// so the offset found for a time stays correct. A future time resolves to the end.
-    fn reset_target(&self, topic: &Topic, queue: QueueId, spot: Spot) -> Result<ResetTo, Error> {
+    fn reset_target(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        spot: OffsetSpec,
+    ) -> Result<ResetTo, Error> {
         Ok(match spot {
-            Spot::Begin => ResetTo::Begin,
-            Spot::End => ResetTo::End,
-            Spot::Offset(offset) => ResetTo::Offset(offset),
-            Spot::Time(time) if time > self.view.log_time() => ResetTo::End,
-            Spot::Time(time) => {
+            OffsetSpec::Begin => ResetTo::Begin,
+            OffsetSpec::End => ResetTo::End,
+            OffsetSpec::Offset(offset) => ResetTo::Offset(offset),
+            OffsetSpec::Time(time) if time > self.view.log_time() => ResetTo::End,
+            OffsetSpec::Time(time) => {
                 self.view.queue(topic, queue)?;
                 ResetTo::Offset(self.view.offset_at(topic, queue, time)?)
             }

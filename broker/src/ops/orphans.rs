@@ -18,26 +18,29 @@ use proto::{
 };
 use tracing::{debug, info};
 
-use super::{Broker, LONGEST_LOOK_UP, unexpected};
+use super::{Broker, LOOKUP_TIMEOUT, unexpected};
 use crate::{
     Error,
-    command::{CheckTransactions, Command, Orphan, Outcome, ParkTransactions},
-    state::Transaction,
+    command::{
+        outcome::Outcome,
+        transactions::{CheckTransactions, Orphan, ParkTransactions},
+    },
+    state::{table::Command, transactions_view::Transaction},
 };
 
 /// Maximum concurrent checks. Each holds a message in memory.
-const AT_ONCE: usize = 8;
+const MAX_CONCURRENT: usize = 8;
 
 /// The result of a round of transaction checks.
 #[derive(Debug, Default)]
-pub struct Asked {
+pub struct CheckResult {
     /// The topics for which a check reached no producer, with the reason.
-    pub unheard: BTreeMap<Topic, Unheard>,
+    pub unheard: BTreeMap<Topic, CheckFailure>,
 }
 
 /// Why a transaction check reached no producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unheard {
+pub enum CheckFailure {
     /// No producer is known.
     Nobody,
     /// The known producers are unreachable: none accepted the check.
@@ -46,27 +49,31 @@ pub enum Unheard {
 
 impl Broker {
     /// Sends checks for these transactions, and records those that were sent.
-    pub async fn ask(&self, orphans: Vec<Transaction>) -> Result<Asked, Error> {
+    pub async fn check_transactions(
+        &self,
+        orphans: Vec<Transaction>,
+    ) -> Result<CheckResult, Error> {
         let producers = self.producers_of(&orphans);
         // An unreachable producer costs a timeout, so each topic is tried only until one fails.
-        let deaf = Mutex::new(BTreeSet::new());
-        let ask = |orphan: Transaction| async {
+        let unreachable = Mutex::new(BTreeSet::new());
+        let check_transactions = |orphan: Transaction| async {
             if let Some(group) = proto::remoting::producer_group(&orphan.client) {
                 let checked = self.check_classic(&orphan, group).await;
-                return (orphan, checked.then_some(()).ok_or(Unheard::Deaf));
+                return (orphan, checked.then_some(()).ok_or(CheckFailure::Deaf));
             }
-            if deaf.lock().expect("no holder panics").contains(&orphan.topic) {
-                return (orphan, Err(Unheard::Deaf));
+            if unreachable.lock().expect("no holder panics").contains(&orphan.topic) {
+                return (orphan, Err(CheckFailure::Deaf));
             }
             let candidates = candidates(&orphan, &producers[&orphan.topic]);
-            let outcome = self.ask_one(&orphan, &candidates).await;
-            if outcome == Err(Unheard::Deaf) {
-                deaf.lock().expect("no holder panics").insert(orphan.topic.clone());
+            let outcome = self.check_one(&orphan, &candidates).await;
+            if outcome == Err(CheckFailure::Deaf) {
+                unreachable.lock().expect("no holder panics").insert(orphan.topic.clone());
             }
             (orphan, outcome)
         };
-        let outcomes: Vec<_> = stream::iter(orphans).map(ask).buffered(AT_ONCE).collect().await;
-        let mut asked = Asked::default();
+        let outcomes: Vec<_> =
+            stream::iter(orphans).map(check_transactions).buffered(MAX_CONCURRENT).collect().await;
+        let mut asked = CheckResult::default();
         let mut checked = Vec::new();
         for (orphan, outcome) in outcomes {
             match outcome {
@@ -103,32 +110,37 @@ impl Broker {
         producers
     }
 
-    async fn ask_one(&self, orphan: &Transaction, candidates: &[ClientId]) -> Result<(), Unheard> {
+    async fn check_one(
+        &self,
+        orphan: &Transaction,
+        candidates: &[ClientId],
+    ) -> Result<(), CheckFailure> {
         if candidates.is_empty() {
-            return Err(Unheard::Nobody);
+            return Err(CheckFailure::Nobody);
         }
-        let question = self.question(orphan).map_err(|error| {
+        let check_command = self.check_command(orphan).map_err(|error| {
             tracing::error!(%error, transaction = orphan.number, "half message cannot be read");
-            Unheard::Deaf
+            CheckFailure::Deaf
         })?;
         for client in candidates {
-            if self.couriers.hand(client, &question).await {
+            if self.client_channels.deliver(client, &check_command).await {
                 debug!(transaction = orphan.number, %client, checks = orphan.checks, "checked");
                 return Ok(());
             }
         }
-        Err(Unheard::Deaf)
+        Err(CheckFailure::Deaf)
     }
 
     /// Builds the check command. The message has the form that a consumer would get, because
     /// clients decode both with the same code.
-    fn question(&self, orphan: &Transaction) -> Result<TelemetryCommand, Error> {
+    fn check_command(&self, orphan: &Transaction) -> Result<TelemetryCommand, Error> {
         let transaction =
             TransactionId { broker: self.settings.name.clone(), number: orphan.number };
         let transaction_id = transaction.to_string();
         let message = self.half(orphan, &transaction_id)?;
-        let question = RecoverOrphanedTransactionCommand { message: Some(message), transaction_id };
-        let command = telemetry_command::Command::RecoverOrphanedTransactionCommand(question);
+        let check_command =
+            RecoverOrphanedTransactionCommand { message: Some(message), transaction_id };
+        let command = telemetry_command::Command::RecoverOrphanedTransactionCommand(check_command);
         Ok(TelemetryCommand { status: Some(gateway::status::ok()), command: Some(command) })
     }
 
@@ -137,7 +149,7 @@ impl Broker {
         let next_ms = millis(self.tunables().transactions.check_interval);
         let record = Command::CheckTransactions(CheckTransactions { next_ms, orphans });
         self.metrics.transactions_checked(sent);
-        match self.propose(&record, Instant::now() + LONGEST_LOOK_UP).await? {
+        match self.propose(&record, Instant::now() + LOOKUP_TIMEOUT).await? {
             Outcome::TransactionsChecked { .. } => Ok(()),
             other => unexpected(&other),
         }
@@ -147,7 +159,7 @@ impl Broker {
     pub async fn park(&self, orphans: &[Transaction]) -> Result<(), Error> {
         let orphans = orphans.iter().map(seen).collect();
         let park = Command::ParkTransactions(ParkTransactions { orphans });
-        match self.propose(&park, Instant::now() + LONGEST_LOOK_UP).await? {
+        match self.propose(&park, Instant::now() + LOOKUP_TIMEOUT).await? {
             Outcome::TransactionsParked { count } => {
                 info!(
                     count,

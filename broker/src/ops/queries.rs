@@ -11,26 +11,30 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 use tokio::time::timeout_at;
 
 use super::{
-    Broker, Reading, View,
-    done::{SEARCHES, Wanted, first_done},
+    Broker, ReadConsistency,
+    done::{SEARCHES, SearchTarget, first_consumed_at},
+    view::View,
 };
 use crate::{
     Error,
-    state::{Backlog, Consumption, QueueEntry},
+    state::{
+        delivery::offsets::{Backlog, Consumption},
+        entries::QueueEntry,
+    },
 };
 
 /// Maximum messages per response.
-const MOST: usize = 1000;
+const MAX_RESULTS: usize = 1000;
 /// Time limit of a search in the log, including the wait for other searches.
-const SEARCH: Duration = Duration::from_secs(3);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 /// A response takes no further message once it has this many bytes.
-const ANSWER_BYTES: u64 = 16 << 20;
+const RESPONSE_BYTES: u64 = 16 << 20;
 /// Maximum messages examined for one key hash, newest first.
-const CANDIDATES: usize = 10_000;
+const MAX_CANDIDATES: usize = 10_000;
 
 /// Selects the messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Question {
+pub enum MessageQuery {
     /// By message id. Matches several messages if a client reused the id.
     Id(String),
     /// By one of the message's keys.
@@ -47,7 +51,7 @@ pub struct Query {
     /// The topic.
     pub topic: Topic,
     /// Selects the messages.
-    pub question: Question,
+    pub question: MessageQuery,
     /// Inclusive lower bound on the time at which a message entered its queue.
     pub from: Timestamp,
     /// Exclusive upper bound on that time.
@@ -55,7 +59,7 @@ pub struct Query {
     /// Maximum number of results. The server also applies its own limit.
     pub most: usize,
     /// The read consistency; `None` uses this broker's setting.
-    pub reading: Option<Reading>,
+    pub reading: Option<ReadConsistency>,
 }
 
 /// A message and its location.
@@ -71,7 +75,7 @@ pub struct Found {
 
 /// The result of a query.
 #[derive(Debug, Clone, Default)]
-pub struct Answer {
+pub struct QueryResult {
     /// Newest first for queries by key or id, otherwise sorted by queue and offset.
     pub found: Vec<Found>,
     /// Whether there may be more matches.
@@ -95,41 +99,41 @@ impl Broker {
     /// Finds messages, comparing the keys themselves and not only their hashes. Linearizable on the
     /// leader. A follower that may serve reads searches its applied state, and defers to the leader
     /// for a topic, queue or offset that it does not have yet.
-    pub async fn query(&self, query: &Query, deadline: Instant) -> Result<Answer, Error> {
-        match self.reading_as(query.reading)? {
-            Reading::Latest => {
+    pub async fn query(&self, query: &Query, deadline: Instant) -> Result<QueryResult, Error> {
+        match self.read_consistency_with(query.reading)? {
+            ReadConsistency::Latest => {
                 self.catch_up(deadline).await?;
                 self.look_up(query).await
             }
-            Reading::Applied => {
-                let at_a_place = matches!(query.question, Question::Offset(..));
+            ReadConsistency::Applied => {
+                let at_a_place = matches!(query.question, MessageQuery::Offset(..));
                 match self.look_up(query).await {
-                    Ok(answer) if !(at_a_place && answer.found.is_empty()) => Ok(answer),
-                    Ok(_) | Err(_) => Err(self.elsewhere()),
+                    Ok(result) if !(at_a_place && result.found.is_empty()) => Ok(result),
+                    Ok(_) | Err(_) => Err(self.not_leader()),
                 }
             }
         }
     }
 
-    async fn look_up(&self, query: &Query) -> Result<Answer, Error> {
+    async fn look_up(&self, query: &Query) -> Result<QueryResult, Error> {
         if self.view.topic(&query.topic).is_none() {
             return Err(Error::TopicNotFound(query.topic.clone()));
         }
-        let most = query.most.clamp(1, MOST);
+        let most = query.most.clamp(1, MAX_RESULTS);
         let (candidates, more) = match &query.question {
-            Question::Id(_) | Question::Key(_) if query.topic.is_dead_letters() => {
+            MessageQuery::Id(_) | MessageQuery::Key(_) if query.topic.is_dead_letters() => {
                 let (view, query) = (self.view.clone(), query.clone());
                 off_thread(move || scan(&view, &query, most)).await?
             }
-            Question::Id(id) => self.candidates(query, crate::ops::send::id_hash(id))?,
-            Question::Key(key) => self.candidates(query, proto::filter::tag_hash(key))?,
-            Question::Offset(queue, offset) => {
+            MessageQuery::Id(id) => self.candidates(query, super::send::id_hash(id))?,
+            MessageQuery::Key(key) => self.candidates(query, proto::filter::tag_hash(key))?,
+            MessageQuery::Offset(queue, offset) => {
                 let found = self.view.entry(&query.topic, *queue, *offset)?;
                 (found.into_iter().map(|entry| (*queue, entry)).collect(), false)
             }
-            Question::Any(queue) => self.span(query, *queue, most)?,
+            MessageQuery::Any(queue) => self.span(query, *queue, most)?,
         };
-        self.read_answer(query, candidates, most, more)
+        self.read_result(query, candidates, most, more)
     }
 
     /// Messages in the query's time range that have a key with this hash, newest first.
@@ -138,8 +142,8 @@ impl Broker {
         query: &Query,
         hash: u64,
     ) -> Result<(Vec<(QueueId, QueueEntry)>, bool), Error> {
-        let mut found = self.view.find_by_key(&query.topic, hash, CANDIDATES)?;
-        let more = found.len() == CANDIDATES;
+        let mut found = self.view.find_by_key(&query.topic, hash, MAX_CANDIDATES)?;
+        let more = found.len() == MAX_CANDIDATES;
         found.retain(|(_, entry)| (query.from..query.until).contains(&entry.visible));
         found.sort_by_key(|(_, entry)| Reverse((entry.visible, entry.position)));
         // A message with a duplicate key is indexed twice.
@@ -165,7 +169,7 @@ impl Broker {
         for queue in queues {
             let from = self.view.offset_at(&query.topic, queue, query.from)?;
             let left = most + 1 - found.len();
-            let (_, entries) = self.view.stretch(&query.topic, queue, from, left)?;
+            let (_, entries) = self.view.queue_page(&query.topic, queue, from, left)?;
             let within = entries.into_iter().take_while(|entry| entry.visible < query.until);
             found.extend(within.map(|entry| (queue, entry)));
             if found.len() > most {
@@ -175,27 +179,29 @@ impl Broker {
         Ok((found, false))
     }
 
-    fn read_answer(
+    fn read_result(
         &self,
         query: &Query,
         candidates: Vec<(QueueId, QueueEntry)>,
         most: usize,
         more: bool,
-    ) -> Result<Answer, Error> {
-        let mut answer = Answer { found: Vec::new(), truncated: more };
+    ) -> Result<QueryResult, Error> {
+        let mut result = QueryResult { found: Vec::new(), truncated: more };
         let mut bytes = 0;
         for (queue, entry) in candidates {
-            if answer.found.len() == most || bytes >= ANSWER_BYTES {
-                answer.truncated = true;
+            if result.found.len() == most || bytes >= RESPONSE_BYTES {
+                result.truncated = true;
                 break;
             }
-            let Some(message) = self.shown(&query.topic, queue, &entry)? else { continue };
+            let Some(message) = self.decoded_message(&query.topic, queue, &entry)? else {
+                continue;
+            };
             if query.question.wants(&message) {
                 bytes += u64::from(entry.len).max(message.body.len() as u64);
-                answer.found.push(Found { queue, entry, message });
+                result.found.push(Found { queue, entry, message });
             }
         }
-        Ok(answer)
+        Ok(result)
     }
 
     /// The status of a message in each group that consumes its topic. Linearizable.
@@ -210,27 +216,30 @@ impl Broker {
         self.catch_up(deadline).await?;
         let range = self.view.queue(topic, queue)?;
         let entry = self.view.entry(topic, queue, offset)?;
-        let out_of_range =
-            crate::command::Rejection::OffsetOutOfRange { min: range.start, max: range.end };
+        let out_of_range = crate::command::outcome::Rejection::OffsetOutOfRange {
+            min: range.start,
+            max: range.end,
+        };
         let entry = entry.ok_or(Error::Rejected(out_of_range))?;
-        let message = self.shown(topic, queue, &entry)?;
+        let message = self.decoded_message(topic, queue, &entry)?;
         let message = message.ok_or(Error::Rejected(out_of_range))?;
         let mut tracks = self.tracks(topic, (queue, offset), &message);
         let done = |track: &&Track| track.consumption == Consumption::Consumed && !track.unwanted;
         let groups = tracks.iter().filter(done).map(|track| track.group.clone()).collect();
-        let wanted = Wanted { topic: topic.clone(), queue, offset, visible: entry.visible, groups };
+        let wanted =
+            SearchTarget { topic: topic.clone(), queue, offset, visible: entry.visible, groups };
         if wanted.groups.is_empty() {
             return Ok(tracks);
         }
         let (log, applied) = (self.group.reader(), self.group.status().applied);
         // Bounded, so that the results found so far are still returned.
-        let until = deadline.min(Instant::now() + SEARCH);
+        let until = deadline.min(Instant::now() + SEARCH_TIMEOUT);
         let Ok(Ok(turn)) = timeout_at(until.into(), SEARCHES.acquire()).await else {
             return Ok(tracks);
         };
         let search = move || {
             let _turn = turn;
-            first_done(&log, applied.unwrap_or_default(), wanted, until)
+            first_consumed_at(&log, applied.unwrap_or_default(), wanted, until)
         };
         let mut found = off_thread(search).await.unwrap_or_else(|error| {
             // The time is optional, so a failed search does not fail the request.
@@ -277,20 +286,20 @@ impl Broker {
 }
 
 /// Finds up to `most + 1` dead letters, the latest first. They are in no index, because the state
-/// machine moves them without reading them. Also returns whether [`SEARCH`] ended the scan.
+/// machine moves them without reading them. Also returns whether [`SEARCH_TIMEOUT`] ended the scan.
 fn scan(
     view: &View,
     query: &Query,
     most: usize,
 ) -> Result<(Vec<(QueueId, QueueEntry)>, bool), Error> {
     const STEP: usize = 256;
-    let (topic, until, mut found) = (&query.topic, Instant::now() + SEARCH, Vec::new());
+    let (topic, until, mut found) = (&query.topic, Instant::now() + SEARCH_TIMEOUT, Vec::new());
     for (queue, ..) in view.queue_ends(topic) {
         let first = view.offset_at(topic, queue, query.from)?;
         let mut end = view.offset_at(topic, queue, query.until)?;
         while first < end {
             let from = QueueOffset(end.0.saturating_sub(STEP as u64)).max(first);
-            let (_, entries) = view.stretch(topic, queue, from, STEP)?;
+            let (_, entries) = view.queue_page(topic, queue, from, STEP)?;
             for entry in entries.into_iter().rev().filter(|entry| entry.offset < end) {
                 if found.len() > most || Instant::now() >= until {
                     return Ok((found, true));
@@ -307,7 +316,7 @@ fn scan(
     Ok((found, false))
 }
 
-impl Question {
+impl MessageQuery {
     fn wants(&self, message: &v2::Message) -> bool {
         let Some(system) = &message.system_properties else {
             return !matches!(self, Self::Id(_) | Self::Key(_));

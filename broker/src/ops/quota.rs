@@ -15,18 +15,18 @@ use proto::{ClientId, ConsumerGroup};
 use super::Broker;
 use crate::{
     Error,
-    command::{Limited, Quota},
+    command::administration::{Quota, QuotaTarget},
 };
 
 /// Maximum number of buckets. At the limit all are dropped, which is equivalent to refilling them.
 const BUCKETS: usize = 100_000;
 /// Caps a bucket's debt at this much refill time.
-const LONGEST_DEBT: Duration = Duration::from_secs(3600);
+const MAX_DEBT: Duration = Duration::from_secs(3600);
 const NANOS: i128 = 1_000_000_000;
 
 /// The token buckets of all quota targets.
 #[derive(Debug, Default)]
-pub(crate) struct Buckets(Mutex<HashMap<Limited, Pair>>);
+pub(crate) struct Buckets(Mutex<HashMap<QuotaTarget, Pair>>);
 
 #[derive(Debug)]
 struct Pair {
@@ -42,31 +42,31 @@ pub(crate) struct Load {
 }
 
 /// The quota targets that are charged for a delivery.
-pub(super) fn limited(
+pub(super) fn quota_targets(
     group: &ConsumerGroup,
     client: Option<&ClientId>,
-) -> impl IntoIterator<Item = Limited> {
-    let client = client.map(|client| Limited::Client(client.clone()));
-    std::iter::once(Limited::Group(group.clone())).chain(client)
+) -> impl IntoIterator<Item = QuotaTarget> {
+    let client = client.map(|client| QuotaTarget::Client(client.clone()));
+    std::iter::once(QuotaTarget::Group(group.clone())).chain(client)
 }
 
 impl Broker {
     /// Fails if a target's bucket is in debt. Deliveries are charged only afterwards.
-    pub(super) fn must_not_owe(
+    pub(super) fn check_quotas(
         &self,
-        whom: impl IntoIterator<Item = Limited>,
+        targets: impl IntoIterator<Item = QuotaTarget>,
     ) -> Result<(), Error> {
-        let quotas = self.view.quotas_of(whom);
+        let quotas = self.view.quotas_of(targets);
         self.buckets.take(&quotas, Load::default(), Instant::now()).map_err(Error::QuotaExceeded)
     }
 
     /// Charges for delivered messages with bodies of these lengths.
     pub(super) fn charge(
         &self,
-        whom: impl IntoIterator<Item = Limited>,
+        targets: impl IntoIterator<Item = QuotaTarget>,
         bodies: impl ExactSizeIterator<Item = usize>,
     ) {
-        let quotas = self.view.quotas_of(whom);
+        let quotas = self.view.quotas_of(targets);
         let messages = bodies.len() as u64;
         let load = Load { messages, bytes: bodies.map(|bytes| bytes as u64).sum() };
         self.buckets.charge(&quotas, load, Instant::now());
@@ -77,14 +77,14 @@ impl Buckets {
     /// Charges `load` to all buckets. If one is in debt, charges none and returns its target.
     pub(crate) fn take(
         &self,
-        quotas: &[(Limited, Quota)],
+        quotas: &[(QuotaTarget, Quota)],
         load: Load,
         now: Instant,
-    ) -> Result<(), Limited> {
+    ) -> Result<(), QuotaTarget> {
         self.with(quotas, now, |pairs, quotas| {
             for (of, _) in quotas {
                 let pair = &pairs[of];
-                if pair.messages.owes() || pair.bytes.owes() {
+                if pair.messages.is_in_debt() || pair.bytes.is_in_debt() {
                     return Err(of.clone());
                 }
             }
@@ -94,15 +94,15 @@ impl Buckets {
     }
 
     /// Charges for work already done, even to buckets in debt.
-    pub(crate) fn charge(&self, quotas: &[(Limited, Quota)], load: Load, now: Instant) {
+    pub(crate) fn charge(&self, quotas: &[(QuotaTarget, Quota)], load: Load, now: Instant) {
         self.with(quotas, now, |pairs, quotas| charge(pairs, quotas, load));
     }
 
     fn with<T>(
         &self,
-        quotas: &[(Limited, Quota)],
+        quotas: &[(QuotaTarget, Quota)],
         now: Instant,
-        act: impl FnOnce(&mut HashMap<Limited, Pair>, &[(Limited, Quota)]) -> T,
+        act: impl FnOnce(&mut HashMap<QuotaTarget, Pair>, &[(QuotaTarget, Quota)]) -> T,
     ) -> T {
         let mut pairs = self.0.lock().expect("no holder panics");
         if pairs.len() >= BUCKETS {
@@ -120,7 +120,7 @@ impl Buckets {
     }
 }
 
-fn charge(pairs: &mut HashMap<Limited, Pair>, quotas: &[(Limited, Quota)], load: Load) {
+fn charge(pairs: &mut HashMap<QuotaTarget, Pair>, quotas: &[(QuotaTarget, Quota)], load: Load) {
     for (of, _) in quotas {
         let pair = pairs.get_mut(of).expect("it was filled");
         pair.messages.drain(load.messages);
@@ -147,18 +147,18 @@ impl Bucket {
             *self = Self::full(rate, now);
             return;
         }
-        let passed = now.saturating_duration_since(self.filled).min(LONGEST_DEBT);
+        let passed = now.saturating_duration_since(self.filled).min(MAX_DEBT);
         let more = i128::from(rate) * i128::try_from(passed.as_nanos()).expect("an hour at most");
         self.level = (self.level + more).min(i128::from(rate) * NANOS);
         self.filled = now.max(self.filled);
     }
 
     fn drain(&mut self, amount: u64) {
-        let floor = -i128::from(self.rate) * NANOS * i128::from(LONGEST_DEBT.as_secs());
+        let floor = -i128::from(self.rate) * NANOS * i128::from(MAX_DEBT.as_secs());
         self.level = (self.level - i128::from(amount) * NANOS).max(floor);
     }
 
-    fn owes(&self) -> bool {
+    fn is_in_debt(&self) -> bool {
         self.rate > 0 && self.level <= 0
     }
 }
@@ -167,20 +167,20 @@ impl Bucket {
 mod tests {
     use super::*;
 
-    fn topic(messages_per_second: u64, bytes_per_second: u64) -> (Limited, Quota) {
-        let of = Limited::Topic("t".parse().expect("ok"));
+    fn topic(messages_per_second: u64, bytes_per_second: u64) -> (QuotaTarget, Quota) {
+        let of = QuotaTarget::Topic("t".parse().expect("ok"));
         (of, Quota { messages_per_second, bytes_per_second })
     }
 
-    fn client(messages_per_second: u64) -> (Limited, Quota) {
-        let of = Limited::Client("c".parse().expect("ok"));
+    fn client(messages_per_second: u64) -> (QuotaTarget, Quota) {
+        let of = QuotaTarget::Client("c".parse().expect("ok"));
         (of, Quota { messages_per_second, bytes_per_second: 0 })
     }
 
     const ONE: Load = Load { messages: 1, bytes: 100 };
 
     /// Number of the `tries` that are admitted.
-    fn passed(buckets: &Buckets, of: &[(Limited, Quota)], tries: usize, now: Instant) -> usize {
+    fn passed(buckets: &Buckets, of: &[(QuotaTarget, Quota)], tries: usize, now: Instant) -> usize {
         (0..tries).filter(|_| buckets.take(of, ONE, now).is_ok()).count()
     }
 

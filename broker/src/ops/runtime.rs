@@ -3,7 +3,7 @@
 use proto::clock::wall_now;
 
 use super::Broker;
-use crate::metrics::{Rates, Windows};
+use crate::metrics::rates::{Rates, Windows};
 
 impl Broker {
     /// Message rates.
@@ -13,7 +13,7 @@ impl Broker {
 
     /// The runtime statistics, sorted by name.
     pub fn runtime(&self) -> Vec<(&'static str, String)> {
-        let (status, kept) = (self.group.status(), self.view.kept());
+        let (status, kept) = (self.group.status(), self.view.retention_stats());
         let rates = self.metrics.rates();
         let index = |index: Option<raft::LogIndex>| index.map_or(0, |index| index.0);
         let span = self.group.log_span().map_or(0..0, |span| span.start.0..span.end.0);

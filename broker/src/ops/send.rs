@@ -7,17 +7,23 @@ use commitlog::Bug;
 use md5::{Digest, Md5};
 use proto::{
     ClientId, InvalidMessage, QueueId, QueueOffset, RecallHandle, SendMessageRequest, Topic,
-    TransactionId, message, tag_hash, v2,
-    v2::{MessageType, Permission},
+    TransactionId, message, tag_hash,
+    v2::{self, MessageType, Permission},
 };
 
 use super::{Broker, quota::Load, sown, unexpected};
 use crate::{
     Error,
-    command::{Append, Command, Limited, LiteCommand, NewMessage, Outcome, Rejection, TopicConfig},
-    delivery::Lease,
+    command::{
+        Append, NewMessage, TopicConfig,
+        administration::QuotaTarget,
+        lite::LiteCommand,
+        outcome::{Outcome, Rejection},
+    },
+    delivery::budget::Lease,
     directory::route,
     error::{Bound, LiteError},
+    state::table::Command,
 };
 
 /// The result of storing one message.
@@ -81,7 +87,7 @@ impl Broker {
             None => priority_queue(&config, &messages)?
                 .unwrap_or_else(|| self.queue_for(language, &topic, &messages, config.queues)),
         };
-        self.spend(client, &topic, &messages)?;
+        self.charge_send(client, &topic, &messages)?;
         let new: Vec<NewMessage> = messages
             .iter()
             .zip(request.messages)
@@ -120,7 +126,7 @@ impl Broker {
         if messages.iter().any(|message| message::message_type(message) == MessageType::Delay) {
             return Box::pin(self.send_delayed((topic, queue), messages, new, deadline)).await;
         }
-        let mut placed = match Bug::B27.is_sown() && new.len() > 1 {
+        let mut placed = match Bug::B27.is_injected() && new.len() > 1 {
             true => Box::pin(sown::append_first(self, (&topic, queue), &mut new, deadline)).await?,
             false => Vec::new(),
         };
@@ -172,15 +178,15 @@ impl Broker {
     }
 
     /// Charges the messages to the quotas of the topic and the client.
-    pub(super) fn spend(
+    pub(super) fn charge_send(
         &self,
         client: Option<&ClientId>,
         topic: &Topic,
         messages: &[v2::Message],
     ) -> Result<(), Error> {
-        let topic = Limited::Topic(topic.clone());
+        let topic = QuotaTarget::Topic(topic.clone());
         let quotas = match client {
-            Some(client) => self.view.quotas_of([topic, Limited::Client(client.clone())]),
+            Some(client) => self.view.quotas_of([topic, QuotaTarget::Client(client.clone())]),
             None => self.view.quotas_of([topic]),
         };
         let bytes = messages.iter().map(|message| message.body.len() as u64).sum();

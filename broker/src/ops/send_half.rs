@@ -8,10 +8,11 @@ use proto::{
     v2::{self, MessageType},
 };
 
-use super::{Broker, Sent, unexpected};
+use super::{Broker, send::Sent, unexpected};
 use crate::{
     Error,
-    command::{AppendHalf, Command, NewMessage, Outcome},
+    command::{NewMessage, outcome::Outcome, transactions::AppendHalf},
+    state::table::Command,
 };
 
 impl Broker {
@@ -28,7 +29,7 @@ impl Broker {
         let client = client.ok_or(Error::NoClientId)?.clone();
         let system = message.system_properties.clone().unwrap_or_default();
         let asked = system.orphaned_transaction_recovery_duration.as_ref().and_then(duration);
-        let left_alone = asked
+        let first_check_delay = asked
             .filter(|asked| *asked > Duration::ZERO)
             .unwrap_or(self.tunables().transactions.timeout);
         let bytes = new.bytes.len();
@@ -36,7 +37,7 @@ impl Broker {
             topic: topic.clone(),
             queue,
             client,
-            first_check_ms: millis(left_alone),
+            first_check_ms: millis(first_check_delay),
             message: new,
         });
         let parts = command.encode();

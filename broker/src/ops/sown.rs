@@ -11,25 +11,30 @@ use proto::{QueueId, QueueOffset, Topic};
 use super::{Broker, unexpected};
 use crate::{
     Error,
-    command::{Append, Command, NewMessage, Outcome, Placed},
+    command::{
+        Append, NewMessage,
+        outcome::{AppendResult, Outcome},
+    },
+    state::table::Command,
 };
 
 /// How long an ack exists only in the leader's memory.
 const LATER: Duration = Duration::from_millis(200);
 
 /// How long a stale committed offset is cached.
-const BELIEVED_FOR: Duration = Duration::from_secs(1);
-static BELIEVED: Mutex<BTreeMap<(Topic, QueueId), (QueueOffset, Instant)>> =
+const STALE_FOR: Duration = Duration::from_secs(1);
+
+static STALE_OFFSETS: Mutex<BTreeMap<(Topic, QueueId), (QueueOffset, Instant)>> =
     Mutex::new(BTreeMap::new());
 
 /// B08: returns a recently cached committed offset instead of the current one.
-pub(super) fn known(topic: &Topic, queue: QueueId, committed: QueueOffset) -> QueueOffset {
-    let mut believed = BELIEVED.lock().expect("no holder panics");
-    let known = believed.entry((topic.clone(), queue)).or_insert((committed, Instant::now()));
-    if known.1.elapsed() > BELIEVED_FOR {
-        *known = (committed, Instant::now());
+pub(super) fn stale_offset(topic: &Topic, queue: QueueId, committed: QueueOffset) -> QueueOffset {
+    let mut cached = STALE_OFFSETS.lock().expect("no holder panics");
+    let stale_offset = cached.entry((topic.clone(), queue)).or_insert((committed, Instant::now()));
+    if stale_offset.1.elapsed() > STALE_FOR {
+        *stale_offset = (committed, Instant::now());
     }
-    known.0
+    stale_offset.0
 }
 
 /// B15: proposes the command only after the response was sent.
@@ -49,7 +54,7 @@ pub(super) async fn append_first(
     (topic, queue): (&Topic, QueueId),
     messages: &mut Vec<NewMessage>,
     deadline: Instant,
-) -> Result<Vec<Placed>, Error> {
+) -> Result<Vec<AppendResult>, Error> {
     let first = vec![messages.remove(0)];
     let command = Command::Append(Append { topic: topic.clone(), queue, messages: first });
     match broker.propose(&command, deadline).await? {

@@ -11,64 +11,64 @@ use proto::{
 use super::Broker;
 use crate::{
     Error,
-    command::dead_letter_topic,
-    metrics::{Lag, Program, Standing, TypeStats},
+    command::ordered::dead_letter_topic,
+    metrics::standing::{BrokerGroupStats, ClientLibrary, Lag, TypeStats},
 };
 
 /// Maximum pairs of consumer group and topic per scrape; many more would overload Prometheus.
-const PLACES: usize = 10_000;
+const MAX_SERIES: usize = 10_000;
 /// Maximum transactions counted by topic.
-const HALVES: usize = 10_000;
+const MAX_HALF_MESSAGES: usize = 10_000;
 
 impl Broker {
     /// The group's statistics from this node's applied state; `None` unless it is the leader.
     ///
     /// # Errors
     /// The store failed.
-    pub fn standing(&self) -> Result<Option<Standing>, Error> {
+    pub fn group_stats(&self) -> Result<Option<BrokerGroupStats>, Error> {
         if self.leading().is_err() {
             return Ok(None);
         }
         let (now, topics) = (self.view.now(), self.view.topics());
         let groups = self.view.consumer_groups();
-        let mut standing = Standing {
+        let mut group_stats = BrokerGroupStats {
             topics: topics.len() as u64,
             consumer_groups: groups.len() as u64,
             timer_late_ms: self.view.next_timer().map_or(0, |due| age(due, now)),
-            ..Standing::default()
+            ..BrokerGroupStats::default()
         };
         for (group, _) in groups {
             let letters = dead_letter_topic(&group);
             let ends = self.view.queue_ends(&letters).into_iter();
-            let given_up = ends.map(|(_, _, end)| end.0).sum::<u64>();
+            let dead_letter_count = ends.map(|(_, _, end)| end.0).sum::<u64>();
             // The series starts at 0, so that the first dead letters are an increase.
-            if given_up > 0 || standing.dead_letters.len() < PLACES {
-                standing.dead_letters.insert((group.clone(), letters), given_up);
+            if dead_letter_count > 0 || group_stats.dead_letters.len() < MAX_SERIES {
+                group_stats.dead_letters.insert((group.clone(), letters), dead_letter_count);
             }
-            if standing.lags.len() < PLACES {
-                self.add_lags(&group, now, &mut standing.lags)?;
+            if group_stats.lags.len() < MAX_SERIES {
+                self.add_lags(&group, now, &mut group_stats.lags)?;
             }
         }
-        for half in self.view.transactions(None, false, 0, HALVES) {
-            *standing.half_messages.entry(half.topic).or_default() += 1;
+        for half in self.view.transactions(None, false, 0, MAX_HALF_MESSAGES) {
+            *group_stats.half_messages.entry(half.topic).or_default() += 1;
         }
         for (topic, _) in topics {
             let waiting = self.view.timers_pending_of(&topic);
             if waiting > 0 {
-                standing.timing_messages.insert(topic, waiting);
+                group_stats.timing_messages.insert(topic, waiting);
             }
         }
-        self.add_clients(&mut standing);
-        Ok(Some(standing))
+        self.add_clients(&mut group_stats);
+        Ok(Some(group_stats))
     }
 
-    /// The lag by priority of the consumer groups in `standing`, and the number of lite topics.
-    pub(crate) fn type_stats(&self, standing: &Standing) -> TypeStats {
+    /// The lag by priority of the consumer groups in `group_stats`, and the number of lite topics.
+    pub(crate) fn type_stats(&self, group_stats: &BrokerGroupStats) -> TypeStats {
         let mut stats = TypeStats::default();
-        for (group, topic) in standing.lags.keys() {
+        for (group, topic) in group_stats.lags.keys() {
             let accepts = self.view.topic(topic).map(|config| config.accepts).unwrap_or_default();
-            if accepts.contains(&MessageType::Priority) && stats.priority_lags.len() < PLACES {
-                let queues = self.view.progress(group, Some(topic)).into_iter().take(PLACES);
+            if accepts.contains(&MessageType::Priority) && stats.priority_lags.len() < MAX_SERIES {
+                let queues = self.view.progress(group, Some(topic)).into_iter().take(MAX_SERIES);
                 let lags = queues.map(|(topic, at)| ((group.clone(), topic, at.queue.0), at.lag()));
                 stats.priority_lags.extend(lags);
             }
@@ -78,7 +78,7 @@ impl Broker {
                 state.topics().filter(|it| it.config().accepts.contains(&MessageType::Lite));
             let counts =
                 parents.map(|it| (it.name().clone(), state.lite_topic_count(it.name()) as u64));
-            stats.lite_topics.extend(counts.take(PLACES));
+            stats.lite_topics.extend(counts.take(MAX_SERIES));
         });
         stats
     }
@@ -118,15 +118,17 @@ impl Broker {
         Ok(visible.map_or(0, |visible| age(visible, now)))
     }
 
-    fn add_clients(&self, standing: &mut Standing) {
+    fn add_clients(&self, group_stats: &mut BrokerGroupStats) {
         for (_, client) in self.clients().iter() {
-            let program =
-                Program { language: client.language.clone(), version: client.version.clone() };
+            let library = ClientLibrary {
+                language: client.language.clone(),
+                version: client.version.clone(),
+            };
             let count = match (&client.group, consume_mode(client.kind)) {
                 (Some(group), Some(mode)) => {
-                    standing.consumers.entry((group.clone(), mode, program)).or_default()
+                    group_stats.consumers.entry((group.clone(), mode, library)).or_default()
                 }
-                _ => standing.producers.entry(program).or_default(),
+                _ => group_stats.producers.entry(library).or_default(),
             };
             *count += 1;
         }

@@ -5,12 +5,12 @@ use std::time::Instant;
 use proto::{RecallHandle, Timestamp, Topic};
 
 use super::{Broker, send::id_of};
-use crate::{Error, command::TimerId, state::PendingTimer};
+use crate::{Error, command::timers::TimerId, state::pending::PendingTimer};
 
 /// Maximum delayed messages per response.
-const LISTED: usize = 1000;
+const MAX_LISTED: usize = 1000;
 /// Maximum timers of all topics scanned per response, which takes a few milliseconds.
-const LOOKED_AT: usize = 10_000;
+const MAX_SCANNED: usize = 10_000;
 /// A response takes no further message once this many bytes were read for it.
 const READ_BYTES: u64 = 16 << 20;
 
@@ -59,8 +59,8 @@ impl Broker {
         if self.view.topic(topic).is_none() {
             return Err(Error::TopicNotFound(topic.clone()));
         }
-        let most = span.most.clamp(1, LISTED);
-        let (waiting, page) = self.view.timer_page(topic, span.from, most, LOOKED_AT)?;
+        let most = span.most.clamp(1, MAX_LISTED);
+        let (waiting, page) = self.view.timer_page(topic, span.from, most, MAX_SCANNED)?;
         let within = |id: &TimerId| id.due < span.until;
         let mut listed =
             ListedTimers { waiting, timers: Vec::new(), next: page.next.filter(within) };

@@ -10,7 +10,8 @@ use proto::{
 use super::{Broker, unexpected};
 use crate::{
     Error,
-    command::{Command, Outcome, PutTopic, TopicConfig},
+    command::{PutTopic, TopicConfig, outcome::Outcome},
+    state::table::Command,
 };
 
 /// The message types that an auto-created topic accepts.

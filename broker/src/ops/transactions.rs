@@ -7,12 +7,15 @@ use proto::{Topic, TransactionId, v2};
 use super::{Broker, unexpected};
 use crate::{
     Error,
-    command::{Command, EndTransaction, Outcome, Resolver, Verdict},
-    state::Transaction,
+    command::{
+        outcome::Outcome,
+        transactions::{EndTransaction, Resolver, Verdict},
+    },
+    state::{table::Command, transactions_view::Transaction},
 };
 
 /// Maximum transactions per admin response.
-const LISTED: usize = 1000;
+const MAX_LISTED: usize = 1000;
 
 /// A transaction as an administrator sees it.
 #[derive(Debug)]
@@ -82,7 +85,7 @@ impl Broker {
         }
     }
 
-    /// Up to [`LISTED`] unresolved transactions with a number above `after`, in order.
+    /// Up to [`MAX_LISTED`] unresolved transactions with a number above `after`, in order.
     pub async fn list_transactions(
         &self,
         topic: Option<&Topic>,
@@ -91,7 +94,7 @@ impl Broker {
         deadline: Instant,
     ) -> Result<Vec<ListedTransaction>, Error> {
         self.catch_up(deadline).await?;
-        let found = self.view.transactions(topic, parked_only, after, LISTED);
+        let found = self.view.transactions(topic, parked_only, after, MAX_LISTED);
         let broker = &self.settings.name;
         let listed = |transaction: Transaction| ListedTransaction {
             id: TransactionId { broker: broker.clone(), number: transaction.number },

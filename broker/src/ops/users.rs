@@ -7,7 +7,8 @@ use proto::users::Record;
 use super::{Broker, unexpected};
 use crate::{
     Error,
-    command::{Command, Outcome, PutUser},
+    command::{outcome::Outcome, users::PutUser},
+    state::table::Command,
 };
 
 impl Broker {

@@ -1,7 +1,7 @@
 //! Connects the gateway's security to this broker: its Raft port, and its replicated users.
 
-mod peers;
-mod users;
+pub(crate) mod peers;
+pub(crate) mod users;
 
 use gateway::{
     Security,
@@ -10,8 +10,7 @@ use gateway::{
 use proto::users::Record;
 use tracing::warn;
 
-pub(crate) use self::{peers::SecuredPlatform, users::UserKeeper};
-use crate::{config::Config, data_dir, ops::View};
+use crate::{config::Config, data_dir, ops::view::View};
 
 /// The user of `auth.initial_user_file`, if that is in use.
 pub(crate) fn initial_user(config: &Config) -> Result<Option<Record>, InvalidSetting> {

@@ -10,7 +10,7 @@ use gateway::{Directory, RemoteDirectory, auth::Authorizer};
 use proto::users::Record;
 use tracing::{debug, info, warn};
 
-use crate::{Fate, ops::Broker};
+use crate::{error::ErrorOutcome, ops::Broker};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,7 +19,7 @@ const CONCURRENT_PROPOSALS: usize = 64;
 
 /// See the module.
 #[derive(Debug)]
-pub(crate) struct UserKeeper {
+pub(crate) struct UserSync {
     pub(crate) broker: Arc<Broker>,
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) directory: Arc<RemoteDirectory>,
@@ -27,7 +27,7 @@ pub(crate) struct UserKeeper {
     pub(crate) initial_user: Option<Record>,
 }
 
-impl UserKeeper {
+impl UserSync {
     /// Runs until dropped.
     pub(crate) async fn run(self) {
         let mut done = None;
@@ -64,7 +64,7 @@ impl UserKeeper {
         let (user, deadline) = (&record.name, Instant::now() + PROPOSAL_TIMEOUT);
         match self.broker.put_user(record.clone(), record.version, deadline).await {
             Ok(()) => info!(user, "user stored in this broker group"),
-            Err(error) if error.fate() == Fate::Rejected => {
+            Err(error) if error.outcome() == ErrorOutcome::Rejected => {
                 warn!(user, %error, "failed to store a user in this broker group");
             }
             Err(error) => {

@@ -3,7 +3,7 @@
 use raftmq_console::{Console, DEV_ADDRESS};
 use tokio::net::TcpListener;
 
-use super::ServerError;
+use super::error::ServerError;
 use crate::config::Config;
 
 pub(super) async fn bind(key: &'static str, address: &str) -> Result<TcpListener, ServerError> {
@@ -44,13 +44,13 @@ pub(super) struct Listeners {
 impl Listeners {
     pub(super) async fn bind(config: &Config) -> Result<Self, ServerError> {
         let (mut ports, mut bound, mut advertised) = (Vec::new(), Vec::new(), Vec::new());
-        for (address, told) in config.listen.0.iter().zip(config.advertised()) {
+        for (address, configured) in config.listen.0.iter().zip(config.advertised()) {
             let port = bind("listen", address).await?;
             let at = local_addr("listen", address, &port)?;
             // Port 0 means any port, so advertise the one that was bound.
-            advertised.push(match told.rsplit_once(':') {
+            advertised.push(match configured.rsplit_once(':') {
                 Some((host, "0")) => format!("{host}:{}", at.port()),
-                _ => told.clone(),
+                _ => configured.clone(),
             });
             ports.push(port);
             bound.push(at);

@@ -8,8 +8,10 @@
 //! Stop: transfer leadership; keep forwarding while clients and other nodes learn of it; end polls
 //! and streams; close the log and the state.
 
-mod error;
+pub(crate) mod error;
 mod listeners;
+
+pub use crate::compat::server::*;
 
 use std::{
     collections::BTreeMap,
@@ -41,55 +43,61 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-pub use self::error::ServerError;
-use self::listeners::{Listeners, bind, bind_console, local_addr};
 use crate::{
     command::level,
     config::{Config, EffectiveConfig, Flush, Loaded, RouteMode},
     data_dir::{self, DataDir},
-    delivery::{Readers, Waiting},
+    delivery::{readers::PullWaiters, waiting::ReceiveWaiters},
     directory,
     grpc::{
-        BackupService, Edge, Guard, LocalAdmin, ReplicaService, SessionService, UserRecordService,
+        admin::LocalAdmin, backup::BackupService, guard::Guard, local::GrpcAdapter,
+        replicas::ReplicaService, sessions::SessionService, user_records::UserRecordService,
     },
-    kv, leadership,
-    lobby::Lobby,
-    metrics::{Base, Metrics, rates},
-    ops::{Broker, ReplicaDisk, Settings, Signals, Space, View},
-    pages::NodePages,
+    kv::{self, rocks},
+    leadership,
+    lobby::StartupEndpoints,
+    metrics::{Metrics, rates, rocketmq::NodeLabels},
+    ops::{
+        Broker, Settings,
+        disk::{ReplicaDisk, Space},
+        view::{Signals, View},
+    },
+    pages::NodeEndpoints,
     registration::Registration,
-    security::{self, SecuredPlatform, UserKeeper},
-    state::Machine,
+    security::{self, peers::SecuredPlatform, users::UserSync},
+    state::machine::Machine,
     tasks::subscriptions,
 };
+use error::ServerError;
+use listeners::{Listeners, bind, bind_console, local_addr};
 
 /// Where the `raft` crate keeps the log's files.
 const LOG_DIR: &str = "log";
 /// Disk space set aside for a snapshot: the state's memtables, and the files that describe them.
 const SNAPSHOT_RESERVE: u64 = 96 << 20;
 /// Poll interval while waiting for the replay at startup to finish.
-const REPLAY_LOOK: Duration = Duration::from_millis(200);
+const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout of a leadership transfer, after which the other nodes hold an election.
-const HAND_OVER_WAIT: Duration = Duration::from_secs(3);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for draining and closing the log.
-const CLOSE_WAIT: Duration = Duration::from_secs(15);
+const LOG_CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for aborted calls to release the state store.
-const STORE_CLOSE_WAIT: Duration = Duration::from_secs(2);
-const STORE_CLOSE_LOOK: Duration = Duration::from_millis(5);
+const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+const STORE_CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A running broker.
 #[derive(Debug)]
 pub struct Server {
     broker: Arc<Broker>,
-    gateway: Gateway<Edge, Arc<RemoteDirectory>>,
-    pages: Arc<NodePages>,
+    gateway: Gateway<GrpcAdapter, Arc<RemoteDirectory>>,
+    pages: Arc<NodeEndpoints>,
     registration: Registration,
     client_addr: std::net::SocketAddr,
     metrics_addr: Option<std::net::SocketAddr>,
     stop_serving: oneshot::Sender<()>,
     serving: JoinHandle<Result<(), tonic::transport::Error>>,
     leadership: JoinHandle<()>,
-    store: Weak<kv::Rocks>,
+    store: Weak<rocks::Rocks>,
     damaged: watch::Receiver<bool>,
     _tasks: JoinSet<()>,
     _registering: JoinSet<()>,
@@ -130,13 +138,13 @@ impl Server {
         if commitlog::FAULT_INJECTION
             && let Some(bug) = config.bug().expect("validated")
         {
-            bug.sow();
+            bug.inject();
         }
         if commitlog::FAULT_INJECTION && config.fault.level > 0 {
-            level::pretend(config.fault.level);
+            level::override_supported_level(config.fault.level);
         }
         if commitlog::FAULT_INJECTION && config.fault.wire > 0 {
-            wire::pretend(config.fault.wire);
+            wire::override_version(config.fault.wire);
         }
         let data_dir = DataDir::lock(&config.data_dir)?;
         let listeners = Listeners::bind(&config).await?;
@@ -153,7 +161,7 @@ impl Server {
         };
         let console = bind_console(&config).await?;
         let startup = Startup::default();
-        let lobby = Lobby::new(&config.broker_name, config.node_id, startup.clone());
+        let lobby = StartupEndpoints::new(&config.broker_name, config.node_id, startup.clone());
         let mut tasks = JoinSet::new();
         let security = Security::load(config.security(), client_addresses.clone())?;
         let transport = security.transport();
@@ -168,10 +176,10 @@ impl Server {
         }
         let guard = guard(&config.admin.secret_file)?;
 
-        let waiting = Arc::new(Waiting::new(config.limits.long_polls));
-        let readers = Readers::new(config.limits.long_polls);
+        let waiting = Arc::new(ReceiveWaiters::new(config.limits.long_polls));
+        let readers = PullWaiters::new(config.limits.long_polls);
         let signals = Signals::new(Arc::clone(&waiting), readers);
-        let StateFound { machine, store, damaged } =
+        let OpenedState { machine, store, damaged } =
             open_state(&data_dir, config.log.segment_size.0, &signals)?;
         let state = machine.state();
         let replayed_from = state.read().applied().map_or(0, |log_id| log_id.index.0);
@@ -182,7 +190,7 @@ impl Server {
         let platform = Arc::clone(&raft_config.platform);
         let group = Group::start(raft_config, machine).await?;
         let view = View::new(state, group.reader(), group.clock(), signals);
-        let metrics = Arc::new(Metrics::new(Base {
+        let metrics = Arc::new(Metrics::new(NodeLabels {
             cluster: config.cluster.clone(),
             node_id: config.broker_name.clone(),
         }));
@@ -204,7 +212,7 @@ impl Server {
             &security,
             gateway_config(&config, advertised, boot_id),
             effective.values().clone(),
-            Edge::new(Arc::clone(&broker)),
+            GrpcAdapter::new(Arc::clone(&broker)),
             Arc::clone(&directory),
         );
         let registration = Registration {
@@ -218,20 +226,24 @@ impl Server {
         };
         let registering = registration.start(&directory.reached());
         let leadership = tokio::spawn(leadership::follow(Arc::clone(&broker), broker.role()));
-        let pages = NodePages::new(Arc::clone(&broker), gateway.hops().clone());
+        let pages = NodeEndpoints::new(Arc::clone(&broker), gateway.hops().clone());
         lobby.open(Arc::clone(&pages));
         tasks.spawn(watch_disk(Arc::clone(&broker), &data_dir));
         tasks.spawn(Arc::clone(&broker).follow_live_settings());
-        tasks.spawn(look_at_rates(Arc::clone(&broker)));
-        tasks.spawn(keep_replayed(Arc::clone(&broker), replayed_from));
+        tasks.spawn(sample_rates(Arc::clone(&broker)));
+        tasks.spawn(flush_after_replay(Arc::clone(&broker), replayed_from));
         if let Some(authorizer) = security.authorizer().cloned() {
             let (broker, directory) = (Arc::clone(&broker), Arc::clone(&directory));
             let cluster = config.cluster.clone();
-            tasks.spawn(UserKeeper { broker, authorizer, directory, cluster, initial_user }.run());
+            tasks.spawn(UserSync { broker, authorizer, directory, cluster, initial_user }.run());
         }
         let admin = AdminFanout::over(transport.clone(), Arc::clone(&directory));
         tasks.spawn(subscriptions::run(Arc::clone(&broker), Arc::clone(&directory), admin));
-        tasks.spawn(directory::inform(Arc::clone(&broker), config.cluster.clone(), directory));
+        tasks.spawn(directory::publish_group(
+            Arc::clone(&broker),
+            config.cluster.clone(),
+            directory,
+        ));
         if let Some(endpoint) = config.otlp_endpoint().expect("validated") {
             let node = otlp::Node {
                 service: "raftmq-broker",
@@ -309,7 +321,7 @@ impl Server {
             return error;
         }
         let path = self.data_dir.state();
-        match self.data_dir.condemn_state() {
+        match self.data_dir.mark_state_corrupt() {
             Ok(()) => ServerError::StateDamaged { path },
             Err(source) => ServerError::RemoveState { path, source },
         }
@@ -323,10 +335,10 @@ impl Server {
         let started = Instant::now();
         info!("stopping");
         pages.stop();
-        let handed_over = hand_over(&broker).await;
+        let transferred = transfer_leadership(&broker).await;
         drop(self._registering);
         registration.unregister().await;
-        if handed_over || !broker.role().borrow().is_leader() {
+        if transferred || !broker.role().borrow().is_leader() {
             tokio::time::sleep(self.forward_for).await;
         }
         broker.end_waits();
@@ -337,8 +349,8 @@ impl Server {
             info!(waited = ?self.finish_within, "closing connections with calls in progress");
             serving.abort();
         }
-        if timeout(CLOSE_WAIT, broker.group.shutdown()).await.is_err() {
-            warn!(waited = ?CLOSE_WAIT, "the log did not close in time; the next start checks it");
+        if timeout(LOG_CLOSE_TIMEOUT, broker.group.shutdown()).await.is_err() {
+            warn!(waited = ?LOG_CLOSE_TIMEOUT, "the log did not close in time; the next start checks it");
         }
         leadership.abort();
         if let Err(error) = broker.view().flush() {
@@ -352,22 +364,22 @@ impl Server {
 }
 
 /// Waits until the last user of the store is gone, so that it can be opened again.
-async fn closed(store: &Weak<kv::Rocks>) {
+async fn closed(store: &Weak<rocks::Rocks>) {
     let start = Instant::now();
-    while store.strong_count() > 0 && start.elapsed() < STORE_CLOSE_WAIT {
-        tokio::time::sleep(STORE_CLOSE_LOOK).await;
+    while store.strong_count() > 0 && start.elapsed() < STORE_CLOSE_TIMEOUT {
+        tokio::time::sleep(STORE_CLOSE_POLL_INTERVAL).await;
     }
     if store.strong_count() > 0 {
-        warn!(waited = ?STORE_CLOSE_WAIT, "the state is still in use");
+        warn!(waited = ?STORE_CLOSE_TIMEOUT, "the state is still in use");
     }
 }
 
 /// Transfers leadership. Returns true if another node is the leader now.
-async fn hand_over(broker: &Broker) -> bool {
+async fn transfer_leadership(broker: &Broker) -> bool {
     if !broker.role().borrow().is_leader() || broker.group.status().members.len() < 2 {
         return false;
     }
-    match timeout(HAND_OVER_WAIT, broker.group.transfer_leader(None)).await {
+    match timeout(TRANSFER_TIMEOUT, broker.group.transfer_leader(None)).await {
         Ok(Ok(leader)) => {
             info!(%leader, "leadership transferred");
             true
@@ -377,16 +389,16 @@ async fn hand_over(broker: &Broker) -> bool {
             false
         }
         Err(_) => {
-            warn!(waited = ?HAND_OVER_WAIT, "leadership transfer timed out");
+            warn!(waited = ?TRANSFER_TIMEOUT, "leadership transfer timed out");
             false
         }
     }
 }
 
 /// The opened state machine and its store.
-struct StateFound {
+struct OpenedState {
     machine: Machine,
-    store: Weak<kv::Rocks>,
+    store: Weak<rocks::Rocks>,
     damaged: watch::Receiver<bool>,
 }
 
@@ -396,16 +408,16 @@ fn open_state(
     data_dir: &DataDir,
     segment: u64,
     signals: &Arc<Signals>,
-) -> Result<StateFound, ServerError> {
+) -> Result<OpenedState, ServerError> {
     let path = data_dir.state();
     let removed = |source| ServerError::RemoveState { path: data_dir.state(), source };
-    if data_dir.state_is_condemned() {
+    if data_dir.is_state_marked_corrupt() {
         warn!(path = %path.display(), "the state was found corrupt and is removed");
         data_dir.remove_state().map_err(removed)?;
     }
     let failed = |source| ServerError::State { path: path.clone(), source };
     match try_open_state(&path, segment, signals) {
-        Err(error) if error.is_damage() => {
+        Err(error) if error.is_corruption() => {
             tracing::error!(%error, path = %path.display(), "the state is corrupt and is removed");
             data_dir.remove_state().map_err(removed)?;
             try_open_state(&path, segment, signals).map_err(failed)
@@ -418,12 +430,12 @@ fn try_open_state(
     path: &Path,
     segment: u64,
     signals: &Arc<Signals>,
-) -> Result<StateFound, kv::Error> {
-    let rocks = Arc::new(kv::Rocks::open(&kv::RocksConfig::new(path))?);
-    let (store, damaged) = (Arc::downgrade(&rocks), rocks.damaged());
+) -> Result<OpenedState, kv::Error> {
+    let rocks = Arc::new(rocks::Rocks::open(&rocks::RocksConfig::new(path))?);
+    let (store, damaged) = (Arc::downgrade(&rocks), rocks.corruption_detected());
     let signals = Arc::clone(signals);
-    let machine = Machine::open(rocks, segment, move |effects| signals.tell(effects))?;
-    Ok(StateFound { machine, store, damaged })
+    let machine = Machine::open(rocks, segment, move |effects| signals.notify(effects))?;
+    Ok(OpenedState { machine, store, damaged })
 }
 
 fn raft_config(
@@ -456,7 +468,7 @@ fn raft_config(
     raft.scrub_interval = config.raft.scrub_interval;
     raft.disk_fault = config.disk_fault().expect("validated");
     raft.preferred_leader = config.raft.preferred_leader;
-    raft.feature_level = level::understood();
+    raft.feature_level = level::supported_level();
     raft.timing.heartbeat = config.raft.heartbeat_interval;
     raft.timing.election_min = config.raft.election_timeout_min;
     raft.timing.election_max = config.raft.election_timeout_max;
@@ -491,21 +503,21 @@ fn guard(path: &Path) -> Result<Guard, ServerError> {
 
 /// Flushes the state after the replay at startup, which another crash would otherwise have to
 /// repeat.
-async fn keep_replayed(broker: Arc<Broker>, from: u64) {
+async fn flush_after_replay(broker: Arc<Broker>, from: u64) {
     let Some(end) = broker.group.status().last.filter(|end| end.0 > from) else { return };
     while broker.group.status().applied < Some(end) {
-        tokio::time::sleep(REPLAY_LOOK).await;
+        tokio::time::sleep(REPLAY_POLL_INTERVAL).await;
     }
     if let Err(error) = broker.view().flush_soon() {
         warn!(%error, "state not flushed; the next start replays more");
     }
 }
 
-async fn look_at_rates(broker: Arc<Broker>) {
+async fn sample_rates(broker: Arc<Broker>) {
     let mut ticks = tokio::time::interval(rates::TICK);
     loop {
         ticks.tick().await;
-        broker.metrics.rates().look();
+        broker.metrics.rates().sample();
     }
 }
 
@@ -517,13 +529,14 @@ fn watch_disk(broker: Arc<Broker>, data_dir: &DataDir) -> impl Future<Output = (
         let replicas = |own: Space| {
             broker.group.set_disk(raft::DiskSpace { total: own.total, free: own.free });
             broker.group.set_fit_to_lead(!broker.disk().is_full_at(own));
-            let told = broker.group.disks().into_iter();
-            told.map(|(member, space)| ReplicaDisk {
-                node: member.node_id,
-                voter: member.voter,
-                space: space.map(|space| Space { total: space.total, free: space.free }),
-            })
-            .collect()
+            let reported = broker.group.disks().into_iter();
+            reported
+                .map(|(member, space)| ReplicaDisk {
+                    node: member.node_id,
+                    voter: member.voter,
+                    space: space.map(|space| Space { total: space.total, free: space.free }),
+                })
+                .collect()
         };
         broker.disk.watch(paths, replicas).await;
     }
@@ -542,7 +555,7 @@ fn gateway_config(config: &Config, advertised: String, boot_id: u64) -> gateway:
 
 fn serve(
     config: &Config,
-    gateway: &Gateway<Edge, Arc<RemoteDirectory>>,
+    gateway: &Gateway<GrpcAdapter, Arc<RemoteDirectory>>,
     broker: &Arc<Broker>,
     (log, guard): (LogLevel, Guard),
     (ports, security): (Vec<TcpListener>, &Security),
@@ -563,8 +576,8 @@ fn serve(
     }
     let remoting =
         Remoting::new(config.remoting.clone(), gateway, Arc::clone(&admin), Arc::clone(&users));
-    let classic =
-        OperationsServer::new(Edge::new(Arc::clone(broker))).max_decoding_message_size(GRPC_BYTES);
+    let classic = OperationsServer::new(GrpcAdapter::new(Arc::clone(broker)))
+        .max_decoding_message_size(GRPC_BYTES);
     let backups = BackupService::new(Arc::clone(broker), config.cluster.clone());
     let incoming = remoting.divert(security.incoming(ports, config.limits.connections));
     let router = gateway::server::builder()

@@ -43,7 +43,7 @@ struct Table {
 
 #[derive(Debug)]
 struct AccessPoint {
-    heard: Instant,
+    last_seen: Instant,
     sequence: u64,
     outbox: Vec<Push>,
     outbox_bytes: usize,
@@ -69,7 +69,7 @@ impl ClassicClients {
             return false;
         }
         let access_point = table.access_points.entry(boot_id).or_insert_with(|| AccessPoint {
-            heard: now,
+            last_seen: now,
             sequence,
             outbox: Vec::new(),
             outbox_bytes: 0,
@@ -78,7 +78,7 @@ impl ClassicClients {
         if sequence < access_point.sequence {
             return true;
         }
-        (access_point.heard, access_point.sequence) = (now, sequence);
+        (access_point.last_seen, access_point.sequence) = (now, sequence);
         if complete {
             let open: BTreeSet<u64> = clients.iter().map(|client| client.connection).collect();
             closed_connections = table.connections_of(boot_id);
@@ -103,7 +103,7 @@ impl ClassicClients {
     pub(crate) fn expire(&self, now: Instant) {
         let mut table = self.lock();
         let dead = table.access_points.extract_if(|_, access_point| {
-            now.saturating_duration_since(access_point.heard) >= ACCESS_POINT_TIMEOUT
+            now.saturating_duration_since(access_point.last_seen) >= ACCESS_POINT_TIMEOUT
         });
         let dead: Vec<u64> = dead.map(|(boot_id, _)| boot_id).collect();
         let mut changed = BTreeSet::new();
@@ -129,8 +129,8 @@ impl ClassicClients {
             let wake = {
                 let mut table = self.lock();
                 let access_point = table.access_points.get_mut(&boot_id)?;
-                access_point.heard = Instant::now();
-                if !access_point.outbox.is_empty() || access_point.heard >= until {
+                access_point.last_seen = Instant::now();
+                if !access_point.outbox.is_empty() || access_point.last_seen >= until {
                     access_point.outbox_bytes = 0;
                     return Some(std::mem::take(&mut access_point.outbox));
                 }
@@ -142,7 +142,7 @@ impl ClassicClients {
     }
 
     /// Sends a push to a client and waits for the outcome. `None` if it did not arrive in time.
-    pub(crate) async fn ask(
+    pub(crate) async fn request_client(
         &self,
         to: ConnectionId,
         content: Content,
@@ -161,7 +161,7 @@ impl ClassicClients {
     }
 
     /// Sends a push once to each member of a consumer group, without waiting.
-    pub(crate) fn tell_members(&self, group: &str, content: &Content) {
+    pub(crate) fn push_to_members(&self, group: &str, content: &Content) {
         let mut table = self.lock();
         let connections = table.members.get(group).into_iter().flatten();
         let by_client: HashMap<String, ConnectionId> =

@@ -3,7 +3,7 @@
 //!
 //! An access point announces all its clients again on each new stream to this node, so nothing here
 //! is persisted. A client counts as alive until it deregisters, or no access point has seen it for
-//! [`SILENCE`].
+//! [`CLIENT_TIMEOUT`].
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -14,11 +14,11 @@ use commitlog::Bug;
 use proto::{ClientId, ConsumerGroup, Filter, Topic, session, v2};
 
 /// A client that has not been seen for this long has timed out.
-pub const SILENCE: Duration = Duration::from_secs(90);
+pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A pull consumer that has not been seen for this long is assigned no queues. Three times the
 /// heartbeat interval of the official clients.
-const PULLS_WITHIN: Duration = Duration::from_secs(30);
+const PULL_MEMBER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client as it was last announced.
 #[derive(Debug, Clone)]
@@ -47,8 +47,8 @@ pub struct Clients {
     /// Index of the known producers by topic.
     producers: HashMap<Topic, BTreeSet<ClientId>>,
     /// Clients that sent requests without being announced here, with the time of the last one.
-    strangers: HashMap<ClientId, Instant>,
-    conflicts_told: HashSet<(ConsumerGroup, Topic)>,
+    unannounced: HashMap<ClientId, Instant>,
+    conflicts_reported: HashSet<(ConsumerGroup, Topic)>,
 }
 
 /// A client that has left, and may still hold deliveries.
@@ -92,8 +92,8 @@ impl Clients {
             bound,
             known: HashMap::new(),
             producers: HashMap::new(),
-            strangers: HashMap::new(),
-            conflicts_told: HashSet::new(),
+            unannounced: HashMap::new(),
+            conflicts_reported: HashSet::new(),
         }
     }
 
@@ -117,7 +117,7 @@ impl Clients {
         let mut client = Client::of(wire, now);
         let group = client.group.clone();
         // Another access point may have seen it more recently.
-        if let Some(seen) = self.strangers.remove(&id) {
+        if let Some(seen) = self.unannounced.remove(&id) {
             client.last_seen = client.last_seen.max(seen);
         }
         if let Some(before) = self.known.remove(&id) {
@@ -132,7 +132,7 @@ impl Clients {
         self.known.insert(id, client);
         let Some(group) = group else { return Vec::new() };
         let mut new = self.conflicts_of(&group);
-        new.retain(|c| self.conflicts_told.insert((c.group.clone(), c.topic.clone())));
+        new.retain(|c| self.conflicts_reported.insert((c.group.clone(), c.topic.clone())));
         new
     }
 
@@ -140,8 +140,8 @@ impl Clients {
     pub fn seen(&mut self, id: &ClientId, now: Instant) {
         match self.known.get_mut(id) {
             Some(client) => client.last_seen = now,
-            None if self.strangers.len() < self.bound || self.strangers.contains_key(id) => {
-                self.strangers.insert(id.clone(), now);
+            None if self.unannounced.len() < self.bound || self.unannounced.contains_key(id) => {
+                self.unannounced.insert(id.clone(), now);
             }
             None => (),
         }
@@ -150,19 +150,19 @@ impl Clients {
     /// Handles an access point's report that the client is gone. Unless the client deregistered
     /// itself, it is kept while other access points may still see it.
     pub fn gone(&mut self, id: &ClientId, terminated: bool, now: Instant) -> Option<Departed> {
-        if Bug::B31.is_sown() || !terminated && self.heard_of(id, now) {
+        if Bug::B31.is_injected() || !terminated && self.is_alive(id, now) {
             return None;
         }
-        self.strangers.remove(id);
+        self.unannounced.remove(id);
         let client = self.known.remove(id)?;
         self.forget_producer(id, &client);
         Some(Departed { client: id.clone(), group: client.group })
     }
 
-    /// Removes and returns the clients that have not been seen for [`SILENCE`].
+    /// Removes and returns the clients that have not been seen for [`CLIENT_TIMEOUT`].
     pub fn expire(&mut self, now: Instant) -> Vec<Departed> {
-        let silent = |seen: Instant| now.saturating_duration_since(seen) >= SILENCE;
-        self.strangers.retain(|_, seen| !silent(*seen));
+        let silent = |seen: Instant| now.saturating_duration_since(seen) >= CLIENT_TIMEOUT;
+        self.unannounced.retain(|_, seen| !silent(*seen));
         let expired: Vec<_> = self.known.extract_if(|_, client| silent(client.last_seen)).collect();
         expired.iter().for_each(|(id, client)| self.forget_producer(id, client));
         expired.into_iter().map(|(client, gone)| Departed { client, group: gone.group }).collect()
@@ -184,11 +184,11 @@ impl Clients {
         self.known.get(id).map(|client| client.kind)
     }
 
-    /// Whether the client was seen within [`SILENCE`].
-    pub fn heard_of(&self, id: &ClientId, now: Instant) -> bool {
+    /// Whether the client was seen within [`CLIENT_TIMEOUT`].
+    pub fn is_alive(&self, id: &ClientId, now: Instant) -> bool {
         let seen = self.known.get(id).map(|client| client.last_seen);
-        seen.max(self.strangers.get(id).copied())
-            .is_some_and(|seen| now.saturating_duration_since(seen) < SILENCE)
+        seen.max(self.unannounced.get(id).copied())
+            .is_some_and(|seen| now.saturating_duration_since(seen) < CLIENT_TIMEOUT)
     }
 
     /// All registered clients.
@@ -198,12 +198,17 @@ impl Clients {
 
     /// The live pull consumers of a group that take part in a topic's queue assignment, sorted. One
     /// that names no topics takes part in all.
-    pub fn pulling(&self, group: &ConsumerGroup, topic: &Topic, now: Instant) -> Vec<ClientId> {
+    pub fn pull_members(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        now: Instant,
+    ) -> Vec<ClientId> {
         let takes_part = |client: &Client| {
             client.kind == v2::ClientType::PullConsumer
                 && client.group.as_ref() == Some(group)
                 && (client.topics.is_empty() || client.topics.contains_key(topic))
-                && now.saturating_duration_since(client.last_seen) < PULLS_WITHIN
+                && now.saturating_duration_since(client.last_seen) < PULL_MEMBER_TIMEOUT
         };
         let members = self.known.iter().filter(|(_, client)| takes_part(client));
         let mut members: Vec<ClientId> = members.map(|(id, _)| id.clone()).collect();
@@ -364,18 +369,18 @@ mod tests {
         }
         clients.announce(&consumer("pops", &[("t", "*")]), now);
         let (group, topic) = ("g".parse().expect("valid"), "t".parse().expect("valid"));
-        assert_eq!(clients.pulling(&group, &topic, now), [id("a"), id("b")]);
-        let later = now + PULLS_WITHIN;
+        assert_eq!(clients.pull_members(&group, &topic, now), [id("a"), id("b")]);
+        let later = now + PULL_MEMBER_TIMEOUT;
         clients.seen(&id("b"), later);
-        assert_eq!(clients.pulling(&group, &topic, later), [id("b")]);
+        assert_eq!(clients.pull_members(&group, &topic, later), [id("b")]);
         clients.seen(&id("a"), later);
-        assert_eq!(clients.pulling(&group, &topic, later), [id("a"), id("b")], "back again");
+        assert_eq!(clients.pull_members(&group, &topic, later), [id("a"), id("b")], "back again");
     }
 
     /// Access points announce all their clients to a new leader, including dead ones.
     #[test]
     fn a_member_that_fell_silent_has_no_share_with_a_new_leader_either() {
-        let now = Instant::now() + SILENCE;
+        let now = Instant::now() + CLIENT_TIMEOUT;
         let mut clients = Clients::new(10);
         let announce = |clients: &mut Clients, silent: Duration| {
             let mut puller = consumer("a", &[("t", "*")]);
@@ -385,13 +390,13 @@ mod tests {
             clients.announce(&puller, now);
         };
         let (group, topic) = ("g".parse().expect("valid"), "t".parse().expect("valid"));
-        announce(&mut clients, PULLS_WITHIN);
-        assert!(clients.pulling(&group, &topic, now).is_empty());
+        announce(&mut clients, PULL_MEMBER_TIMEOUT);
+        assert!(clients.pull_members(&group, &topic, now).is_empty());
         announce(&mut clients, Duration::from_secs(5));
-        assert_eq!(clients.pulling(&group, &topic, now), [id("a")], "it lives elsewhere");
-        announce(&mut clients, PULLS_WITHIN);
+        assert_eq!(clients.pull_members(&group, &topic, now), [id("a")], "it lives elsewhere");
+        announce(&mut clients, PULL_MEMBER_TIMEOUT);
         assert_eq!(
-            clients.pulling(&group, &topic, now),
+            clients.pull_members(&group, &topic, now),
             [id("a")],
             "an old word takes nothing back"
         );
@@ -428,7 +433,7 @@ mod tests {
         assert_eq!(of(&clients, "t"), ["b"]);
         clients.gone(&id("b"), true, now);
         assert!(of(&clients, "t").is_empty());
-        clients.expire(now + SILENCE);
+        clients.expire(now + CLIENT_TIMEOUT);
         assert!(of(&clients, "u").is_empty());
     }
 
@@ -442,9 +447,9 @@ mod tests {
         let departed = clients.gone(&id("a"), true, now).expect("said good-bye");
         assert_eq!(departed.group.expect("a consumer").as_str(), "g");
 
-        clients.seen(&id("b"), now + SILENCE / 2);
-        assert!(clients.expire(now + SILENCE).is_empty());
-        assert_eq!(clients.expire(now + SILENCE * 2).len(), 1);
+        clients.seen(&id("b"), now + CLIENT_TIMEOUT / 2);
+        assert!(clients.expire(now + CLIENT_TIMEOUT).is_empty());
+        assert_eq!(clients.expire(now + CLIENT_TIMEOUT * 2).len(), 1);
         assert!(clients.is_empty());
     }
 
@@ -453,7 +458,7 @@ mod tests {
         let now = Instant::now();
         let mut clients = Clients::new(1);
         clients.seen(&id("s"), now);
-        assert!(clients.heard_of(&id("s"), now));
+        assert!(clients.is_alive(&id("s"), now));
         assert!(clients.is_empty());
         clients.announce(&consumer("a", &[]), now);
         clients.announce(&consumer("b", &[]), now);

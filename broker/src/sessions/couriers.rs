@@ -22,18 +22,18 @@ use tokio::{
 use tonic::Status;
 
 /// Timeout for an access point's receipt, after which the command counts as not delivered.
-const RECEIPT_WAIT: Duration = Duration::from_secs(2);
+const RECEIPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The channel to one access point.
 pub type DownSender = mpsc::Sender<Result<Down, Status>>;
 
 /// Identifies a session of an access point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct SessionId(pub(super) u64);
+pub struct SessionId(pub(crate) u64);
 
 /// The channels to clients, through all sessions of this leader.
 #[derive(Debug, Default)]
-pub struct Couriers {
+pub struct ClientChannels {
     inner: Mutex<Inner>,
 }
 
@@ -52,7 +52,7 @@ struct Session {
     clients: HashSet<ClientId>,
 }
 
-impl Couriers {
+impl ClientChannels {
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().expect("no holder panics")
     }
@@ -72,14 +72,14 @@ impl Couriers {
     }
 
     /// Records that the client is reachable through this session.
-    pub fn met(&self, id: SessionId, client: ClientId) {
+    pub fn add_client(&self, id: SessionId, client: ClientId) {
         if let Some(session) = self.lock().sessions.get_mut(&id) {
             session.clients.insert(client);
         }
     }
 
     /// Records that the client is no longer reachable through this session.
-    pub fn left(&self, id: SessionId, client: &ClientId) {
+    pub fn remove_client(&self, id: SessionId, client: &ClientId) {
         if let Some(session) = self.lock().sessions.get_mut(&id) {
             session.clients.remove(client);
         }
@@ -94,10 +94,10 @@ impl Couriers {
     }
 
     /// Delivers a command to the client's stream through any of its access points. Returns false if
-    /// no stream accepted it in time. Waits up to [`RECEIPT_WAIT`] per access point.
-    pub async fn hand(&self, client: &ClientId, command: &TelemetryCommand) -> bool {
-        for down in self.ways_to(client) {
-            if self.hand_by(&down, client, command).await {
+    /// no stream accepted it in time. Waits up to [`RECEIPT_TIMEOUT`] per access point.
+    pub async fn deliver(&self, client: &ClientId, command: &TelemetryCommand) -> bool {
+        for down in self.channels_to(client) {
+            if self.deliver_via(&down, client, command).await {
                 return true;
             }
         }
@@ -105,24 +105,24 @@ impl Couriers {
     }
 
     /// The client's channels, newest session first: a client that moved is at its new access point.
-    fn ways_to(&self, client: &ClientId) -> Vec<DownSender> {
+    fn channels_to(&self, client: &ClientId) -> Vec<DownSender> {
         let inner = self.lock();
         let known = inner.sessions.values().rev().filter(|s| s.clients.contains(client));
         known.map(|session| session.down.clone()).collect()
     }
 
-    async fn hand_by(
+    async fn deliver_via(
         &self,
         down: &DownSender,
         client: &ClientId,
         command: &TelemetryCommand,
     ) -> bool {
-        let (told, receipt) = oneshot::channel();
+        let (receipt_sender, receipt) = oneshot::channel();
         let nonce = {
             let mut inner = self.lock();
             inner.last += 1;
             let nonce = inner.last;
-            inner.receipts.insert(nonce, told);
+            inner.receipts.insert(nonce, receipt_sender);
             nonce
         };
         let to = ToClient { client_id: client.to_string(), command: Some(command.clone()), nonce };
@@ -130,7 +130,7 @@ impl Couriers {
             down.send(Ok(Down { event: Some(down::Event::Command(to)) })).await.ok()?;
             receipt.await.ok()
         };
-        let handed = timeout(RECEIPT_WAIT, exchange).await.ok().flatten();
+        let handed = timeout(RECEIPT_TIMEOUT, exchange).await.ok().flatten();
         self.lock().receipts.remove(&nonce);
         handed.unwrap_or(false)
     }
@@ -155,33 +155,33 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_is_handed_over_when_an_access_point_says_so() {
-        let couriers = Arc::new(Couriers::default());
+        let client_channels = Arc::new(ClientChannels::default());
         let (old_down, mut old) = mpsc::channel(1);
         let (new_down, mut new) = mpsc::channel(1);
-        let (first, second) = (couriers.open(old_down), couriers.open(new_down));
-        couriers.met(first, client("a"));
-        couriers.met(second, client("a"));
-        let asking = Arc::clone(&couriers);
+        let (first, second) = (client_channels.open(old_down), client_channels.open(new_down));
+        client_channels.add_client(first, client("a"));
+        client_channels.add_client(second, client("a"));
+        let asking = Arc::clone(&client_channels);
         let asked =
-            tokio::spawn(async move { asking.hand(&client("a"), &Default::default()).await });
-        couriers.receipt(nonce(new.recv().await), false);
-        couriers.receipt(nonce(old.recv().await), true);
+            tokio::spawn(async move { asking.deliver(&client("a"), &Default::default()).await });
+        client_channels.receipt(nonce(new.recv().await), false);
+        client_channels.receipt(nonce(old.recv().await), true);
         assert!(asked.await.expect("no panic"));
-        assert!(couriers.lock().receipts.is_empty());
+        assert!(client_channels.lock().receipts.is_empty());
     }
 
     #[tokio::test]
     async fn nobody_takes_a_command_for_a_client_that_is_not_there() {
-        let couriers = Couriers::default();
+        let client_channels = ClientChannels::default();
         let (down, mut incoming) = mpsc::channel(1);
-        let session = couriers.open(down);
-        couriers.met(session, client("a"));
-        assert!(!couriers.hand(&client("b"), &Default::default()).await);
-        couriers.left(session, &client("a"));
-        assert!(!couriers.hand(&client("a"), &Default::default()).await);
-        couriers.met(session, client("a"));
-        couriers.close(session);
-        assert!(!couriers.hand(&client("a"), &Default::default()).await);
+        let session = client_channels.open(down);
+        client_channels.add_client(session, client("a"));
+        assert!(!client_channels.deliver(&client("b"), &Default::default()).await);
+        client_channels.remove_client(session, &client("a"));
+        assert!(!client_channels.deliver(&client("a"), &Default::default()).await);
+        client_channels.add_client(session, client("a"));
+        client_channels.close(session);
+        assert!(!client_channels.deliver(&client("a"), &Default::default()).await);
         assert!(incoming.recv().await.is_none());
     }
 }

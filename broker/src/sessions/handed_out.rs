@@ -3,7 +3,7 @@
 //!
 //! An access point whose session ended has a grace period to reconnect, after which its responses
 //! count as lost. This state is local to the leader: the next one treats all earlier deliveries as
-//! unconfirmed; see `Doubts`.
+//! unconfirmed; see `ConfirmationCutoffs`.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -12,21 +12,21 @@ use std::{
 
 use proto::{ClientId, ConsumerGroup, Timestamp, Topic, hop::CallId};
 
-use super::SessionId;
-use crate::command::{Handle, Returned};
+use super::couriers::SessionId;
+use crate::command::{Handle, requeue::RequeuedDelivery};
 
 /// A live access point opens its next session within this time.
-const COMES_BACK: Duration = Duration::from_secs(2);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Grace period for an access point without a session yet, which may be busy after the whole
 /// cluster lost its leader.
-const INTRODUCES_ITSELF: Duration = Duration::from_secs(10);
+const FIRST_SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum outcomes kept per access point for calls that are not registered yet: a report may
 /// overtake its call.
-const EARLY: usize = 16_384;
+const MAX_EARLY_OUTCOMES: usize = 16_384;
 
 /// The deliveries of one response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Parcel {
+pub struct DeliveryBatch {
     /// The consumer group.
     pub group: ConsumerGroup,
     /// The topic.
@@ -54,19 +54,19 @@ pub struct Outgoing {
 
 /// The outcome of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct End {
+pub struct ResponseOutcome {
     /// Number of messages written to the client.
     pub passed: usize,
     /// Whether the client has those messages; otherwise it discards them.
     pub read: bool,
 }
 
-impl End {
+impl ResponseOutcome {
     /// The outcome is unknown.
-    pub const UNKNOWN: Self = End { passed: usize::MAX, read: false };
+    pub const UNKNOWN: Self = ResponseOutcome { passed: usize::MAX, read: false };
 }
 
-impl Parcel {
+impl DeliveryBatch {
     /// Whether the client may already hold these messages. A delayed call can arrive after its own
     /// retry, and then the client no longer waits for its response.
     pub fn may_be_held(&self) -> bool {
@@ -75,7 +75,7 @@ impl Parcel {
 
     /// The deliveries to release. A message that the client may have seen counts as attempted,
     /// because it might be the one that crashes its consumers.
-    pub fn left_by(&self, end: End) -> Vec<Returned> {
+    pub fn to_release(&self, end: ResponseOutcome) -> Vec<RequeuedDelivery> {
         let (seen, unseen) = self.deliveries.split_at(end.passed.min(self.deliveries.len()));
         let seen = seen.iter().filter(|_| !end.read).map(|out| out.returned(out.attempt));
         seen.chain(unseen.iter().map(|out| out.returned(out.before))).collect()
@@ -83,41 +83,41 @@ impl Parcel {
 }
 
 impl Outgoing {
-    fn returned(&self, attempt: u32) -> Returned {
-        Returned { handle: self.handle, since: self.since, attempt }
+    fn returned(&self, attempt: u32) -> RequeuedDelivery {
+        RequeuedDelivery { handle: self.handle, since: self.since, attempt }
     }
 }
 
 /// All unconfirmed responses.
 #[derive(Debug)]
-pub struct HandedOut {
+pub struct UnconfirmedDeliveries {
     bound: usize,
     count: usize,
-    points: HashMap<u64, Point>,
+    points: HashMap<u64, AccessPoint>,
 }
 
 /// An access point.
 #[derive(Debug)]
-struct Point {
+struct AccessPoint {
     sessions: HashSet<SessionId>,
     /// When its responses count as lost, unless it has a session by then.
     lost_at: Option<Instant>,
-    parcels: HashMap<u64, (Parcel, Instant)>,
-    early: Early,
+    batches: HashMap<u64, (DeliveryBatch, Instant)>,
+    early: EarlyOutcomes,
 }
 
-/// The latest [`EARLY`] outcomes of calls that are not registered yet.
+/// The latest [`MAX_EARLY_OUTCOMES`] outcomes of calls that are not registered yet.
 #[derive(Debug, Default)]
-struct Early {
-    ends: HashMap<u64, End>,
+struct EarlyOutcomes {
+    ends: HashMap<u64, ResponseOutcome>,
     /// Call numbers in arrival order, including some that were already removed from `ends`.
     order: VecDeque<u64>,
 }
 
-impl HandedOut {
+impl UnconfirmedDeliveries {
     /// Creates an empty tracker. Callers should stop delivering at `bound` responses.
     pub fn new(bound: usize) -> Self {
-        HandedOut { bound, count: 0, points: HashMap::new() }
+        UnconfirmedDeliveries { bound, count: 0, points: HashMap::new() }
     }
 
     /// Whether the limit is reached.
@@ -143,7 +143,7 @@ impl HandedOut {
 
     /// Registers a session of an access point.
     pub fn open(&mut self, point: u64, session: SessionId, now: Instant) {
-        let point = self.points.entry(point).or_insert_with(|| Point::new(now));
+        let point = self.points.entry(point).or_insert_with(|| AccessPoint::new(now));
         point.sessions.insert(session);
         point.lost_at = None;
     }
@@ -154,41 +154,52 @@ impl HandedOut {
             && point.sessions.remove(&session)
             && point.sessions.is_empty()
         {
-            point.lost_at = Some(now + COMES_BACK);
+            point.lost_at = Some(now + RECONNECT_TIMEOUT);
         }
     }
 
     /// Registers a response. Returns it with its outcome if that was already reported.
-    pub fn send(&mut self, call: CallId, parcel: Parcel, now: Instant) -> Option<(Parcel, End)> {
-        let point = self.points.entry(call.access_point).or_insert_with(|| Point::new(now));
+    pub fn send(
+        &mut self,
+        call: CallId,
+        batch: DeliveryBatch,
+        now: Instant,
+    ) -> Option<(DeliveryBatch, ResponseOutcome)> {
+        let point = self.points.entry(call.access_point).or_insert_with(|| AccessPoint::new(now));
         if let Some(end) = point.early.ends.remove(&call.number) {
-            return Some((parcel, end));
+            return Some((batch, end));
         }
-        if let Some((before, _)) = point.parcels.insert(call.number, (parcel, now)) {
+        if let Some((before, _)) = point.batches.insert(call.number, (batch, now)) {
             // No RaftMQ access point reuses a call id.
-            return Some((before, End::UNKNOWN));
+            return Some((before, ResponseOutcome::UNKNOWN));
         }
         self.count += 1;
         None
     }
 
     /// Records the outcome of a response. Returns its deliveries if it is registered.
-    pub fn ended(&mut self, point: u64, number: u64, end: End, now: Instant) -> Option<Parcel> {
-        let point = self.points.entry(point).or_insert_with(|| Point::new(now));
-        if let Some((parcel, _)) = point.parcels.remove(&number) {
+    pub fn ended(
+        &mut self,
+        point: u64,
+        number: u64,
+        end: ResponseOutcome,
+        now: Instant,
+    ) -> Option<DeliveryBatch> {
+        let point = self.points.entry(point).or_insert_with(|| AccessPoint::new(now));
+        if let Some((batch, _)) = point.batches.remove(&number) {
             self.count -= 1;
-            return Some(parcel);
+            return Some(batch);
         }
         point.early.add(number, end);
         None
     }
 
     /// Removes and returns the responses of access points that did not reconnect.
-    pub fn lost(&mut self, now: Instant) -> Vec<Parcel> {
-        let lost: Vec<Parcel> = self
+    pub fn lost(&mut self, now: Instant) -> Vec<DeliveryBatch> {
+        let lost: Vec<DeliveryBatch> = self
             .points
             .extract_if(|_, point| point.lost_at.is_some_and(|at| at <= now))
-            .flat_map(|(_, point)| point.parcels.into_values().map(|(parcel, _)| parcel))
+            .flat_map(|(_, point)| point.batches.into_values().map(|(batch, _)| batch))
             .collect();
         self.count -= lost.len();
         lost
@@ -196,25 +207,25 @@ impl HandedOut {
 
     /// The clients with a response that has been unconfirmed since `then` or earlier.
     pub fn clients_since(&self, then: Instant) -> HashSet<ClientId> {
-        let parcels = self.points.values().flat_map(|point| point.parcels.values());
-        parcels.filter(|(_, at)| *at <= then).map(|(parcel, _)| parcel.client.clone()).collect()
+        let batches = self.points.values().flat_map(|point| point.batches.values());
+        batches.filter(|(_, at)| *at <= then).map(|(batch, _)| batch.client.clone()).collect()
     }
 }
 
-impl Point {
+impl AccessPoint {
     fn new(now: Instant) -> Self {
-        Point {
+        AccessPoint {
             sessions: HashSet::new(),
-            lost_at: Some(now + INTRODUCES_ITSELF),
-            parcels: HashMap::new(),
-            early: Early::default(),
+            lost_at: Some(now + FIRST_SESSION_TIMEOUT),
+            batches: HashMap::new(),
+            early: EarlyOutcomes::default(),
         }
     }
 }
 
-impl Early {
-    fn add(&mut self, number: u64, end: End) {
-        if self.order.len() == EARLY
+impl EarlyOutcomes {
+    fn add(&mut self, number: u64, end: ResponseOutcome) {
+        if self.order.len() == MAX_EARLY_OUTCOMES
             && let Some(oldest) = self.order.pop_front()
         {
             self.ends.remove(&oldest);
@@ -236,7 +247,7 @@ mod tests {
         CallId { access_point: POINT, number }
     }
 
-    fn parcel(count: u64) -> Parcel {
+    fn batch(count: u64) -> DeliveryBatch {
         let outgoing = |offset| Outgoing {
             handle: Handle { queue: QueueId(0), offset: QueueOffset(offset), delivery: 9 },
             since: Timestamp(5),
@@ -244,7 +255,7 @@ mod tests {
             before: 2,
             repeated: false,
         };
-        Parcel {
+        DeliveryBatch {
             group: "g".parse().expect("valid"),
             topic: "t".parse().expect("valid"),
             client: "c".parse().expect("valid"),
@@ -256,89 +267,89 @@ mod tests {
         SessionId(number)
     }
 
-    fn end(passed: usize, read: bool) -> End {
-        End { passed, read }
+    fn end(passed: usize, read: bool) -> ResponseOutcome {
+        ResponseOutcome { passed, read }
     }
 
     #[test]
     fn what_goes_back_is_what_the_client_does_not_have() {
         let left = |passed, read| -> Vec<(u64, u32)> {
-            let left = parcel(3).left_by(end(passed, read));
+            let left = batch(3).to_release(end(passed, read));
             left.iter().map(|r| (r.handle.offset.0, r.attempt)).collect()
         };
         assert_eq!(left(3, true), []);
         assert_eq!(left(1, true), [(1, 2), (2, 2)]);
         assert_eq!(left(0, false), [(0, 2), (1, 2), (2, 2)]);
         assert_eq!(left(2, false), [(0, 3), (1, 3), (2, 2)]);
-        assert_eq!(parcel(1).left_by(End::UNKNOWN)[0].attempt, 3);
+        assert_eq!(batch(1).to_release(ResponseOutcome::UNKNOWN)[0].attempt, 3);
     }
 
     #[test]
     fn an_end_finds_its_answer_whichever_comes_first() {
         let now = Instant::now();
-        let mut out = HandedOut::new(9);
-        assert_eq!(out.send(call(1), parcel(1), now), None);
-        assert_eq!(out.ended(POINT, 1, end(1, true), now), Some(parcel(1)));
+        let mut out = UnconfirmedDeliveries::new(9);
+        assert_eq!(out.send(call(1), batch(1), now), None);
+        assert_eq!(out.ended(POINT, 1, end(1, true), now), Some(batch(1)));
         assert_eq!(out.ended(POINT, 2, end(0, false), now), None);
-        assert_eq!(out.send(call(2), parcel(2), now), Some((parcel(2), end(0, false))));
+        assert_eq!(out.send(call(2), batch(2), now), Some((batch(2), end(0, false))));
         assert!(out.is_empty());
         assert_eq!(out.ended(8, 3, end(0, false), now), None);
-        assert_eq!(out.send(call(3), parcel(1), now), None, "another access point's call 3");
+        assert_eq!(out.send(call(3), batch(1), now), None, "another access point's call 3");
     }
 
     #[test]
     fn answers_are_lost_with_an_access_point_that_does_not_come_back() {
         let now = Instant::now();
-        let mut out = HandedOut::new(9);
+        let mut out = UnconfirmedDeliveries::new(9);
         out.open(POINT, session(1), now);
-        out.send(call(1), parcel(1), now);
-        assert!(out.lost(now + 2 * INTRODUCES_ITSELF).is_empty(), "it is there");
+        out.send(call(1), batch(1), now);
+        assert!(out.lost(now + 2 * FIRST_SESSION_TIMEOUT).is_empty(), "it is there");
         out.open(POINT, session(2), now);
         out.close(POINT, session(1), now);
-        assert!(out.lost(now + COMES_BACK).is_empty(), "it has another session");
+        assert!(out.lost(now + RECONNECT_TIMEOUT).is_empty(), "it has another session");
         out.close(POINT, session(2), now);
-        out.close(POINT, session(2), now + COMES_BACK);
-        assert!(out.lost(now + COMES_BACK / 2).is_empty());
-        assert_eq!(out.lost(now + COMES_BACK), [parcel(1)]);
-        assert!(out.is_empty() && out.lost(now + 2 * COMES_BACK).is_empty());
+        out.close(POINT, session(2), now + RECONNECT_TIMEOUT);
+        assert!(out.lost(now + RECONNECT_TIMEOUT / 2).is_empty());
+        assert_eq!(out.lost(now + RECONNECT_TIMEOUT), [batch(1)]);
+        assert!(out.is_empty() && out.lost(now + 2 * RECONNECT_TIMEOUT).is_empty());
     }
 
     #[test]
     fn an_access_point_has_time_to_introduce_itself() {
         let now = Instant::now();
-        let mut out = HandedOut::new(9);
-        out.send(call(1), parcel(1), now);
-        assert!(out.lost(now + COMES_BACK).is_empty());
-        out.open(POINT, session(1), now + COMES_BACK);
-        assert!(out.lost(now + INTRODUCES_ITSELF).is_empty());
-        let mut silent = HandedOut::new(9);
-        silent.send(call(1), parcel(1), now);
-        assert_eq!(silent.lost(now + INTRODUCES_ITSELF), [parcel(1)]);
+        let mut out = UnconfirmedDeliveries::new(9);
+        out.send(call(1), batch(1), now);
+        assert!(out.lost(now + RECONNECT_TIMEOUT).is_empty());
+        out.open(POINT, session(1), now + RECONNECT_TIMEOUT);
+        assert!(out.lost(now + FIRST_SESSION_TIMEOUT).is_empty());
+        let mut silent = UnconfirmedDeliveries::new(9);
+        silent.send(call(1), batch(1), now);
+        assert_eq!(silent.lost(now + FIRST_SESSION_TIMEOUT), [batch(1)]);
     }
 
     #[test]
     fn it_has_a_bound_and_forgets_what_came_too_early_long_ago() {
         let now = Instant::now();
-        let mut out = HandedOut::new(1);
+        let mut out = UnconfirmedDeliveries::new(1);
         assert!(!out.is_full());
-        out.send(call(1), parcel(1), now);
+        out.send(call(1), batch(1), now);
         assert!(out.is_full());
         out.clear();
         assert!(!out.is_full());
-        for number in 0..=EARLY as u64 {
+        for number in 0..=MAX_EARLY_OUTCOMES as u64 {
             out.ended(POINT, number, end(0, false), now);
         }
-        assert_eq!(out.points[&POINT].early.ends.len(), EARLY);
-        assert_eq!(out.send(call(0), parcel(1), now), None, "forgotten");
-        assert!(out.send(call(1), parcel(1), now).is_some());
+        assert_eq!(out.points[&POINT].early.ends.len(), MAX_EARLY_OUTCOMES);
+        assert_eq!(out.send(call(0), batch(1), now), None, "forgotten");
+        assert!(out.send(call(1), batch(1), now).is_some());
     }
 
     #[test]
     fn it_knows_who_has_waited_for_long() {
         let now = Instant::now();
-        let mut out = HandedOut::new(9);
-        out.send(call(1), parcel(1), now);
-        assert!(out.clients_since(now - COMES_BACK).is_empty());
+        let mut out = UnconfirmedDeliveries::new(9);
+        out.send(call(1), batch(1), now);
+        assert!(out.clients_since(now - RECONNECT_TIMEOUT).is_empty());
         assert_eq!(out.clients_since(now).len(), 1);
     }
 }

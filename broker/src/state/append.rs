@@ -1,21 +1,21 @@
 //! Applies `Append`: adds messages to a queue, deduplicating retried sends.
 
-use commitlog::Bug;
-use commitlog::position::LogOffset;
+use commitlog::{Bug, position::LogOffset};
 use proto::{QueueId, QueueOffset, Timestamp, Topic, v2};
 
-use super::append_delayed::DELAYED;
-use super::append_half::HALF;
-use super::digest::Fold;
-use super::{At, State};
-use crate::command::{Append, Effect, NewMessage, Outcome, Placed, Rejection};
-use crate::kv::TopicId;
-use crate::kv::consume_queue::Entry;
-use crate::kv::dedupe::Seen;
-use crate::kv::key_log::Keyed;
+use super::{
+    ApplyContext, State, append_delayed::DELAYED, append_half::HALF, digest::DigestHasher,
+};
+use crate::{
+    command::{
+        Append, NewMessage,
+        outcome::{AppendResult, Effect, Outcome, Rejection},
+    },
+    kv::{consume_queue::Entry, dedupe::DedupEntry, ids::TopicId, key_log::KeyIndexEntry},
+};
 
 impl State {
-    pub(super) fn append(&mut self, at: At, c: &Append) -> Outcome {
+    pub(super) fn append(&mut self, at: ApplyContext, c: &Append) -> Outcome {
         match self.writable(&c.topic, c.queue) {
             Ok(found) => self.append_to(at, found, c),
             Err(rejection) => Outcome::Rejected(rejection),
@@ -25,7 +25,7 @@ impl State {
     /// Appends to a writable queue whose end offset is `head`.
     pub(super) fn append_to(
         &mut self,
-        at: At,
+        at: ApplyContext,
         (topic, head): (TopicId, QueueOffset),
         c: &Append,
     ) -> Outcome {
@@ -77,24 +77,24 @@ impl State {
         queue: QueueId,
         message: &NewMessage,
         position: LogOffset,
-    ) -> Placed {
+    ) -> AppendResult {
         let earlier = message.dedupe.and_then(|id| self.dedupe.find(id, topic, stamp));
         if let Some((queue, offset)) = earlier.filter(|(queue, _)| ![HALF, DELAYED].contains(queue))
         {
             let end = self.topics.get(topic).head(queue).map(|head| head.max);
-            let offset = end.filter(|_| Bug::B30.is_sown()).unwrap_or(offset);
-            return Placed { queue, offset, repeated: true };
+            let offset = end.filter(|_| Bug::B30.is_injected()).unwrap_or(offset);
+            return AppendResult { queue, offset, repeated: true };
         }
         let len = u32::try_from(message.bytes.len()).expect("a message is below 4 GiB");
         let entry = Entry { position, len, tag_hash: message.tag_hash, visible: stamp };
         let offset = self.enqueue(topic, queue, entry);
         for hash in &message.key_hashes {
-            self.keys.add(Keyed { topic, hash: *hash, queue, offset });
+            self.keys.add(KeyIndexEntry { topic, hash: *hash, queue, offset });
         }
         if let Some(id) = message.dedupe {
-            self.dedupe.remember(Seen { id, topic, queue, offset }, stamp);
+            self.dedupe.remember(DedupEntry { id, topic, queue, offset }, stamp);
         }
-        Placed { queue, offset, repeated: false }
+        AppendResult { queue, offset, repeated: false }
     }
 
     /// Adds an entry at the end of a queue.
@@ -107,7 +107,7 @@ impl State {
         let head = known.head_mut(queue).expect("the queue was checked");
         let offset = head.max;
         head.max = offset.next();
-        let fold = Fold(head.digest).word(entry.position.0).word(entry.len.into());
+        let fold = DigestHasher(head.digest).word(entry.position.0).word(entry.len.into());
         head.digest = fold.word(entry.tag_hash).word(entry.visible.0).0;
         self.tails.push(topic, queue, entry);
         offset
@@ -116,12 +116,14 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::{Script, config, message, put_topic, topic};
     use super::*;
-    use crate::command::TopicConfig;
+    use crate::{
+        command::TopicConfig,
+        state::script::{Script, config, message, put_topic, topic},
+    };
 
-    fn placed(offset: u64) -> Placed {
-        Placed { queue: QueueId(0), offset: QueueOffset(offset), repeated: false }
+    fn placed(offset: u64) -> AppendResult {
+        AppendResult { queue: QueueId(0), offset: QueueOffset(offset), repeated: false }
     }
 
     fn sent(id: u128, body: &'static str) -> NewMessage {
@@ -168,9 +170,9 @@ mod tests {
         let rejected = Outcome::Rejected;
         assert_eq!(script.appends(0, &[message("x")]), rejected(Rejection::TopicNotFound));
         let read_only = TopicConfig { permission: v2::Permission::Read, ..config(2, 1) };
-        script.does(put_topic("orders", read_only));
+        script.execute(put_topic("orders", read_only));
         assert_eq!(script.appends(0, &[message("x")]), rejected(Rejection::TopicNotWritable));
-        script.does(put_topic("orders", config(2, 2)));
+        script.execute(put_topic("orders", config(2, 2)));
         let no_queue = Rejection::QueueNotFound { queues: 2 };
         assert_eq!(script.appends(2, &[message("x")]), rejected(no_queue));
         assert_eq!(placed_by(script.appends(1, &[message("x")])), [(1, 0, false)]);

@@ -3,23 +3,23 @@
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::append_half::HALF;
-use super::{At, State, limits};
-use crate::command::{
-    Accepted, AppendDelayed, DelayedMessage, Effect, Outcome, Rejection, TimerId,
+use super::{ApplyContext, State, append_half::HALF, limits};
+use crate::{
+    command::{
+        outcome::{Effect, Outcome, Rejection, ScheduleResult},
+        timers::{AppendDelayed, DelayedMessage, TimerId},
+    },
+    kv::{dedupe::DedupEntry, ids::TopicId, timer::Timer},
 };
-use crate::kv::TopicId;
-use crate::kv::dedupe::Seen;
-use crate::kv::timer::Timer;
 
 /// Sentinel queue id in a dedup entry whose message got a timer; the offset is then the timer's
-/// number. No real queue has this id; see [`limits::QUEUES`]. Persisted in dedup records.
+/// number. No real queue has this id; see `limits::QUEUES`. Persisted in dedup records.
 pub(super) const DELAYED: QueueId = QueueId(u32::MAX - 30);
 
 const _: () = assert!(DELAYED.0 >= limits::QUEUES);
 
 impl State {
-    pub(super) fn append_delayed(&mut self, at: At, c: &AppendDelayed) -> Outcome {
+    pub(super) fn append_delayed(&mut self, at: ApplyContext, c: &AppendDelayed) -> Outcome {
         let (topic, head) = match self.writable(&c.topic, c.queue) {
             Ok(found) => found,
             Err(rejection) => return Outcome::Rejected(rejection),
@@ -34,14 +34,15 @@ impl State {
             messages.push(self.accept(at.stamp, topic, c.queue, delayed, position));
             position = position + delayed.message.bytes.len() as u64;
         }
-        if messages.iter().any(|m| matches!(m, Accepted::Queued(placed) if !placed.repeated)) {
+        if messages.iter().any(|m| matches!(m, ScheduleResult::Queued(placed) if !placed.repeated))
+        {
             self.change.grown.entry((topic, c.queue)).or_insert(head);
             let effect = Effect::Appended { topic: c.topic.clone(), queue: c.queue };
             self.change.effects.push(effect);
         }
-        let due = |accepted: &Accepted| match accepted {
-            Accepted::Waits { timer, repeated: false } => Some(timer.due),
-            Accepted::Waits { .. } | Accepted::Queued(_) => None,
+        let due = |accepted: &ScheduleResult| match accepted {
+            ScheduleResult::Waits { timer, repeated: false } => Some(timer.due),
+            ScheduleResult::Waits { .. } | ScheduleResult::Queued(_) => None,
         };
         if let Some(due) = messages.iter().filter_map(due).min() {
             self.change.effects.push(Effect::Scheduled { due });
@@ -56,12 +57,12 @@ impl State {
         queue: QueueId,
         delayed: &DelayedMessage,
         position: LogOffset,
-    ) -> Accepted {
+    ) -> ScheduleResult {
         let DelayedMessage { due, message } = delayed;
         let due = *due;
         let earlier = message.dedupe.and_then(|id| self.dedupe.find(id, topic, stamp));
         if let Some((DELAYED, QueueOffset(number))) = earlier {
-            return Accepted::Waits { timer: TimerId { due, number }, repeated: true };
+            return ScheduleResult::Waits { timer: TimerId { due, number }, repeated: true };
         }
         let queued = earlier.is_some_and(|(queue, _)| queue != HALF);
         if due <= stamp || queued {
@@ -69,7 +70,7 @@ impl State {
             if !placed.repeated {
                 self.retained.add(topic, position, 1, message.bytes.len() as u64);
             }
-            return Accepted::Queued(placed);
+            return ScheduleResult::Queued(placed);
         }
         let timer = Timer {
             topic,
@@ -85,17 +86,22 @@ impl State {
         let timer = self.timers.set(&mut self.change.batch, due, timer);
         if let Some(id) = message.dedupe {
             let offset = QueueOffset(timer.number);
-            self.dedupe.remember(Seen { id, topic, queue: DELAYED, offset }, stamp);
+            self.dedupe.remember(DedupEntry { id, topic, queue: DELAYED, offset }, stamp);
         }
-        Accepted::Waits { timer, repeated: false }
+        ScheduleResult::Waits { timer, repeated: false }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::{Script, delayed, message, topic, waits};
     use super::*;
-    use crate::command::{Append, Command, NewMessage, Placed};
+    use crate::{
+        command::{Append, NewMessage, outcome::AppendResult},
+        state::{
+            script::{Script, delayed, message, topic, waits},
+            table::Command,
+        },
+    };
 
     fn queue_end(script: &Script) -> u64 {
         script.state.topic(&topic()).unwrap().offsets(QueueId(0)).unwrap().end.0
@@ -112,7 +118,7 @@ mod tests {
         ]);
         let queued = |offset| {
             let (queue, offset) = (QueueId(0), QueueOffset(offset));
-            Accepted::Queued(Placed { queue, offset, repeated: false })
+            ScheduleResult::Queued(AppendResult { queue, offset, repeated: false })
         };
         let messages = vec![waits(500, 0), queued(0), queued(1), waits(300, 1)];
         assert_eq!(outcome, Outcome::Delayed { stamp: Timestamp(100), messages });
@@ -130,8 +136,10 @@ mod tests {
         let sent = |id| NewMessage { dedupe: Some(id), ..message("m") };
         let later = || delayed(500, sent(1));
         assert_eq!(script.delayed(&[later()]), [waits(500, 0)]);
-        let repeated =
-            Accepted::Waits { timer: TimerId { due: Timestamp(500), number: 0 }, repeated: true };
+        let repeated = ScheduleResult::Waits {
+            timer: TimerId { due: Timestamp(500), number: 0 },
+            repeated: true,
+        };
         assert_eq!(script.delayed(&[later()]), [repeated]);
         assert!(script.effects.is_empty());
         let mut script = script.restarted();
@@ -145,7 +153,7 @@ mod tests {
         let late = || delayed(400, sent(2));
         let placed = |repeated| {
             let (queue, offset) = (QueueId(0), QueueOffset(1));
-            [Accepted::Queued(Placed { queue, offset, repeated })]
+            [ScheduleResult::Queued(AppendResult { queue, offset, repeated })]
         };
         assert_eq!(script.delayed(&[late()]), placed(false));
         assert_eq!(script.delayed(&[late()]), placed(true));
@@ -159,9 +167,9 @@ mod tests {
         script.delays(&[delayed(500, sent())]);
         let (topic, queue) = (topic(), QueueId(0));
         let append = Append { topic, queue, messages: vec![sent()] };
-        let messages = vec![Placed { queue, offset: QueueOffset(0), repeated: false }];
+        let messages = vec![AppendResult { queue, offset: QueueOffset(0), repeated: false }];
         let stamp = Timestamp(0);
-        assert_eq!(script.does(Command::Append(append)), Outcome::Appended { stamp, messages });
+        assert_eq!(script.execute(Command::Append(append)), Outcome::Appended { stamp, messages });
     }
 
     #[test]

@@ -2,34 +2,40 @@
 
 use std::time::Duration;
 
-use commitlog::Bug;
-use commitlog::position::LogOffset;
+use commitlog::{Bug, position::LogOffset};
 use proto::{QueueId, QueueOffset};
 
-use super::{At, State, limits};
-use crate::command::{AppendHalf, Effect, Outcome, Rejection};
-use crate::kv::dedupe::Seen;
-use crate::kv::half::Half;
-use crate::kv::{self, TopicId};
+use super::{ApplyContext, State, limits};
+use crate::{
+    command::{
+        outcome::{Effect, Outcome, Rejection},
+        transactions::AppendHalf,
+    },
+    kv::{
+        dedupe::DedupEntry,
+        half::{self, Half},
+        ids::TopicId,
+    },
+};
 
 /// Sentinel queue id in the dedup entry of a half message; the offset is then the transaction's
 /// number. No real queue has this id.
 pub(super) const HALF: QueueId = QueueId(u32::MAX - 40);
 
 impl State {
-    pub(super) fn append_half(&mut self, at: At, c: &AppendHalf) -> Outcome {
+    pub(super) fn append_half(&mut self, at: ApplyContext, c: &AppendHalf) -> Outcome {
         let topic = match self.writable(&c.topic, c.queue) {
             Ok((topic, _)) => topic,
             Err(rejection) => return Outcome::Rejected(rejection),
         };
-        let answer = |transaction, repeated| Outcome::HalfAppended {
+        let outcome = |transaction, repeated| Outcome::HalfAppended {
             stamp: at.stamp,
             transaction,
             repeated,
         };
         let earlier = c.message.dedupe.and_then(|id| self.dedupe.find(id, topic, at.stamp));
         if let Some((_, number)) = earlier.filter(|(queue, _)| *queue == HALF) {
-            return answer(number.0, true);
+            return outcome(number.0, true);
         }
         if self.transactions.len() >= limits::TRANSACTIONS as usize {
             return Outcome::Rejected(Rejection::TooManyTransactions { max: limits::TRANSACTIONS });
@@ -38,20 +44,20 @@ impl State {
         let half = half_of(at, topic, c);
         self.change.effects.push(Effect::Orphaned { at: half.next_check });
         self.retained.add(topic, half.position, 1, half.len.into());
-        kv::half::put(&mut self.change.batch, transaction, &half);
-        if Bug::B09.is_sown() {
+        half::put(&mut self.change.batch, transaction, &half);
+        if Bug::B09.is_injected() {
             self.make_visible(at, &half);
         }
         self.transactions.insert(transaction, half);
         if let Some(id) = c.message.dedupe {
-            let seen = Seen { id, topic, queue: HALF, offset: QueueOffset(transaction) };
+            let seen = DedupEntry { id, topic, queue: HALF, offset: QueueOffset(transaction) };
             self.dedupe.remember(seen, at.stamp);
         }
-        answer(transaction, false)
+        outcome(transaction, false)
     }
 }
 
-fn half_of(at: At, topic: TopicId, c: &AppendHalf) -> Half {
+fn half_of(at: ApplyContext, topic: TopicId, c: &AppendHalf) -> Half {
     let message = &c.message;
     Half {
         topic,
@@ -72,9 +78,14 @@ fn half_of(at: At, topic: TopicId, c: &AppendHalf) -> Half {
 mod tests {
     use proto::Timestamp;
 
-    use super::super::script::{Script, half, message, topic};
     use super::*;
-    use crate::command::{Command, NewMessage};
+    use crate::{
+        command::NewMessage,
+        state::{
+            script::{Script, half, message, topic},
+            table::Command,
+        },
+    };
 
     #[test]
     fn a_half_message_is_stored_and_in_no_queue() {
@@ -93,7 +104,7 @@ mod tests {
 
         assert_eq!(state.scan(&topic(), QueueId(0), QueueOffset(0), 9).unwrap(), []);
         assert_eq!(state.find_by_key(&topic(), 5, 9).unwrap(), []);
-        assert!(!state.has_anything(&super::super::script::group(), &topic(), None, script.now()));
+        assert!(!state.has_available(&crate::state::script::group(), &topic(), None, script.now()));
     }
 
     #[test]
@@ -109,12 +120,12 @@ mod tests {
         let mut elsewhere = half(sent(1));
         elsewhere.queue = QueueId(1);
         assert_eq!(
-            script.does(Command::AppendHalf(elsewhere.clone())),
+            script.execute(Command::AppendHalf(elsewhere.clone())),
             repeated(first, true),
             "whatever queue it is for"
         );
         let mut script = script.restarted();
-        assert_eq!(script.does(Command::AppendHalf(elsewhere)), repeated(first, true));
+        assert_eq!(script.execute(Command::AppendHalf(elsewhere)), repeated(first, true));
         assert_ne!(script.appends_half(sent(2)), first);
         assert_eq!(script.state.unresolved().pending, 2);
     }
@@ -124,6 +135,6 @@ mod tests {
         let mut script = Script::new();
         let append = Command::AppendHalf(half(message("x")));
         let rejected = Outcome::Rejected(Rejection::TopicNotFound);
-        assert_eq!(script.does(append), rejected);
+        assert_eq!(script.execute(append), rejected);
     }
 }

@@ -2,39 +2,48 @@
 
 use std::time::Duration;
 
-use super::{At, State};
-use crate::command::{CheckTransactions, Orphan, Outcome, ParkTransactions};
-use crate::kv;
+use super::{ApplyContext, State};
+use crate::{
+    command::{
+        outcome::Outcome,
+        transactions::{CheckTransactions, Orphan, ParkTransactions},
+    },
+    kv::half,
+};
 
 impl State {
-    pub(super) fn check_transactions(&mut self, at: At, c: &CheckTransactions) -> Outcome {
+    pub(super) fn check_transactions(
+        &mut self,
+        at: ApplyContext,
+        c: &CheckTransactions,
+    ) -> Outcome {
         let next = at.stamp.plus(Duration::from_millis(c.next_ms));
         let mut count = 0;
         for orphan in &c.orphans {
-            if !self.is_as_seen(orphan) {
+            if !self.is_unchanged(orphan) {
                 continue;
             }
             let half = self.transactions.update(orphan.transaction, |half| {
                 half.checks += 1;
                 half.next_check = next;
             });
-            kv::half::put(&mut self.change.batch, orphan.transaction, &half);
+            half::put(&mut self.change.batch, orphan.transaction, &half);
             count += 1;
         }
         Outcome::TransactionsChecked { count }
     }
 
-    pub(super) fn park_transactions(&mut self, at: At, c: &ParkTransactions) -> Outcome {
+    pub(super) fn park_transactions(&mut self, at: ApplyContext, c: &ParkTransactions) -> Outcome {
         let mut count = 0;
         for orphan in &c.orphans {
-            if !self.is_as_seen(orphan) {
+            if !self.is_unchanged(orphan) {
                 continue;
             }
             let half = self.transactions.update(orphan.transaction, |half| {
                 half.parked = true;
                 half.next_check = at.stamp;
             });
-            kv::half::put(&mut self.change.batch, orphan.transaction, &half);
+            half::put(&mut self.change.batch, orphan.transaction, &half);
             count += 1;
         }
         Outcome::TransactionsParked { count }
@@ -42,7 +51,7 @@ impl State {
 
     /// Whether the transaction is unchanged since the leader read it. It may have ended, or a
     /// previous leader may have checked it in an entry that was committed late.
-    fn is_as_seen(&self, orphan: &Orphan) -> bool {
+    fn is_unchanged(&self, orphan: &Orphan) -> bool {
         let half = self.transactions.get(orphan.transaction);
         half.is_some_and(|half| !half.parked && half.checks == orphan.checks)
     }
@@ -50,9 +59,16 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::{Script, message, topic};
-    use crate::command::{
-        Command, EndTransaction, Orphan, Outcome, ParkTransactions, Rejection, Resolver, Verdict,
+    use super::*;
+    use crate::{
+        command::{
+            outcome::Rejection,
+            transactions::{EndTransaction, Resolver, Verdict},
+        },
+        state::{
+            script::{Script, message, topic},
+            table::Command,
+        },
     };
 
     fn due(script: &Script) -> Vec<(u64, u32)> {
@@ -62,7 +78,7 @@ mod tests {
 
     fn park(script: &mut Script, transaction: u64, checks: u32) -> u32 {
         let orphans = vec![Orphan { transaction, checks }];
-        match script.does(Command::ParkTransactions(ParkTransactions { orphans })) {
+        match script.execute(Command::ParkTransactions(ParkTransactions { orphans })) {
             Outcome::TransactionsParked { count } => count,
             other => panic!("{other:?}"),
         }
@@ -114,7 +130,7 @@ mod tests {
             by: Resolver::Administrator,
         };
         let ended = Outcome::TransactionEnded { repeated: false };
-        assert_eq!(script.does(Command::EndTransaction(end)), ended);
+        assert_eq!(script.execute(Command::EndTransaction(end)), ended);
         assert_eq!(script.state.unresolved().parked, 0);
         assert_eq!(script.restarted().state.unresolved().parked, 0);
     }

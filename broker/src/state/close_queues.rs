@@ -3,9 +3,14 @@
 
 use proto::{QueueId, Topic};
 
-use super::{State, TopicState};
-use crate::command::{CloseQueues, Effect, Outcome, Rejection};
-use crate::kv::{self, TopicId};
+use super::{State, topics::TopicState};
+use crate::{
+    command::{
+        administration::CloseQueues,
+        outcome::{Effect, Outcome, Rejection},
+    },
+    kv::{self, forget, ids::TopicId, queue_head, topic_standing},
+};
 
 impl State {
     pub(super) fn close_queues(&mut self, c: CloseQueues) -> Result<Outcome, kv::Error> {
@@ -29,12 +34,12 @@ impl State {
             let kept = *self.topics.get(id).head(last).expect("it is readable");
             self.release_entries(id, last, kept.min, kept.max)?;
             let (queue, head) = self.topics.close_last(id);
-            kv::queue_head::put(&mut self.change.batch, id, queue, &head);
-            kv::forget::entries(&mut self.change.batch, id, queue, head.max);
-            self.forget_origins(id, queue, head.max);
+            queue_head::put(&mut self.change.batch, id, queue, &head);
+            forget::entries(&mut self.change.batch, id, queue, head.max);
+            self.delete_origins(id, queue, head.max);
         }
         let topic = self.topics.get(id);
-        kv::topic_standing::put(&mut self.change.batch, id, topic.standing());
+        topic_standing::put(&mut self.change.batch, id, topic.metadata());
         Ok(topic.readable() < before)
     }
 
@@ -74,11 +79,11 @@ fn surplus(topic: &TopicState) -> Option<QueueId> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::{
-        Script, append, config, handle, message, pick, pop, put_topic, topic,
-    };
     use super::*;
-    use crate::command::Command;
+    use crate::state::{
+        script::{Script, append, config, handle, message, pick, pop, put_topic, topic},
+        table::Command,
+    };
 
     fn put(queues: u32, version: u64) -> Command {
         put_topic("orders", config(queues, version))
@@ -96,25 +101,25 @@ mod tests {
     fn a_queue_that_is_to_go_takes_nothing_and_is_read_until_it_is_drained() {
         let mut script = Script::with_queues(3);
         (0..3).for_each(|queue| drop(script.appends(queue, &[message("m")])));
-        assert_eq!(script.does(put(1, 2)), Outcome::TopicPut { created: false, version: 2 });
+        assert_eq!(script.execute(put(1, 2)), Outcome::TopicPut { created: false, version: 2 });
         let refused = Outcome::Rejected(Rejection::QueueNotFound { queues: 1 });
         assert_eq!(script.appends(1, &[message("late")]), refused);
-        script.does(close());
+        script.execute(close());
         assert_eq!(readable(&script), 3, "nobody has consumed it");
 
         let picks = vec![pick(1, 0..1, &[0]), pick(2, 0..1, &[0])];
         let granted = script.pops(pop("worker", picks));
-        script.does(close());
+        script.execute(close());
         assert_eq!(readable(&script), 3, "it is in flight");
         script.acks(&[handle(&granted[1])]);
         assert_eq!(script.state.closable().collect::<Vec<_>>(), [&topic()]);
-        script.does(close());
+        script.execute(close());
         assert_eq!(readable(&script), 2, "the other one is in flight");
         let mut script = script.restarted();
         assert_eq!(readable(&script), 2);
         assert!(script.state.is_shrinking() && script.state.closable().next().is_none());
         script.acks(&[handle(&granted[0])]);
-        script.does(close());
+        script.execute(close());
         assert_eq!(readable(&script), 1);
         assert!(!script.state.is_shrinking());
         assert_eq!(script.state.topic(&topic()).unwrap().offsets(QueueId(1)), None);
@@ -123,7 +128,7 @@ mod tests {
     #[test]
     fn empty_queues_go_at_once() {
         let mut script = Script::with_queues(8);
-        script.does(put(2, 2));
+        script.execute(put(2, 2));
         assert_eq!(readable(&script), 2);
         assert_eq!(readable(&script.restarted()), 2);
     }
@@ -134,11 +139,11 @@ mod tests {
         script.appends(1, &[message("a"), message("b")]);
         let granted = script.pops(pop("worker", vec![pick(1, 0..2, &[0, 1])]));
         script.acks(&[handle(&granted[0]), handle(&granted[1])]);
-        script.does(put(1, 2));
+        script.execute(put(1, 2));
         assert_eq!(readable(&script), 1);
         let mut script = script.restarted();
-        script.does(put(2, 3));
-        script.does(append(1, &[message("c")]));
+        script.execute(put(2, 3));
+        script.execute(append(1, &[message("c")]));
         let offsets = script.state.topic(&topic()).unwrap().offsets(QueueId(1)).unwrap();
         assert_eq!(offsets.start.0..offsets.end.0, 2..3);
         assert_eq!(script.pops(pop("worker", vec![pick(1, 2..3, &[2])])).len(), 1);

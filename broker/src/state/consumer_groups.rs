@@ -4,15 +4,20 @@ use std::collections::{BTreeMap, HashMap};
 
 use proto::ConsumerGroup;
 
-use crate::command::GroupConfig;
-use crate::kv::group_standing::GroupStanding;
-use crate::kv::{self, ConsumerGroupId, Kv};
+use crate::{
+    command::GroupConfig,
+    kv::{
+        self, Kv, consumer_group,
+        group_standing::{self, GroupMetadata},
+        ids::ConsumerGroupId,
+    },
+};
 
 #[derive(Debug)]
 struct GroupState {
     name: ConsumerGroup,
     config: GroupConfig,
-    standing: GroupStanding,
+    metadata: GroupMetadata,
 }
 
 /// All consumer groups, by name and by id.
@@ -28,12 +33,12 @@ impl ConsumerGroups {
     /// `next` is the id that the next group gets.
     pub(super) fn load(kv: &dyn Kv, next: ConsumerGroupId) -> Result<Self, kv::Error> {
         let mut groups = Self { ids: HashMap::new(), by_id: BTreeMap::new(), next };
-        for (id, name, config) in kv::consumer_group::load(kv)? {
+        for (id, name, config) in consumer_group::load(kv)? {
             assert!(id < next, "the next consumer group id is higher than any that was given out");
-            groups.insert(id, name, config, GroupStanding { born: 0, enabled: true });
+            groups.insert(id, name, config, GroupMetadata { born: 0, enabled: true });
         }
-        kv::group_standing::load(kv, |id, standing| {
-            groups.by_id.get_mut(&id).ok_or("there is no such consumer group")?.standing = standing;
+        group_standing::load(kv, |id, metadata| {
+            groups.by_id.get_mut(&id).ok_or("there is no such consumer group")?.metadata = metadata;
             Ok(())
         })?;
         Ok(groups)
@@ -51,8 +56,8 @@ impl ConsumerGroups {
         &self.get(id).name
     }
 
-    pub(super) fn standing(&self, id: ConsumerGroupId) -> GroupStanding {
-        self.get(id).standing
+    pub(super) fn metadata(&self, id: ConsumerGroupId) -> GroupMetadata {
+        self.get(id).metadata
     }
 
     /// In creation order.
@@ -81,7 +86,7 @@ impl ConsumerGroups {
         let id = self.next;
         let next = id.0.checked_add(1).expect("4 billion consumer groups are not created");
         self.next = ConsumerGroupId(next);
-        self.insert(id, name, config, GroupStanding { born, enabled: true });
+        self.insert(id, name, config, GroupMetadata { born, enabled: true });
         id
     }
 
@@ -90,7 +95,7 @@ impl ConsumerGroups {
     }
 
     pub(super) fn switch(&mut self, id: ConsumerGroupId, enabled: bool) {
-        self.get_mut(id).standing.enabled = enabled;
+        self.get_mut(id).metadata.enabled = enabled;
     }
 
     pub(super) fn remove(&mut self, id: ConsumerGroupId) {
@@ -103,10 +108,10 @@ impl ConsumerGroups {
         id: ConsumerGroupId,
         name: ConsumerGroup,
         config: GroupConfig,
-        standing: GroupStanding,
+        metadata: GroupMetadata,
     ) {
         self.ids.insert(name.clone(), id);
-        self.by_id.insert(id, GroupState { name, config, standing });
+        self.by_id.insert(id, GroupState { name, config, metadata });
     }
 
     fn get(&self, id: ConsumerGroupId) -> &GroupState {

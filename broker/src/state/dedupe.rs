@@ -1,20 +1,22 @@
 //! Send deduplication: maps a retried send to the location of its first attempt.
 //!
-//! A send is remembered for [`limits::DEDUPE_WINDOW`] of log time, and while it is among the last
-//! [`limits::DEDUPE_SENDS`] of the broker group. Lookups check both limits, so the timing of
+//! A send is remembered for `limits::DEDUPE_WINDOW` of log time, and while it is among the last
+//! `limits::DEDUPE_SENDS` of the broker group. Lookups check both limits, so the timing of
 //! eviction does not affect results.
 
 use std::collections::VecDeque;
 
 use commitlog::Bug;
-use hashbrown::HashTable;
-use hashbrown::hash_table::Entry;
+use hashbrown::{HashTable, hash_table::Entry};
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::digest::Fold;
-use super::limits;
-use crate::kv::dedupe::Seen;
-use crate::kv::{self, Batch, Frontier, Kv, TopicId};
+use super::{digest::DigestHasher, limits};
+use crate::kv::{
+    self, Batch, Kv,
+    dedupe::{self, DedupEntry},
+    frontier::Frontier,
+    ids::TopicId,
+};
 
 /// Maximum sends per store record, so that a record can be found from any number within it.
 const RECORD_MAX: usize = 1024;
@@ -23,13 +25,13 @@ const RECORD_MAX: usize = 1024;
 const SLACK: usize = 16_384;
 
 /// Number of index shards. Only one shard is resized at a time, which keeps pauses short.
-const PARTS: usize = 64;
+const SHARDS: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Dedupe {
     /// Number of `sends[0]`.
     first: u64,
-    sends: VecDeque<Seen>,
+    sends: VecDeque<DedupEntry>,
     /// Number of the first send of a log entry, and the entry's stamp.
     stamps: VecDeque<(u64, Timestamp)>,
     /// Maps the hash of an id to the low 32 bits of its latest send's number.
@@ -47,11 +49,11 @@ impl Dedupe {
             first: oldest,
             sends: VecDeque::new(),
             stamps: VecDeque::new(),
-            index: (0..PARTS).map(|_| HashTable::new()).collect(),
+            index: (0..SHARDS).map(|_| HashTable::new()).collect(),
             unwritten: frontier.dedupe_next,
             digest: frontier.dedupe_digest,
         };
-        kv::dedupe::load(kv, oldest.saturating_sub(RECORD_MAX as u64), |first, stamp, sends| {
+        dedupe::load(kv, oldest.saturating_sub(RECORD_MAX as u64), |first, stamp, sends| {
             for (number, seen) in (first..).zip(sends).filter(|(number, _)| *number >= oldest) {
                 if all.sends.is_empty() {
                     all.first = number;
@@ -79,18 +81,18 @@ impl Dedupe {
         topic: TopicId,
         now: Timestamp,
     ) -> Option<(QueueId, QueueOffset)> {
-        let low = *self.index[part(id)].find(hash(id), |low| self.at(*low).id == id)?;
+        let low = *self.index[shard(id)].find(hash(id), |low| self.at(*low).id == id)?;
         let number = self.number(low);
         let seen = self.at(low);
         let recent = self.next() - number <= limits::DEDUPE_SENDS;
         let short = std::time::Duration::from_millis(100);
-        let window = if Bug::B24.is_sown() { short } else { limits::DEDUPE_WINDOW };
+        let window = if Bug::B24.is_injected() { short } else { limits::DEDUPE_WINDOW };
         let young = self.stamp(number).plus(window) > now;
         (recent && young && seen.topic == topic).then_some((seen.queue, seen.offset))
     }
 
-    pub(super) fn remember(&mut self, seen: Seen, stamp: Timestamp) {
-        let fold = Fold(self.digest).bytes(&seen.id.to_be_bytes());
+    pub(super) fn remember(&mut self, seen: DedupEntry, stamp: Timestamp) {
+        let fold = DigestHasher(self.digest).bytes(&seen.id.to_be_bytes());
         self.digest = fold.word(seen.queue.0.into()).word(seen.offset.0).0;
         self.keep(seen, stamp);
     }
@@ -103,7 +105,7 @@ impl Dedupe {
         }
         let fresh: Vec<_> = self.sends.range(from..).copied().collect();
         for chunk in fresh.chunks(RECORD_MAX) {
-            kv::dedupe::put(batch, self.unwritten, stamp, chunk);
+            dedupe::put(batch, self.unwritten, stamp, chunk);
             self.unwritten += chunk.len() as u64;
         }
     }
@@ -112,11 +114,11 @@ impl Dedupe {
     /// first record that is still needed, if it changed.
     pub(super) fn forget(&mut self, now: Timestamp) -> Option<u64> {
         /// More than one entry adds at peak rate, yet too few to cause a pause.
-        const AT_ONCE: usize = 4096;
+        const MAX_EVICTIONS: usize = 4096;
         let before = self.first;
         let beyond = self.next().saturating_sub(limits::DEDUPE_SENDS).saturating_sub(self.first);
         let mut gone = usize::try_from(beyond).expect("sends are in memory");
-        while gone < AT_ONCE.min(self.sends.len())
+        while gone < MAX_EVICTIONS.min(self.sends.len())
             && self.stamp(self.first + gone as u64).plus(limits::DEDUPE_WINDOW) <= now
         {
             gone += 1;
@@ -131,7 +133,7 @@ impl Dedupe {
         self.first + self.sends.len() as u64
     }
 
-    fn keep(&mut self, seen: Seen, stamp: Timestamp) {
+    fn keep(&mut self, seen: DedupEntry, stamp: Timestamp) {
         let number = self.next();
         // Doubling again would allocate twice the size of the full window.
         if self.sends.len() == self.sends.capacity()
@@ -146,8 +148,8 @@ impl Dedupe {
         }
         let (first, sends) = (self.first, &self.sends);
         let id_of = |low: &u32| sends[place(first, *low)].id;
-        let part = &mut self.index[part(seen.id)];
-        let entry = part.entry(hash(seen.id), |low| id_of(low) == seen.id, |low| hash(id_of(low)));
+        let shard = &mut self.index[shard(seen.id)];
+        let entry = shard.entry(hash(seen.id), |low| id_of(low) == seen.id, |low| hash(id_of(low)));
         match entry {
             Entry::Occupied(mut earlier) => *earlier.get_mut() = low(number),
             Entry::Vacant(vacant) => {
@@ -160,7 +162,7 @@ impl Dedupe {
         let id = self.sends.front().expect("there is one").id;
         let gone = low(self.first);
         // A later send with the same id may have replaced it in the index.
-        if let Ok(entry) = self.index[part(id)].find_entry(hash(id), |low| *low == gone) {
+        if let Ok(entry) = self.index[shard(id)].find_entry(hash(id), |low| *low == gone) {
             entry.remove();
         }
         self.sends.pop_front();
@@ -170,7 +172,7 @@ impl Dedupe {
         }
     }
 
-    fn at(&self, low: u32) -> &Seen {
+    fn at(&self, low: u32) -> &DedupEntry {
         &self.sends[place(self.first, low)]
     }
 
@@ -196,23 +198,23 @@ fn place(first: u64, number: u32) -> usize {
 
 #[expect(clippy::cast_possible_truncation, reason = "any bits of the id will do")]
 fn hash(id: u128) -> u64 {
-    Fold(id as u64).word((id >> 64) as u64).0
+    DigestHasher(id as u64).word((id >> 64) as u64).0
 }
 
-fn part(id: u128) -> usize {
+fn shard(id: u128) -> usize {
     // Use middle bits, because the hash table uses the highest and the lowest.
-    (hash(id) >> 40) as usize % PARTS
+    (hash(id) >> 40) as usize % SHARDS
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::Memory;
+    use crate::kv::memory::Memory;
 
     const TOPIC: TopicId = TopicId(3);
 
-    fn seen(id: u128, offset: u64) -> Seen {
-        Seen { id, topic: TOPIC, queue: QueueId(1), offset: QueueOffset(offset) }
+    fn seen(id: u128, offset: u64) -> DedupEntry {
+        DedupEntry { id, topic: TOPIC, queue: QueueId(1), offset: QueueOffset(offset) }
     }
 
     fn empty() -> Dedupe {

@@ -1,8 +1,14 @@
 //! Applies `DeleteGroup` and `SwitchGroup`.
 
 use super::State;
-use crate::command::{DeleteGroup, Effect, Limited, Outcome, Rejection, SettingKind, SwitchGroup};
-use crate::kv;
+use crate::{
+    command::{
+        administration::{DeleteGroup, QuotaTarget, SwitchGroup},
+        outcome::{Effect, Outcome, Rejection},
+        setting::SettingKind,
+    },
+    kv::{forget, group_standing},
+};
 
 impl State {
     pub(super) fn delete_group(&mut self, c: DeleteGroup) -> Outcome {
@@ -13,13 +19,13 @@ impl State {
         for topic in topics {
             self.subscriptions.end(id, topic);
         }
-        self.forget_quota(&Limited::Group(c.group.clone()));
+        self.remove_quota(&QuotaTarget::Group(c.group.clone()));
         for kind in [SettingKind::Group, SettingKind::Switch] {
-            self.forget_setting(kind, c.group.to_string());
+            self.remove_setting_version(kind, c.group.to_string());
         }
         self.lite.remove_group(id);
         self.groups.remove(id);
-        kv::forget::group(&mut self.change.batch, id);
+        forget::group(&mut self.change.batch, id);
         self.change.effects.push(Effect::GroupChanged { group: c.group });
         Outcome::Done
     }
@@ -29,9 +35,9 @@ impl State {
             Ok(id) => id,
             Err(rejection) => return Outcome::Rejected(rejection),
         };
-        if self.groups.standing(id).enabled != c.enabled {
+        if self.groups.metadata(id).enabled != c.enabled {
             self.groups.switch(id, c.enabled);
-            kv::group_standing::put(&mut self.change.batch, id, &self.groups.standing(id));
+            group_standing::put(&mut self.change.batch, id, &self.groups.metadata(id));
             self.change.effects.push(Effect::GroupChanged { group: c.group });
         }
         Outcome::Done
@@ -40,9 +46,14 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::{Script, ack, group, handle, pick, pop};
     use super::*;
-    use crate::command::{AckOutcome, Command};
+    use crate::{
+        command::outcome::AckOutcome,
+        state::{
+            script::{Script, ack, group, handle, pick, pop},
+            table::Command,
+        },
+    };
 
     #[test]
     fn a_group_goes_with_its_progress_and_begins_anew() {
@@ -50,14 +61,14 @@ mod tests {
         let old: Vec<_> = script.pops_range(0..3).iter().map(handle).collect();
         script.acks(&old[..2]);
         let delete = || Command::DeleteGroup(DeleteGroup { group: group() });
-        assert_eq!(script.does(delete()), Outcome::Done);
+        assert_eq!(script.execute(delete()), Outcome::Done);
         assert_eq!(script.effects, [Effect::GroupChanged { group: group() }]);
         assert_eq!(script.state.group(&group()), None);
         assert_eq!(script.state.earliest_due(), None);
         let rejected = Outcome::Rejected(Rejection::GroupNotFound);
-        assert_eq!(script.does(delete()), rejected);
+        assert_eq!(script.execute(delete()), rejected);
         let mut script = script.restarted();
-        assert_eq!(script.does(ack(&old)), rejected);
+        assert_eq!(script.execute(ack(&old)), rejected);
 
         let new: Vec<_> = script.pops_range(0..2).iter().map(handle).collect();
         assert_eq!(script.acks(&old), [AckOutcome::InvalidHandle; 3]);
@@ -72,15 +83,15 @@ mod tests {
         let mut script = Script::with_messages(3);
         let held = script.pops_range(0..1);
         let switch = |enabled| Command::SwitchGroup(SwitchGroup { group: group(), enabled });
-        assert_eq!(script.does(switch(false)), Outcome::Done);
+        assert_eq!(script.execute(switch(false)), Outcome::Done);
         assert_eq!(script.effects.len(), 1);
-        assert_eq!(script.does(switch(false)), Outcome::Done);
+        assert_eq!(script.execute(switch(false)), Outcome::Done);
         assert!(script.effects.is_empty());
         let mut script = script.restarted();
-        let outcome = script.does(Command::Pop(pop("worker", vec![pick(0, 1..3, &[1, 2])])));
+        let outcome = script.execute(Command::Pop(pop("worker", vec![pick(0, 1..3, &[1, 2])])));
         assert_eq!(outcome, Outcome::Rejected(Rejection::GroupDisabled));
         assert_eq!(script.acks(&[handle(&held[0])]), [AckOutcome::Acked]);
-        assert_eq!(script.does(switch(true)), Outcome::Done);
+        assert_eq!(script.execute(switch(true)), Outcome::Done);
         assert_eq!(script.pops_range(1..3).len(), 2);
     }
 }

@@ -1,8 +1,14 @@
 //! Applies `DeleteTopic`: removes a topic and all state that refers to it.
 
 use super::State;
-use crate::command::{DeleteTopic, Effect, Limited, Outcome, Rejection, SettingKind};
-use crate::kv;
+use crate::{
+    command::{
+        administration::{DeleteTopic, QuotaTarget},
+        outcome::{Effect, Outcome, Rejection},
+        setting::SettingKind,
+    },
+    kv::{forget, half},
+};
 
 impl State {
     pub(super) fn delete_topic(&mut self, c: DeleteTopic) -> Outcome {
@@ -11,25 +17,25 @@ impl State {
         };
         for group in self.subscriptions.groups_of(id) {
             self.subscriptions.end(group, id);
-            kv::forget::subscription(&mut self.change.batch, group, id);
+            forget::subscription(&mut self.change.batch, group, id);
         }
         // Unresolved transactions are dropped, and no longer checked.
         for number in self.transactions.of_topic(id) {
             self.transactions.take(number);
-            kv::half::delete(&mut self.change.batch, number);
+            half::delete(&mut self.change.batch, number);
         }
-        self.forget_quota(&Limited::Topic(c.topic.clone()));
+        self.remove_quota(&QuotaTarget::Topic(c.topic.clone()));
         self.retained.forget(id);
-        self.forget_setting(SettingKind::Retention, c.topic.to_string());
+        self.remove_setting_version(SettingKind::Retention, c.topic.to_string());
         self.change.grown.retain(|(topic, _), _| *topic != id);
         self.change.moved.retain(|(topic, ..), _| *topic != id);
-        self.change.origins.retain(|(graves, ..), _| *graves != id);
-        self.redriven.retain(|(graves, _), _| *graves != id);
+        self.change.origins.retain(|(dlq, ..), _| *dlq != id);
+        self.redriven.retain(|(dlq, _), _| *dlq != id);
         self.exclusive.retain(|(topic, ..), _| *topic != id);
         self.restore_points.retain(|(topic, _), _| *topic != id);
         self.lite.topics.remove(&id);
         self.topics.remove(id);
-        kv::forget::topic(&mut self.change.batch, id);
+        forget::topic(&mut self.change.batch, id);
         self.topics_version += 1;
         self.change.effects.push(Effect::TopicChanged { topic: c.topic });
         Outcome::Done
@@ -40,11 +46,19 @@ impl State {
 mod tests {
     use proto::{QueueId, QueueOffset};
 
-    use super::super::script::{
-        Script, ack, config, group, handle, message, pick, pop, put_topic, topic,
-    };
     use super::*;
-    use crate::command::{AckOutcome, Command, NewMessage, PutQuota, Quota, TopicConfig};
+    use crate::{
+        command::{
+            NewMessage, TopicConfig,
+            administration::{PutQuota, Quota},
+            outcome::AckOutcome,
+        },
+        state::{
+            limits,
+            script::{Script, ack, config, group, handle, message, pick, pop, put_topic, topic},
+            table::Command,
+        },
+    };
 
     fn delete() -> Command {
         Command::DeleteTopic(DeleteTopic { topic: topic() })
@@ -54,11 +68,11 @@ mod tests {
     fn a_topic_goes_with_all_that_refers_to_it() {
         let mut script = Script::new();
         let empty = script.state.digest();
-        script.does(put_topic("orders", config(2, 1)));
+        script.execute(put_topic("orders", config(2, 1)));
         let keyed = NewMessage { key_hashes: vec![7], dedupe: Some(1), ..message("m") };
         script.appends(0, &[keyed, message("n")]);
         script.pops_range(0..2);
-        assert_eq!(script.does(delete()), Outcome::Done);
+        assert_eq!(script.execute(delete()), Outcome::Done);
         assert_eq!(script.effects, [Effect::TopicChanged { topic: topic() }]);
         let mut script = script.restarted();
         let state = &script.state;
@@ -69,8 +83,8 @@ mod tests {
         assert_eq!(state.earliest_due(), None);
         assert_ne!(state.digest(), empty);
         let rejected = Outcome::Rejected(Rejection::TopicNotFound);
-        assert_eq!(script.does(delete()), rejected);
-        assert_eq!(script.does(ack(&[])), rejected);
+        assert_eq!(script.execute(delete()), rejected);
+        assert_eq!(script.execute(ack(&[])), rejected);
     }
 
     #[test]
@@ -78,8 +92,8 @@ mod tests {
         let mut script = Script::with_messages(3);
         let old: Vec<_> = script.pops_range(0..3).iter().map(handle).collect();
         script.acks(&old[..1]);
-        script.does(delete());
-        script.does(put_topic("orders", config(1, 1)));
+        script.execute(delete());
+        script.execute(put_topic("orders", config(1, 1)));
         assert_eq!(script.progress(), (0, 0, 0));
         let repeated = NewMessage { dedupe: Some(5), ..message("new") };
         script.appends(0, &vec![repeated; 1]);
@@ -99,8 +113,8 @@ mod tests {
         let mut script = Script::with_queues(1);
         let sent = NewMessage { dedupe: Some(5), ..message("m") };
         script.appends(0, std::slice::from_ref(&sent));
-        script.does(delete());
-        script.does(put_topic("orders", config(1, 1)));
+        script.execute(delete());
+        script.execute(put_topic("orders", config(1, 1)));
         script.appends(0, &[sent]);
         let offsets = script.state.topic(&topic()).unwrap().offsets(QueueId(0)).unwrap();
         assert_eq!(offsets.end, QueueOffset(1));
@@ -108,21 +122,25 @@ mod tests {
 
     #[test]
     fn deleting_gives_its_queues_back() {
-        use crate::state::limits;
         let mut script = Script::new();
         for version in 1..4 {
             let all = TopicConfig { queues: limits::QUEUES, ..config(1, version) };
-            let outcome = script.does(put_topic("orders", all));
+            let outcome = script.execute(put_topic("orders", all));
             assert_eq!(outcome, Outcome::TopicPut { created: true, version });
-            script.does(delete());
+            script.execute(delete());
         }
     }
 
     #[test]
     fn an_append_and_a_deletion_in_one_go_leave_nothing() {
         let mut script = Script::with_queues(1);
-        let append = super::super::script::append(0, &[message("m")]);
-        script.does_all(vec![append.clone(), delete(), put_topic("orders", config(1, 1)), append]);
+        let append = crate::state::script::append(0, &[message("m")]);
+        script.execute_all(vec![
+            append.clone(),
+            delete(),
+            put_topic("orders", config(1, 1)),
+            append,
+        ]);
         let script = script.restarted();
         let entries = script.state.scan(&topic(), QueueId(0), QueueOffset(0), 9).unwrap();
         assert_eq!(entries.len(), 1);
@@ -131,13 +149,13 @@ mod tests {
     #[test]
     fn other_topics_keep_what_they_have() {
         let mut script = Script::with_messages(2);
-        script.does(put_topic("bills", config(1, 1)));
-        let of = Limited::Topic("bills".parse().unwrap());
+        script.execute(put_topic("bills", config(1, 1)));
+        let of = QuotaTarget::Topic("bills".parse().unwrap());
         let quota = Quota { messages_per_second: 1, bytes_per_second: 0 };
-        script.does(Command::PutQuota(PutQuota { of: of.clone(), quota }));
+        script.execute(Command::PutQuota(PutQuota { of: of.clone(), quota }));
         script.pops(pop("worker", vec![pick(0, 0..2, &[1])]));
         let other = Command::DeleteTopic(DeleteTopic { topic: "bills".parse().unwrap() });
-        assert_eq!(script.does(other), Outcome::Done);
+        assert_eq!(script.execute(other), Outcome::Done);
         assert_eq!(script.state.quota(&of), Quota::default());
         assert_eq!(script.restarted().progress(), (2, 1, 1));
     }

@@ -3,15 +3,20 @@
 use std::fmt;
 
 use super::State;
-use crate::command::{encode_attributes, encode_group_config, encode_limited, encode_topic_config};
-use crate::kv;
+use crate::{
+    command::codec::{
+        administration::encode_quota_target, encode_group_config, encode_topic_config,
+        lite::encode_attributes,
+    },
+    kv::queue_config,
+};
 
 /// A non-cryptographic hasher over 64-bit words: it detects accidents, not tampering. Its output is
 /// persisted in queue heads and the frontier, so the algorithm must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Fold(pub(super) u64);
+pub(crate) struct DigestHasher(pub(super) u64);
 
-impl Fold {
+impl DigestHasher {
     #[must_use]
     pub(super) fn word(self, word: u64) -> Self {
         let mixed = (self.0.rotate_left(23) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -31,7 +36,7 @@ impl Fold {
 /// A hash of all observable state. Replicas that applied the same entries have the same digest,
 /// regardless of batching and restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Digest(u64);
+pub struct Digest(pub(super) u64);
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -44,7 +49,7 @@ impl State {
     /// transactions, not to messages.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        let mut fold = Fold(0).word(self.stamp.0).word(self.topics_version);
+        let mut fold = DigestHasher(0).word(self.stamp.0).word(self.topics_version);
         fold = self.fold_topics(fold);
         fold = self.fold_consumer_groups(fold);
         fold = self.fold_subscriptions(fold);
@@ -77,16 +82,16 @@ impl State {
         Digest(fold.word(sends).word(sends_digest).word(self.keys.counters().next).0)
     }
 
-    fn fold_topics(&self, mut fold: Fold) -> Fold {
+    fn fold_topics(&self, mut fold: DigestHasher) -> DigestHasher {
         for topic in self.topics.iter() {
             let mut config = bytes::BytesMut::new();
             encode_topic_config(&mut config, topic.config());
             fold = fold.bytes(topic.name().as_str().as_bytes()).bytes(&config);
-            let standing = topic.standing();
-            fold = fold.word(standing.born).word(standing.readable.into());
-            fold = fold.word(standing.retention.ms).word(standing.retention.bytes);
+            let metadata = topic.metadata();
+            fold = fold.word(metadata.born).word(metadata.readable.into());
+            fold = fold.word(metadata.retention.ms).word(metadata.retention.bytes);
             if let Some(config) = topic.stored_queue_config() {
-                fold = fold.bytes(&kv::queue_config::value(config));
+                fold = fold.bytes(&queue_config::value(config));
             }
             for head in topic.heads() {
                 fold = fold.word(head.min.0).word(head.max.0).word(head.digest);
@@ -100,28 +105,28 @@ impl State {
         fold
     }
 
-    fn fold_consumer_groups(&self, mut fold: Fold) -> Fold {
+    fn fold_consumer_groups(&self, mut fold: DigestHasher) -> DigestHasher {
         for (id, name, config) in self.groups.iter() {
             let mut bytes = bytes::BytesMut::new();
             encode_group_config(&mut bytes, config);
-            let standing = self.groups.standing(id);
+            let metadata = self.groups.metadata(id);
             fold = fold.bytes(name.as_str().as_bytes()).bytes(&bytes);
-            fold = fold.word(standing.born).word(standing.enabled.into());
+            fold = fold.word(metadata.born).word(metadata.enabled.into());
         }
         fold
     }
 
-    fn fold_quotas(&self, mut fold: Fold) -> Fold {
+    fn fold_quotas(&self, mut fold: DigestHasher) -> DigestHasher {
         for (of, quota) in self.quotas.iter() {
             let mut bytes = bytes::BytesMut::new();
-            encode_limited(&mut bytes, of);
+            encode_quota_target(&mut bytes, of);
             fold = fold.bytes(&bytes);
             fold = fold.word(quota.messages_per_second).word(quota.bytes_per_second);
         }
         fold
     }
 
-    fn fold_subscriptions(&self, mut fold: Fold) -> Fold {
+    fn fold_subscriptions(&self, mut fold: DigestHasher) -> DigestHasher {
         for ((group, topic), subscription) in self.subscriptions.iter() {
             fold = fold.word(group.0.into()).word(topic.0.into());
             if let Some(since) = subscription.since {
@@ -159,10 +164,13 @@ mod tests {
 
     #[test]
     fn golden() {
-        assert_eq!(Fold(0).word(1).word(2).0, Fold(Fold(0).word(1).0).word(2).0);
-        assert_ne!(Fold(0).word(1).word(2), Fold(0).word(2).word(1));
-        assert_ne!(Fold(0).bytes(b"a"), Fold(0).bytes(b"a\0"));
-        assert_eq!(Fold(0).word(1).bytes(b"orders, the rest").0, GOLDEN);
+        assert_eq!(
+            DigestHasher(0).word(1).word(2).0,
+            DigestHasher(DigestHasher(0).word(1).0).word(2).0
+        );
+        assert_ne!(DigestHasher(0).word(1).word(2), DigestHasher(0).word(2).word(1));
+        assert_ne!(DigestHasher(0).bytes(b"a"), DigestHasher(0).bytes(b"a\0"));
+        assert_eq!(DigestHasher(0).word(1).bytes(b"orders, the rest").0, GOLDEN);
     }
 
     /// Computed once; a change means that replicas of two versions no longer agree.

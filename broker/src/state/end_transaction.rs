@@ -2,16 +2,22 @@
 
 use commitlog::Bug;
 
-use super::{At, State};
-use crate::command::{Effect, EndTransaction, Outcome, Rejection, Resolver, Verdict};
-use crate::kv;
-use crate::kv::consume_queue::Entry;
-use crate::kv::half::Half;
-use crate::kv::key_log::Keyed;
-use crate::kv::resolution::Resolution;
+use super::{ApplyContext, State};
+use crate::{
+    command::{
+        outcome::{Effect, Outcome, Rejection},
+        transactions::{EndTransaction, Resolver, Verdict},
+    },
+    kv::{
+        consume_queue::Entry,
+        half::{self, Half},
+        key_log::KeyIndexEntry,
+        resolution::{self, Resolution},
+    },
+};
 
 impl State {
-    pub(super) fn end_transaction(&mut self, at: At, c: EndTransaction) -> Outcome {
+    pub(super) fn end_transaction(&mut self, at: ApplyContext, c: EndTransaction) -> Outcome {
         let number = c.transaction;
         match self.transactions.get(number) {
             Some(half) if half.parked && c.by == Resolver::Producer => {
@@ -22,13 +28,13 @@ impl State {
         }
         let half = self.transactions.take(number).expect("looked at just now");
         let resolution = Resolution { at: at.stamp, topic: half.topic, verdict: c.verdict };
-        if !Bug::B11.is_sown() {
-            kv::half::delete(&mut self.change.batch, number);
-            kv::resolution::put(&mut self.change.batch, number, &resolution);
+        if !Bug::B11.is_injected() {
+            half::delete(&mut self.change.batch, number);
+            resolution::put(&mut self.change.batch, number, &resolution);
         }
         self.transactions.remember(number, resolution);
         for (ended, number) in self.transactions.forget(at.stamp) {
-            kv::resolution::delete(&mut self.change.batch, ended, number);
+            resolution::delete(&mut self.change.batch, ended, number);
         }
         match c.verdict {
             // The half message's log reference becomes that of the queue entry.
@@ -38,9 +44,9 @@ impl State {
         Outcome::TransactionEnded { repeated: false }
     }
 
-    fn ended_before(&self, at: At, c: EndTransaction) -> Outcome {
+    fn ended_before(&self, at: ApplyContext, c: EndTransaction) -> Outcome {
         let rejected = match self.transactions.resolution(c.transaction, at.stamp) {
-            Some(ended) if ended.verdict == c.verdict || Bug::B10.is_sown() => {
+            Some(ended) if ended.verdict == c.verdict || Bug::B10.is_injected() => {
                 return Outcome::TransactionEnded { repeated: true };
             }
             Some(Resolution { verdict: Verdict::Commit, .. }) => Rejection::TransactionCommitted,
@@ -51,10 +57,10 @@ impl State {
     }
 
     /// Enqueues the half message. It keeps its position in the log.
-    pub(super) fn make_visible(&mut self, at: At, half: &Half) {
+    pub(super) fn make_visible(&mut self, at: ApplyContext, half: &Half) {
         let topic = half.topic;
         let known = self.topics.get(topic);
-        let queue = known.instead_of(half.queue);
+        let queue = known.target_queue(half.queue);
         let before = known.head(queue).expect("it takes messages").max;
         let name = known.name().clone();
         self.change.grown.entry((topic, queue)).or_insert(before);
@@ -62,7 +68,7 @@ impl State {
         let offset =
             self.enqueue(topic, queue, Entry { position, len, tag_hash, visible: at.stamp });
         for hash in &half.key_hashes {
-            self.keys.add(Keyed { topic, hash: *hash, queue, offset });
+            self.keys.add(KeyIndexEntry { topic, hash: *hash, queue, offset });
         }
         self.change.effects.push(Effect::Appended { topic: name, queue });
     }
@@ -72,10 +78,15 @@ impl State {
 mod tests {
     use proto::{QueueId, QueueOffset};
 
-    use super::super::script::{Script, half, message, topic};
     use super::*;
-    use crate::command::{Command, NewMessage};
-    use crate::state::QueueEntry;
+    use crate::{
+        command::NewMessage,
+        state::{
+            entries::QueueEntry,
+            script::{Script, half, message, topic},
+            table::Command,
+        },
+    };
 
     fn queue(script: &Script) -> Vec<QueueEntry> {
         script.state.scan(&topic(), QueueId(0), QueueOffset(0), 9).unwrap()
@@ -151,7 +162,7 @@ mod tests {
         let sent = NewMessage { dedupe: Some(1), ..message("half") };
         let number = script.appends_half(sent.clone());
         script.ends(number, Verdict::Commit);
-        let outcome = script.does(Command::AppendHalf(half(sent)));
+        let outcome = script.execute(Command::AppendHalf(half(sent)));
         let expected =
             Outcome::HalfAppended { stamp: script.now(), transaction: number, repeated: true };
         assert_eq!(outcome, expected);

@@ -6,8 +6,11 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::State;
-use crate::kv::consume_queue::{self, Entry};
-use crate::kv::{self, TopicId};
+use crate::kv::{
+    self,
+    consume_queue::{self, Entry},
+    ids::TopicId,
+};
 
 /// One entry of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +60,7 @@ impl State {
             found.extend(rest.map(|(offset, entry)| QueueEntry::new(offset, entry)));
         }
         assert_eq!(found.len(), limit, "queue {topic}/{queue} has holes after {from}");
-        self.follow_carried(topic, queue, &mut found);
+        self.apply_relocations(topic, queue, &mut found);
         Ok(found)
     }
 
@@ -95,7 +98,7 @@ impl State {
         let mut found = Vec::with_capacity(offsets.len());
         let mut rest = offsets;
         while let Some(first) = rest.first() {
-            let (close, further) = rest.split_at(close_ones(rest));
+            let (close, further) = rest.split_at(scan_prefix_len(rest));
             let span = close[close.len() - 1].0 - first.0 + 1;
             let span = usize::try_from(span).expect("they are close");
             let entries = self.entries(topic, queue, *first, span)?;
@@ -116,14 +119,16 @@ impl State {
 }
 
 /// The length of the prefix of `offsets` that one scan can read: ascending and close together.
-fn close_ones(offsets: &[QueueOffset]) -> usize {
+fn scan_prefix_len(offsets: &[QueueOffset]) -> usize {
     /// Maximum gap within a scan. Continuing a scan costs 30 ns per entry, and a new one about 5
     /// us.
-    const CLOSE: u64 = 128;
+    const MAX_GAP: u64 = 128;
     /// Maximum entries loaded at a time.
-    const FAR: u64 = 4096;
-    let go_on = |pair: &[QueueOffset]| {
-        pair[0] < pair[1] && pair[1].0 - pair[0].0 <= CLOSE && pair[1].0 - offsets[0].0 <= FAR
+    const MAX_SPAN: u64 = 4096;
+    let continues_scan = |pair: &[QueueOffset]| {
+        pair[0] < pair[1]
+            && pair[1].0 - pair[0].0 <= MAX_GAP
+            && pair[1].0 - offsets[0].0 <= MAX_SPAN
     };
-    1 + offsets.windows(2).take_while(|pair| go_on(pair)).count()
+    1 + offsets.windows(2).take_while(|pair| continues_scan(pair)).count()
 }

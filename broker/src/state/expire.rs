@@ -2,14 +2,21 @@
 
 use proto::{QueueId, QueueOffset, lite::is_lite};
 
-use super::{At, State};
-use crate::command::{Effect, Expire, Outcome, Rejection, Retry, is_dead_letter_topic};
-use crate::kv::{self, TopicId};
+use super::{ApplyContext, State};
+use crate::{
+    command::{
+        administration::Expire,
+        classic::Retry,
+        ordered::is_dead_letter_topic,
+        outcome::{Effect, Outcome, Rejection},
+    },
+    kv::{self, forget, ids::TopicId, progress},
+};
 
 impl State {
     /// Deliveries below the new minimum offset count as acknowledged, and groups that are below it
     /// continue at the first retained message.
-    pub(super) fn expire(&mut self, at: At, c: &Expire) -> Result<Outcome, kv::Error> {
+    pub(super) fn expire(&mut self, at: ApplyContext, c: &Expire) -> Result<Outcome, kv::Error> {
         let Some((topic, state)) = self.topics.find(&c.topic) else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
@@ -33,10 +40,10 @@ impl State {
                     at: at.stamp,
                 });
             }
-            let (next, known) = self.subscriptions.stands(group, topic, c.queue);
+            let (next, known) = self.subscriptions.next_and_known(group, topic, c.queue);
             if known && next < to {
                 self.subscriptions.set_next(group, topic, c.queue, to);
-                kv::progress::put(&mut self.change.batch, place, to);
+                progress::put(&mut self.change.batch, place, to);
             }
         }
         self.topics.get_mut(topic).head_mut(c.queue).expect("it was found").min = to;
@@ -45,19 +52,19 @@ impl State {
             self.topics.get_mut(topic).lite_mut(c.queue).expect("it was found").first = first;
         }
         self.put_head(topic, c.queue);
-        kv::forget::entries(&mut self.change.batch, topic, c.queue, to);
-        self.forget_origins(topic, c.queue, to);
+        forget::entries(&mut self.change.batch, topic, c.queue, to);
+        self.delete_origins(topic, c.queue, to);
         self.expire_exclusive(topic, c.queue, to);
         Ok(Outcome::Done)
     }
 
     /// Deletes the origins of the dead letters and retries below `to`.
-    pub(super) fn forget_origins(&mut self, topic: TopicId, queue: QueueId, to: QueueOffset) {
+    pub(super) fn delete_origins(&mut self, topic: TopicId, queue: QueueId, to: QueueOffset) {
         if Retry::may_be_in(self.topics.get(topic).name()) {
-            kv::forget::retries(&mut self.change.batch, topic, queue, to);
+            forget::retries(&mut self.change.batch, topic, queue, to);
         }
         if is_dead_letter_topic(self.topics.get(topic).name()) {
-            kv::forget::origins(&mut self.change.batch, topic, queue, to);
+            forget::origins(&mut self.change.batch, topic, queue, to);
             self.change
                 .origins
                 .retain(|(of, at, offset), _| (*of, *at) != (topic, queue) || to <= *offset);
@@ -67,9 +74,14 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::{Script, group, handle, message, topic};
     use super::*;
-    use crate::command::{AckOutcome, Command};
+    use crate::{
+        command::outcome::AckOutcome,
+        state::{
+            script::{Script, group, handle, message, topic},
+            table::Command,
+        },
+    };
 
     fn expire(to: u64) -> Command {
         let (topic, queue) = (topic(), QueueId(0));
@@ -85,7 +97,7 @@ mod tests {
     fn what_is_not_kept_is_gone_for_everybody() {
         let mut script = Script::with_messages(6);
         let held = script.pops_range(0..2);
-        assert_eq!(script.does(expire(4)), Outcome::Done);
+        assert_eq!(script.execute(expire(4)), Outcome::Done);
         assert_eq!(offsets(&script), 4..6);
         assert_eq!(script.progress(), (4, 4, 0));
         let digest = script.state.digest();
@@ -101,10 +113,10 @@ mod tests {
     #[test]
     fn a_group_that_comes_later_begins_with_what_is_kept() {
         let mut script = Script::with_messages(6);
-        script.does(expire(4));
+        script.execute(expire(4));
         let mut script = script.restarted();
         assert_eq!(script.state.next_offset(&group(), &topic(), QueueId(0)), QueueOffset(4));
-        assert!(script.state.has_anything(&group(), &topic(), None, script.now()));
+        assert!(script.state.has_available(&group(), &topic(), None, script.now()));
         assert_eq!(script.progress(), (4, 4, 0));
         assert_eq!(script.pops_range(4..6).len(), 2);
         assert_eq!(script.progress(), (6, 4, 2));
@@ -114,10 +126,10 @@ mod tests {
     fn expiry_never_goes_back_nor_beyond_the_end() {
         let mut script = Script::with_messages(6);
         for (to, kept) in [(2, 2..6), (1, 2..6), (9, 6..6)] {
-            assert_eq!(script.does(expire(to)), Outcome::Done);
+            assert_eq!(script.execute(expire(to)), Outcome::Done);
             assert_eq!(offsets(&script), kept);
         }
-        assert!(!script.state.has_anything(&group(), &topic(), None, script.now()));
+        assert!(!script.state.has_available(&group(), &topic(), None, script.now()));
         script.appends(0, &[message("next")]);
         assert_eq!(offsets(&script), 6..7);
         assert_eq!(script.pops_range(6..7).len(), 1);

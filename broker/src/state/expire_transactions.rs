@@ -1,8 +1,10 @@
 //! Applies `ExpireTransactions`: deletes parked transactions.
 
 use super::State;
-use crate::command::{ExpireTransactions, Outcome};
-use crate::kv;
+use crate::{
+    command::{outcome::Outcome, retention::ExpireTransactions},
+    kv::half,
+};
 
 impl State {
     /// Deletes only parked transactions; producers can still resolve the others.
@@ -13,7 +15,7 @@ impl State {
                 continue;
             }
             let half = self.transactions.take(*number).expect("looked at just now");
-            kv::half::delete(&mut self.change.batch, *number);
+            half::delete(&mut self.change.batch, *number);
             self.retained.release(half.topic, half.position, half.len.into());
             count += 1;
         }
@@ -23,12 +25,20 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::{Script, message};
     use super::*;
-    use crate::command::{Command, Orphan, ParkTransactions, Rejection, Verdict};
+    use crate::{
+        command::{
+            outcome::Rejection,
+            transactions::{Orphan, ParkTransactions, Verdict},
+        },
+        state::{
+            script::{Script, message},
+            table::Command,
+        },
+    };
 
     fn expire(script: &mut Script, transactions: Vec<u64>) -> Outcome {
-        script.does(Command::ExpireTransactions(ExpireTransactions { transactions }))
+        script.execute(Command::ExpireTransactions(ExpireTransactions { transactions }))
     }
 
     #[test]
@@ -38,10 +48,10 @@ mod tests {
         let expired = |count| Outcome::TransactionsExpired { count };
         assert_eq!(expire(&mut script, vec![number, 7]), expired(0));
         let orphans = vec![Orphan { transaction: number, checks: 0 }];
-        script.does(Command::ParkTransactions(ParkTransactions { orphans }));
+        script.execute(Command::ParkTransactions(ParkTransactions { orphans }));
         assert_eq!(expire(&mut script, vec![number, number]), expired(1));
         let mut script = script.restarted();
-        assert_eq!(script.state.kept().segments, 0);
+        assert_eq!(script.state.retention_stats().segments, 0);
         let unknown = Outcome::Rejected(Rejection::TransactionNotFound);
         assert_eq!(script.ends(number, Verdict::Commit), unknown);
     }

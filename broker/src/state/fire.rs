@@ -5,18 +5,20 @@ use std::collections::BTreeSet;
 use commitlog::Bug;
 use proto::{QueueId, Topic};
 
-use super::{At, State};
-use crate::command::{Effect, Fire, Outcome};
-use crate::kv;
-use crate::kv::consume_queue::Entry;
-use crate::kv::key_log::Keyed;
-use crate::kv::timer::Timer;
+use super::{ApplyContext, State};
+use crate::{
+    command::{
+        outcome::{Effect, Outcome},
+        timers::Fire,
+    },
+    kv::{self, consume_queue::Entry, key_log::KeyIndexEntry, timer::Timer},
+};
 
 impl State {
-    pub(super) fn fire(&mut self, at: At, c: Fire) -> Result<Outcome, kv::Error> {
+    pub(super) fn fire(&mut self, at: ApplyContext, c: Fire) -> Result<Outcome, kv::Error> {
         let (mut due, mut dropped) = (Vec::new(), 0);
         let mut reached = BTreeSet::new();
-        let now = if Bug::B12.is_sown() { proto::clock::wall_now() } else { at.stamp };
+        let now = if Bug::B12.is_injected() { proto::clock::wall_now() } else { at.stamp };
         for _ in 0..c.most {
             let first = self.timers.take_due(&*self.kv, &mut self.change.batch, now)?;
             let Some((id, timer)) = first else { break };
@@ -35,19 +37,19 @@ impl State {
 
     /// Adds a queue entry for the message, which keeps its position in the log. Returns the queue,
     /// or `None` if the topic was deleted.
-    fn fire_one(&mut self, at: At, timer: &Timer) -> Option<(Topic, QueueId)> {
+    fn fire_one(&mut self, at: ApplyContext, timer: &Timer) -> Option<(Topic, QueueId)> {
         let Timer { topic, queue, position, len, tag_hash, .. } = *timer;
         let known = self.topics.find_id(topic)?;
         // The topic's queue count may have been lowered. A queue that is being drained must not
         // grow.
-        let queue = known.instead_of(queue);
+        let queue = known.target_queue(queue);
         let before = known.head(queue).expect("a topic has the queues that take messages").max;
         let name = known.name().clone();
         self.change.grown.entry((topic, queue)).or_insert(before);
         let entry = Entry { position, len, tag_hash, visible: at.stamp };
         let offset = self.enqueue(topic, queue, entry);
         for hash in &timer.key_hashes {
-            self.keys.add(Keyed { topic, hash: *hash, queue, offset });
+            self.keys.add(KeyIndexEntry { topic, hash: *hash, queue, offset });
         }
         if let Some(retry) = &timer.retry {
             self.put_retry((topic, queue, offset), (**retry).clone());
@@ -60,10 +62,17 @@ impl State {
 mod tests {
     use proto::{QueueOffset, Timestamp};
 
-    use super::super::script::{Script, config, delayed, message, put_topic, topic};
     use super::*;
-    use crate::command::{AppendDelayed, Command, DeleteTopic, NewMessage, RecallOutcome};
-    use crate::state::QueueEntry;
+    use crate::{
+        command::{
+            NewMessage, administration::DeleteTopic, outcome::RecallOutcome, timers::AppendDelayed,
+        },
+        state::{
+            entries::QueueEntry,
+            script::{Script, config, delayed, message, put_topic, topic},
+            table::Command,
+        },
+    };
 
     fn queue(script: &Script) -> Vec<QueueEntry> {
         script.state.scan(&topic(), QueueId(0), QueueOffset(0), 99).unwrap()
@@ -108,14 +117,14 @@ mod tests {
     fn messages_go_with_their_topic_and_into_the_queues_that_are_left() {
         let mut script = Script::with_queues(2);
         script.delays(&[delayed(500, message("m"))]);
-        script.does(Command::DeleteTopic(DeleteTopic { topic: topic() }));
-        script.does(put_topic("orders", config(2, 2)));
+        script.execute(Command::DeleteTopic(DeleteTopic { topic: topic() }));
+        script.execute(put_topic("orders", config(2, 2)));
         assert_eq!(script.recalls(500, 0), RecallOutcome::Unknown, "of the topic that was");
         let (queue_one, messages) = (QueueId(1), vec![delayed(600, message("n"))]);
         let append = AppendDelayed { topic: topic(), queue: queue_one, messages };
-        script.does(Command::AppendDelayed(append));
-        script.does(put_topic("orders", config(1, 3)));
-        let fired = script.at(900).does(Command::Fire(Fire { most: 9 }));
+        script.execute(Command::AppendDelayed(append));
+        script.execute(put_topic("orders", config(1, 3)));
+        let fired = script.at(900).execute(Command::Fire(Fire { most: 9 }));
         let (stamp, due) = (Timestamp(900), vec![Timestamp(600)]);
         assert_eq!(fired, Outcome::Fired { stamp, due, dropped: 1 });
         assert_eq!(script.recalls(500, 0), RecallOutcome::Unknown, "it was not delivered");

@@ -1,6 +1,8 @@
 //! Limits of one broker group's state. They affect command outcomes, so all replicas must agree on
 //! them: changing one changes the meaning of the log.
 
+pub use crate::compat::state::limits::*;
+
 use std::time::Duration;
 
 /// Topics.
@@ -34,7 +36,7 @@ pub const IN_FLIGHT_RESERVE: usize = 2_048;
 pub const TIMERS: u64 = 100_000_000;
 /// How long after its due time a delayed message is still reported as recalled or delivered, in log
 /// time.
-pub const RECALL_KNOWN: Duration = Duration::from_hours(24);
+pub const RECALL_WINDOW: Duration = Duration::from_hours(24);
 /// How long a send is deduplicated, in log time.
 pub const DEDUPE_WINDOW: Duration = Duration::from_secs(10 * 60);
 /// How many of the latest sends are deduplicated. They are kept in memory, at 40 bytes each.

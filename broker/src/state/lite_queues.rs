@@ -1,10 +1,14 @@
 //! The lite topics of one parent topic, by queue id and by name.
 
-use std::collections::BTreeMap;
-use std::ops::Bound::{Included, Unbounded};
+use std::{
+    collections::BTreeMap,
+    ops::Bound::{Included, Unbounded},
+};
 
-use proto::QueueId;
-use proto::lite::{FIRST_QUEUE, LiteTopic};
+use proto::{
+    QueueId,
+    lite::{FIRST_QUEUE, LiteTopic},
+};
 
 use crate::kv::lite::LiteQueue;
 

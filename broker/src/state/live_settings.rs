@@ -2,26 +2,32 @@
 
 use std::collections::BTreeMap;
 
-use super::digest::Fold;
-use super::{State, limits};
-use crate::command::{Effect, Outcome, PutLiveSetting, Rejection};
-use crate::kv::live_setting::LiveSetting;
-use crate::kv::{self, Kv};
+use super::{State, digest::DigestHasher, limits};
+use crate::{
+    command::{
+        outcome::{Effect, Outcome, Rejection},
+        setting::PutLiveSetting,
+    },
+    kv::{
+        self, Kv,
+        live_setting::{self, LiveSetting},
+    },
+};
 
 /// Live settings by key.
 #[derive(Debug, Default)]
-pub(super) struct LiveSettings(BTreeMap<String, LiveSetting>);
+pub(super) struct LiveSettings(pub(super) BTreeMap<String, LiveSetting>);
 
 impl LiveSettings {
     pub(super) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
         let mut all = BTreeMap::new();
-        kv::live_setting::load(kv, |key, setting| {
+        live_setting::load(kv, |key, setting| {
             all.insert(key, setting);
         })?;
         Ok(Self(all))
     }
 
-    pub(super) fn fold(&self, mut fold: Fold) -> Fold {
+    pub(super) fn fold(&self, mut fold: DigestHasher) -> DigestHasher {
         for (key, LiveSetting { version, value }) in &self.0 {
             fold = fold.bytes(key.as_bytes()).word(*version).word(value.is_some().into());
             fold = fold.bytes(value.as_deref().unwrap_or_default().as_bytes());
@@ -56,7 +62,7 @@ impl State {
             });
         }
         let setting = LiveSetting { version: c.version, value: c.value };
-        kv::live_setting::put(&mut self.change.batch, &c.key, &setting);
+        live_setting::put(&mut self.change.batch, &c.key, &setting);
         all.insert(c.key, setting);
         self.change.effects.push(Effect::LiveSettingChanged);
         Outcome::Done
@@ -65,9 +71,8 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::Script;
     use super::*;
-    use crate::command::Command;
+    use crate::state::{script::Script, table::Command};
 
     fn put(version: u64, key: &str, value: Option<&str>) -> Command {
         let (key, value) = (key.to_owned(), value.map(str::to_owned));
@@ -83,15 +88,15 @@ mod tests {
     fn the_higher_version_wins_and_a_late_call_brings_nothing_back() {
         let mut script = Script::new();
         let empty = script.state.digest();
-        assert_eq!(script.does(put(5, "max_delay", Some("1h"))), Outcome::Done);
+        assert_eq!(script.execute(put(5, "max_delay", Some("1h"))), Outcome::Done);
         assert_ne!(script.state.digest(), empty);
         let mut script = script.restarted();
         assert_eq!(all(&script), [("max_delay".to_owned(), "1h".to_owned())]);
-        assert_eq!(script.does(put(6, "max_delay", None)), Outcome::Done);
+        assert_eq!(script.execute(put(6, "max_delay", None)), Outcome::Done);
         assert_eq!(all(&script), []);
         let stale = Outcome::Rejected(Rejection::StaleVersion { current: 6 });
         let mut script = script.restarted();
-        assert_eq!(script.does(put(5, "max_delay", Some("1h"))), stale);
+        assert_eq!(script.execute(put(5, "max_delay", Some("1h"))), stale);
         assert_eq!(all(&script), []);
     }
 
@@ -99,12 +104,12 @@ mod tests {
     fn there_is_a_bound() {
         let mut script = Script::new();
         for number in 0..limits::LIVE_SETTINGS {
-            let outcome = script.does(put(1, &format!("key-{number}"), Some("x")));
+            let outcome = script.execute(put(1, &format!("key-{number}"), Some("x")));
             assert_eq!(outcome, Outcome::Done);
         }
         let max = limits::LIVE_SETTINGS;
         let refused = Outcome::Rejected(Rejection::TooManyLiveSettings { max });
-        assert_eq!(script.does(put(1, "one-more", Some("x"))), refused);
-        assert_eq!(script.does(put(2, "key-0", Some("y"))), Outcome::Done);
+        assert_eq!(script.execute(put(1, "one-more", Some("x"))), refused);
+        assert_eq!(script.execute(put(2, "key-0", Some("y"))), Outcome::Done);
     }
 }

@@ -1,19 +1,24 @@
 //! Adapts the broker state to Raft's `StateMachine` trait.
 
-use std::fmt;
-use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::{Duration, Instant};
+use std::{
+    fmt,
+    path::Path,
+    sync::{
+        Arc, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, Instant},
+};
 
-use commitlog::Bug;
-use commitlog::position::LogOffset;
+use commitlog::{Bug, position::LogOffset};
 use proto::{QueueId, QueueOffset};
-use raft::{ApplyError, Checkpoint, CheckpointError, Entry, Room, Scrub, StateMachine};
+use raft::{ApplyError, Checkpoint, CheckpointError, DiskSpaceCheck, Entry, Scrub, StateMachine};
 
 use super::State;
-use crate::command::{Effect, Outcome};
-use crate::kv::{self, Kv};
+use crate::{
+    command::outcome::{Effect, Outcome},
+    kv::{self, Kv, frontier, membership},
+};
 
 /// An apply that takes longer is logged, because it delays every pending response.
 const SLOW: Duration = Duration::from_millis(200);
@@ -124,8 +129,8 @@ impl StateMachine for Machine {
             let was_blocked = must_flush.load(Ordering::Relaxed);
             let mut applied = raft::Applied::default();
             let copied = kv.checkpoint(into, &mut |copy| {
-                applied.log_id = kv::Frontier::load(copy)?.applied;
-                applied.membership = kv::membership::load(copy)?;
+                applied.log_id = frontier::Frontier::load(copy)?.applied;
+                applied.membership = membership::load(copy)?;
                 Ok(())
             });
             copied.map_err(CheckpointError::new)?;
@@ -139,7 +144,7 @@ impl StateMachine for Machine {
         })
     }
 
-    fn room(&self) -> Room {
+    fn room(&self) -> DiskSpaceCheck {
         // The callback must not keep the store open.
         let kv = Arc::downgrade(&self.state.read().store());
         let must_flush = Arc::clone(&self.must_flush);
@@ -174,8 +179,8 @@ impl StateMachine for Machine {
         kv.restore(from).map_err(ApplyError::new)?;
         *state = State::open(kv, state.segment()).map_err(ApplyError::new)?;
         self.must_flush.store(false, Ordering::Relaxed);
-        if Bug::B18.is_sown() {
-            state.forget_older_half();
+        if Bug::B18.is_injected() {
+            state.inject_message_loss();
         }
         drop(state);
         (self.on_effects)(&[Effect::UsersChanged]);
@@ -185,7 +190,7 @@ impl StateMachine for Machine {
 
 impl State {
     /// Only for the injected bug [`Bug::B18`].
-    fn forget_older_half(&mut self) {
+    fn inject_message_loss(&mut self) {
         for topic in self.topics.ids().collect::<Vec<_>>() {
             let topic = self.topics.get_mut(topic);
             for queue in (0..topic.readable()).map(QueueId) {

@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 
 use commitlog::position::LogIndex;
 
-use super::{At, Digest, State};
-use crate::command::{Mark, Outcome};
+use super::{ApplyContext, State, digest::Digest};
+use crate::command::{mark::Mark, outcome::Outcome};
 
 /// Number of digests retained.
-const MOST: usize = 16;
+const MAX_DIGESTS: usize = 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Marks {
@@ -19,7 +19,7 @@ pub(super) struct Marks {
 }
 
 impl State {
-    pub(super) fn mark(&mut self, at: At, _: Mark) -> Outcome {
+    pub(super) fn mark(&mut self, at: ApplyContext, _: Mark) -> Outcome {
         self.marks.due = true;
         Outcome::Marked { index: at.index }
     }
@@ -35,7 +35,7 @@ impl State {
         let Some(applied) = self.applied() else { return };
         let digest = self.digest();
         let digests = &mut self.marks.digests;
-        digests.truncate(MOST - 1);
+        digests.truncate(MAX_DIGESTS - 1);
         digests.push_front((applied.index, digest));
     }
 
@@ -50,15 +50,17 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::{Script, message};
     use super::*;
-    use crate::command::{Command, Mark};
+    use crate::state::{
+        script::{Script, message},
+        table::Command,
+    };
 
     #[test]
     fn a_mark_remembers_the_digest_and_changes_nothing() {
         let mut script = Script::with_queues(2);
         script.appends(0, &[message("x")]);
-        let Outcome::Marked { index } = script.does(Command::Mark(Mark)) else {
+        let Outcome::Marked { index } = script.execute(Command::Mark(Mark)) else {
             panic!("another outcome");
         };
         let marked = script.state.digest_at(index).expect("just marked");
@@ -67,8 +69,8 @@ mod tests {
         assert_eq!(script.state.digest_at(index), Some(marked));
         assert_ne!(script.state.digest(), marked);
         assert_eq!(script.state.digest_at(LogIndex(index.0 + 1)), None);
-        for _ in 0..2 * MOST {
-            script.does(Command::Mark(Mark));
+        for _ in 0..2 * MAX_DIGESTS {
+            script.execute(Command::Mark(Mark));
         }
         assert_eq!(script.state.digest_at(index), None, "long ago");
     }

@@ -7,25 +7,30 @@ use std::collections::BTreeSet;
 
 use proto::{QueueId, QueueOffset};
 
-use crate::kv::key_log::Keyed;
-use crate::kv::key_summary::{self, RUN};
-use crate::kv::{self, Batch, Frontier, Kv, TopicId};
+use crate::kv::{
+    self, Batch, Kv,
+    frontier::Frontier,
+    ids::TopicId,
+    key_log::{self, KeyIndexEntry},
+    key_summary::{self, RUN},
+    message_key,
+};
 
 /// Number of unsealed keys at which they are sealed into a block. They take 1.5 MiB, and a query
 /// scans all of them.
 const OPEN_MAX: usize = 65_536;
 /// Keys that compaction scans per sealed block. More than a block holds, so that blocks cannot
 /// accumulate.
-const TIDIED_KEYS: usize = 2 * OPEN_MAX;
+const COMPACTION_KEYS: usize = 2 * OPEN_MAX;
 /// The minimum cost of scanning a block, in keys.
-const LOOK: usize = 256;
+const MIN_BLOCK_COST: usize = 256;
 /// Adjacent blocks are merged if they have at most this many keys in total.
 const MERGED_MAX: usize = OPEN_MAX / 2;
 
 #[derive(Debug)]
 pub(super) struct MessageKeys {
     /// Unsealed keys, in arrival order.
-    open: Vec<Keyed>,
+    open: Vec<KeyIndexEntry>,
     /// How many of the unsealed keys are in the key log.
     written: usize,
     counters: KeyCounters,
@@ -37,16 +42,16 @@ pub(super) struct MessageKeys {
     /// a new run.
     run: (Vec<u32>, u32),
     /// The block at which compaction resumes.
-    tidied: u64,
+    compacted: u64,
 }
 
 /// A block that compaction has scanned.
-struct Tidied {
+struct CompactedBlock {
     block: u64,
     /// Whether the block must be rewritten.
     changed: bool,
     /// The block's remaining keys.
-    keys: Vec<Keyed>,
+    keys: Vec<KeyIndexEntry>,
 }
 
 /// Counts over the life of the broker group.
@@ -61,24 +66,24 @@ pub(super) struct KeyCounters {
 
 impl MessageKeys {
     pub(super) fn load(kv: &dyn Kv, frontier: &Frontier) -> Result<Self, kv::Error> {
-        let open = kv::key_log::load(kv, frontier.keys_sealed)?;
+        let open = key_log::load(kv, frontier.keys_sealed)?;
         let counters = KeyCounters {
             next: frontier.keys_next,
             sealed: frontier.keys_sealed,
             blocks: frontier.key_blocks,
         };
         assert_eq!(counters.sealed + open.len() as u64, counters.next, "the key log is complete");
-        let found = kv::message_key::blocks_and_summaries(kv)?;
+        let found = message_key::blocks_and_summaries(kv)?;
         let summaries = found.iter().filter(|(_, is)| **is).map(|(block, _)| *block).collect();
         let (blocks, run) = (found.into_keys().collect(), Default::default());
-        Ok(Self { written: open.len(), open, counters, blocks, summaries, run, tidied: 0 })
+        Ok(Self { written: open.len(), open, counters, blocks, summaries, run, compacted: 0 })
     }
 
     pub(super) fn counters(&self) -> KeyCounters {
         self.counters
     }
 
-    pub(super) fn add(&mut self, keyed: Keyed) {
+    pub(super) fn add(&mut self, keyed: KeyIndexEntry) {
         self.open.push(keyed);
         self.counters.next += 1;
     }
@@ -90,7 +95,7 @@ impl MessageKeys {
     pub(super) fn write(&mut self, batch: &mut Batch, seal: bool) -> bool {
         if self.open.len() >= OPEN_MAX || (seal && !self.open.is_empty()) {
             self.open.sort_unstable();
-            kv::message_key::put(batch, self.counters.blocks, &self.open);
+            message_key::put(batch, self.counters.blocks, &self.open);
             self.blocks.insert(self.counters.blocks);
             self.counters.blocks += 1;
             self.counters.sealed = self.counters.next;
@@ -101,7 +106,7 @@ impl MessageKeys {
         }
         if self.written < self.open.len() {
             let first = self.counters.sealed + self.written as u64;
-            kv::key_log::put(batch, first, &self.open[self.written..]);
+            key_log::put(batch, first, &self.open[self.written..]);
             self.written = self.open.len();
         }
         false
@@ -135,65 +140,65 @@ impl MessageKeys {
     /// Compacts some blocks, round-robin, after a block was sealed: rewrites those with less than
     /// half of their keys retained, and merges small ones. The distribution of keys over blocks
     /// does not affect query results.
-    pub(super) fn tidy(
+    pub(super) fn compact(
         &mut self,
         kv: &dyn Kv,
         batch: &mut Batch,
-        kept: impl Fn(&Keyed) -> bool,
+        kept: impl Fn(&KeyIndexEntry) -> bool,
     ) -> Result<(), kv::Error> {
         // Skip the newest block, which is still in the batch and too recent to compact.
         let end = self.counters.blocks.saturating_sub(1);
         let end = end - u64::from(self.summaries.contains(&end));
-        let mut before: Option<Tidied> = None;
-        let mut looked_at = 0;
-        while looked_at < TIDIED_KEYS {
-            let Some(block) = self.blocks.range(self.tidied..end).next().copied() else {
-                self.tidied = 0;
+        let mut before: Option<CompactedBlock> = None;
+        let mut scanned = 0;
+        while scanned < COMPACTION_KEYS {
+            let Some(block) = self.blocks.range(self.compacted..end).next().copied() else {
+                self.compacted = 0;
                 break;
             };
-            self.tidied = block + 1;
+            self.compacted = block + 1;
             if self.summaries.contains(&block) {
                 if !self.is_useful(block) {
-                    kv::message_key::delete(batch, block);
+                    message_key::delete(batch, block);
                     self.blocks.remove(&block);
                     self.summaries.remove(&block);
                 } else if let Some(earlier) = before.take() {
-                    self.put_tidied(batch, &earlier);
+                    self.put_compacted(batch, &earlier);
                 }
                 continue;
             }
-            let all = kv::message_key::load(kv, block)?;
-            looked_at += all.len().max(LOOK);
-            let mut here = Tidied { block, changed: false, keys: all };
+            let all = message_key::load(kv, block)?;
+            scanned += all.len().max(MIN_BLOCK_COST);
+            let mut here = CompactedBlock { block, changed: false, keys: all };
             let had = here.keys.len();
             here.keys.retain(&kept);
             here.changed = 2 * here.keys.len() < had;
             if let Some(earlier) = before.take() {
                 if earlier.keys.len() + here.keys.len() <= MERGED_MAX {
-                    kv::message_key::delete(batch, earlier.block);
+                    message_key::delete(batch, earlier.block);
                     self.blocks.remove(&earlier.block);
                     here.keys.extend(earlier.keys);
                     here.keys.sort_unstable();
                     here.changed = true;
                 } else {
-                    self.put_tidied(batch, &earlier);
+                    self.put_compacted(batch, &earlier);
                 }
             }
             before = Some(here);
         }
         if let Some(last) = before {
-            self.put_tidied(batch, &last);
+            self.put_compacted(batch, &last);
         }
         Ok(())
     }
 
-    fn put_tidied(&mut self, batch: &mut Batch, tidied: &Tidied) {
-        if tidied.changed {
-            kv::message_key::delete(batch, tidied.block);
-            kv::message_key::put(batch, tidied.block, &tidied.keys);
+    fn put_compacted(&mut self, batch: &mut Batch, compacted: &CompactedBlock) {
+        if compacted.changed {
+            message_key::delete(batch, compacted.block);
+            message_key::put(batch, compacted.block, &compacted.keys);
         }
-        if tidied.keys.is_empty() {
-            self.blocks.remove(&tidied.block);
+        if compacted.keys.is_empty() {
+            self.blocks.remove(&compacted.block);
         }
     }
 
@@ -217,7 +222,7 @@ impl MessageKeys {
             if self.summaries.contains(&block) {
                 (summary, places) = (block, key_summary::places(kv, block, topic, hash)?);
             } else if self.place_in(summary, block).is_none_or(|place| places >> place & 1 == 1) {
-                kv::message_key::find(kv, block, topic, hash, limit, wanted, &mut found)?;
+                message_key::find(kv, block, topic, hash, limit, wanted, &mut found)?;
             }
         }
         Ok(found)
@@ -227,10 +232,10 @@ impl MessageKeys {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::Memory;
+    use crate::kv::memory::Memory;
 
-    fn keyed(hash: u64, offset: u64) -> Keyed {
-        Keyed { topic: TopicId(1), hash, queue: QueueId(0), offset: QueueOffset(offset) }
+    fn keyed(hash: u64, offset: u64) -> KeyIndexEntry {
+        KeyIndexEntry { topic: TopicId(1), hash, queue: QueueId(0), offset: QueueOffset(offset) }
     }
 
     const ALL: fn(QueueId, QueueOffset) -> bool = |_, _| true;
@@ -250,7 +255,7 @@ mod tests {
             let sealed = keys.write(&mut batch, offset == 3 || offset == 6);
             kv.write(&batch).unwrap();
             if sealed {
-                kv::key_log::trim(&kv, keys.counters().sealed).unwrap();
+                key_log::trim(&kv, keys.counters().sealed).unwrap();
             }
         }
         let find = |keys: &MessageKeys, hash| {
@@ -282,14 +287,15 @@ mod tests {
             (0..BLOCK).for_each(|n| keys.add(keyed(n % 100, block * BLOCK + n)));
             let mut batch = Batch::default();
             assert!(keys.write(&mut batch, true));
-            let kept = |key: &Keyed| key.hash == 7 || key.offset.0 + 10 * BLOCK > block * BLOCK;
-            keys.tidy(&kv, &mut batch, kept).unwrap();
+            let kept =
+                |key: &KeyIndexEntry| key.hash == 7 || key.offset.0 + 10 * BLOCK > block * BLOCK;
+            keys.compact(&kv, &mut batch, kept).unwrap();
             kv.write(&batch).unwrap();
             if block == 40 {
                 keys = MessageKeys::load(&kv, &frontier(&keys)).unwrap();
             }
         }
-        let all = || keys.blocks.iter().map(|b| kv::message_key::load(&kv, *b).unwrap().len());
+        let all = || keys.blocks.iter().map(|b| message_key::load(&kv, *b).unwrap().len());
         let count = all().sum::<usize>() as u64;
         assert!(count < 25 * BLOCK, "{:?}", all().collect::<Vec<_>>());
         assert!(keys.blocks.len() < 30, "{:?}", keys.blocks);
@@ -300,7 +306,7 @@ mod tests {
             let mut batch = Batch::default();
             keys.add(keyed(1, 1));
             keys.write(&mut batch, true);
-            keys.tidy(&kv, &mut batch, |_| false).unwrap();
+            keys.compact(&kv, &mut batch, |_| false).unwrap();
             kv.write(&batch).unwrap();
         }
         assert!(keys.blocks.len() <= 2, "{:?}", keys.blocks);
@@ -309,14 +315,19 @@ mod tests {
     }
 
     /// Blocks of 10 keys each, with hashes that count up.
-    fn seal(kv: &Memory, keys: &mut MessageKeys, blocks: u64, kept: Option<fn(&Keyed) -> bool>) {
+    fn seal(
+        kv: &Memory,
+        keys: &mut MessageKeys,
+        blocks: u64,
+        kept: Option<fn(&KeyIndexEntry) -> bool>,
+    ) {
         for _ in 0..blocks {
             let first = keys.counters().next;
             (first..first + 10).for_each(|n| keys.add(keyed(n, n)));
             let mut batch = Batch::default();
             keys.write(&mut batch, true);
             if let Some(kept) = kept {
-                keys.tidy(kv, &mut batch, kept).unwrap();
+                keys.compact(kv, &mut batch, kept).unwrap();
             }
             kv.write(&batch).unwrap();
         }
@@ -338,7 +349,7 @@ mod tests {
         assert_eq!(keys.summaries, [32, 65].into());
         // A query that looked into block 40 would find this.
         let mut batch = Batch::default();
-        kv::message_key::put(&mut batch, 40, &[keyed(5, 999)]);
+        message_key::put(&mut batch, 40, &[keyed(5, 999)]);
         kv.write(&batch).unwrap();
         assert_all_found(&kv, &keys);
     }
@@ -349,7 +360,7 @@ mod tests {
         let mut keys = MessageKeys::load(&kv, &Frontier::default()).unwrap();
         seal(&kv, &mut keys, 70, None);
         for first in [20, 50, 0, 0, 0] {
-            keys.tidied = first;
+            keys.compacted = first;
             seal(&kv, &mut keys, 1, Some(|_| true));
             assert_all_found(&kv, &keys);
         }

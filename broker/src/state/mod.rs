@@ -10,17 +10,16 @@
 mod append;
 mod append_delayed;
 mod append_half;
-mod carry;
 mod check_transactions;
 mod close_queues;
 mod consumer_groups;
 mod dedupe;
 mod delete_group;
 mod delete_topic;
-mod delivery;
-mod digest;
+pub(crate) mod delivery;
+pub(crate) mod digest;
 mod end_transaction;
-mod entries;
+pub(crate) mod entries;
 mod expire;
 mod expire_transactions;
 mod fire;
@@ -28,21 +27,22 @@ pub mod limits;
 pub(crate) mod lite;
 mod lite_queues;
 mod live_settings;
-mod machine;
+pub(crate) mod machine;
 mod mark;
 mod message_keys;
-mod pending;
+pub(crate) mod pending;
 mod put_group;
 mod put_setting;
 mod put_topic;
 mod queue_locks;
-mod queues;
+pub(crate) mod queues;
 mod quotas;
 mod raise_level;
 mod recall;
+mod relocate;
 mod restore;
 mod retained;
-mod retained_view;
+pub(crate) mod retained_view;
 mod retire_topic;
 #[cfg(test)]
 mod script;
@@ -51,39 +51,40 @@ pub(crate) mod table;
 mod tails;
 mod tickets;
 mod timers;
-mod topics;
+pub(crate) mod topics;
 mod transactions;
-mod transactions_view;
+pub(crate) mod transactions_view;
 mod unread;
 mod users;
-mod view;
+pub(crate) mod view;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+pub use crate::compat::state::*;
+
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use commitlog::Bug;
-use commitlog::position::{LogId, LogIndex, LogOffset};
+use commitlog::{
+    Bug,
+    position::{LogId, LogIndex, LogOffset},
+};
 use proto::{QueueId, QueueOffset, Timestamp};
 use raft::{Entry, Payload};
 
-use crate::command::{DecodeError, Effect, Outcome, Retry, level};
-use crate::kv::{self, Batch, Durable, Frontier, Kv, TopicId};
-
-pub use delivery::{Backlog, Consumption, InFlightAt};
-pub use digest::Digest;
-pub use entries::QueueEntry;
-pub use machine::{Machine, SharedState};
-pub use pending::{PendingTimer, TimerPage};
-pub(crate) use queues::Undrained;
-pub use retained_view::{Kept, Lying, Walk};
-pub use topics::TopicState;
-pub use transactions_view::{Transaction, Unresolved};
-pub use view::{DueDelivery, Holding, QueueProgress};
-
+use crate::{
+    command::{
+        classic::Retry,
+        codec::DecodeError,
+        outcome::{Effect, Outcome},
+    },
+    kv::{
+        self, Batch, Durable, Kv, consume_queue, dead_letter, exclusive, frontier::Frontier,
+        ids::TopicId, key_log, level, membership, next_ids, queue_head, redrive, restore_point,
+    },
+};
 use consumer_groups::ConsumerGroups;
 use dedupe::Dedupe;
-use delivery::Subscriptions;
+use delivery::subscriptions::Subscriptions;
+use lite::registry;
 use live_settings::LiveSettings;
 use mark::Marks;
 use message_keys::{KeyCounters, MessageKeys};
@@ -108,7 +109,7 @@ mod flush_after {
     pub(super) const STORE_BYTES: usize = 12 << 20;
     /// The limit on unflushed store bytes while the disk has no space for a flush. Including the
     /// store's per-record overhead, it stays below the size at which the store flushes on its own.
-    pub(super) const STORE_BYTES_MOST: usize = 2 * STORE_BYTES;
+    pub(super) const MAX_STORE_BYTES: usize = 2 * STORE_BYTES;
 }
 
 /// The state of one broker group as of [`State::applied`].
@@ -129,10 +130,10 @@ pub struct State {
     /// The next offset to redrive in each dead-letter queue.
     redriven: BTreeMap<(TopicId, QueueId), QueueOffset>,
     /// Dead letters that were redriven to one consumer group.
-    exclusive: kv::exclusive::Ranges,
+    exclusive: exclusive::Ranges,
     locks: queue_locks::Locks,
-    restore_points: kv::restore_point::RestorePoints,
-    lite: lite::Registry,
+    restore_points: restore_point::RestorePoints,
+    lite: registry::Registry,
     transactions: Transactions,
     quotas: Quotas,
     settings: SettingVersions,
@@ -158,9 +159,9 @@ struct Change {
     /// Queues that grew, with their previous end offsets.
     grown: BTreeMap<(TopicId, QueueId), QueueOffset>,
     /// Origins of new dead letters, which the store does not have yet.
-    origins: BTreeMap<kv::dead_letter::Place, kv::dead_letter::Origin>,
+    origins: BTreeMap<dead_letter::EntryKey, dead_letter::Origin>,
     /// Retry records of new entries, which the store does not have yet.
-    retries: BTreeMap<kv::dead_letter::Place, Retry>,
+    retries: BTreeMap<dead_letter::EntryKey, Retry>,
     /// New positions of relocated entries, which the store does not have yet.
     moved: BTreeMap<(TopicId, QueueId, QueueOffset), LogOffset>,
 }
@@ -173,20 +174,20 @@ struct Unflushed {
 }
 
 impl Unflushed {
-    fn is_much(self) -> bool {
+    fn needs_flush(self) -> bool {
         self.work >= flush_after::WORK
             || self.log_bytes >= flush_after::LOG_BYTES
             || self.store_bytes >= flush_after::STORE_BYTES
     }
 
-    fn is_too_much(self) -> bool {
-        self.store_bytes >= flush_after::STORE_BYTES_MOST
+    fn exceeds_limit(self) -> bool {
+        self.store_bytes >= flush_after::MAX_STORE_BYTES
     }
 }
 
 /// The log index, time and id of the command that is being applied.
 #[derive(Debug, Clone, Copy)]
-struct At {
+pub(crate) struct ApplyContext {
     /// The entry that contains the command.
     index: LogIndex,
     /// Log time.
@@ -226,26 +227,26 @@ impl State {
     /// `segment` is 0.
     pub fn open(kv: Arc<dyn Kv>, segment: u64) -> Result<Self, kv::Error> {
         let frontier = Frontier::load(&*kv)?;
-        let level = kv::level::load(&*kv, level::understood())?;
-        let next = kv::next_ids::load(&*kv)?;
+        let level = level::load(&*kv, crate::command::level::supported_level())?;
+        let next = next_ids::load(&*kv)?;
         let topics = Topics::load(&*kv, next.topic)?;
         let retained = Retained::load(&*kv, &topics, segment)?;
         Ok(Self {
             applied: frontier.applied,
-            membership: kv::membership::load(&*kv)?,
+            membership: membership::load(&*kv)?,
             stamp: frontier.stamp,
             topics_version: frontier.topics_version,
             topics,
             groups: ConsumerGroups::load(&*kv, next.group)?,
             tails: Tails::default(),
             subscriptions: Subscriptions::load(&*kv, level)?,
-            exclusive: kv::exclusive::load(&*kv)?,
+            exclusive: exclusive::load(&*kv)?,
             locks: queue_locks::Locks::load(&*kv)?,
-            restore_points: kv::restore_point::load(&*kv)?,
-            lite: lite::Registry::load(&*kv)?,
+            restore_points: restore_point::load(&*kv)?,
+            lite: registry::Registry::load(&*kv)?,
             dedupe: Dedupe::load(&*kv, &frontier)?,
             keys: MessageKeys::load(&*kv, &frontier)?,
-            redriven: kv::redrive::load(&*kv)?,
+            redriven: redrive::load(&*kv)?,
             transactions: Transactions::load(&*kv)?,
             quotas: Quotas::load(&*kv)?,
             settings: SettingVersions::load(&*kv)?,
@@ -315,7 +316,7 @@ impl State {
     /// Whether applying must pause until the store has disk space for a flush.
     #[must_use]
     pub fn must_flush(&self) -> bool {
-        self.unflushed.is_too_much()
+        self.unflushed.exceeds_limit()
     }
 
     /// Makes everything applied so far durable, so that a restart replays nothing.
@@ -342,14 +343,14 @@ impl State {
             assert!(applied.term <= entry.log_id.term, "terms never decrease along the log");
         }
         self.stamp = self.stamp.max(Timestamp(entry.stamp));
-        if Bug::B33.is_sown() {
+        if Bug::B33.is_injected() {
             self.stamp = self.stamp.max(proto::clock::wall_now());
         }
         let outcomes = match entry.payload {
             Payload::Blank => vec![],
             Payload::Membership(membership) => {
                 self.note_restore(entry.log_id);
-                kv::membership::put(&mut self.change.batch, &membership);
+                membership::put(&mut self.change.batch, &membership);
                 self.membership = Some(membership);
                 vec![]
             }
@@ -368,7 +369,12 @@ impl State {
         for (number, command) in commands.into_iter().enumerate() {
             let len = command.bytes.len();
             let end = command.position + len as u64;
-            let at = At { index, stamp: self.stamp, delivery: delivery_id(index, number), end };
+            let at = ApplyContext {
+                index,
+                stamp: self.stamp,
+                delivery: delivery_id(index, number),
+                end,
+            };
             self.change.command = at.delivery;
             let command = Logged::decode(command.bytes).map_err(|source| Error::Command {
                 index,
@@ -389,18 +395,19 @@ impl State {
         self.write_moved_entries()?;
         self.write_grown_queues();
         self.subscriptions.write(&mut self.change.batch);
-        if Bug::B07.is_sown() {
-            self.say_applied_too_early()?;
+        if Bug::B07.is_injected() {
+            self.inject_early_frontier()?;
         }
         self.unflushed.store_bytes += self.change.batch.size();
         // A flush that runs out of space stops the store, so it stays due until there is space.
-        let due = self.unflushed.is_much() && self.kv.has_room();
+        let due = self.unflushed.needs_flush() && self.kv.has_room();
         let flush = flush.or(due.then_some(Durable::Soon));
         let sealed = self.keys.write(&mut self.change.batch, flush.is_some());
         if sealed {
             let topics = &self.topics;
-            let kept = |key: &kv::key_log::Keyed| topics.holds(key.topic, key.queue, key.offset);
-            self.keys.tidy(&*self.kv, &mut self.change.batch, kept)?;
+            let kept =
+                |key: &key_log::KeyIndexEntry| topics.holds(key.topic, key.queue, key.offset);
+            self.keys.compact(&*self.kv, &mut self.change.batch, kept)?;
         }
         self.timers.write(&mut self.change.batch);
         self.retained.write(&mut self.change.batch);
@@ -417,7 +424,7 @@ impl State {
             kv::dedupe::trim(&*self.kv, number)?;
         }
         if sealed {
-            kv::key_log::trim(&*self.kv, self.keys.counters().sealed)?;
+            key_log::trim(&*self.kv, self.keys.counters().sealed)?;
         }
         if let Some(when) = flush {
             self.kv.flush(when)?;
@@ -427,7 +434,7 @@ impl State {
     }
 
     /// Only for the injected bug [`Bug::B07`].
-    fn say_applied_too_early(&self) -> Result<(), kv::Error> {
+    fn inject_early_frontier(&self) -> Result<(), kv::Error> {
         let mut early = Batch::default();
         let stored = Frontier::load(&*self.kv)?;
         Frontier { applied: self.applied, ..stored }.put(&mut early);
@@ -444,7 +451,7 @@ impl State {
             let tail = self.tails.of(topic, queue).expect("it grew");
             let fresh = usize::try_from(head.max.0 - before.0).expect("they are in memory");
             let entries = tail.iter().skip(tail.len() - fresh);
-            kv::consume_queue::put(&mut self.change.batch, topic, queue, before, entries);
+            consume_queue::put(&mut self.change.batch, topic, queue, before, entries);
             self.put_head(topic, queue);
         }
     }
@@ -454,7 +461,7 @@ impl State {
         let (batch, known) = (&mut self.change.batch, self.topics.get(topic));
         match known.lite().get(queue) {
             Some(lite) => kv::lite::put_queue(batch, topic, queue, lite),
-            None => kv::queue_head::put(batch, topic, queue, known.any_head(queue)),
+            None => queue_head::put(batch, topic, queue, known.any_head(queue)),
         }
     }
 

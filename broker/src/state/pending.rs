@@ -6,8 +6,10 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, Timestamp, Topic};
 
 use super::State;
-use crate::command::TimerId;
-use crate::kv;
+use crate::{
+    command::timers::TimerId,
+    kv::{self, timer},
+};
 
 /// A pending delayed message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +52,7 @@ impl State {
         self.topics.id(topic).map_or(0, |topic| self.timers.pending(topic))
     }
 
-    /// Up to `most` delayed messages of a topic, starting at `from`. Scans at most `looked_at`
+    /// Up to `most` delayed messages of a topic, starting at `from`. Scans at most `scanned`
     /// timers across all topics, so a page may be short or empty without being the last.
     ///
     /// # Errors
@@ -60,20 +62,20 @@ impl State {
         topic: &Topic,
         from: TimerId,
         most: usize,
-        looked_at: usize,
+        scanned: usize,
     ) -> Result<TimerPage, kv::Error> {
         let Some(wanted) = self.topics.id(topic) else {
             return Ok(TimerPage::default());
         };
-        let (mut page, mut left) = (TimerPage::default(), looked_at);
-        kv::timer::scan(&*self.kv, from, |id, timer| {
+        let (mut page, mut left) = (TimerPage::default(), scanned);
+        timer::scan(&*self.kv, from, |id, timer| {
             if left == 0 || page.timers.len() == most {
                 page.next = Some(id);
                 return ControlFlow::Break(());
             }
             left -= 1;
             if timer.topic == wanted {
-                let kv::timer::Timer { queue, position, len, sent, .. } = timer;
+                let timer::Timer { queue, position, len, sent, .. } = timer;
                 page.timers.push(PendingTimer { timer: id, queue, position, len, sent });
             }
             ControlFlow::Continue(())

@@ -3,8 +3,13 @@
 use proto::ConsumerGroup;
 
 use super::{State, limits};
-use crate::command::{Effect, GroupConfig, Outcome, PutGroup, Rejection};
-use crate::kv::{self, ConsumerGroupId};
+use crate::{
+    command::{
+        GroupConfig, PutGroup,
+        outcome::{Effect, Outcome, Rejection},
+    },
+    kv::{consumer_group, group_standing, ids::ConsumerGroupId},
+};
 
 impl State {
     pub(super) fn put_group(&mut self, c: PutGroup) -> Outcome {
@@ -15,7 +20,7 @@ impl State {
             };
         };
         if *self.groups.config(id) != c.config {
-            kv::consumer_group::put(&mut self.change.batch, id, &c.group, &c.config);
+            consumer_group::put(&mut self.change.batch, id, &c.group, &c.config);
             self.groups.replace(id, c.config);
             self.change.effects.push(Effect::GroupChanged { group: c.group });
         }
@@ -42,8 +47,8 @@ impl State {
             return Err(Rejection::TooManyGroups { max: limits::CONSUMER_GROUPS });
         }
         let id = self.groups.add(group.clone(), config, self.change.command);
-        kv::consumer_group::put(&mut self.change.batch, id, &group, self.groups.config(id));
-        kv::group_standing::put(&mut self.change.batch, id, &self.groups.standing(id));
+        consumer_group::put(&mut self.change.batch, id, &group, self.groups.config(id));
+        group_standing::put(&mut self.change.batch, id, &self.groups.metadata(id));
         self.write_next_ids();
         self.change.effects.push(Effect::GroupChanged { group });
         Ok(id)
@@ -52,9 +57,14 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::{Script, group, pick, pop};
     use super::*;
-    use crate::command::{Backoff, Command};
+    use crate::{
+        command::Backoff,
+        state::{
+            script::{Script, group, pick, pop},
+            table::Command,
+        },
+    };
 
     fn config(max_attempts: u32) -> GroupConfig {
         let backoff = Backoff::Exponential { initial_ms: 1, max_ms: 8, multiplier: 2 };
@@ -70,7 +80,7 @@ mod tests {
         let mut script = Script::new();
         let changed = [Effect::GroupChanged { group: group() }];
         for (max_attempts, effects) in [(3, &changed[..]), (3, &[]), (4, &changed[..])] {
-            assert_eq!(script.does(put(max_attempts)), Outcome::Done);
+            assert_eq!(script.execute(put(max_attempts)), Outcome::Done);
             assert_eq!(script.effects, effects);
         }
         let script = script.restarted();

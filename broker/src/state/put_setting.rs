@@ -3,24 +3,30 @@
 use std::collections::BTreeMap;
 
 use super::State;
-use crate::command::{Outcome, PutSetting, Quota, Rejection, Setting, SettingKind, SettingOf};
-use crate::kv::{self, Kv};
+use crate::{
+    command::{
+        administration::Quota,
+        outcome::{Outcome, Rejection},
+        setting::{PutSetting, Setting, SettingKey, SettingKind},
+    },
+    kv::{self, Kv, setting},
+};
 
 /// The version of every versioned setting. Bounded by the number of consumer groups, topics and
 /// quotas, with at most two each.
 #[derive(Debug, Default)]
-pub(super) struct SettingVersions(BTreeMap<SettingOf, u64>);
+pub(super) struct SettingVersions(pub(super) BTreeMap<SettingKey, u64>);
 
 impl SettingVersions {
     pub(super) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
         let mut versions = BTreeMap::new();
-        kv::setting::load(kv, |of, version| {
+        setting::load(kv, |of, version| {
             versions.insert(of, version);
         })?;
         Ok(Self(versions))
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&SettingOf, u64)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&SettingKey, u64)> {
         self.0.iter().map(|(of, version)| (of, *version))
     }
 }
@@ -28,7 +34,7 @@ impl SettingVersions {
 impl State {
     /// The version of a setting; 0 if it was never set.
     #[must_use]
-    pub fn setting_version(&self, of: &SettingOf) -> u64 {
+    pub fn setting_version(&self, of: &SettingKey) -> u64 {
         self.settings.0.get(of).copied().unwrap_or(0)
     }
 
@@ -47,28 +53,36 @@ impl State {
             Setting::Retention(c) => self.put_retention(&c),
         };
         if outcome == Outcome::Done && !lifted && c.version > current {
-            kv::setting::put(&mut self.change.batch, &of, c.version);
+            setting::put(&mut self.change.batch, &of, c.version);
             self.settings.0.insert(of, c.version);
         }
         outcome
     }
 
     /// Deletes a setting's version when its subject is deleted.
-    pub(super) fn forget_setting(&mut self, kind: SettingKind, name: String) {
-        let of = SettingOf { kind, name };
+    pub(super) fn remove_setting_version(&mut self, kind: SettingKind, name: String) {
+        let of = SettingKey { kind, name };
         if self.settings.0.remove(&of).is_some() {
-            kv::setting::delete(&mut self.change.batch, &of);
+            setting::delete(&mut self.change.batch, &of);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::{Script, group, topic};
     use super::*;
-    use crate::command::{
-        Command, DeleteGroup, DeleteTopic, GroupConfig, Limited, PutGroup, PutQuota, PutRetention,
-        Retention, SwitchGroup,
+    use crate::{
+        command::{
+            GroupConfig, PutGroup,
+            administration::{
+                DeleteGroup, DeleteTopic, PutQuota, PutRetention, QuotaTarget, Retention,
+                SwitchGroup,
+            },
+        },
+        state::{
+            script::{Script, group, topic},
+            table::Command,
+        },
     };
 
     fn put(version: u64, setting: Setting) -> Command {
@@ -81,7 +95,7 @@ mod tests {
     }
 
     fn quota(messages_per_second: u64) -> Setting {
-        let of = Limited::Group(group());
+        let of = QuotaTarget::Group(group());
         let quota = Quota { messages_per_second, bytes_per_second: 0 };
         Setting::Quota(PutQuota { of, quota })
     }
@@ -93,13 +107,13 @@ mod tests {
     #[test]
     fn the_higher_version_wins_whenever_it_comes() {
         let mut script = Script::new();
-        assert_eq!(script.does(put(7, attempts(3))), Outcome::Done);
-        assert_eq!(script.does(put(6, attempts(9))), stale(7));
-        assert_eq!(script.does(put(7, attempts(3))), Outcome::Done, "a repeated call");
+        assert_eq!(script.execute(put(7, attempts(3))), Outcome::Done);
+        assert_eq!(script.execute(put(6, attempts(9))), stale(7));
+        assert_eq!(script.execute(put(7, attempts(3))), Outcome::Done, "a repeated call");
         let mut script = script.restarted();
-        assert_eq!(script.does(put(5, attempts(9))), stale(7));
+        assert_eq!(script.execute(put(5, attempts(9))), stale(7));
         assert_eq!(script.state.group(&group()).unwrap().max_attempts, 3);
-        assert_eq!(script.does(put(8, attempts(4))), Outcome::Done);
+        assert_eq!(script.execute(put(8, attempts(4))), Outcome::Done);
         assert_eq!(script.state.group(&group()).unwrap().max_attempts, 4);
     }
 
@@ -112,7 +126,7 @@ mod tests {
         let before = script.state.digest();
         for (version, setting) in [(9, attempts(3)), (3, switch), (2, quota(5)), (1, retention)] {
             let of = setting.of();
-            assert_eq!(script.does(put(version, setting)), Outcome::Done);
+            assert_eq!(script.execute(put(version, setting)), Outcome::Done);
             assert_eq!(script.state.setting_version(&of), version);
         }
         assert_ne!(script.state.digest(), before);
@@ -123,18 +137,18 @@ mod tests {
     #[test]
     fn versions_go_with_what_they_are_about() {
         let mut script = Script::with_queues(1);
-        script.does(put(9, attempts(3)));
-        script.does(put(9, quota(5)));
-        script.does(Command::DeleteGroup(DeleteGroup { group: group() }));
-        script.does(put(1, attempts(2)));
+        script.execute(put(9, attempts(3)));
+        script.execute(put(9, quota(5)));
+        script.execute(Command::DeleteGroup(DeleteGroup { group: group() }));
+        script.execute(put(1, attempts(2)));
         assert_eq!(script.state.group(&group()).unwrap().max_attempts, 2);
-        script.does(put(9, quota(5)));
-        script.does(put(10, quota(0)));
+        script.execute(put(9, quota(5)));
+        script.execute(put(10, quota(0)));
         let retention = Retention { ms: 5, bytes: 0 };
         let retention = || Setting::Retention(PutRetention { topic: topic(), retention });
-        script.does(put(9, retention()));
-        script.does(Command::DeleteTopic(DeleteTopic { topic: topic() }));
-        let gone = script.does(put(9, retention()));
+        script.execute(put(9, retention()));
+        script.execute(Command::DeleteTopic(DeleteTopic { topic: topic() }));
+        let gone = script.execute(put(9, retention()));
         assert_eq!(gone, Outcome::Rejected(Rejection::TopicNotFound));
         let kept: Vec<_> = script.restarted().state.settings.0.into_keys().collect();
         assert_eq!(kept, [attempts(2).of()]);

@@ -3,9 +3,18 @@
 use proto::Topic;
 
 use super::{State, limits};
-use crate::command::{Effect, Outcome, PutTopic, Rejection, TopicConfig};
-use crate::kv::next_ids::NextIds;
-use crate::kv::{self, TopicId};
+use crate::{
+    command::{
+        PutTopic, TopicConfig,
+        outcome::{Effect, Outcome, Rejection},
+    },
+    kv::{
+        self,
+        ids::TopicId,
+        next_ids::{self, NextIds},
+        topic, topic_standing,
+    },
+};
 
 impl State {
     pub(super) fn put_topic(&mut self, c: PutTopic) -> Result<Outcome, kv::Error> {
@@ -26,7 +35,7 @@ impl State {
             return Ok(Outcome::Rejected(Rejection::TooManyQueues { max: limits::QUEUES }));
         }
         let version = c.config.version;
-        kv::topic::put(&mut self.change.batch, id, &c.topic, &c.config);
+        topic::put(&mut self.change.batch, id, &c.topic, &c.config);
         self.topics.replace(id, c.config);
         self.close_drained(id)?;
         self.topics_version += 1;
@@ -50,8 +59,8 @@ impl State {
     pub(super) fn add_topic(&mut self, name: Topic, config: TopicConfig) -> TopicId {
         let id = self.topics.add(name.clone(), config, self.change.command);
         let topic = self.topics.get(id);
-        kv::topic::put(&mut self.change.batch, id, &name, topic.config());
-        kv::topic_standing::put(&mut self.change.batch, id, topic.standing());
+        topic::put(&mut self.change.batch, id, &name, topic.config());
+        topic_standing::put(&mut self.change.batch, id, topic.metadata());
         self.write_next_ids();
         self.topics_version += 1;
         self.change.effects.push(Effect::TopicChanged { topic: name });
@@ -60,7 +69,7 @@ impl State {
 
     pub(super) fn write_next_ids(&mut self) {
         let next = NextIds { topic: self.topics.next_id(), group: self.groups.next_id() };
-        kv::next_ids::put(&mut self.change.batch, next);
+        next_ids::put(&mut self.change.batch, next);
     }
 }
 
@@ -68,9 +77,11 @@ impl State {
 mod tests {
     use proto::{QueueId, QueueOffset};
 
-    use super::super::script::{Script, config, message, put_topic, topic};
     use super::*;
-    use crate::command::Command;
+    use crate::state::{
+        script::{Script, config, message, put_topic, topic},
+        table::Command,
+    };
 
     fn put(queues: u32, version: u64) -> Command {
         put_topic("orders", config(queues, version))
@@ -95,7 +106,7 @@ mod tests {
         ];
         for (number, (command, expected, version)) in steps.into_iter().enumerate() {
             let before = script.state.topics_version();
-            assert_eq!(script.does(command), expected, "step {number}");
+            assert_eq!(script.execute(command), expected, "step {number}");
             assert_eq!(script.state.topics_version(), version, "step {number}");
             assert_eq!(script.effects.is_empty(), before == version, "step {number}");
         }
@@ -107,7 +118,7 @@ mod tests {
         let mut script = Script::with_queues(4);
         let create =
             |config| Command::PutTopic(PutTopic { topic: topic(), config, create_only: true });
-        let outcome = script.does(create(config(16, 99)));
+        let outcome = script.execute(create(config(16, 99)));
         assert_eq!(outcome, Outcome::TopicPut { created: false, version: 1 });
         assert_eq!(script.state.topic(&topic()).unwrap().config().queues, 4);
     }
@@ -115,7 +126,7 @@ mod tests {
     #[test]
     fn new_queues_are_empty_and_old_ones_keep_their_messages() {
         let mut script = Script::with_messages(3);
-        script.does(put(3, 2));
+        script.execute(put(3, 2));
         script.appends(2, &[message("new")]);
         let script = script.restarted();
         let ends = (0..4).map(|q| script.state.topic(&topic()).unwrap().offsets(QueueId(q)));
@@ -127,11 +138,11 @@ mod tests {
     #[test]
     fn queues_are_bounded_over_all_topics() {
         let mut script = Script::new();
-        script.does(put_topic("large", config(limits::QUEUES - 2, 1)));
+        script.execute(put_topic("large", config(limits::QUEUES - 2, 1)));
         let refused = Outcome::Rejected(Rejection::TooManyQueues { max: limits::QUEUES });
-        assert_eq!(script.does(put(3, 1)), refused);
-        assert_eq!(script.does(put(2, 1)), Outcome::TopicPut { created: true, version: 1 });
-        assert_eq!(script.does(put(3, 2)), refused);
+        assert_eq!(script.execute(put(3, 1)), refused);
+        assert_eq!(script.execute(put(2, 1)), Outcome::TopicPut { created: true, version: 1 });
+        assert_eq!(script.execute(put(3, 2)), refused);
         assert_eq!(script.state.topic(&topic()).unwrap().config().queues, 2);
     }
 
@@ -143,8 +154,8 @@ mod tests {
             accepts: vec![proto::v2::MessageType::Fifo, proto::v2::MessageType::Delay],
             ..config(5, 3)
         };
-        script.does(put_topic("orders", custom.clone()));
-        script.does(put_topic("bills", config(2, 2)));
+        script.execute(put_topic("orders", custom.clone()));
+        script.execute(put_topic("bills", config(2, 2)));
         let digest = script.state.digest();
         let script = script.restarted();
         assert_eq!(*script.state.topic(&topic()).unwrap().config(), custom);

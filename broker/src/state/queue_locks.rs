@@ -5,11 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{ClientId, ConsumerGroup, Queue, Timestamp};
 
-use super::digest::Fold;
-use super::{At, State, limits};
-use crate::command::{Outcome, QueueLocks};
-use crate::kv::queue_lock::{self, Lock, Locked};
-use crate::kv::{self, Kv};
+use super::{ApplyContext, State, digest::DigestHasher, limits};
+use crate::{
+    command::{classic::QueueLocks, outcome::Outcome},
+    kv::{
+        self, Kv,
+        queue_lock::{self, Lock, Locked},
+    },
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Locks {
@@ -24,7 +27,7 @@ impl Locks {
         Ok(locks)
     }
 
-    pub(super) fn fold(&self, fold: Fold) -> Fold {
+    pub(super) fn fold(&self, fold: DigestHasher) -> DigestHasher {
         self.held.iter().fold(fold, |fold, ((group, queue), lock)| {
             let names = [group.as_str(), queue.topic.as_str(), lock.client.as_str()];
             let fold = names.iter().fold(fold, |fold, name| fold.bytes(name.as_bytes()));
@@ -53,7 +56,7 @@ impl State {
         (lock.until > self.stamp).then_some(&lock.client)
     }
 
-    pub(super) fn lock_queues(&mut self, at: At, c: QueueLocks) -> Outcome {
+    pub(super) fn lock_queues(&mut self, at: ApplyContext, c: QueueLocks) -> Outcome {
         while let Some((until, locked)) = self.locks.by_expiry.first().cloned()
             && until <= at.stamp
         {

@@ -3,25 +3,29 @@
 use std::collections::BTreeMap;
 
 use super::{State, limits};
-use crate::command::{
-    Effect, Limited, Outcome, PutQuota, PutRetention, Quota, Rejection, SettingOf,
+use crate::{
+    command::{
+        administration::{PutQuota, PutRetention, Quota, QuotaTarget},
+        outcome::{Effect, Outcome, Rejection},
+        setting::SettingKey,
+    },
+    kv::{self, Kv, quota, topic_standing},
 };
-use crate::kv::{self, Kv};
 
 /// All quotas that set a limit.
 #[derive(Debug, Default)]
-pub(super) struct Quotas(BTreeMap<Limited, Quota>);
+pub(super) struct Quotas(pub(super) BTreeMap<QuotaTarget, Quota>);
 
 impl Quotas {
     pub(super) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
         let mut quotas = BTreeMap::new();
-        kv::quota::load(kv, |of, quota| {
+        quota::load(kv, |of, quota| {
             quotas.insert(of, quota);
         })?;
         Ok(Self(quotas))
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Limited, &Quota)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&QuotaTarget, &Quota)> {
         self.0.iter()
     }
 }
@@ -29,35 +33,35 @@ impl Quotas {
 impl State {
     /// The quota of a target; unlimited if it has none.
     #[must_use]
-    pub fn quota(&self, of: &Limited) -> Quota {
+    pub fn quota(&self, of: &QuotaTarget) -> Quota {
         self.quotas.0.get(of).copied().unwrap_or_default()
     }
 
     /// Every quota that sets a limit.
-    pub fn quotas(&self) -> impl Iterator<Item = (&Limited, &Quota)> {
+    pub fn quotas(&self) -> impl Iterator<Item = (&QuotaTarget, &Quota)> {
         self.quotas.iter()
     }
 
     pub(super) fn put_quota(&mut self, c: PutQuota) -> Outcome {
         if c.quota == Quota::default() {
-            self.forget_quota(&c.of);
+            self.remove_quota(&c.of);
             return Outcome::Done;
         }
         let known = self.quotas.0.contains_key(&c.of);
         if !known && self.quotas.0.len() >= limits::QUOTAS as usize {
             return Outcome::Rejected(Rejection::TooManyQuotas { max: limits::QUOTAS });
         }
-        kv::quota::put(&mut self.change.batch, &c.of, &c.quota);
+        quota::put(&mut self.change.batch, &c.of, &c.quota);
         self.quotas.0.insert(c.of, c.quota);
         Outcome::Done
     }
 
-    pub(super) fn forget_quota(&mut self, of: &Limited) {
+    pub(super) fn remove_quota(&mut self, of: &QuotaTarget) {
         if self.quotas.0.remove(of).is_some() {
-            kv::quota::delete(&mut self.change.batch, of);
+            quota::delete(&mut self.change.batch, of);
         }
-        let SettingOf { kind, name } = SettingOf::quota(of);
-        self.forget_setting(kind, name);
+        let SettingKey { kind, name } = SettingKey::quota(of);
+        self.remove_setting_version(kind, name);
     }
 
     pub(super) fn put_retention(&mut self, c: &PutRetention) -> Outcome {
@@ -66,34 +70,42 @@ impl State {
         };
         self.topics.set_retention(id, c.retention);
         self.change.effects.push(Effect::TopicChanged { topic: c.topic.clone() });
-        kv::topic_standing::put(&mut self.change.batch, id, self.topics.get(id).standing());
+        topic_standing::put(&mut self.change.batch, id, self.topics.get(id).metadata());
         Outcome::Done
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::{Script, topic};
     use super::*;
-    use crate::command::{Command, Retention};
+    use crate::{
+        command::administration::Retention,
+        state::{
+            script::{Script, topic},
+            table::Command,
+        },
+    };
 
     #[test]
     fn quotas_are_set_changed_and_lifted() {
         let mut script = Script::new();
         let empty = script.state.digest();
-        let of = Limited::Client("worker".parse().unwrap());
+        let of = QuotaTarget::Client("worker".parse().unwrap());
         let put = |messages_per_second| {
             let quota = Quota { messages_per_second, bytes_per_second: 0 };
-            Command::PutQuota(PutQuota { of: Limited::Client("worker".parse().unwrap()), quota })
+            Command::PutQuota(PutQuota {
+                of: QuotaTarget::Client("worker".parse().unwrap()),
+                quota,
+            })
         };
         for messages_per_second in [5, 6] {
-            assert_eq!(script.does(put(messages_per_second)), Outcome::Done);
+            assert_eq!(script.execute(put(messages_per_second)), Outcome::Done);
             script = script.restarted();
             assert_eq!(script.state.quota(&of).messages_per_second, messages_per_second);
             assert_eq!(script.state.quotas().count(), 1);
             assert_ne!(script.state.digest(), empty);
         }
-        assert_eq!(script.does(put(0)), Outcome::Done);
+        assert_eq!(script.execute(put(0)), Outcome::Done);
         let script = script.restarted();
         assert_eq!(script.state.quotas().count(), 0);
         assert_eq!(script.state.digest(), empty);
@@ -104,11 +116,11 @@ mod tests {
         let mut script = Script::new();
         let retention = Retention { ms: 60_000, bytes: 1 << 30 };
         let put = Command::PutRetention(PutRetention { topic: topic(), retention });
-        let outcome = script.does(put.clone());
+        let outcome = script.execute(put.clone());
         assert_eq!(outcome, Outcome::Rejected(Rejection::TopicNotFound));
         let mut script = Script::with_queues(1);
         let before = script.state.digest();
-        assert_eq!(script.does(put), Outcome::Done);
+        assert_eq!(script.execute(put), Outcome::Done);
         let script = script.restarted();
         assert_eq!(script.state.topic(&topic()).unwrap().retention(), retention);
         assert_ne!(script.state.digest(), before);

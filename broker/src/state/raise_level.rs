@@ -1,8 +1,10 @@
 //! Applies `RaiseLevel`: the feature level that all replicas support.
 
 use super::State;
-use crate::command::{Outcome, RaiseLevel};
-use crate::kv;
+use crate::{
+    command::{level::RaiseLevel, outcome::Outcome},
+    kv::level,
+};
 
 impl State {
     /// The feature level of the group, see [`crate::command::level`].
@@ -16,7 +18,7 @@ impl State {
         if c.level > self.level {
             self.level = c.level;
             self.subscriptions.set_level(c.level);
-            kv::level::put(&mut self.change.batch, c.level);
+            level::put(&mut self.change.batch, c.level);
         }
         Outcome::Done
     }
@@ -24,8 +26,8 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::Script;
     use super::*;
+    use crate::state::script::Script;
 
     #[test]
     fn a_level_rises_and_is_kept() {

@@ -1,32 +1,36 @@
 //! Applies `Recall`: cancels a delayed message.
 
-use super::timers::Waiting;
-use super::{At, State, limits};
-use crate::command::{Outcome, Recall, RecallOutcome, Rejection};
-use crate::kv;
+use super::{ApplyContext, State, limits, timers::RecallLookup};
+use crate::{
+    command::{
+        outcome::{Outcome, RecallOutcome, Rejection},
+        timers::Recall,
+    },
+    kv::{self, recalled},
+};
 
 /// Expired recall records deleted per recall. More than one, so that they never accumulate.
-const FORGOTTEN_AT_ONCE: usize = 2;
+const PURGED_PER_RECALL: usize = 2;
 
 impl State {
-    pub(super) fn recall(&mut self, at: At, c: &Recall) -> Result<Outcome, kv::Error> {
+    pub(super) fn recall(&mut self, at: ApplyContext, c: &Recall) -> Result<Outcome, kv::Error> {
         let Some(topic) = self.topics.id(&c.topic) else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
-        let known_from = at.stamp.minus(limits::RECALL_KNOWN);
-        for old in kv::recalled::due_before(&*self.kv, known_from, FORGOTTEN_AT_ONCE)? {
-            kv::recalled::delete(&mut self.change.batch, old);
+        let known_from = at.stamp.minus(limits::RECALL_WINDOW);
+        for old in recalled::due_before(&*self.kv, known_from, PURGED_PER_RECALL)? {
+            recalled::delete(&mut self.change.batch, old);
         }
         let timer = c.timer;
         let outcome = match self.timers.recall(&*self.kv, &mut self.change.batch, timer, topic)? {
-            Waiting::Recalled(timer) => {
+            RecallLookup::Recalled(timer) => {
                 self.retained.release(topic, timer.position, timer.len.into());
                 RecallOutcome::Done
             }
-            Waiting::OfAnotherTopic => RecallOutcome::Unknown,
+            RecallLookup::OtherTopic => RecallOutcome::Unknown,
             // An expired record must give the same outcome whether or not it has been deleted yet.
-            Waiting::No if timer.due < known_from => RecallOutcome::Unknown,
-            Waiting::No => match self.timers.recalled(&*self.kv, timer)? {
+            RecallLookup::NotPending if timer.due < known_from => RecallOutcome::Unknown,
+            RecallLookup::NotPending => match self.timers.recalled(&*self.kv, timer)? {
                 Some(of) if of == topic => RecallOutcome::Done,
                 Some(_) => RecallOutcome::Unknown,
                 None if timer.due <= at.stamp && self.timers.was_set(timer.number) => {
@@ -43,10 +47,15 @@ impl State {
 mod tests {
     use proto::{QueueId, QueueOffset, Timestamp};
 
-    use super::super::script::{Script, config, delayed, message, put_topic, topic};
     use super::*;
-    use crate::command::{Command, TimerId};
-    use crate::kv::{Family, Kv as _};
+    use crate::{
+        command::timers::TimerId,
+        kv::{Family, Kv as _},
+        state::{
+            script::{Script, config, delayed, message, put_topic, topic},
+            table::Command,
+        },
+    };
 
     const DAY: u64 = 24 * 60 * 60 * 1000;
 
@@ -79,18 +88,18 @@ mod tests {
     #[test]
     fn what_never_was_is_unknown() {
         let mut script = Script::with_queues(1);
-        script.does(put_topic("others", config(1, 1)));
+        script.execute(put_topic("others", config(1, 1)));
         script.delays(&[delayed(500, message("m"))]);
         assert_eq!(script.recalls(500, 1), RecallOutcome::Unknown, "no such number");
         assert_eq!(script.recalls(501, 0), RecallOutcome::Unknown, "another time");
         let other = "others".parse().unwrap();
         let timer = TimerId { due: Timestamp(500), number: 0 };
         let foreign = Command::Recall(Recall { topic: other, timer });
-        assert_eq!(script.does(foreign), Outcome::Recalled(RecallOutcome::Unknown));
+        assert_eq!(script.execute(foreign), Outcome::Recalled(RecallOutcome::Unknown));
         assert_eq!(script.at(500).fires(9), [500], "none of them did anything");
         let nowhere = Recall { topic: "nowhere".parse().unwrap(), timer };
         let rejected = Outcome::Rejected(Rejection::TopicNotFound);
-        assert_eq!(script.does(Command::Recall(nowhere)), rejected);
+        assert_eq!(script.execute(Command::Recall(nowhere)), rejected);
     }
 
     #[test]
@@ -106,7 +115,7 @@ mod tests {
         // Expired records are deleted from the store.
         let id = TimerId { due: Timestamp(500), number: 0 };
         let kv = script.kv();
-        assert_eq!(kv::recalled::get(&*kv, id).unwrap(), None);
+        assert_eq!(recalled::get(&*kv, id).unwrap(), None);
         assert!(kv.get(Family::State, &[0x19]).unwrap().is_some());
     }
 }

@@ -4,7 +4,7 @@ use commitlog::position::LogId;
 use proto::{QueueId, Topic};
 
 use super::State;
-use crate::kv::{self, restore_point::RestorePoint};
+use crate::kv::restore_point::{self, RestorePoint};
 
 impl State {
     /// Called for each membership entry. Only that of a restore opens a term: an elected leader
@@ -17,7 +17,7 @@ impl State {
             let topic = self.topics.get(id);
             for queue in (0..topic.readable()).map(QueueId) {
                 let point = RestorePoint { end: topic.any_head(queue).max, time: self.stamp };
-                kv::restore_point::put(&mut self.change.batch, (id, queue), point);
+                restore_point::put(&mut self.change.batch, (id, queue), point);
                 self.restore_points.insert((id, queue), point);
             }
         }

@@ -11,29 +11,35 @@
 //! - The floor never decreases, because a new reference points to the log's end or to a message
 //!   that is already referenced.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::QueueEntry;
-use super::digest::Fold;
-use super::topics::Topics;
-use crate::command::TimerId;
-use crate::kv::retained::{Live, Mark};
-use crate::kv::{self, Batch, Kv, TopicId, consume_queue};
+use super::{State, digest::DigestHasher, entries::QueueEntry, topics::Topics};
+use crate::{
+    command::timers::TimerId,
+    kv::{
+        self, Batch, Kv, consume_queue, half,
+        ids::TopicId,
+        retained::{self, LiveRefs, RetentionCounters},
+        timer,
+    },
+};
 
 #[derive(Debug)]
 pub(super) struct Retained {
-    mark: Mark,
-    rows: BTreeMap<(TopicId, LogOffset), Live>,
-    segments: BTreeMap<LogOffset, Live>,
+    mark: RetentionCounters,
+    rows: BTreeMap<(TopicId, LogOffset), LiveRefs>,
+    segments: BTreeMap<LogOffset, LiveRefs>,
     /// Start times of the segments, from the floor's segment on.
     starts: BTreeMap<LogOffset, Timestamp>,
     touched: BTreeSet<(TopicId, LogOffset)>,
     /// The value of `mark` at the last write, which also determines the stored `starts`.
-    written: Mark,
+    written: RetentionCounters,
 }
 
 impl Retained {
@@ -41,8 +47,8 @@ impl Retained {
     /// If `segment` is 0.
     pub(super) fn load(kv: &dyn Kv, topics: &Topics, segment: u64) -> Result<Self, kv::Error> {
         assert!(segment > 0, "a segment has bytes");
-        let found = kv::retained::mark(kv)?.filter(|mark| mark.segment == segment);
-        let empty = Mark { segment, ..Mark::default() };
+        let found = retained::load_counters(kv)?.filter(|mark| mark.segment == segment);
+        let empty = RetentionCounters { segment, ..RetentionCounters::default() };
         let mut all = Self {
             mark: found.unwrap_or(empty),
             rows: BTreeMap::new(),
@@ -55,14 +61,14 @@ impl Retained {
             all.count(kv, topics)?;
             return Ok(all);
         }
-        kv::retained::load(kv, |topic, base, live| {
+        retained::load(kv, |topic, base, live| {
             all.rows.insert((topic, base), live);
             all.sum(base, |sum| {
                 sum.references += live.references;
                 sum.bytes += live.bytes;
             });
         })?;
-        kv::retained::load_starts(kv, |base, stamp| {
+        retained::load_starts(kv, |base, stamp| {
             all.starts.insert(base, stamp);
         })?;
         Ok(all)
@@ -84,13 +90,13 @@ impl Retained {
             }
         }
         let first = TimerId { due: Timestamp(0), number: 0 };
-        kv::timer::scan(kv, first, |_, timer| {
+        timer::scan(kv, first, |_, timer| {
             if topics.find_id(timer.topic).is_some() {
                 self.add(timer.topic, timer.position, 1, timer.len.into());
             }
             ControlFlow::Continue(())
         })?;
-        kv::half::load(kv, |_, half| {
+        half::load(kv, |_, half| {
             self.add(half.topic, half.position, 1, half.len.into());
             Ok(())
         })?;
@@ -123,11 +129,11 @@ impl Retained {
 
     /// Releases one reference of a topic.
     pub(super) fn release(&mut self, topic: TopicId, position: LogOffset, bytes: u64) {
-        self.release_all(topic, position, Live { references: 1, bytes });
+        self.release_all(topic, position, LiveRefs { references: 1, bytes });
     }
 
     /// Releases references of a topic to messages in the segment at `position`.
-    fn release_all(&mut self, topic: TopicId, position: LogOffset, gone: Live) {
+    fn release_all(&mut self, topic: TopicId, position: LogOffset, gone: LiveRefs) {
         let base = self.base(position);
         let row = self.rows.get_mut(&(topic, base)).expect("what is released was counted");
         row.references -= gone.references;
@@ -157,7 +163,7 @@ impl Retained {
         self.touched.retain(|(of, _)| *of != topic);
     }
 
-    fn sum(&mut self, base: LogOffset, change: impl FnOnce(&mut Live)) {
+    fn sum(&mut self, base: LogOffset, change: impl FnOnce(&mut LiveRefs)) {
         let sum = self.segments.entry(base).or_default();
         change(sum);
         if sum.references == 0 {
@@ -183,25 +189,25 @@ impl Retained {
         self.segments.keys().next().copied().unwrap_or(self.mark.end).min(self.mark.end)
     }
 
-    pub(super) fn mark(&self) -> Mark {
+    pub(super) fn mark(&self) -> RetentionCounters {
         self.mark
     }
 
     /// Referenced segments, oldest first.
-    pub(super) fn segments(&self) -> impl Iterator<Item = (LogOffset, Live)> {
+    pub(super) fn segments(&self) -> impl Iterator<Item = (LogOffset, LiveRefs)> {
         self.segments.iter().map(|(base, live)| (*base, *live))
     }
 
     /// Topics with references into a segment.
-    pub(super) fn topics_of(&self, base: LogOffset) -> impl Iterator<Item = (TopicId, Live)> {
+    pub(super) fn topics_of(&self, base: LogOffset) -> impl Iterator<Item = (TopicId, LiveRefs)> {
         let rows = self.rows.iter().filter(move |((_, of), _)| *of == base);
         rows.map(|((topic, _), live)| (*topic, *live))
     }
 
     /// The total references and bytes of a topic.
-    pub(super) fn of_topic(&self, topic: TopicId) -> Live {
+    pub(super) fn of_topic(&self, topic: TopicId) -> LiveRefs {
         let all = (topic, LogOffset(0))..=(topic, LogOffset(u64::MAX));
-        self.rows.range(all).fold(Live::default(), |sum, (_, live)| Live {
+        self.rows.range(all).fold(LiveRefs::default(), |sum, (_, live)| LiveRefs {
             references: sum.references + live.references,
             bytes: sum.bytes + live.bytes,
         })
@@ -216,14 +222,14 @@ impl Retained {
     pub(super) fn write(&mut self, batch: &mut Batch) {
         for (topic, base) in std::mem::take(&mut self.touched) {
             let live = self.rows.get(&(topic, base)).copied().unwrap_or_default();
-            kv::retained::put(batch, topic, base, live);
+            retained::put(batch, topic, base, live);
         }
         let floor = self.floor();
         while let Some((&base, _)) = self.starts.first_key_value()
             && base < floor
         {
             self.starts.remove(&base);
-            kv::retained::delete_start(batch, base);
+            retained::delete_start(batch, base);
         }
         if self.mark == self.written {
             return;
@@ -231,19 +237,19 @@ impl Retained {
         if self.written.segment != self.mark.segment {
             // After a recount, write every row.
             for ((topic, base), live) in &self.rows {
-                kv::retained::put(batch, *topic, *base, *live);
+                retained::put(batch, *topic, *base, *live);
             }
         }
         if let Some(stamp) = self.starts.get(&self.mark.end) {
-            kv::retained::put_start(batch, self.mark.end, *stamp);
+            retained::put_start(batch, self.mark.end, *stamp);
         }
-        kv::retained::put_mark(batch, &self.mark);
+        retained::put_counters(batch, &self.mark);
         self.written = self.mark;
     }
 
     /// Hashes the reference counts. The log's end position is left out of the digest, like the last
     /// index.
-    pub(super) fn fold(&self, fold: Fold) -> Fold {
+    pub(super) fn fold(&self, fold: DigestHasher) -> DigestHasher {
         let fold = fold.word(self.mark.carried);
         self.rows.iter().fold(fold, |fold, ((topic, base), live)| {
             fold.word(topic.0.into()).word(base.0).word(live.references).word(live.bytes)
@@ -251,7 +257,7 @@ impl Retained {
     }
 }
 
-impl super::State {
+impl State {
     /// Releases the references of a queue's entries in `from..to`. Must be called while the queue's
     /// head still covers them.
     pub(super) fn release_entries(
@@ -271,7 +277,7 @@ impl super::State {
             let runs = entries.chunk_by(|a, b| base(a) == base(b));
             let runs = runs.map(|run| {
                 let bytes = run.iter().map(|entry| u64::from(entry.len)).sum();
-                (run[0].position, Live { references: run.len() as u64, bytes })
+                (run[0].position, LiveRefs { references: run.len() as u64, bytes })
             });
             for (position, gone) in runs.collect::<Vec<_>>() {
                 self.retained.release_all(topic, position, gone);

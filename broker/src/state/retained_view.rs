@@ -1,19 +1,22 @@
 //! Read-only queries for retention and relocation.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::ControlFlow;
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::ControlFlow,
+};
 
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use super::State;
-use crate::command::{Reference, TimerId};
-use crate::kv::retained::Live;
-use crate::kv::{self, TopicId};
+use crate::{
+    command::{retention::Reference, timers::TimerId},
+    kv::{self, ids::TopicId, retained::LiveRefs, timer},
+};
 
 /// Statistics on the retained part of the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Kept {
+pub struct RetentionStats {
     /// The position below which nothing is retained.
     pub floor: LogOffset,
     /// The base of the segment in which the last command ended.
@@ -33,7 +36,7 @@ pub struct Kept {
 
 /// A message's location in the log, and one reference to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Lying {
+pub struct MessageLocation {
     pub position: LogOffset,
     pub len: u32,
     pub reference: Reference,
@@ -41,7 +44,7 @@ pub struct Lying {
 
 /// The cursor of a scan over the references into a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Walk {
+pub enum ReferenceCursor {
     /// Half messages after this one.
     Half(u64),
     /// Entries of a queue from an offset on, then those of the queues and topics after it.
@@ -51,8 +54,9 @@ pub enum Walk {
     Done,
 }
 
-impl Walk {
+impl ReferenceCursor {
     pub const BEGIN: Self = Self::Half(0);
+
     const TIMERS: Self = Self::Timer(TimerId { due: Timestamp(0), number: 0 });
 }
 
@@ -66,17 +70,17 @@ impl State {
 
     /// Computes retention statistics. Iterates over every segment.
     #[must_use]
-    pub fn kept(&self) -> Kept {
+    pub fn retention_stats(&self) -> RetentionStats {
         let (floor, mark) = (self.retained.floor(), self.retained.mark());
-        let none = Kept {
+        let none = RetentionStats {
             floor,
             end: mark.end,
             segment: mark.segment,
             since: self.retained.started(floor),
             carried_bytes: mark.carried,
-            ..Kept::default()
+            ..RetentionStats::default()
         };
-        self.retained.segments().fold(none, |kept, (_, live)| Kept {
+        self.retained.segments().fold(none, |kept, (_, live)| RetentionStats {
             segments: kept.segments + 1,
             messages: kept.messages + live.references,
             bytes: kept.bytes + live.bytes,
@@ -85,7 +89,7 @@ impl State {
     }
 
     /// Referenced segments with their reference counts, oldest first.
-    pub fn live_segments(&self) -> impl Iterator<Item = (LogOffset, Live)> {
+    pub fn live_segments(&self) -> impl Iterator<Item = (LogOffset, LiveRefs)> {
         self.retained.segments()
     }
 
@@ -97,7 +101,7 @@ impl State {
 
     /// The references to a topic's messages: queue entries, timers and half messages.
     #[must_use]
-    pub fn kept_of(&self, topic: &Topic) -> Live {
+    pub fn retained_of(&self, topic: &Topic) -> LiveRefs {
         self.topics.id(topic).map(|id| self.retained.of_topic(id)).unwrap_or_default()
     }
 
@@ -178,16 +182,16 @@ impl State {
     /// The next segment must be sparse too, because otherwise the rest of the oldest is about to
     /// expire. `pressed` skips the condition on the next segment.
     #[must_use]
-    pub fn worth_carrying(&self, share: u64, pressed: bool) -> Option<(LogOffset, Live)> {
+    pub fn relocation_candidate(&self, share: u64, pressed: bool) -> Option<(LogOffset, LiveRefs)> {
         let (segment, end) = (self.retained.segment(), self.retained.mark().end);
         let mut segments = self.retained.segments();
         let (base, live) = segments.next()?;
-        let is_little = |live: Live| live.bytes.saturating_mul(share) < segment;
+        let is_sparse = |live: LiveRefs| live.bytes.saturating_mul(share) < segment;
         let next = LogOffset(base.0.saturating_add(segment));
         let after = segments.next().filter(|(after, _)| *after == next).map(|(_, live)| live);
         // The last segment is still growing, and receives the relocated messages.
-        let alone = next < end && after.is_none_or(is_little);
-        (base < end && is_little(live) && (alone || pressed)).then_some((base, live))
+        let alone = next < end && after.is_none_or(is_sparse);
+        (base < end && is_sparse(live) && (alone || pressed)).then_some((base, live))
     }
 
     /// Up to `most` transactions that were parked before `until(topic)`.
@@ -208,20 +212,20 @@ impl State {
     ///
     /// # Errors
     /// The store failed.
-    pub fn lying_in(
+    pub fn references_in(
         &self,
         base: LogOffset,
-        from: Walk,
+        from: ReferenceCursor,
         most: usize,
-    ) -> Result<(Vec<Lying>, Walk), kv::Error> {
+    ) -> Result<(Vec<MessageLocation>, ReferenceCursor), kv::Error> {
         let mut found = Vec::new();
         let next = match from {
-            Walk::Half(after) => self.halves_in(base, after, most, &mut found),
-            Walk::Entry(topic, queue, offset) => {
+            ReferenceCursor::Half(after) => self.halves_in(base, after, most, &mut found),
+            ReferenceCursor::Entry(topic, queue, offset) => {
                 self.entries_in(base, (topic, queue, offset), most, &mut found)?
             }
-            Walk::Timer(from) => self.timers_in(base, from, most, &mut found)?,
-            Walk::Done => Walk::Done,
+            ReferenceCursor::Timer(from) => self.timers_in(base, from, most, &mut found)?,
+            ReferenceCursor::Done => ReferenceCursor::Done,
         };
         Ok((found, next))
     }
@@ -230,27 +234,33 @@ impl State {
         base <= position && position < base + self.retained.segment()
     }
 
-    fn halves_in(&self, base: LogOffset, after: u64, most: usize, found: &mut Vec<Lying>) -> Walk {
+    fn halves_in(
+        &self,
+        base: LogOffset,
+        after: u64,
+        most: usize,
+        found: &mut Vec<MessageLocation>,
+    ) -> ReferenceCursor {
         let mut last = None;
         for (number, half) in self.transactions.after(after).take(most) {
             last = Some(number);
             if self.is_in(base, half.position) {
                 let (position, len) = (half.position, half.len);
-                found.push(Lying { position, len, reference: Reference::Half(number) });
+                found.push(MessageLocation { position, len, reference: Reference::Half(number) });
             }
         }
         match last {
-            Some(last) => Walk::Half(last),
+            Some(last) => ReferenceCursor::Half(last),
             None => self.next_topic(base, TopicId(0)),
         }
     }
 
     /// The cursor of the first topic at or after `from` with references into the segment.
-    fn next_topic(&self, base: LogOffset, from: TopicId) -> Walk {
+    fn next_topic(&self, base: LogOffset, from: TopicId) -> ReferenceCursor {
         let topic = self.retained.topics_of(base).map(|(topic, _)| topic).find(|id| from <= *id);
         match topic {
-            Some(topic) => Walk::Entry(topic, QueueId(0), QueueOffset(0)),
-            None => Walk::TIMERS,
+            Some(topic) => ReferenceCursor::Entry(topic, QueueId(0), QueueOffset(0)),
+            None => ReferenceCursor::TIMERS,
         }
     }
 
@@ -259,13 +269,16 @@ impl State {
         base: LogOffset,
         (id, queue, offset): (TopicId, QueueId, QueueOffset),
         most: usize,
-        found: &mut Vec<Lying>,
-    ) -> Result<Walk, kv::Error> {
+        found: &mut Vec<MessageLocation>,
+    ) -> Result<ReferenceCursor, kv::Error> {
         let after = |id: TopicId| self.next_topic(base, TopicId(id.0.saturating_add(1)));
         let Some(topic) = self.topics.find_id(id) else { return Ok(after(id)) };
         let Some(head) = topic.head(queue) else {
             let next = topic.queues_from(queue).next();
-            return Ok(next.map_or_else(|| after(id), |next| Walk::Entry(id, next, QueueOffset(0))));
+            return Ok(next.map_or_else(
+                || after(id),
+                |next| ReferenceCursor::Entry(id, next, QueueOffset(0)),
+            ));
         };
         let offset = offset.max(head.min);
         let entries = self.entries(id, queue, offset, most)?;
@@ -274,12 +287,12 @@ impl State {
             if self.is_in(base, entry.position) {
                 let reference =
                     Reference::Entry { topic: topic.name().clone(), queue, offset: entry.offset };
-                found.push(Lying { position: entry.position, len: entry.len, reference });
+                found.push(MessageLocation { position: entry.position, len: entry.len, reference });
             }
         }
         Ok(match next < head.max {
-            true => Walk::Entry(id, queue, next),
-            false => Walk::Entry(id, QueueId(queue.0 + 1), QueueOffset(0)),
+            true => ReferenceCursor::Entry(id, queue, next),
+            false => ReferenceCursor::Entry(id, QueueId(queue.0 + 1), QueueOffset(0)),
         })
     }
 
@@ -288,19 +301,19 @@ impl State {
         base: LogOffset,
         from: TimerId,
         most: usize,
-        found: &mut Vec<Lying>,
-    ) -> Result<Walk, kv::Error> {
-        let (mut left, mut next) = (most, Walk::Done);
-        kv::timer::scan(&*self.kv, from, |id, timer| {
+        found: &mut Vec<MessageLocation>,
+    ) -> Result<ReferenceCursor, kv::Error> {
+        let (mut left, mut next) = (most, ReferenceCursor::Done);
+        timer::scan(&*self.kv, from, |id, timer| {
             if left == 0 {
-                next = Walk::Timer(id);
+                next = ReferenceCursor::Timer(id);
                 return ControlFlow::Break(());
             }
             left -= 1;
             let wanted = self.topics.find_id(timer.topic).is_some();
             if wanted && self.is_in(base, timer.position) {
                 let (position, len) = (timer.position, timer.len);
-                found.push(Lying { position, len, reference: Reference::Timer(id) });
+                found.push(MessageLocation { position, len, reference: Reference::Timer(id) });
             }
             ControlFlow::Continue(())
         })?;
@@ -310,8 +323,8 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::{Script, delayed, message, topic};
     use super::*;
+    use crate::state::script::{Script, delayed, message, topic};
 
     #[test]
     fn the_oldest_go_first_whatever_their_queue() {
@@ -338,17 +351,21 @@ mod tests {
     fn little_is_carried_when_the_next_segment_has_little_too() {
         let mut script = Script::with_queues(1);
         script.appends(0, &[message("first")]);
-        let worth = |script: &Script, pressed| script.state.worth_carrying(5, pressed);
+        let worth = |script: &Script, pressed| script.state.relocation_candidate(5, pressed);
         assert_eq!(worth(&script, true), None, "it still grows");
         script.appends(0, &[message("second")]);
-        let live = Live { references: 1, bytes: 5 };
+        let live = LiveRefs { references: 1, bytes: 5 };
         assert_eq!(worth(&script, false), None, "the next one still grows");
         assert_eq!(worth(&script, true), Some((LogOffset(1000), live)));
         script.appends(0, &[message("third")]);
         assert_eq!(worth(&script, false), Some((LogOffset(1000), live)));
-        assert_eq!(script.state.worth_carrying(200, true), None, "it is a 200th");
-        assert_eq!(script.state.worth_carrying(190, false), None, "six are more than a 190th");
-        assert!(script.state.worth_carrying(190, true).is_some());
+        assert_eq!(script.state.relocation_candidate(200, true), None, "it is a 200th");
+        assert_eq!(
+            script.state.relocation_candidate(190, false),
+            None,
+            "six are more than a 190th"
+        );
+        assert!(script.state.relocation_candidate(190, true).is_some());
     }
 
     #[test]
@@ -362,9 +379,9 @@ mod tests {
         let state = &script.state;
         for (base, live) in state.live_segments() {
             for most in [1, 2, 99] {
-                let (mut all, mut walk, mut steps) = (vec![], Walk::BEGIN, 0);
-                while walk != Walk::Done {
-                    let (found, next) = state.lying_in(base, walk, most).unwrap();
+                let (mut all, mut walk, mut steps) = (vec![], ReferenceCursor::BEGIN, 0);
+                while walk != ReferenceCursor::Done {
+                    let (found, next) = state.references_in(base, walk, most).unwrap();
                     all.extend(found);
                     assert!(walk < next, "{walk:?} {next:?}");
                     walk = next;
@@ -375,9 +392,9 @@ mod tests {
                 assert_eq!(all.iter().map(|l| u64::from(l.len)).sum::<u64>(), live.bytes);
             }
         }
-        let kept = state.kept();
+        let kept = state.retention_stats();
         assert_eq!((kept.floor, kept.end), (LogOffset(1000), LogOffset(4000)));
         assert_eq!((kept.segments, kept.messages, kept.bytes), (4, 6, 13));
-        assert_eq!(state.kept_of(&topic()).references, 6);
+        assert_eq!(state.retained_of(&topic()).references, 6);
     }
 }

@@ -2,9 +2,14 @@
 
 use proto::QueueId;
 
-use super::{State, TopicState};
-use crate::command::{DeleteTopic, Outcome, Rejection, RetireTopic};
-use crate::kv::TopicId;
+use super::{State, topics::TopicState};
+use crate::{
+    command::{
+        administration::{DeleteTopic, RetireTopic},
+        outcome::{Outcome, Rejection},
+    },
+    kv::ids::TopicId,
+};
 
 impl State {
     pub(super) fn retire_topic(&mut self, c: RetireTopic) -> Outcome {
@@ -33,9 +38,14 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::{Script, config, delayed, handle, message, put_topic, topic};
     use super::*;
-    use crate::command::{AppendDelayed, Command, Fire};
+    use crate::{
+        command::timers::{AppendDelayed, Fire},
+        state::{
+            script::{Script, config, delayed, handle, message, put_topic, topic},
+            table::Command,
+        },
+    };
 
     fn retire() -> Command {
         Command::RetireTopic(RetireTopic { topic: topic() })
@@ -48,33 +58,33 @@ mod tests {
     #[test]
     fn a_topic_leaves_when_it_is_closed_and_consumed() {
         let mut script = Script::with_messages(2);
-        assert_eq!(script.does(retire()), Outcome::Rejected(Rejection::TopicOpen));
-        script.does(put_topic("orders", config(0, 2)));
-        assert_eq!(script.does(retire()), not_drained(2, 0));
+        assert_eq!(script.execute(retire()), Outcome::Rejected(Rejection::TopicOpen));
+        script.execute(put_topic("orders", config(0, 2)));
+        assert_eq!(script.execute(retire()), not_drained(2, 0));
         let refused = Outcome::Rejected(Rejection::QueueNotFound { queues: 0 });
         assert_eq!(script.appends(0, &[message("late")]), refused);
         let mut script = script.restarted();
         let held = script.pops_range(0..2);
         script.acks(&[handle(&held[0])]);
-        assert_eq!(script.does(retire()), not_drained(2, 0), "one is in flight");
+        assert_eq!(script.execute(retire()), not_drained(2, 0), "one is in flight");
         script.acks(&[handle(&held[1])]);
-        assert_eq!(script.does(retire()), Outcome::Done);
+        assert_eq!(script.execute(retire()), Outcome::Done);
         assert!(script.state.topic(&topic()).is_none());
-        assert_eq!(script.does(retire()), Outcome::Rejected(Rejection::TopicNotFound));
+        assert_eq!(script.execute(retire()), Outcome::Rejected(Rejection::TopicNotFound));
     }
 
     #[test]
     fn what_was_accepted_before_it_was_closed_still_comes() {
         let mut script = Script::with_queues(3);
-        script.does(delayed_append(2, 50));
-        script.does(put_topic("orders", config(0, 2)));
-        assert_eq!(script.does(retire()), not_drained(0, 1));
-        script.at(50).does(Command::Fire(Fire { most: 9 }));
+        script.execute(delayed_append(2, 50));
+        script.execute(put_topic("orders", config(0, 2)));
+        assert_eq!(script.execute(retire()), not_drained(0, 1));
+        script.at(50).execute(Command::Fire(Fire { most: 9 }));
         let mut script = script.restarted();
-        assert_eq!(script.does(retire()), not_drained(1, 0), "it is in the first queue");
+        assert_eq!(script.execute(retire()), not_drained(1, 0), "it is in the first queue");
         let held = script.pops_range(0..1);
         script.acks(&[handle(&held[0])]);
-        assert_eq!(script.does(retire()), Outcome::Done);
+        assert_eq!(script.execute(retire()), Outcome::Done);
     }
 
     fn delayed_append(queue: u32, due: u64) -> Command {

@@ -10,17 +10,24 @@ use commitlog::position::{LogId, LogOffset};
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 use raft::{Entry, Payload};
 
-use super::State;
-use crate::command::{
-    Accepted, Ack, AckOutcome, Added, Append, AppendDelayed, AppendHalf, ChangeInvisible,
-    CheckTransactions, Command, CommitOffset, DelayedMessage, Effect, EndTransaction, Fire,
-    Granted, Handle, NewMessage, Orphan, Outcome, Pick, Pop, PutTopic, Recall, RecallOutcome,
-    Release, Renew, ResetOffsets, ResetTo, Resolver, TimerId, TopicConfig, Verdict,
+use super::{
+    State,
+    table::{Added, Command},
 };
-use crate::kv::Memory;
+use crate::{
+    command::{
+        Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, PutTopic, Release, Renew,
+        TopicConfig,
+        offsets::{CommitOffset, ResetOffsets, ResetTo},
+        outcome::{AckOutcome, Effect, Granted, Outcome, RecallOutcome, ScheduleResult},
+        timers::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
+        transactions::{AppendHalf, CheckTransactions, EndTransaction, Orphan, Resolver, Verdict},
+    },
+    kv::memory::Memory,
+};
 
 /// The distance between entries, so that each has its own segment.
-pub(super) const SEGMENT: u64 = 1000;
+const SEGMENT: u64 = 1000;
 
 pub(super) struct Script {
     pub(super) state: State,
@@ -60,8 +67,8 @@ pub(super) fn delayed(due: u64, message: NewMessage) -> DelayedMessage {
 }
 
 /// The result for a message that has just been given a timer.
-pub(super) fn waits(due: u64, number: u64) -> Accepted {
-    Accepted::Waits { timer: TimerId { due: Timestamp(due), number }, repeated: false }
+pub(super) fn waits(due: u64, number: u64) -> ScheduleResult {
+    ScheduleResult::Waits { timer: TimerId { due: Timestamp(due), number }, repeated: false }
 }
 
 pub(super) fn handle(granted: &Granted) -> Handle {
@@ -131,7 +138,7 @@ impl Script {
     /// A broker group with the default topic.
     pub(super) fn with_queues(queues: u32) -> Self {
         let mut script = Self::new();
-        script.does(put_topic("orders", config(queues, 1)));
+        script.execute(put_topic("orders", config(queues, 1)));
         script
     }
 
@@ -159,16 +166,16 @@ impl Script {
     }
 
     /// Applies one command in an entry of its own; the entry's commands start at 1000 * index.
-    pub(super) fn does(&mut self, command: Command) -> Outcome {
-        self.does_all(vec![command]).remove(0)
+    pub(super) fn execute(&mut self, command: Command) -> Outcome {
+        self.execute_all(vec![command]).remove(0)
     }
 
     /// Applies several commands in one entry.
-    pub(super) fn does_all(&mut self, commands: Vec<Command>) -> Vec<Outcome> {
+    pub(super) fn execute_all(&mut self, commands: Vec<Command>) -> Vec<Outcome> {
         self.applies(commands.into_iter().map(|command| command.encode()))
     }
 
-    pub(super) fn does_added(&mut self, command: &Added) -> Outcome {
+    pub(super) fn execute_added(&mut self, command: &Added) -> Outcome {
         self.applies([command.encode()]).remove(0)
     }
 
@@ -191,7 +198,7 @@ impl Script {
     }
 
     pub(super) fn appends(&mut self, queue: u32, messages: &[NewMessage]) -> Outcome {
-        self.does(append(queue, messages))
+        self.execute(append(queue, messages))
     }
 
     pub(super) fn kv(&self) -> Arc<Memory> {
@@ -201,10 +208,10 @@ impl Script {
     /// Appends delayed messages for the first queue.
     pub(super) fn delays(&mut self, messages: &[DelayedMessage]) -> Outcome {
         let (topic, queue, messages) = (topic(), QueueId(0), messages.to_vec());
-        self.does(Command::AppendDelayed(AppendDelayed { topic, queue, messages }))
+        self.execute(Command::AppendDelayed(AppendDelayed { topic, queue, messages }))
     }
 
-    pub(super) fn delayed(&mut self, messages: &[DelayedMessage]) -> Vec<Accepted> {
+    pub(super) fn delayed(&mut self, messages: &[DelayedMessage]) -> Vec<ScheduleResult> {
         match self.delays(messages) {
             Outcome::Delayed { messages, .. } => messages,
             other => panic!("{other:?}"),
@@ -213,7 +220,7 @@ impl Script {
 
     /// Fires timers, and returns their due times.
     pub(super) fn fires(&mut self, most: u32) -> Vec<u64> {
-        match self.does(Command::Fire(Fire { most })) {
+        match self.execute(Command::Fire(Fire { most })) {
             Outcome::Fired { due, stamp, dropped } => {
                 assert_eq!((stamp, dropped), (self.now(), 0));
                 due.iter().map(|due| due.0).collect()
@@ -224,14 +231,14 @@ impl Script {
 
     pub(super) fn recalls(&mut self, due: u64, number: u64) -> RecallOutcome {
         let timer = TimerId { due: Timestamp(due), number };
-        match self.does(Command::Recall(Recall { topic: topic(), timer })) {
+        match self.execute(Command::Recall(Recall { topic: topic(), timer })) {
             Outcome::Recalled(outcome) => outcome,
             other => panic!("{other:?}"),
         }
     }
 
     pub(super) fn pops(&mut self, pop: Pop) -> Vec<Granted> {
-        match self.does(Command::Pop(pop)) {
+        match self.execute(Command::Pop(pop)) {
             Outcome::Popped { granted } => granted,
             other => panic!("{other:?}"),
         }
@@ -244,7 +251,7 @@ impl Script {
     }
 
     pub(super) fn acks(&mut self, handles: &[Handle]) -> Vec<AckOutcome> {
-        match self.does(ack(handles)) {
+        match self.execute(ack(handles)) {
             Outcome::Acked(outcomes) => outcomes,
             other => panic!("{other:?}"),
         }
@@ -252,17 +259,22 @@ impl Script {
 
     pub(super) fn changes_invisible(&mut self, handle: Handle, invisible_ms: u64) -> Outcome {
         let (group, topic) = (group(), topic());
-        self.does(Command::ChangeInvisible(ChangeInvisible { group, topic, handle, invisible_ms }))
+        self.execute(Command::ChangeInvisible(ChangeInvisible {
+            group,
+            topic,
+            handle,
+            invisible_ms,
+        }))
     }
 
     pub(super) fn releases(&mut self, client: &str, after_ms: u64) -> Outcome {
         let (client, group) = (client.parse().unwrap(), group());
-        self.does(Command::Release(Release { client, group, after_ms }))
+        self.execute(Command::Release(Release { client, group, after_ms }))
     }
 
     /// Stores a half message as the worker, and returns its transaction number.
     pub(super) fn appends_half(&mut self, message: NewMessage) -> u64 {
-        match self.does(Command::AppendHalf(half(message))) {
+        match self.execute(Command::AppendHalf(half(message))) {
             Outcome::HalfAppended { transaction, repeated: false, .. } => transaction,
             other => panic!("{other:?}"),
         }
@@ -271,14 +283,14 @@ impl Script {
     /// Ends a transaction as its producer.
     pub(super) fn ends(&mut self, transaction: u64, verdict: Verdict) -> Outcome {
         let by = Resolver::Producer;
-        self.does(Command::EndTransaction(EndTransaction { transaction, verdict, by }))
+        self.execute(Command::EndTransaction(EndTransaction { transaction, verdict, by }))
     }
 
     /// Records a check of one transaction. The next one is due 30 s later.
     pub(super) fn checks(&mut self, transaction: u64, checks: u32) -> u32 {
         let orphans = vec![Orphan { transaction, checks }];
         let check = CheckTransactions { next_ms: 30_000, orphans };
-        match self.does(Command::CheckTransactions(check)) {
+        match self.execute(Command::CheckTransactions(check)) {
             Outcome::TransactionsChecked { count } => count,
             other => panic!("{other:?}"),
         }

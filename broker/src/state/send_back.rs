@@ -5,17 +5,31 @@ use std::time::Duration;
 
 use proto::{QueueId, QueueOffset, Topic, remoting};
 
-use super::append_delayed::DELAYED;
-use super::digest::Fold;
-use super::{At, QueueEntry, State, limits};
-use crate::command::{Effect, Outcome, Rejection, Retry, SendBack, dead_letter_topic};
-use crate::kv::dead_letter::{Origin, Place};
-use crate::kv::dedupe::Seen;
-use crate::kv::timer::Timer;
-use crate::kv::{self, TopicId};
+use super::{
+    ApplyContext, State, append_delayed::DELAYED, digest::DigestHasher, entries::QueueEntry, limits,
+};
+use crate::{
+    command::{
+        classic::{Retry, SendBack},
+        ordered::dead_letter_topic,
+        outcome::{Effect, Outcome, Rejection},
+    },
+    kv::{
+        self,
+        dead_letter::{EntryKey, Origin},
+        dedupe::DedupEntry,
+        ids::TopicId,
+        retry,
+        timer::Timer,
+    },
+};
 
 impl State {
-    pub(super) fn send_back(&mut self, at: At, c: SendBack) -> Result<Outcome, kv::Error> {
+    pub(super) fn send_back(
+        &mut self,
+        at: ApplyContext,
+        c: SendBack,
+    ) -> Result<Outcome, kv::Error> {
         let retries = remoting::retry_topic(&c.group);
         // A retried request may have the other destination, if the group's limit changed in
         // between.
@@ -26,25 +40,25 @@ impl State {
         if is_repeat {
             return Ok(Outcome::Done);
         }
-        let entry = match self.holding(&c.topic, c.queue, c.offset) {
+        let entry = match self.check_retained(&c.topic, c.queue, c.offset) {
             Ok(topic) => self.entries_at(topic, c.queue, &[c.offset])?[0],
             Err(rejection) => return Ok(Outcome::Rejected(rejection)),
         };
         let dedupe = c.dedupe;
         let placed = match c.delay_ms {
             Some(ms) => self.schedule_retry(at, &retries, &entry, Duration::from_millis(ms), c),
-            None => self.give_up_retry(at, &retries, &entry, c),
+            None => self.dead_letter_retry(at, &retries, &entry, c),
         };
         Ok(placed.map_or_else(Outcome::Rejected, |(topic, queue, offset)| {
             if let Some(id) = dedupe {
-                self.dedupe.remember(Seen { id, topic, queue, offset }, at.stamp);
+                self.dedupe.remember(DedupEntry { id, topic, queue, offset }, at.stamp);
             }
             Outcome::Done
         }))
     }
 
     /// The id of the topic, if it holds this entry.
-    fn holding(
+    fn check_retained(
         &self,
         topic: &Topic,
         queue: QueueId,
@@ -60,12 +74,12 @@ impl State {
     /// Returns the timer's location in the form that dedup entries use.
     fn schedule_retry(
         &mut self,
-        at: At,
+        at: ApplyContext,
         retries: &Topic,
         entry: &QueueEntry,
         delay: Duration,
         c: SendBack,
-    ) -> Result<Place, Rejection> {
+    ) -> Result<EntryKey, Rejection> {
         let (topic, _) = self.writable(retries, SendBack::QUEUE)?;
         if self.timers.total() >= limits::TIMERS {
             return Err(Rejection::TooManyTimers { max: limits::TIMERS });
@@ -87,13 +101,13 @@ impl State {
     }
 
     /// Dead-letters the message. A redrive puts it into the retry topic.
-    fn give_up_retry(
+    fn dead_letter_retry(
         &mut self,
-        at: At,
+        at: ApplyContext,
         retries: &Topic,
         entry: &QueueEntry,
         c: SendBack,
-    ) -> Result<Place, Rejection> {
+    ) -> Result<EntryKey, Rejection> {
         let topic = self.topics.id(retries).ok_or(Rejection::TopicNotFound)?;
         let attempts = c.retry.reconsume_times;
         let origin = Origin { topic, queue: SendBack::QUEUE, offset: QueueOffset(0), attempts };
@@ -104,28 +118,28 @@ impl State {
     }
 
     /// Stores the retry record of the entry that was just added at `place`.
-    pub(super) fn put_retry(&mut self, place: Place, retry: Retry) {
+    pub(super) fn put_retry(&mut self, place: EntryKey, retry: Retry) {
         let head = self.topics.get_mut(place.0).head_mut(place.1).expect("it has the entry");
-        head.digest = Fold(head.digest).retry(&retry).0;
-        kv::retry::put(&mut self.change.batch, place, &retry);
+        head.digest = DigestHasher(head.digest).retry(&retry).0;
+        retry::put(&mut self.change.batch, place, &retry);
         self.change.retries.insert(place, retry);
     }
 
     /// Copies the retry record at `from`, if any, to the entry that was just added at `to`.
-    pub(super) fn copy_retry(&mut self, from: Place, to: Place) -> Result<(), kv::Error> {
+    pub(super) fn copy_retry(&mut self, from: EntryKey, to: EntryKey) -> Result<(), kv::Error> {
         if let Some(retry) = self.retry_at(from)? {
             self.put_retry(to, retry);
         }
         Ok(())
     }
 
-    fn retry_at(&self, place: Place) -> Result<Option<Retry>, kv::Error> {
+    fn retry_at(&self, place: EntryKey) -> Result<Option<Retry>, kv::Error> {
         if !Retry::may_be_in(self.topics.get(place.0).name()) {
             return Ok(None);
         }
         match self.change.retries.get(&place) {
             Some(retry) => Ok(Some(retry.clone())),
-            None => kv::retry::get(&*self.kv, place),
+            None => retry::get(&*self.kv, place),
         }
     }
 
@@ -139,14 +153,14 @@ impl State {
         queue: QueueId,
         offset: QueueOffset,
     ) -> Result<Result<Option<Retry>, Rejection>, kv::Error> {
-        match self.holding(topic, queue, offset) {
+        match self.check_retained(topic, queue, offset) {
             Ok(topic) => self.retry_at((topic, queue, offset)).map(Ok),
             Err(rejection) => Ok(Err(rejection)),
         }
     }
 }
 
-impl Fold {
+impl DigestHasher {
     #[must_use]
     pub(super) fn retry(self, retry: &Retry) -> Self {
         self.word(retry.reconsume_times.into()).bytes(retry.origin_id.as_str().as_bytes())

@@ -8,19 +8,32 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::{At, State};
-use crate::command::codec::{DecodeError, Encoding, Input};
-use crate::command::level::LEVEL;
-use crate::command::{
-    Ack, AddSubscriptions, Append, AppendDeadLetter, AppendDelayed, AppendHalf, Carry,
-    ChangeInvisible, CheckTransactions, CloseQueues, CommitOffset, DeadLetter, DeadLetterExpired,
-    DeleteGroup, DeleteTopic, EndTransaction, Expire, ExpireTransactions, Fire, FollowReset,
-    GiveBack, LiteCommand, Mark, Outcome, ParkTransactions, Pop, PopFifo, PutGroup, PutLiveSetting,
-    PutQueues, PutQuota, PutRetention, PutSetting, PutTopic, PutUser, QueueLocks, RaiseLevel,
-    Recall, Redrive, RedriveToGroup, Release, RemoveDrainedTopic, Renew, ResetOffsets, RetireTopic,
-    SendBack, SwitchGroup,
+use super::{ApplyContext, State};
+use crate::{
+    command::{
+        Ack, Append, ChangeInvisible, Pop, PutGroup, PutTopic, Release, Renew,
+        administration::{
+            CloseQueues, DeleteGroup, DeleteTopic, Expire, PutQuota, PutRetention, RetireTopic,
+            SwitchGroup,
+        },
+        classic::{AppendDeadLetter, QueueLocks, SendBack},
+        codec::{DecodeError, Encoding, Input},
+        level::{LEVEL, RaiseLevel},
+        lite::LiteCommand,
+        mark::Mark,
+        offsets::{CommitOffset, FollowReset, ResetOffsets},
+        ordered::{DeadLetter, DeadLetterExpired, PopFifo, Redrive, RedriveToGroup},
+        outcome::Outcome,
+        queues::{AddSubscriptions, PutQueues, RemoveDrainedTopic},
+        requeue::Requeue,
+        retention::{ExpireTransactions, Relocate},
+        setting::{PutLiveSetting, PutSetting},
+        timers::{AppendDelayed, Fire, Recall},
+        transactions::{AppendHalf, CheckTransactions, EndTransaction, ParkTransactions},
+        users::PutUser,
+    },
+    kv,
 };
-use crate::kv;
 
 /// Defines an enum of commands with its codec and its dispatch.
 macro_rules! commands {
@@ -73,7 +86,7 @@ macro_rules! commands {
                 }
             }
 
-            fn apply(self, $state: &mut State, $at: At) -> Result<Outcome, kv::Error> {
+            fn apply(self, $state: &mut State, $at: ApplyContext) -> Result<Outcome, kv::Error> {
                 Ok(match self {
                     $(Self::$variant($command) => $apply,)*
                 })
@@ -117,9 +130,9 @@ commands! {
         PutRetention(PutRetention): tag 64, level 1 => state.put_retention(&c);
         Expire(Expire): tag 65, level 1 => state.expire(at, &c)?;
         CloseQueues(CloseQueues): tag 66, level 1 => state.close_queues(c)?;
-        Carry(Carry): tag 75, level 1 => state.carry(at, &c)?;
+        Carry(Relocate): tag 75, level 1 => state.relocate(at, &c)?;
         ExpireTransactions(ExpireTransactions): tag 76, level 1 => state.expire_transactions(&c);
-        GiveBack(GiveBack): tag 80, level 1 => state.give_back(at, &c);
+        GiveBack(Requeue): tag 80, level 1 => state.requeue(at, &c);
         PutSetting(PutSetting): tag 85, level 1 => state.put_setting(c);
         RetireTopic(RetireTopic): tag 86, level 1 => state.retire_topic(c);
         Mark(Mark): tag 90, level 1 => state.mark(at, c);
@@ -237,7 +250,7 @@ impl Logged {
         }
     }
 
-    pub(super) fn apply(self, state: &mut State, at: At) -> Result<Outcome, kv::Error> {
+    pub(super) fn apply(self, state: &mut State, at: ApplyContext) -> Result<Outcome, kv::Error> {
         match self {
             Self::Released(command) => command.apply(state, at),
             Self::Added(command) => command.apply(state, at),
@@ -250,7 +263,10 @@ mod tests {
     use proto::{Timestamp, v2};
 
     use super::*;
-    use crate::command::{QueueCounts, Subscribe, TopicConfig};
+    use crate::command::{
+        TopicConfig,
+        queues::{QueueCounts, Subscribe},
+    };
 
     #[test]
     fn golden() {

@@ -8,12 +8,11 @@ use std::collections::{HashMap, VecDeque};
 use commitlog::position::LogOffset;
 use proto::QueueId;
 
-use crate::kv::TopicId;
-use crate::kv::consume_queue::Entry;
+use crate::kv::{consume_queue::Entry, ids::TopicId};
 
 /// Entries cached after they are written to the store: 1 MiB, or several times that if each is in a
 /// different queue.
-const KEPT: usize = 32_768;
+const MAX_ENTRIES: usize = 32_768;
 
 #[derive(Debug, Default)]
 pub(super) struct Tails {
@@ -40,7 +39,7 @@ impl Tails {
     }
 
     /// Sets the position of the entry that `after` entries follow, if it is cached.
-    pub(super) fn carry(
+    pub(super) fn relocate(
         &mut self,
         topic: TopicId,
         queue: QueueId,
@@ -56,11 +55,11 @@ impl Tails {
 
     /// Evicts the oldest entries beyond the limit. All entries must be in the store.
     pub(super) fn shrink(&mut self) {
-        while self.len > KEPT {
+        while self.len > MAX_ENTRIES {
             let (topic, queue, count) = self.order.pop_front().expect("entries have an order");
             let tail = self.queues.get_mut(&(topic, queue)).expect("its entries are here");
             // A long run is evicted only partly.
-            let gone = count.min(self.len - KEPT);
+            let gone = count.min(self.len - MAX_ENTRIES);
             tail.drain(..gone);
             self.len -= gone;
             if tail.is_empty() {
@@ -75,7 +74,6 @@ impl Tails {
 
 #[cfg(test)]
 mod tests {
-    use commitlog::position::LogOffset;
     use proto::Timestamp;
 
     use super::*;
@@ -89,18 +87,18 @@ mod tests {
         let mut tails = Tails::default();
         let (topic, busy, quiet) = (TopicId(0), QueueId(0), QueueId(1));
         tails.push(topic, quiet, entry(0));
-        (0..KEPT + 10).for_each(|n| tails.push(topic, busy, entry(n)));
+        (0..MAX_ENTRIES + 10).for_each(|n| tails.push(topic, busy, entry(n)));
         tails.shrink();
         assert!(tails.of(topic, quiet).is_none());
         let kept = tails.of(topic, busy).unwrap();
         assert_eq!(
             (kept.len(), kept.front(), kept.back()),
-            (KEPT, Some(&entry(10)), Some(&entry(KEPT + 9)))
+            (MAX_ENTRIES, Some(&entry(10)), Some(&entry(MAX_ENTRIES + 9)))
         );
 
         tails.push(topic, quiet, entry(1));
         tails.shrink();
         assert_eq!(tails.of(topic, quiet).unwrap().front(), Some(&entry(1)));
-        assert_eq!(tails.of(topic, busy).unwrap().len(), KEPT - 1);
+        assert_eq!(tails.of(topic, busy).unwrap().len(), MAX_ENTRIES - 1);
     }
 }

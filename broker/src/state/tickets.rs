@@ -1,10 +1,12 @@
 //! Tickets, by which classic clients identify queue entries.
 
-use proto::remoting::{EntryTicket, Ticket};
-use proto::{Queue, QueueId, QueueOffset, Topic};
+use proto::{
+    Queue, QueueId, QueueOffset, Topic,
+    remoting::{EntryTicket, Ticket},
+};
 
 use super::State;
-use crate::kv::TopicId;
+use crate::kv::ids::TopicId;
 
 impl State {
     /// Returns a function that creates tickets for a queue's entries. Tickets of a deleted topic

@@ -3,25 +3,32 @@
 //! The in-memory subset depends on batching and restarts, but never affects outcomes, because every
 //! lookup falls back to the store.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 
-use commitlog::Bug;
-use commitlog::position::LogOffset;
+use commitlog::{Bug, position::LogOffset};
 use proto::Timestamp;
 
-use super::digest::Fold;
-use crate::command::TimerId;
-use crate::kv::timer::Timer;
-use crate::kv::timer_counts::Counters;
-use crate::kv::{self, Batch, Kv, TopicId};
+use super::digest::DigestHasher;
+use crate::{
+    command::timers::TimerId,
+    kv::{
+        self, Batch, Kv,
+        ids::TopicId,
+        recalled,
+        timer::{self, Timer},
+        timer_counts::{self, Counters},
+    },
+};
 
 /// Maximum timers in memory: 8 MiB, at about 120 bytes each. One call of `apply` may exceed it by
 /// the timers that it adds.
 const NEAR_MAX: usize = 65_536;
 /// Timers left in memory after an eviction, and loaded when none is left. Enough for several
 /// seconds of firing at the peak rate.
-const NEAR_KEPT: usize = 32_768;
+const NEAR_TARGET: usize = 32_768;
 
 #[derive(Debug)]
 pub(super) struct Timers {
@@ -43,13 +50,13 @@ pub(super) struct Timers {
 
 /// The result of looking up a timer to recall.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Waiting {
+pub(super) enum RecallLookup {
     /// The timer was pending, and is now removed.
     Recalled(Timer),
     /// The timer is pending, but belongs to another topic.
-    OfAnotherTopic,
+    OtherTopic,
     /// No such timer is pending.
-    No,
+    NotPending,
 }
 
 impl Timers {
@@ -59,12 +66,12 @@ impl Timers {
             horizon: Some(TimerId { due: Timestamp(0), number: 0 }),
             unwritten: BTreeMap::new(),
             recalled: BTreeMap::new(),
-            counters: kv::timer_counts::load(kv)?,
+            counters: timer_counts::load(kv)?,
             pending: BTreeMap::new(),
             total: 0,
             touched: BTreeSet::new(),
         };
-        kv::timer_counts::load_pending(kv, |topic, pending| {
+        timer_counts::load_pending(kv, |topic, pending| {
             all.pending.insert(topic, pending);
             all.total += pending;
         })?;
@@ -96,7 +103,7 @@ impl Timers {
         let id = TimerId { due, number: self.counters.next };
         self.counters.next += 1;
         self.counters.digest = self.counters.digest.wrapping_add(digest(id, &timer));
-        kv::timer::put(batch, id, &timer);
+        timer::put(batch, id, &timer);
         *self.pending.entry(timer.topic).or_default() += 1;
         self.total += 1;
         self.touched.insert(timer.topic);
@@ -119,7 +126,7 @@ impl Timers {
         match self.near.first_entry() {
             Some(first) if first.key().due <= now => {
                 let (id, timer) = first.remove_entry();
-                self.gone(batch, id, &timer);
+                self.on_removed(batch, id, &timer);
                 Ok(Some((id, timer)))
             }
             Some(_) | None => Ok(None),
@@ -133,18 +140,18 @@ impl Timers {
         batch: &mut Batch,
         id: TimerId,
         topic: TopicId,
-    ) -> Result<Waiting, kv::Error> {
+    ) -> Result<RecallLookup, kv::Error> {
         let timer = match self.find(kv, id)? {
-            None => return Ok(Waiting::No),
-            Some(timer) if timer.topic != topic => return Ok(Waiting::OfAnotherTopic),
+            None => return Ok(RecallLookup::NotPending),
+            Some(timer) if timer.topic != topic => return Ok(RecallLookup::OtherTopic),
             Some(timer) => timer,
         };
         if self.near.remove(&id).is_none() {
             self.unwritten.insert(id, None);
         }
-        self.gone(batch, id, &timer);
+        self.on_removed(batch, id, &timer);
         self.remember(batch, id, topic);
-        Ok(Waiting::Recalled(timer))
+        Ok(RecallLookup::Recalled(timer))
     }
 
     /// The timer, if it is pending.
@@ -152,13 +159,13 @@ impl Timers {
         Ok(match (self.is_near(id), self.unwritten.get(&id)) {
             (true, _) => self.near.get(&id).cloned(),
             (false, Some(unwritten)) => unwritten.clone(),
-            (false, None) => kv::timer::get(kv, id)?,
+            (false, None) => timer::get(kv, id)?,
         })
     }
 
     /// Points a pending timer at its relocated message, if it still points to `from`. Returns the
     /// timer's topic, or `None` if there is no such timer.
-    pub(super) fn carry(
+    pub(super) fn relocate(
         &mut self,
         kv: &dyn Kv,
         batch: &mut Batch,
@@ -171,7 +178,7 @@ impl Timers {
         self.counters.digest = self.counters.digest.wrapping_sub(digest(id, &timer));
         timer.position = to;
         self.counters.digest = self.counters.digest.wrapping_add(digest(id, &timer));
-        kv::timer::put(batch, id, &timer);
+        timer::put(batch, id, &timer);
         let topic = timer.topic;
         self.touched.insert(topic);
         if self.is_near(id) {
@@ -184,7 +191,7 @@ impl Timers {
 
     /// Records that a message of a topic was not delivered and never will be.
     pub(super) fn remember(&mut self, batch: &mut Batch, id: TimerId, topic: TopicId) {
-        kv::recalled::put(batch, id, topic);
+        recalled::put(batch, id, topic);
         self.recalled.insert(id, topic);
     }
 
@@ -192,7 +199,7 @@ impl Timers {
     pub(super) fn recalled(&self, kv: &dyn Kv, id: TimerId) -> Result<Option<TopicId>, kv::Error> {
         match self.recalled.get(&id) {
             Some(topic) => Ok(Some(*topic)),
-            None => kv::recalled::get(kv, id),
+            None => recalled::get(kv, id),
         }
     }
 
@@ -202,9 +209,9 @@ impl Timers {
             return;
         }
         for topic in std::mem::take(&mut self.touched) {
-            kv::timer_counts::put_pending(batch, topic, self.pending(topic));
+            timer_counts::put_pending(batch, topic, self.pending(topic));
         }
-        kv::timer_counts::put(batch, self.counters);
+        timer_counts::put(batch, self.counters);
     }
 
     /// Called after the batch is written: evicts or loads timers as needed.
@@ -212,14 +219,14 @@ impl Timers {
         self.unwritten.clear();
         self.recalled.clear();
         if self.near.len() > NEAR_MAX {
-            let horizon = *self.near.keys().nth(NEAR_KEPT).expect("there are more");
+            let horizon = *self.near.keys().nth(NEAR_TARGET).expect("there are more");
             self.near.split_off(&horizon);
             self.horizon = Some(horizon);
         }
         self.fetch_if_none(kv)
     }
 
-    pub(super) fn fold(&self, fold: Fold) -> Fold {
+    pub(super) fn fold(&self, fold: DigestHasher) -> DigestHasher {
         let fold = fold.word(self.counters.next).word(self.counters.digest);
         self.pending
             .iter()
@@ -230,11 +237,11 @@ impl Timers {
         self.horizon.is_none_or(|horizon| id < horizon)
     }
 
-    fn gone(&mut self, batch: &mut Batch, id: TimerId, timer: &Timer) {
-        if Bug::B14.is_sown() {
+    fn on_removed(&mut self, batch: &mut Batch, id: TimerId, timer: &Timer) {
+        if Bug::B14.is_injected() {
             return;
         }
-        kv::timer::delete(batch, id);
+        timer::delete(batch, id);
         self.counters.digest = self.counters.digest.wrapping_sub(digest(id, timer));
         let pending = self.pending.get_mut(&timer.topic).expect("it was counted");
         *pending -= 1;
@@ -254,8 +261,8 @@ impl Timers {
         let Some(from) = self.horizon.take() else {
             return Ok(());
         };
-        let mut left = NEAR_KEPT;
-        kv::timer::scan(kv, from, |id, timer| {
+        let mut left = NEAR_TARGET;
+        timer::scan(kv, from, |id, timer| {
             if left == 0 {
                 self.horizon = Some(id);
                 return ControlFlow::Break(());
@@ -283,7 +290,7 @@ impl Timers {
 /// The hash of one timer. Hashes are summed over all pending timers, so the digest is
 /// order-independent.
 fn digest(id: TimerId, timer: &Timer) -> u64 {
-    let fold = Fold(id.due.0).word(id.number).word(timer.topic.0.into());
+    let fold = DigestHasher(id.due.0).word(id.number).word(timer.topic.0.into());
     let fold = fold.word(timer.queue.0.into()).word(timer.position.0).word(timer.len.into());
     let fold = fold.word(timer.tag_hash).word(timer.sent.0);
     let fold = timer.retry.as_ref().map_or(fold, |retry| fold.retry(retry));
@@ -292,11 +299,10 @@ fn digest(id: TimerId, timer: &Timer) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use commitlog::position::LogOffset;
     use proto::QueueId;
 
     use super::*;
-    use crate::kv::Memory;
+    use crate::kv::memory::Memory;
 
     const TOPIC: TopicId = TopicId(1);
 
@@ -346,13 +352,13 @@ mod tests {
 
         fn recall(&mut self, id: TimerId) -> bool {
             let found = self.timers.recall(&self.kv, &mut self.batch, id, TOPIC).unwrap();
-            matches!(found, Waiting::Recalled(_))
+            matches!(found, RecallLookup::Recalled(_))
         }
 
         fn restart(&mut self) {
-            let before = self.timers.fold(Fold(0));
+            let before = self.timers.fold(DigestHasher(0));
             self.timers = Timers::load(&self.kv).unwrap();
-            assert_eq!(self.timers.fold(Fold(0)), before);
+            assert_eq!(self.timers.fold(DigestHasher(0)), before);
         }
     }
 
@@ -365,7 +371,7 @@ mod tests {
             bench.set(due);
         });
         bench.write();
-        assert_eq!(bench.timers.near.len(), NEAR_KEPT);
+        assert_eq!(bench.timers.near.len(), NEAR_TARGET);
         // Timers on both sides of the horizon, still unwritten when they fire.
         (0..many).step_by(2).for_each(|due| {
             bench.set(due);

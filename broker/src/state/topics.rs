@@ -1,26 +1,36 @@
 //! The in-memory table of topics and the offset ranges of their queues.
 
-use std::collections::{BTreeMap, HashMap};
-use std::ops::Range;
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Range,
+};
 
-use proto::lite::{LiteTopic, is_lite};
-use proto::queues::{STALE_ROUTE, can_read};
-use proto::{QueueId, QueueOffset, Timestamp, Topic};
+use proto::{
+    QueueId, QueueOffset, Timestamp, Topic,
+    lite::{LiteTopic, is_lite},
+    queues::{STALE_ROUTE, can_read},
+};
 
 use super::lite_queues::LiteQueues;
-use crate::command::{QueueCounts, Retention, TopicConfig};
-use crate::kv::lite::LiteQueue;
-use crate::kv::queue_config::QueueConfig;
-use crate::kv::queue_head::QueueHead;
-use crate::kv::topic_standing::TopicStanding;
-use crate::kv::{self, Kv, TopicId};
+use crate::{
+    command::{TopicConfig, administration::Retention, queues::QueueCounts},
+    kv::{
+        self, Kv,
+        ids::TopicId,
+        lite::{self, LiteQueue},
+        queue_config::{self, QueueConfig},
+        queue_head::{self, QueueHead},
+        topic,
+        topic_standing::{self, TopicMetadata},
+    },
+};
 
 /// A topic of this broker group.
 #[derive(Debug)]
 pub struct TopicState {
     name: Topic,
     config: TopicConfig,
-    standing: TopicStanding,
+    metadata: TopicMetadata,
     /// `None` until the first `PutQueues`.
     queue_config: Option<QueueConfig>,
     /// One per queue that the topic ever had; those that are not readable are empty.
@@ -42,14 +52,14 @@ impl TopicState {
     /// The topic's retention limits.
     #[must_use]
     pub fn retention(&self) -> Retention {
-        self.standing.retention
+        self.metadata.retention
     }
 
     /// Number of queues that can hold messages: ids from 0 on, regardless of the read and write
     /// counts. At least 1, so that a message accepted earlier always has a destination.
     #[must_use]
     pub fn readable(&self) -> u32 {
-        self.standing.readable
+        self.metadata.readable
     }
 
     /// The counts and the permission on this broker group.
@@ -57,7 +67,7 @@ impl TopicState {
         self.queue_config.unwrap_or_else(|| {
             let TopicConfig { queues: write, permission, .. } = self.config;
             QueueConfig {
-                counts: QueueCounts { read: self.standing.readable, write, permission },
+                counts: QueueCounts { read: self.metadata.readable, write, permission },
                 last_write: write,
                 opened: Timestamp(0),
                 stale_write: 0,
@@ -76,7 +86,7 @@ impl TopicState {
         match &self.queue_config {
             Some(QueueConfig { counts, .. }) if can_read(counts.permission) => counts.read,
             Some(_) => 0,
-            None => self.standing.readable,
+            None => self.metadata.readable,
         }
     }
 
@@ -95,7 +105,7 @@ impl TopicState {
 
     /// The queue for a message that was accepted earlier: its own, or another one if the write
     /// count has fallen below it.
-    pub(super) fn instead_of(&self, queue: QueueId) -> QueueId {
+    pub(super) fn target_queue(&self, queue: QueueId) -> QueueId {
         let queues = match &self.queue_config {
             Some(config) if self.config.queues == 0 => config.last_write.min(config.counts.read),
             Some(_) | None => self.config.queues,
@@ -105,25 +115,25 @@ impl TopicState {
 
     /// The id of the command that created the topic.
     pub(super) fn born(&self) -> u64 {
-        self.standing.born
+        self.metadata.born
     }
 
-    pub(super) fn standing(&self) -> &TopicStanding {
-        &self.standing
+    pub(super) fn metadata(&self) -> &TopicMetadata {
+        &self.metadata
     }
 
     /// The head of a readable queue or a lite topic.
     pub(super) fn head(&self, queue: QueueId) -> Option<&QueueHead> {
         match is_lite(queue) {
             true => self.lite.get(queue).map(|lite| &lite.head),
-            false => self.heads[..self.standing.readable as usize].get(queue.0 as usize),
+            false => self.heads[..self.metadata.readable as usize].get(queue.0 as usize),
         }
     }
 
     pub(super) fn head_mut(&mut self, queue: QueueId) -> Option<&mut QueueHead> {
         match is_lite(queue) {
             true => self.lite.get_mut(queue).map(|lite| &mut lite.head),
-            false => self.heads[..self.standing.readable as usize].get_mut(queue.0 as usize),
+            false => self.heads[..self.metadata.readable as usize].get_mut(queue.0 as usize),
         }
     }
 
@@ -170,19 +180,19 @@ impl Topics {
     pub(super) fn load(kv: &dyn Kv, next: TopicId) -> Result<Self, kv::Error> {
         let mut topics =
             Self { ids: HashMap::new(), by_id: BTreeMap::new(), next, queues: 0, lite_topics: 0 };
-        for (id, name, config) in kv::topic::load(kv)? {
+        for (id, name, config) in topic::load(kv)? {
             assert!(id < next, "the next topic id is higher than any that was given out");
             topics.insert(id, name, config);
         }
-        kv::topic_standing::load(kv, |id, standing| {
-            topics.by_id.get_mut(&id).ok_or("there is no such topic")?.standing = standing;
+        topic_standing::load(kv, |id, metadata| {
+            topics.by_id.get_mut(&id).ok_or("there is no such topic")?.metadata = metadata;
             Ok(())
         })?;
-        kv::queue_config::load(kv, |id, config| {
+        queue_config::load(kv, |id, config| {
             topics.by_id.get_mut(&id).ok_or("there is no such topic")?.queue_config = Some(config);
             Ok(())
         })?;
-        kv::queue_head::load(kv, |id, queue, head| {
+        queue_head::load(kv, |id, queue, head| {
             let topic = topics.by_id.get_mut(&id).ok_or("there is no such topic")?;
             let place = queue.0 as usize;
             if topic.heads.len() <= place {
@@ -191,17 +201,17 @@ impl Topics {
             topic.heads[place] = head;
             Ok(())
         })?;
-        kv::lite::load_queues(kv, |id, queue, lite| {
+        lite::load_queues(kv, |id, queue, lite| {
             topics.by_id.get_mut(&id).ok_or("there is no such topic")?.lite.insert(queue, lite);
             Ok(())
         })?;
-        kv::lite::load_next_queues(kv, |id, next| {
+        lite::load_next_queues(kv, |id, next| {
             topics.by_id.get_mut(&id).ok_or("there is no such topic")?.lite.set_next(next);
             Ok(())
         })?;
         for topic in topics.by_id.values_mut() {
             topics.lite_topics += topic.lite.len();
-            let readable = topic.standing.readable as usize;
+            let readable = topic.metadata.readable as usize;
             topic.heads.resize(topic.heads.len().max(readable), QueueHead::default());
             topics.queues += count(topic);
         }
@@ -270,20 +280,20 @@ impl Topics {
         self.queues += readable;
         self.insert(id, name, config);
         let topic = self.get_mut(id);
-        topic.standing = TopicStanding { born, readable, ..TopicStanding::default() };
+        topic.metadata = TopicMetadata { born, readable, ..TopicMetadata::default() };
         topic.heads = vec![QueueHead::default(); readable as usize];
         id
     }
 
     fn insert(&mut self, id: TopicId, name: Topic, config: TopicConfig) {
         self.ids.insert(name.clone(), id);
-        let standing = TopicStanding::default();
+        let metadata = TopicMetadata::default();
         self.by_id.insert(
             id,
             TopicState {
                 name,
                 config,
-                standing,
+                metadata,
                 queue_config: None,
                 heads: vec![],
                 lite: LiteQueues::default(),
@@ -306,7 +316,7 @@ impl Topics {
     fn grow(&mut self, id: TopicId, queues: u32) {
         let before = count(self.get(id));
         let topic = self.get_mut(id);
-        topic.standing.readable = topic.standing.readable.max(queues);
+        topic.metadata.readable = topic.metadata.readable.max(queues);
         topic.heads.resize(topic.heads.len().max(queues as usize), QueueHead::default());
         self.queues += count(self.get(id)) - before;
     }
@@ -314,10 +324,10 @@ impl Topics {
     /// Makes the last readable queue of a topic unreadable. It is empty from then on.
     pub(super) fn close_last(&mut self, id: TopicId) -> (QueueId, QueueHead) {
         let topic = self.get_mut(id);
-        let last = QueueId(topic.standing.readable - 1);
+        let last = QueueId(topic.metadata.readable - 1);
         let head = &mut topic.heads[last.0 as usize];
         head.min = head.max;
-        topic.standing.readable -= 1;
+        topic.metadata.readable -= 1;
         (last, *head)
     }
 
@@ -339,7 +349,7 @@ impl Topics {
     }
 
     pub(super) fn set_retention(&mut self, id: TopicId, retention: Retention) {
-        self.get_mut(id).standing.retention = retention;
+        self.get_mut(id).metadata.retention = retention;
     }
 
     pub(super) fn remove(&mut self, id: TopicId) {

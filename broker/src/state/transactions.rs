@@ -4,12 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::Timestamp;
 
-use super::digest::Fold;
-use super::limits;
-use crate::command::verdict_byte;
-use crate::kv::half::Half;
-use crate::kv::resolution::Resolution;
-use crate::kv::{self, Kv, TopicId};
+use super::{digest::DigestHasher, limits};
+use crate::{
+    command::codec::transactions::encode_verdict,
+    kv::{
+        self, Kv,
+        half::{self, Half},
+        ids::TopicId,
+        resolution::{self, Resolution},
+    },
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
@@ -25,11 +29,11 @@ pub(super) struct Transactions {
 impl Transactions {
     pub(super) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
         let mut all = Self::default();
-        kv::half::load(kv, |number, half| {
+        half::load(kv, |number, half| {
             all.insert(number, half);
             Ok(())
         })?;
-        kv::resolution::load(kv, |number, resolution| {
+        resolution::load(kv, |number, resolution| {
             all.remember(number, resolution);
             Ok(())
         })?;
@@ -112,7 +116,7 @@ impl Transactions {
     /// A transaction's resolution, unless it has expired. The age is checked here, so the timing of
     /// eviction does not affect results.
     pub(super) fn resolution(&self, number: u64, now: Timestamp) -> Option<&Resolution> {
-        self.resolved.get(&number).filter(|resolution| is_young(resolution.at, now))
+        self.resolved.get(&number).filter(|resolution| is_recent(resolution.at, now))
     }
 
     pub(super) fn remember(&mut self, number: u64, resolution: Resolution) {
@@ -123,11 +127,11 @@ impl Transactions {
     /// Evicts and returns a bounded number of resolutions that exceed the age or count limit.
     /// Evicts more than one per call, so that a backlog shrinks.
     pub(super) fn forget(&mut self, now: Timestamp) -> Vec<(Timestamp, u64)> {
-        const AT_ONCE: usize = 8;
+        const MAX_EVICTIONS: usize = 8;
         let mut gone = Vec::new();
-        while gone.len() < AT_ONCE {
+        while gone.len() < MAX_EVICTIONS {
             let Some((at, number)) = self.by_end.first().copied() else { break };
-            if is_young(at, now) && self.by_end.len() <= limits::RESOLUTIONS {
+            if is_recent(at, now) && self.by_end.len() <= limits::RESOLUTIONS {
                 break;
             }
             self.by_end.remove(&(at, number));
@@ -137,7 +141,7 @@ impl Transactions {
         gone
     }
 
-    pub(super) fn fold(&self, mut fold: Fold) -> Fold {
+    pub(super) fn fold(&self, mut fold: DigestHasher) -> DigestHasher {
         fold = fold.word(self.unresolved.len() as u64).word(self.resolved.len() as u64);
         for (number, half) in self.iter() {
             fold = fold.word(number).word(half.topic.0.into()).word(half.queue.0.into());
@@ -148,20 +152,20 @@ impl Transactions {
         }
         for (number, resolution) in &self.resolved {
             fold = fold.word(*number).word(resolution.at.0).word(resolution.topic.0.into());
-            fold = fold.word(verdict_byte(resolution.verdict).into());
+            fold = fold.word(encode_verdict(resolution.verdict).into());
         }
         fold
     }
 }
 
-fn is_young(at: Timestamp, now: Timestamp) -> bool {
+fn is_recent(at: Timestamp, now: Timestamp) -> bool {
     at.plus(limits::RESOLUTION_WINDOW) > now
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::Verdict;
+    use crate::command::transactions::Verdict;
 
     fn ended(at: u64) -> Resolution {
         Resolution { at: Timestamp(at), topic: TopicId(0), verdict: Verdict::Commit }

@@ -3,7 +3,7 @@
 use commitlog::position::LogOffset;
 use proto::{ClientId, QueueId, Timestamp, Topic};
 
-use super::{State, TopicState};
+use super::{State, topics::TopicState};
 use crate::kv::half::Half;
 
 /// An unresolved transaction.
@@ -42,7 +42,7 @@ impl State {
     /// An unresolved transaction.
     #[must_use]
     pub fn transaction(&self, number: u64) -> Option<Transaction> {
-        self.transactions.get(number).map(|half| self.described(number, half))
+        self.transactions.get(number).map(|half| self.to_transaction(number, half))
     }
 
     /// The topic of an unresolved or recently resolved transaction.
@@ -69,7 +69,7 @@ impl State {
             (half.parked || !parked_only) && id.is_none_or(|id| id == Some(half.topic))
         };
         let found = self.transactions.after(after).filter(|(_, half)| wanted(half)).take(limit);
-        found.map(|(number, half)| self.described(number, half)).collect()
+        found.map(|(number, half)| self.to_transaction(number, half)).collect()
     }
 
     #[must_use]
@@ -119,7 +119,7 @@ impl State {
         senders.into_iter().cloned().collect()
     }
 
-    fn described(&self, number: u64, half: &Half) -> Transaction {
+    fn to_transaction(&self, number: u64, half: &Half) -> Transaction {
         Transaction {
             number,
             topic: self.topics.get(half.topic).name().clone(),

@@ -21,8 +21,9 @@ impl State {
             let Some(held) = known.offsets(queue) else { continue };
             let end = end.min(held.end);
             // A lite topic concerns only its subscribers, and the groups that have read it.
-            let reads =
-                |group: &_| !is_lite(queue) || self.subscriptions.stands(*group, id, queue).1;
+            let reads = |group: &_| {
+                !is_lite(queue) || self.subscriptions.next_and_known(*group, id, queue).1
+            };
             let mut groups: BTreeSet<_> = consumers.iter().copied().filter(reads).collect();
             groups.extend(self.lite_subscribed_groups(topic, queue));
             for group in groups {
@@ -41,8 +42,8 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::super::script::{Script, group, handle, topic};
     use super::*;
+    use crate::state::script::{Script, group, handle, topic};
 
     #[test]
     fn undelivered_and_unacknowledged_messages_are_unread() {

@@ -5,10 +5,13 @@ use std::{collections::BTreeMap, sync::Arc};
 use prost::Message;
 use proto::{limits::ALL_USERS_BYTES, users::Record};
 
-use super::{State, digest::Fold};
+use super::{State, digest::DigestHasher};
 use crate::{
-    command::{Effect, Outcome, PutUser, Rejection},
-    kv::{self, Kv},
+    command::{
+        outcome::{Effect, Outcome, Rejection},
+        users::PutUser,
+    },
+    kv::{self, Kv, user},
 };
 
 #[derive(Debug, Default)]
@@ -20,14 +23,14 @@ pub(super) struct Users {
 
 impl Users {
     pub(super) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
-        let records = kv::user::load(kv)?;
+        let records = user::load(kv)?;
         let bytes = records.iter().map(Message::encoded_len).sum();
         let by_name = records.into_iter().map(|record| (record.name.clone(), Arc::new(record)));
         Ok(Self { by_name: by_name.collect(), bytes })
     }
 
     /// Omits the secret keys, because a digest is visible to more users than a key is.
-    pub(super) fn fold(&self, fold: Fold) -> Fold {
+    pub(super) fn fold(&self, fold: DigestHasher) -> DigestHasher {
         self.by_name.values().fold(fold, |fold, record| {
             let mut record = Record::clone(record);
             if let Some(account) = &mut record.account {
@@ -60,7 +63,7 @@ impl State {
         if is_enabled && bytes > ALL_USERS_BYTES.max(self.users.bytes) {
             return Outcome::Rejected(Rejection::TooManyUsers { max_bytes: ALL_USERS_BYTES });
         }
-        kv::user::put(&mut self.change.batch, &record);
+        user::put(&mut self.change.batch, &record);
         self.users.bytes = bytes;
         self.users.by_name.insert(record.name.clone(), Arc::new(record));
         self.change.effects.push(Effect::UsersChanged);
@@ -72,8 +75,8 @@ impl State {
 mod tests {
     use proto::users::{Account, Secret};
 
-    use super::{super::script::Script, *};
-    use crate::command::Command;
+    use super::*;
+    use crate::state::{script::Script, table::Command};
 
     fn put(name: &str, (base_version, version): (u64, u64), key_bytes: Option<usize>) -> Command {
         let secret = |bytes| Some(Secret { key: "k".repeat(bytes) });
@@ -88,24 +91,24 @@ mod tests {
     #[test]
     fn a_change_to_an_outdated_record_cannot_bring_a_user_back() {
         let mut script = Script::new();
-        assert_eq!(script.does(put("ak", (0, 5), Some(1))), Outcome::Done);
-        assert_eq!(script.does(put("ak", (5, 6), None)), Outcome::Done);
+        assert_eq!(script.execute(put("ak", (0, 5), Some(1))), Outcome::Done);
+        assert_eq!(script.execute(put("ak", (5, 6), None)), Outcome::Done);
         let digest = script.state.digest();
         let mut script = script.restarted();
         assert_eq!(script.state.digest(), digest);
-        assert_eq!(script.does(put("ak", (5, 6), None)), Outcome::Done, "a repeated call");
+        assert_eq!(script.execute(put("ak", (5, 6), None)), Outcome::Done, "a repeated call");
         let stale = Outcome::Rejected(Rejection::StaleVersion { current: 6 });
-        assert_eq!(script.does(put("ak", (5, 9), Some(2))), stale);
+        assert_eq!(script.execute(put("ak", (5, 9), Some(2))), stale);
         assert_eq!(script.state.users()["ak"].account, None);
     }
 
     #[test]
     fn at_the_limit_users_can_be_deleted_but_not_added() {
         let mut script = Script::new();
-        assert_eq!(script.does(put("a", (0, 1), Some(ALL_USERS_BYTES - 100))), Outcome::Done);
+        assert_eq!(script.execute(put("a", (0, 1), Some(ALL_USERS_BYTES - 100))), Outcome::Done);
         let full = Outcome::Rejected(Rejection::TooManyUsers { max_bytes: ALL_USERS_BYTES });
-        assert_eq!(script.does(put("b", (0, 1), Some(100))), full);
-        assert_eq!(script.does(put("a", (1, 2), None)), Outcome::Done);
-        assert_eq!(script.does(put("b", (0, 1), Some(100))), Outcome::Done);
+        assert_eq!(script.execute(put("b", (0, 1), Some(100))), full);
+        assert_eq!(script.execute(put("a", (1, 2), None)), Outcome::Done);
+        assert_eq!(script.execute(put("b", (0, 1), Some(100))), Outcome::Done);
     }
 }

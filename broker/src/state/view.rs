@@ -2,10 +2,19 @@
 
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use super::delivery::{Block, Record, Subscription};
-use super::{QueueEntry, State, TopicState};
-use crate::command::GroupConfig;
-use crate::kv::{self, ConsumerGroupId, TopicId};
+use super::{
+    State,
+    delivery::{blocks::Block, in_flight::Record, subscriptions::Subscription},
+    entries::QueueEntry,
+    topics::TopicState,
+};
+use crate::{
+    command::GroupConfig,
+    kv::{
+        self,
+        ids::{ConsumerGroupId, TopicId},
+    },
+};
 
 /// A consumer group's progress in a queue. `committed <= next <= max`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +68,7 @@ fn due_delivery((queue, offset, record): (QueueId, QueueOffset, &Record)) -> Due
 
 /// A client's auto-renewed deliveries in one queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Holding {
+pub struct RenewalCandidate {
     pub group: ConsumerGroup,
     pub topic: Topic,
     pub queue: QueueId,
@@ -98,7 +107,7 @@ impl State {
     /// Whether a consumer group may consume. One that does not exist may.
     #[must_use]
     pub fn is_enabled(&self, group: &ConsumerGroup) -> bool {
-        self.groups.id(group).is_none_or(|id| self.groups.standing(id).enabled)
+        self.groups.id(group).is_none_or(|id| self.groups.metadata(id).enabled)
     }
 
     /// All consumer groups, in the order of creation.
@@ -230,7 +239,7 @@ impl State {
     }
 
     /// Queues that have undelivered messages for the consumer group, and in-flight capacity for
-    /// them (see [`super::limits::IN_FLIGHT_PER_QUEUE`]). Ascending from `from`, then wrapping to
+    /// them (see `limits::IN_FLIGHT_PER_QUEUE`). Ascending from `from`, then wrapping to
     /// 0.
     pub fn backlogged(
         &self,
@@ -250,7 +259,7 @@ impl State {
 
     /// Whether a pop would find a message at `now`, in one queue or in any queue of the topic.
     #[must_use]
-    pub fn has_anything(
+    pub fn has_available(
         &self,
         group: &ConsumerGroup,
         topic: &Topic,
@@ -361,7 +370,7 @@ impl State {
         let ids = self.ids(group, topic);
         let subscription = ids.and_then(|(group, topic)| self.subscriptions.get(group, topic));
         let (Some(slot), Some(subscription)) = (slot, subscription) else { return false };
-        subscription.in_flight.of_attempt(attempt_id, slot).next().is_some()
+        subscription.in_flight.replayable(attempt_id, slot).next().is_some()
     }
 
     /// Every consumer group and topic with a delivery that has expired at `now`.
@@ -382,15 +391,15 @@ impl State {
     /// `trusted_since` returns the time from which a client's receive responses are known to have
     /// been sent.
     #[must_use]
-    pub fn holdings(
+    pub fn renewal_candidates(
         &self,
         until: Timestamp,
         limit: usize,
         trusted_since: impl Fn(&ClientId) -> Timestamp,
-    ) -> Vec<Holding> {
+    ) -> Vec<RenewalCandidate> {
         let mut found = std::collections::BTreeMap::new();
         for ((group, topic), subscription) in self.subscriptions.iter() {
-            for (queue, _, record) in subscription.in_flight.ending(until) {
+            for (queue, _, record) in subscription.in_flight.expiring_renewals(until) {
                 if found.len() == limit {
                     break;
                 }
@@ -400,14 +409,14 @@ impl State {
                     continue;
                 }
                 let trusted = trusted_since(self.subscriptions.client(record.client));
-                if !delivery.is_doubtful(trusted) {
+                if !delivery.is_unconfirmed(trusted) {
                     // The first one visited has the earliest deadline.
                     let place = (group, topic, queue, record.client);
                     found.entry(place).or_insert((delivery.due, trusted));
                 }
             }
         }
-        let holding = |((group, topic, queue, client), (due, trusted_since))| Holding {
+        let holding = |((group, topic, queue, client), (due, trusted_since))| RenewalCandidate {
             group: self.groups.name(group).clone(),
             topic: self.topics.get(topic).name().clone(),
             queue,
@@ -447,7 +456,7 @@ impl State {
         match group {
             Some(group) => {
                 self.subscriptions.next(group, topic, queue).max(head.min) < head.max
-                    && self.subscriptions.room(group, topic, queue) > 0
+                    && self.subscriptions.capacity(group, topic, queue) > 0
             }
             None => head.min < head.max,
         }

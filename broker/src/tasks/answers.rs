@@ -4,12 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use crate::ops::Broker;
 
-const EVERY: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Checks for lost access points until dropped.
-pub(super) async fn take_back(broker: Arc<Broker>) {
+pub(super) async fn run(broker: Arc<Broker>) {
     loop {
-        tokio::time::sleep(EVERY).await;
-        broker.take_back_lost();
+        tokio::time::sleep(INTERVAL).await;
+        broker.release_lost_responses();
     }
 }

@@ -9,12 +9,12 @@ use tracing::info;
 
 use crate::ops::Broker;
 
-const EVERY: Duration = Duration::from_secs(5);
+const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Checks for timed-out clients until dropped.
 pub(super) async fn expire(broker: Arc<Broker>) {
     loop {
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(INTERVAL).await;
         broker.classic.expire(Instant::now());
         let departed = broker.clients().expire(Instant::now());
         for gone in departed {

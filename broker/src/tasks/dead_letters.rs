@@ -8,7 +8,7 @@ use std::{
 use futures::{StreamExt, stream};
 use tracing::debug;
 
-use crate::{command::Command, ops::Broker};
+use crate::{ops::Broker, state::table::Command};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const MESSAGES_PER_COMMAND: usize = 512;

@@ -8,7 +8,7 @@ use tracing::{debug, info};
 use crate::ops::Broker;
 
 /// Interval between checks.
-const EVERY: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until dropped.
 pub(super) async fn run(broker: Arc<Broker>) {
@@ -24,6 +24,6 @@ pub(super) async fn run(broker: Arc<Broker>) {
                 Err(error) => debug!(%error, %successor, "leadership not handed over"),
             }
         }
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(INTERVAL).await;
     }
 }

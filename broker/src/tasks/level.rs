@@ -7,26 +7,23 @@ use std::{
 
 use tracing::{debug, info};
 
-use crate::{
-    command::{Command, RaiseLevel},
-    ops::Broker,
-};
+use crate::{command::level::RaiseLevel, ops::Broker, state::table::Command};
 
 /// Interval between checks.
-const EVERY: Duration = Duration::from_secs(1);
-const PROPOSAL_WAIT: Duration = Duration::from_secs(5);
+const INTERVAL: Duration = Duration::from_secs(1);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs until dropped.
 pub(super) async fn run(broker: Arc<Broker>) {
     loop {
         if let Some(level) = broker.group.feature_level().filter(|l| *l > broker.view().level()) {
             let raise = Command::RaiseLevel(RaiseLevel { level });
-            match broker.propose(&raise, Instant::now() + PROPOSAL_WAIT).await {
+            match broker.propose(&raise, Instant::now() + PROPOSAL_TIMEOUT).await {
                 Ok(_) => info!(level, "all replicas are upgraded: feature level raised"),
                 // Leadership was lost, or the log is full; the next round retries.
                 Err(error) => debug!(%error, level, "feature level not raised"),
             }
         }
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(INTERVAL).await;
     }
 }

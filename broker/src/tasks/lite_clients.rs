@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{ops::Broker, sessions::SILENCE};
+use crate::{ops::Broker, sessions::clients::CLIENT_TIMEOUT};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -24,11 +24,11 @@ pub(super) async fn run(broker: Arc<Broker>) {
                 .collect()
         });
         broker.view().subscribers().prune(|key| subscribers.contains(key));
-        if elected.elapsed() < SILENCE {
+        if elected.elapsed() < CLIENT_TIMEOUT {
             continue;
         }
         let mut gone = Vec::from_iter(subscribers);
-        gone.retain(|(_, client)| !broker.clients().heard_of(client, Instant::now()));
+        gone.retain(|(_, client)| !broker.clients().is_alive(client, Instant::now()));
         gone.sort();
         for (group, client) in gone {
             broker.clear_lite(group, client).await;

@@ -13,6 +13,8 @@ mod retention;
 pub(crate) mod subscriptions;
 mod timers;
 
+pub use crate::compat::tasks::*;
+
 use std::sync::Arc;
 
 use proto::Timestamp;
@@ -20,21 +22,21 @@ use tokio::task::JoinSet;
 
 use crate::ops::Broker;
 
-/// Starts all leader tasks. They end when `duties` is shut down.
-pub fn start(broker: &Arc<Broker>, duties: &mut JoinSet<()>) {
-    duties.spawn(answers::take_back(Arc::clone(broker)));
-    duties.spawn(auto_renew::run(Arc::clone(broker)));
-    duties.spawn(clients::expire(Arc::clone(broker)));
-    duties.spawn(full_disk::run(Arc::clone(broker)));
-    duties.spawn(dead_letters::run(Arc::clone(broker)));
-    duties.spawn(in_flight_limits::run(Arc::clone(broker)));
-    duties.spawn(level::run(Arc::clone(broker)));
-    duties.spawn(lite_clients::run(Arc::clone(broker)));
-    duties.spawn(orphans::run(Arc::clone(broker)));
-    duties.spawn(timers::run(Arc::clone(broker)));
-    duties.spawn(retention::run(Arc::clone(broker)));
+/// Starts all leader tasks. They end when `leader_tasks` is shut down.
+pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
+    leader_tasks.spawn(answers::run(Arc::clone(broker)));
+    leader_tasks.spawn(auto_renew::run(Arc::clone(broker)));
+    leader_tasks.spawn(clients::expire(Arc::clone(broker)));
+    leader_tasks.spawn(full_disk::run(Arc::clone(broker)));
+    leader_tasks.spawn(dead_letters::run(Arc::clone(broker)));
+    leader_tasks.spawn(in_flight_limits::run(Arc::clone(broker)));
+    leader_tasks.spawn(level::run(Arc::clone(broker)));
+    leader_tasks.spawn(lite_clients::run(Arc::clone(broker)));
+    leader_tasks.spawn(orphans::run(Arc::clone(broker)));
+    leader_tasks.spawn(timers::run(Arc::clone(broker)));
+    leader_tasks.spawn(retention::run(Arc::clone(broker)));
     let (waiting, view) = (Arc::clone(&broker.waiting), broker.view().clone());
-    duties.spawn(async move { waiting.watch_due_times(|| view.now()).await });
+    leader_tasks.spawn(async move { waiting.watch_due_times(|| view.now()).await });
 }
 
 /// Renews every delivery that expires by `until`, whether or not its client is alive.

@@ -15,44 +15,44 @@ use tracing::debug;
 
 use crate::{
     Error,
-    ops::{Broker, Unheard},
-    state::Transaction,
+    ops::{Broker, orphans::CheckFailure},
+    state::transactions_view::Transaction,
 };
 
 /// Maximum transactions per round. The remainder comes first in the next round.
-const MOST: usize = 256;
+const MAX_PER_ROUND: usize = 256;
 /// Backoff for a topic whose producers are unreachable; they may reconnect soon.
-const DEAF_PAUSE: Duration = Duration::from_secs(2);
+const UNREACHABLE_BACKOFF: Duration = Duration::from_secs(2);
 /// Backoff for a topic without producers, where only age can change anything. A new producer ends
 /// it at once.
-const NOBODY_PAUSE: Duration = Duration::from_secs(60);
+const NO_PRODUCER_BACKOFF: Duration = Duration::from_secs(60);
 /// Delay before retrying after a failed proposal.
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 
 /// Sends checks until dropped.
 pub(super) async fn run(broker: Arc<Broker>) {
-    if Bug::B34.is_sown() && broker.view().next_check(|_| true).is_some() {
+    if Bug::B34.is_injected() && broker.view().next_check(|_| true).is_some() {
         return;
     }
-    let mut quiet = Quiet::default();
+    let mut paused = PausedTopics::default();
     loop {
         let alarm = broker.view().check_alarm();
         alarm.arm();
-        quiet.end(&broker, Instant::now());
-        if let Err(error) = round(&broker, &mut quiet).await {
+        paused.end(&broker, Instant::now());
+        if let Err(error) = round(&broker, &mut paused).await {
             debug!(%error, "checks not recorded");
             tokio::time::sleep(FAILURE_PAUSE).await;
             continue;
         }
-        let next = broker.view().next_check(|topic| !quiet.is(topic));
+        let next = broker.view().next_check(|topic| !paused.is(topic));
         let now = broker.view().now();
-        alarm.sleep(earlier(next, quiet.ends(now)), now).await;
+        alarm.sleep(earlier(next, paused.ends(now)), now).await;
     }
 }
 
-async fn round(broker: &Broker, quiet: &mut Quiet) -> Result<(), Error> {
+async fn round(broker: &Broker, paused: &mut PausedTopics) -> Result<(), Error> {
     let now = broker.view().now();
-    let due = broker.view().checks_due(now, MOST, |topic| !quiet.is(topic));
+    let due = broker.view().checks_due(now, MAX_PER_ROUND, |topic| !paused.is(topic));
     let settings = broker.tunables().transactions;
     let given_up = |orphan: &Transaction| {
         orphan.checks >= settings.check_max || now.since(orphan.born) >= settings.max_age
@@ -62,26 +62,26 @@ async fn round(broker: &Broker, quiet: &mut Quiet) -> Result<(), Error> {
         broker.park(&given_up).await?;
     }
     if !to_ask.is_empty() {
-        quiet.begin(broker.ask(to_ask).await?.unheard, Instant::now());
+        paused.begin(broker.check_transactions(to_ask).await?.unheard, Instant::now());
     }
     Ok(())
 }
 
 /// Topics whose checks are paused, because no producer can be reached.
 #[derive(Debug, Default)]
-struct Quiet {
-    topics: HashMap<Topic, (Unheard, Instant)>,
+struct PausedTopics {
+    topics: HashMap<Topic, (CheckFailure, Instant)>,
 }
 
-impl Quiet {
+impl PausedTopics {
     fn is(&self, topic: &Topic) -> bool {
         self.topics.contains_key(topic)
     }
 
-    fn begin(&mut self, unheard: impl IntoIterator<Item = (Topic, Unheard)>, now: Instant) {
+    fn begin(&mut self, unheard: impl IntoIterator<Item = (Topic, CheckFailure)>, now: Instant) {
         let until = |why| match why {
-            Unheard::Nobody => now + NOBODY_PAUSE,
-            Unheard::Deaf => now + DEAF_PAUSE,
+            CheckFailure::Nobody => now + NO_PRODUCER_BACKOFF,
+            CheckFailure::Deaf => now + UNREACHABLE_BACKOFF,
         };
         self.topics.extend(unheard.into_iter().map(|(topic, why)| (topic, (why, until(why)))));
     }
@@ -89,7 +89,7 @@ impl Quiet {
     /// Resumes the topics whose pause is over, or whose first producer has appeared.
     fn end(&mut self, broker: &Broker, now: Instant) {
         self.topics.retain(|topic, (why, until)| {
-            let appeared = *why == Unheard::Nobody && !broker.producers(topic).is_empty();
+            let appeared = *why == CheckFailure::Nobody && !broker.producers(topic).is_empty();
             now < *until && !appeared
         });
     }

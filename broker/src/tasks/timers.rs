@@ -12,30 +12,31 @@ use commitlog::Bug;
 use tracing::{debug, warn};
 
 use crate::{
-    command::{Command, Fire, Outcome},
+    command::{outcome::Outcome, timers::Fire},
     ops::{Broker, unexpected},
+    state::table::Command,
 };
 
 /// Maximum messages per command, which takes well under a millisecond to apply.
-const MOST: u32 = 500;
-const PROPOSAL_WAIT: Duration = Duration::from_secs(5);
+const MAX_PER_COMMAND: u32 = 500;
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before retrying after a failed proposal.
 const FAILURE_PAUSE: Duration = Duration::from_millis(20);
 /// Maximum sleep. A sleep does not notice when the clock is set, so this bounds the resulting
 /// lateness.
-const LONGEST_SLEEP: Duration = Duration::from_millis(500);
+const MAX_SLEEP: Duration = Duration::from_millis(500);
 /// Delay before retrying when log time was behind its estimate.
 const EARLY_PAUSE: Duration = Duration::from_millis(5);
 /// Lateness above which the leader logs a rate-limited warning.
 const LATE: Duration = Duration::from_secs(1);
-const COMPLAIN_EVERY: Duration = Duration::from_secs(10);
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Fires until dropped.
 pub(super) async fn run(broker: Arc<Broker>) {
-    if Bug::B13.is_sown() && broker.view().next_timer().is_some() {
+    if Bug::B13.is_injected() && broker.view().next_timer().is_some() {
         return;
     }
-    let mut task = Task { broker: Arc::clone(&broker), complained: None };
+    let mut task = Task { broker: Arc::clone(&broker), last_warning: None };
     let view = broker.view();
     loop {
         view.timer_alarm().arm();
@@ -43,7 +44,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
         match due {
             Some(due) if due <= now => task.fire().await,
             due => {
-                let until = due.map(|due| due.min(now.plus(LONGEST_SLEEP)));
+                let until = due.map(|due| due.min(now.plus(MAX_SLEEP)));
                 view.timer_alarm().sleep(until, now).await;
             }
         }
@@ -52,7 +53,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
 
 struct Task {
     broker: Arc<Broker>,
-    complained: Option<Instant>,
+    last_warning: Option<Instant>,
 }
 
 impl Task {
@@ -60,8 +61,8 @@ impl Task {
     /// log.
     async fn fire(&mut self) {
         let started = Instant::now();
-        let fire = Command::Fire(Fire { most: MOST });
-        match self.broker.propose(&fire, started + PROPOSAL_WAIT).await {
+        let fire = Command::Fire(Fire { most: MAX_PER_COMMAND });
+        match self.broker.propose(&fire, started + PROPOSAL_TIMEOUT).await {
             Ok(Outcome::Fired { stamp, due, dropped }) => {
                 if due.is_empty() && dropped == 0 {
                     tokio::time::sleep(EARLY_PAUSE).await;
@@ -70,10 +71,11 @@ impl Task {
                     self.broker.metrics.fired(stamp.since(*due));
                 }
                 if let Some(first) = due.first() {
-                    self.complain(stamp.since(*first), started);
+                    self.warn_if_late(stamp.since(*first), started);
                 }
                 let fired = due.len() as u64 + u64::from(dropped);
-                let share = Duration::from_secs(1) * u32::try_from(fired).unwrap_or(MOST);
+                let share =
+                    Duration::from_secs(1) * u32::try_from(fired).unwrap_or(MAX_PER_COMMAND);
                 let share = share / self.broker.tunables().timers_per_second;
                 tokio::time::sleep_until((started + share).into()).await;
             }
@@ -87,11 +89,11 @@ impl Task {
         }
     }
 
-    fn complain(&mut self, late: Duration, now: Instant) {
-        let lately = self.complained.is_some_and(|at| now - at < COMPLAIN_EVERY);
+    fn warn_if_late(&mut self, late: Duration, now: Instant) {
+        let lately = self.last_warning.is_some_and(|at| now - at < WARN_INTERVAL);
         if late > LATE && !lately {
             warn!(?late, "delayed messages are delivered late");
-            self.complained = Some(now);
+            self.last_warning = Some(now);
         }
     }
 }

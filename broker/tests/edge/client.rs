@@ -128,13 +128,13 @@ impl Client {
     }
 
     /// Every official client asks for the route before it uses a topic; that creates it.
-    async fn ask_route(&self, topic: Option<Resource>) {
+    async fn fetch_route(&self, topic: Option<Resource>) {
         let request = QueryRouteRequest { topic, endpoints: None };
         self.rpc.clone().query_route(self.request(request)).await.unwrap();
     }
 
     pub(crate) async fn send(&self, messages: &[Message]) -> SendMessageResponse {
-        self.ask_route(messages.first().and_then(|message| message.topic.clone())).await;
+        self.fetch_route(messages.first().and_then(|message| message.topic.clone())).await;
         let messages = messages.iter().map(|m| m.encode_to_vec().into()).collect();
         let request = self.request(SendMessageRequest { messages });
         self.rpc.clone().send_message(request).await.unwrap().into_inner()
@@ -167,12 +167,12 @@ impl Client {
         };
         let command = TelemetryCommand { status: None, command: Some(Command::Settings(settings)) };
         let commands = futures::stream::iter([command]).chain(futures::stream::pending());
-        let mut answers = self.rpc.clone().telemetry(self.request(commands)).await?.into_inner();
-        Ok(answers.message().await?.expect("an answer before the end"))
+        let mut responses = self.rpc.clone().telemetry(self.request(commands)).await?.into_inner();
+        Ok(responses.message().await?.expect("an answer before the end"))
     }
 
     pub(crate) async fn begin(&self, poll: ReceiveMessageRequest) -> Streaming<ReceiveItem> {
-        self.ask_route(poll.message_queue.as_ref().unwrap().topic.clone()).await;
+        self.fetch_route(poll.message_queue.as_ref().unwrap().topic.clone()).await;
         self.rpc.clone().receive_message(self.request(poll)).await.unwrap().into_inner()
     }
 

@@ -7,27 +7,27 @@ use std::{
 
 use proto::{
     Timestamp,
-    clock::{ask_instead, wall_now},
+    clock::{override_clock, wall_now},
 };
 use tokio::runtime::{Handle, Id};
 
 /// The real time when the first test set its clock.
-static BEGINNING: OnceLock<(Timestamp, Instant)> = OnceLock::new();
+static START: OnceLock<(Timestamp, Instant)> = OnceLock::new();
 /// Clock offsets by runtime: each test has its own, and its node runs on it.
 static SET: Mutex<Vec<(Id, Duration)>> = Mutex::new(Vec::new());
 
 /// Sets this test's clock ahead of the real time.
 pub(crate) fn set_ahead(by: Duration) {
-    BEGINNING.get_or_init(|| (wall_now(), Instant::now()));
+    START.get_or_init(|| (wall_now(), Instant::now()));
     let here = Handle::current().id();
     let mut set = SET.lock().unwrap();
     set.retain(|(runtime, _)| *runtime != here);
     set.push((here, by));
-    ask_instead(show);
+    override_clock(fake_now);
 }
 
-fn show() -> Timestamp {
-    let (beginning, since) = BEGINNING.get().expect("told before anybody asks");
+fn fake_now() -> Timestamp {
+    let (beginning, since) = START.get().expect("told before anybody asks");
     let here = Handle::try_current().ok().map(|runtime| runtime.id());
     let set = SET.lock().unwrap();
     let ahead = set.iter().find(|(runtime, _)| Some(*runtime) == here);

@@ -41,8 +41,8 @@ async fn sent(client: &Client, message: Message) -> String {
 async fn recall(client: &Client, topic: &str, handle: &str) -> (i32, String) {
     let topic = Some(resource(topic));
     let request = client.request(RecallMessageRequest { topic, recall_handle: handle.into() });
-    let answer = client.rpc.clone().recall_message(request).await.unwrap().into_inner();
-    (answer.status.unwrap().code, answer.message_id)
+    let response = client.rpc.clone().recall_message(request).await.unwrap().into_inner();
+    (response.status.unwrap().code, response.message_id)
 }
 
 #[tokio::test]
@@ -88,8 +88,8 @@ async fn a_recalled_message_never_appears_and_the_others_do() {
     // Another client can recall it, because the handle is self-contained.
     let other = node.client("other").await;
     for _ in 0..2 {
-        let answer = recall(&other, "t", &handles[1]).await;
-        assert_eq!(answer, (OK, "id-1".to_owned()), "also when it is repeated");
+        let response = recall(&other, "t", &handles[1]).await;
+        assert_eq!(response, (OK, "id-1".to_owned()), "also when it is repeated");
     }
     let received = client.receive_all("g", "t", 2).await;
     let bodies: Vec<_> = received.iter().map(|m| String::from_utf8_lossy(&m.body)).collect();
@@ -181,7 +181,7 @@ async fn what_an_outage_left_behind_comes_in_order_and_no_faster_than_allowed() 
     let view = node.server().broker().view();
     let (topic, queue) = ("t".parse().unwrap(), proto::QueueId(0));
     let fired = eventually("all have fired", || async {
-        let (_, entries) = view.stretch(&topic, queue, proto::QueueOffset(0), 2000).unwrap();
+        let (_, entries) = view.queue_page(&topic, queue, proto::QueueOffset(0), 2000).unwrap();
         (entries.len() as u64 == COUNT).then_some(entries)
     })
     .await;
@@ -209,12 +209,12 @@ async fn listed(client: &Client, within: (u64, u64)) -> Vec<Timer> {
             max: 2,
             ..Default::default()
         };
-        let answer = client.admin().list_timers(request).await.unwrap().into_inner();
-        assert_eq!(answer.error, None);
-        let stretch = answer.stretches.into_iter().next().expect("of the one broker group");
-        assert!(stretch.timers.len() <= 2);
-        all.extend(stretch.timers);
-        match stretch.next {
+        let response = client.admin().list_timers(request).await.unwrap().into_inner();
+        assert_eq!(response.error, None);
+        let queue_page = response.stretches.into_iter().next().expect("of the one broker group");
+        assert!(queue_page.timers.len() <= 2);
+        all.extend(queue_page.timers);
+        match queue_page.next {
             Some(next) => from = next,
             None => return all,
         }

@@ -171,8 +171,9 @@ async fn tags_and_keys_of_one_hash_are_told_apart() {
 
         let by = Some(query_messages_request::By::Key(text.into()));
         let query = QueryMessagesRequest { topic: "t".into(), by, ..Default::default() };
-        let answer = client.admin().query_messages(query).await.unwrap().into_inner();
-        let bodies: Vec<_> = answer.messages.into_iter().map(|m| m.message.unwrap().body).collect();
+        let response = client.admin().query_messages(query).await.unwrap().into_inner();
+        let bodies: Vec<_> =
+            response.messages.into_iter().map(|m| m.message.unwrap().body).collect();
         assert_eq!(bodies, [text.as_bytes()]);
     }
     node.stop().await;

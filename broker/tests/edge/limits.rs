@@ -155,8 +155,9 @@ async fn one_over_a_limit_has_its_code() {
     let two = [in_topic("t"), in_topic("u")];
     assert_eq!(client.send(&two).await.status.unwrap().code, 40016, "two topics");
     let none = proto::SendMessageRequest { messages: vec![] };
-    let answer = client.rpc.clone().send_message(client.request(none)).await.unwrap().into_inner();
-    assert_eq!(answer.status.unwrap().code, 40016, "no message");
+    let response =
+        client.rpc.clone().send_message(client.request(none)).await.unwrap().into_inner();
+    assert_eq!(response.status.unwrap().code, 40016, "no message");
     node.stop().await;
 }
 

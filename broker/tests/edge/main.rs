@@ -3,14 +3,14 @@
 
 mod ack;
 mod admin;
-mod administration;
+mod admin_changes;
 mod client;
 mod clock;
 mod delayed;
 mod filters;
-mod give_back;
 mod harness;
 mod limits;
+mod lost_responses;
 mod metrics;
 mod namespaces;
 mod ordered;

@@ -100,7 +100,7 @@ async fn connected_consumers_and_delayed_messages_are_shown() {
 }
 
 /// All metrics of RocketMQ 5 but those of tiered storage and of the controller.
-const THEIRS: &str = "
+const ROCKETMQ_METRICS: &str = "
     messages_in_total messages_out_total throughput_in_total throughput_out_total message_size
     broker_permission topic_number consumer_group_number processor_watermark proxy_up rpc_latency
     topic_create_execution_time consumer_group_create_execution_time
@@ -121,7 +121,7 @@ const THEIRS: &str = "
 #[test]
 fn who_looks_for_a_metric_of_rocketmqs_finds_it_or_what_is_there_instead() {
     let documented = names(METRICS);
-    let missing: Vec<_> = THEIRS
+    let missing: Vec<_> = ROCKETMQ_METRICS
         .split_whitespace()
         .map(|name| format!("rocketmq_{name}"))
         .filter(|name| !documented.contains(name))

@@ -59,8 +59,8 @@ async fn give_up(client: &Client, message: &Message) -> i32 {
         max_delivery_attempts: 1,
         ..Default::default()
     });
-    let answer = client.rpc.clone().forward_message_to_dead_letter_queue(request).await.unwrap();
-    answer.into_inner().status.unwrap().code
+    let response = client.rpc.clone().forward_message_to_dead_letter_queue(request).await.unwrap();
+    response.into_inner().status.unwrap().code
 }
 
 #[tokio::test]
@@ -164,12 +164,12 @@ async fn a_message_given_up_is_a_dead_letter_and_can_be_put_back() {
     assert_eq!(system.message_id, "1");
 
     let redrive = RedriveDeadLettersRequest { group: "g".into(), ..Default::default() };
-    let answer = client.admin().redrive_dead_letters(redrive.clone()).await.unwrap().into_inner();
-    assert_eq!((answer.error, answer.count), (None, 1));
+    let response = client.admin().redrive_dead_letters(redrive.clone()).await.unwrap().into_inner();
+    assert_eq!((response.error, response.count), (None, 1));
     let again = client.receive(poll("g", "t")).await.messages;
     assert_eq!((bodies(&again), attempts(&again)), (vec!["1"], vec![1]));
-    let answer = client.admin().redrive_dead_letters(redrive).await.unwrap().into_inner();
-    assert_eq!((answer.error, answer.count), (None, 0), "once each");
+    let response = client.admin().redrive_dead_letters(redrive).await.unwrap().into_inner();
+    assert_eq!((response.error, response.count), (None, 0), "once each");
     let mut forged = again[0].clone();
     forged.system_properties.as_mut().unwrap().receipt_handle = Some("x".into());
     assert_eq!(give_up(&client, &forged).await, STALE);

@@ -46,10 +46,10 @@ pub(crate) fn pull_of(group: &str, offset: i64) -> PullMessageRequest {
 }
 
 pub(crate) async fn pull(client: &Client, request: PullMessageRequest) -> Pulled {
-    let answer = client.rpc.clone().pull_message(client.request(request)).await.unwrap();
+    let response = client.rpc.clone().pull_message(client.request(request)).await.unwrap();
     let mut pulled = Pulled { code: 0, bodies: vec![], next: None };
-    let mut answer = answer.into_inner();
-    while let Some(part) = answer.next().await {
+    let mut response = response.into_inner();
+    while let Some(part) = response.next().await {
         match part.unwrap().content.unwrap() {
             Content::Status(status) => pulled.code = status.code,
             Content::Message(m) => {
@@ -85,8 +85,8 @@ async fn commit(client: &Client, group: &str, offset: i64) -> i32 {
 async fn committed(client: &Client, group: &str) -> (i32, i64) {
     let (group, message_queue) = (Some(resource(group)), Some(queue(0)));
     let request = client.request(GetOffsetRequest { group, message_queue });
-    let answer = client.rpc.clone().get_offset(request).await.unwrap().into_inner();
-    (answer.status.unwrap().code, answer.offset)
+    let response = client.rpc.clone().get_offset(request).await.unwrap().into_inner();
+    (response.status.unwrap().code, response.offset)
 }
 
 async fn offset_of(
@@ -99,8 +99,8 @@ async fn offset_of(
         query_offset_policy: policy.into(),
         timestamp,
     });
-    let answer = client.rpc.clone().query_offset(request).await.unwrap().into_inner();
-    (answer.status.unwrap().code, answer.offset)
+    let response = client.rpc.clone().query_offset(request).await.unwrap().into_inner();
+    (response.status.unwrap().code, response.offset)
 }
 
 async fn sent(client: &Client, bodies: &[&str]) {

@@ -41,12 +41,12 @@ async fn a_stop_ends_polls_with_an_empty_answer() {
     let client = node.client("c").await;
     client.sent(&[message("other", "id", "body")]).await;
     let waiting = client.begin(poll("g", "t")).await;
-    let answer = tokio::spawn(crate::client::finish(waiting));
+    let response = tokio::spawn(crate::client::finish(waiting));
     eventually("the poll waits", || async {
         let page = node.page("/metrics").await;
         metric(&page, "raftmq_long_polls", &[]).filter(|polls| *polls == 1.0)
     })
     .await;
     node.stop().await;
-    assert_eq!(answer.await.unwrap().status.code, MESSAGE_NOT_FOUND);
+    assert_eq!(response.await.unwrap().status.code, MESSAGE_NOT_FOUND);
 }

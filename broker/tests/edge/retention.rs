@@ -25,8 +25,8 @@ async fn one_queue() -> Node {
 async fn keep(client: &Client, ms: u64, bytes: u64) {
     let change = Change::PutRetention(Retention { topic: "t".into(), ms, bytes, version: 0 });
     let request = ChangeRequest { change: Some(change) };
-    let answer = client.admin().change(request).await.unwrap().into_inner();
-    assert_eq!(answer.error, None);
+    let response = client.admin().change(request).await.unwrap().into_inner();
+    assert_eq!(response.error, None);
 }
 
 async fn send(client: &Client, body: &str) {
@@ -46,10 +46,10 @@ async fn pull(client: &Client, offset: i64) -> (i32, Vec<String>, Option<i64>) {
         filter_expression: None,
         long_polling_timeout: Some(to_wire(Duration::ZERO)),
     };
-    let answer = client.rpc.clone().pull_message(client.request(request)).await.unwrap();
+    let response = client.rpc.clone().pull_message(client.request(request)).await.unwrap();
     let (mut code, mut bodies, mut next) = (0, vec![], None);
-    let mut answer = answer.into_inner();
-    while let Some(part) = answer.next().await {
+    let mut response = response.into_inner();
+    while let Some(part) = response.next().await {
         match part.unwrap().content.unwrap() {
             Content::Status(status) => code = status.code,
             Content::Message(m) => {
@@ -95,12 +95,12 @@ async fn a_topic_keeps_its_bytes_and_no_more() {
         send(&client, &body(n)).await;
     }
     let topic = "t".parse().unwrap();
-    let all = node.server().broker().view().kept_of(&topic);
+    let all = node.server().broker().view().retained_of(&topic);
     assert_eq!(all.references, 20);
     let bound = all.bytes / 2;
     keep(&client, 0, bound).await;
     eventually("half of them has gone", || async { (min(&node) > 0).then_some(()) }).await;
-    let kept = node.server().broker().view().kept_of(&topic);
+    let kept = node.server().broker().view().retained_of(&topic);
     assert!(kept.bytes <= bound, "{} of {bound}", kept.bytes);
     assert!((8..=10).contains(&kept.references), "{} are too few", kept.references);
     let (code, bodies, _) = pull(&client, i64::try_from(min(&node)).unwrap()).await;

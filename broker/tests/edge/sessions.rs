@@ -36,10 +36,10 @@ async fn introduce(client: &Client, expression: &str) -> Streaming<TelemetryComm
     // Open until dropped.
     let outgoing = futures::StreamExt::chain(stream::iter([first]), stream::pending());
     let request = client.request(outgoing);
-    let mut answers = client.rpc.clone().telemetry(request).await.unwrap().into_inner();
-    let answer = within("settings are answered", answers.message()).await.unwrap().unwrap();
-    assert!(matches!(answer.command, Some(Command::Settings(_))));
-    answers
+    let mut responses = client.rpc.clone().telemetry(request).await.unwrap().into_inner();
+    let response = within("settings are answered", responses.message()).await.unwrap().unwrap();
+    assert!(matches!(response.command, Some(Command::Settings(_))));
+    responses
 }
 
 async fn connections(client: &Client) -> ListConnectionsResponse {
@@ -102,7 +102,7 @@ async fn a_living_clients_delivery_is_renewed() {
     renewed.auto_renew = true;
     client.receive(renewed).await;
     let broker = node.server().broker();
-    let held = |until| broker.view().holdings(until, 10, |_| proto::Timestamp(0));
+    let held = |until| broker.view().renewal_candidates(until, 10, |_| proto::Timestamp(0));
     let far = proto::Timestamp(u64::MAX);
     let due = held(far)[0].due;
     // Renewals come 45 s before expiry, which this test does not wait for, so it triggers one.
@@ -123,14 +123,14 @@ async fn a_delivery_that_may_be_lost_is_not_renewed() {
     client.receive(renewed).await;
     let broker = node.server().broker();
     let far = proto::Timestamp(u64::MAX);
-    let held = || broker.view().holdings(far, 10, |client| broker.trusted_since(client));
+    let held = || broker.view().renewal_candidates(far, 10, |client| broker.trusted_since(client));
     let due = held()[0].due;
     // As after the crash of an access point.
     let id: proto::ClientId = "c".parse().unwrap();
-    broker.doubt([id]);
+    broker.mark_unconfirmed([id]);
     assert_eq!(held(), []);
     broker::tasks::renew_until(broker, far).await;
-    let all = broker.view().holdings(far, 10, |_| proto::Timestamp(0));
+    let all = broker.view().renewal_candidates(far, 10, |_| proto::Timestamp(0));
     assert_eq!(all[0].due, due, "it ends when it would have ended");
     node.stop().await;
 }

@@ -48,15 +48,15 @@ async fn end_of(topic: &str, client: &Client, transaction: &str, resolution: i32
         resolution,
         ..Default::default()
     };
-    let answer = client.rpc.clone().end_transaction(client.request(request)).await.unwrap();
-    answer.into_inner().status.unwrap().code
+    let response = client.rpc.clone().end_transaction(client.request(request)).await.unwrap();
+    response.into_inner().status.unwrap().code
 }
 
 async fn listed(client: &Client, parked_only: bool) -> Vec<Transaction> {
     let request = ListTransactionsRequest { parked_only, ..Default::default() };
-    let answer = client.admin().list_transactions(request).await.unwrap().into_inner();
-    assert_eq!(answer.error, None);
-    answer.transactions
+    let response = client.admin().list_transactions(request).await.unwrap().into_inner();
+    assert_eq!(response.error, None);
+    response.transactions
 }
 
 /// Announces a producer of the topic, which stays connected as long as the stream lives.
@@ -72,24 +72,24 @@ async fn introduce(client: &Client) -> Streaming<TelemetryCommand> {
     let outgoing = futures::StreamExt::chain(stream::iter([first]), stream::pending());
     let mut request = client.request(outgoing);
     request.set_timeout(Duration::from_secs(600));
-    let mut answers = client.rpc.clone().telemetry(request).await.unwrap().into_inner();
-    let answer = within("settings are answered", answers.message()).await.unwrap().unwrap();
-    assert!(matches!(answer.command, Some(Command::Settings(_))));
-    answers
+    let mut responses = client.rpc.clone().telemetry(request).await.unwrap().into_inner();
+    let response = within("settings are answered", responses.message()).await.unwrap().unwrap();
+    assert!(matches!(response.command, Some(Command::Settings(_))));
+    responses
 }
 
-async fn question(
+async fn next_check(
     telemetry: &mut Streaming<TelemetryCommand>,
 ) -> RecoverOrphanedTransactionCommand {
     let said = within("the producer is asked", telemetry.message()).await.unwrap().unwrap();
     assert_eq!(said.status.unwrap().code, OK);
     match said.command {
-        Some(Command::RecoverOrphanedTransactionCommand(question)) => question,
+        Some(Command::RecoverOrphanedTransactionCommand(next_check)) => next_check,
         other => panic!("{other:?}"),
     }
 }
 
-async fn impatient(check_max: u32) -> Node {
+async fn node_with_fast_checks(check_max: u32) -> Node {
     Node::with(|config| {
         config.transaction.timeout = Duration::from_millis(50);
         config.transaction.check_interval = Duration::from_millis(300);
@@ -151,13 +151,13 @@ async fn a_verdict_may_be_repeated_and_not_changed() {
 
 #[tokio::test]
 async fn a_producer_is_asked_about_an_orphan_until_it_knows() {
-    let node = impatient(15).await;
+    let node = node_with_fast_checks(15).await;
     let client = node.client("producer").await;
     client.sent(&[message("t", "creates the topic", "x")]).await;
     let mut telemetry = introduce(&client).await;
     let transaction = begun(&client, "m1").await;
     for _ in 0..2 {
-        let asked = question(&mut telemetry).await;
+        let asked = next_check(&mut telemetry).await;
         assert_eq!(asked.transaction_id, transaction);
         let asked = asked.message.unwrap();
         assert_eq!((asked.topic.unwrap().name.as_str(), &asked.body[..]), ("t", &b"m1"[..]));
@@ -180,21 +180,21 @@ async fn a_producer_is_asked_about_an_orphan_until_it_knows() {
 
 #[tokio::test]
 async fn a_producer_is_asked_about_the_largest_message_too() {
-    let node = impatient(15).await;
+    let node = node_with_fast_checks(15).await;
     let client = node.client("producer").await;
     client.sent(&[message("t", "creates the topic", "x")]).await;
     let mut telemetry = introduce(&client).await;
     let mut large = half("t", "large");
     large.body = vec![b'x'; proto::limits::BODY_BYTES].into();
     client.sent(&[large]).await;
-    let asked = question(&mut telemetry).await;
+    let asked = next_check(&mut telemetry).await;
     assert_eq!(asked.message.unwrap().body.len(), proto::limits::BODY_BYTES);
     node.stop().await;
 }
 
 #[tokio::test]
 async fn checks_wait_for_a_producer_and_then_go_to_any() {
-    let node = impatient(1).await;
+    let node = node_with_fast_checks(1).await;
     let gone = node.client("gone").await;
     let transaction = begun(&gone, "m1").await;
     // Long enough for a check to fall due while no producer is connected.
@@ -202,7 +202,7 @@ async fn checks_wait_for_a_producer_and_then_go_to_any() {
     assert_eq!(listed(&gone, false).await[0].checks, 0);
     let other = node.client("other").await;
     let mut telemetry = introduce(&other).await;
-    assert_eq!(question(&mut telemetry).await.transaction_id, transaction);
+    assert_eq!(next_check(&mut telemetry).await.transaction_id, transaction);
     node.stop().await;
 }
 
@@ -225,7 +225,7 @@ async fn a_transaction_grows_too_old_also_while_nobody_can_be_asked() {
 
 #[tokio::test]
 async fn after_the_last_check_only_an_administrator_ends_a_transaction() {
-    let node = impatient(2).await;
+    let node = node_with_fast_checks(2).await;
     let client = node.client("producer").await;
     client.sent(&[message("t", "creates the topic", "x")]).await;
     let mut telemetry = introduce(&client).await;
@@ -235,15 +235,15 @@ async fn after_the_last_check_only_an_administrator_ends_a_transaction() {
     assert_eq!((parked.transaction_id.as_str(), parked.checks), (transaction.as_str(), 2));
     assert_eq!((parked.message_id.as_str(), parked.topic.as_str()), ("m1", "t"));
     for _ in 0..2 {
-        question(&mut telemetry).await;
+        next_check(&mut telemetry).await;
     }
     let node = node.restart().await;
     let client = node.client("producer").await;
     assert_eq!(end(&client, &transaction, COMMIT).await, INVALID_TRANSACTION_ID);
     assert_eq!(listed(&client, true).await.len(), 1);
     let request = ResolveTransactionRequest { transaction_id: transaction, commit: true };
-    let answer = client.admin().resolve_transaction(request.clone()).await.unwrap().into_inner();
-    assert_eq!(answer.error, None);
+    let response = client.admin().resolve_transaction(request.clone()).await.unwrap().into_inner();
+    assert_eq!(response.error, None);
     let bodies: Vec<_> =
         client.receive_all("g", "t", 2).await.into_iter().map(|m| m.body).collect();
     assert_eq!(bodies, ["x", "m1"]);
@@ -255,7 +255,7 @@ async fn after_the_last_check_only_an_administrator_ends_a_transaction() {
 
 #[tokio::test]
 async fn a_message_may_ask_to_be_left_alone_for_longer() {
-    let node = impatient(15).await;
+    let node = node_with_fast_checks(15).await;
     let client = Arc::new(node.client("producer").await);
     let mut patient = half("t", "patient");
     let system = patient.system_properties.as_mut().unwrap();
@@ -274,14 +274,14 @@ async fn a_message_may_ask_to_be_left_alone_for_longer() {
 
 #[tokio::test]
 async fn the_sender_is_checked_on_a_topic_that_it_did_not_declare() {
-    let node = impatient(15).await;
+    let node = node_with_fast_checks(15).await;
     node.client("gone").await.sent(&[half("undeclared", "abandoned")]).await;
     let client = node.client("producer").await;
     client.sent(&[message("t", "creates the topic", "x")]).await;
     let mut telemetry = introduce(&client).await;
     let sent = client.sent(&[half("undeclared", "m1")]).await;
     let checked = async {
-        while question(&mut telemetry).await.transaction_id != sent.entries[0].transaction_id {}
+        while next_check(&mut telemetry).await.transaction_id != sent.entries[0].transaction_id {}
     };
     within("the sender is checked", checked).await;
     node.stop().await;

@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 
 use broker::command::{
-    CloseQueues, Command, DeleteGroup, DeleteTopic, Expire, GroupConfig, Limited, Outcome,
-    PutGroup, PutQuota, PutRetention, PutSetting, Quota, Rejection, Retention, RetireTopic,
-    Setting, SettingKind, SettingOf, SwitchGroup,
+    CloseQueues, Command, DeleteGroup, DeleteTopic, Expire, GroupConfig, Outcome, PutGroup,
+    PutQuota, PutRetention, PutSetting, Quota, QuotaTarget, Rejection, Retention, RetireTopic,
+    Setting, SettingKey, SettingKind, SwitchGroup,
 };
 use broker::state::State;
 use proptest::prelude::*;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use crate::model::{Model, Place};
+use crate::model::{Model, ProgressKey};
 use crate::steps::{QUEUES, Step, group, topic};
 
 /// Admin state other than the settings of topics and groups.
@@ -20,11 +20,11 @@ use crate::steps::{QUEUES, Step, group, topic};
 pub(crate) struct Administration {
     /// The first retained offset, where it is not 0.
     pub(crate) mins: BTreeMap<(Topic, QueueId), u64>,
-    pub(crate) quotas: BTreeMap<Limited, Quota>,
+    pub(crate) quotas: BTreeMap<QuotaTarget, Quota>,
     pub(crate) retention: BTreeMap<Topic, Retention>,
     pub(crate) disabled: Vec<ConsumerGroup>,
     /// The versions of versioned settings.
-    pub(crate) versions: BTreeMap<SettingOf, u64>,
+    pub(crate) versions: BTreeMap<SettingKey, u64>,
     /// The command that created each topic and group.
     pub(crate) topics_born: BTreeMap<Topic, u64>,
     pub(crate) groups_born: BTreeMap<ConsumerGroup, u64>,
@@ -48,7 +48,7 @@ impl Model {
     }
 
     /// The lowest valid delivery id.
-    pub(crate) fn oldest_delivery(&self, place: &Place) -> u64 {
+    pub(crate) fn oldest_delivery(&self, place: &ProgressKey) -> u64 {
         let reset = self.resets.get(place).map_or(0, |reset| reset.id);
         reset.max(self.born(&place.0, &place.1))
     }
@@ -61,7 +61,7 @@ impl Model {
         }
     }
 
-    fn forget(&mut self, gone: impl Fn(&Place) -> bool) {
+    fn forget(&mut self, gone: impl Fn(&ProgressKey) -> bool) {
         self.next.retain(|place, _| !gone(place));
         self.held.retain(|(place, _), _| !gone(place));
         self.resets.retain(|place, _| !gone(place));
@@ -74,15 +74,15 @@ impl Model {
         for sent in self.sent.iter_mut().filter(|sent| sent.topic.as_ref() == Some(&c.topic)) {
             sent.topic = None;
         }
-        self.origins.retain(|(graves, _), (topic, _)| ![graves, topic].contains(&&c.topic));
+        self.origins.retain(|(dlq, _), (topic, _)| ![dlq, topic].contains(&&c.topic));
         self.retries.retain(|(topic, ..), _| *topic != c.topic);
         self.transactions.forget(&c.topic);
-        self.forget_timers(&c.topic);
-        self.redriven.retain(|(graves, _), _| *graves != c.topic);
+        self.orphan_timers(&c.topic);
+        self.redriven.retain(|(dlq, _), _| *dlq != c.topic);
         self.administration.mins.retain(|(topic, _), _| *topic != c.topic);
         self.administration.retention.remove(&c.topic);
-        self.forget_quota(&Limited::Topic(c.topic.clone()));
-        self.forget_version(SettingKind::Retention, c.topic.as_str());
+        self.remove_quota(&QuotaTarget::Topic(c.topic.clone()));
+        self.remove_version(SettingKind::Retention, c.topic.as_str());
         self.subscribed.retain(|(_, topic)| *topic != c.topic);
         Ok(Outcome::Done)
     }
@@ -91,9 +91,9 @@ impl Model {
         self.groups.remove(&c.group).ok_or(Rejection::GroupNotFound)?;
         self.forget(|(group, ..)| *group == c.group);
         self.administration.disabled.retain(|group| *group != c.group);
-        self.forget_quota(&Limited::Group(c.group.clone()));
-        self.forget_version(SettingKind::Group, c.group.as_str());
-        self.forget_version(SettingKind::Switch, c.group.as_str());
+        self.remove_quota(&QuotaTarget::Group(c.group.clone()));
+        self.remove_version(SettingKind::Group, c.group.as_str());
+        self.remove_version(SettingKind::Switch, c.group.as_str());
         self.subscribed.retain(|(group, _)| *group != c.group);
         Ok(Outcome::Done)
     }
@@ -109,19 +109,19 @@ impl Model {
 
     pub(crate) fn put_quota(&mut self, c: &PutQuota) -> Outcome {
         match c.quota == Quota::default() {
-            true => self.forget_quota(&c.of),
+            true => self.remove_quota(&c.of),
             false => drop(self.administration.quotas.insert(c.of.clone(), c.quota)),
         }
         Outcome::Done
     }
 
-    fn forget_quota(&mut self, of: &Limited) {
+    fn remove_quota(&mut self, of: &QuotaTarget) {
         self.administration.quotas.remove(of);
-        self.administration.versions.remove(&SettingOf::quota(of));
+        self.administration.versions.remove(&SettingKey::quota(of));
     }
 
-    fn forget_version(&mut self, kind: SettingKind, name: &str) {
-        self.administration.versions.remove(&SettingOf { kind, name: name.to_owned() });
+    fn remove_version(&mut self, kind: SettingKind, name: &str) {
+        self.administration.versions.remove(&SettingKey { kind, name: name.to_owned() });
     }
 
     /// Applies the setting like its standalone command, unless a higher version is stored.
@@ -194,7 +194,7 @@ impl Model {
         let max = queue.ok_or(Rejection::QueueNotFound { queues })?.len() as u64;
         let to = c.to.0.min(max);
         if self.min_of(&c.topic, c.queue) < to {
-            let here = |(_, topic, queue): &Place| (topic, queue) == (&c.topic, &c.queue);
+            let here = |(_, topic, queue): &ProgressKey| (topic, queue) == (&c.topic, &c.queue);
             self.held.retain(|(place, offset), _| !here(place) || to <= *offset);
             for (_, next) in self.next.iter_mut().filter(|(place, _)| here(place)) {
                 *next = to.max(*next);
@@ -237,9 +237,9 @@ pub(crate) fn step(
         bytes_per_second,
     });
     let of = prop_oneof![
-        topics.clone().prop_map(|t| Limited::Topic(topic(t))),
-        groups.clone().prop_map(|g| Limited::Group(group(g))),
-        Just(Limited::Client("alpha".parse().unwrap())),
+        topics.clone().prop_map(|t| QuotaTarget::Topic(topic(t))),
+        groups.clone().prop_map(|g| QuotaTarget::Group(group(g))),
+        Just(QuotaTarget::Client("alpha".parse().unwrap())),
     ];
     let setting = prop_oneof![
         (groups.clone(), 1..9_u32).prop_map(|(g, max_attempts)| {

@@ -10,7 +10,7 @@ use broker::state::State;
 use proptest::prelude::*;
 use proto::{ClientId, ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp};
 
-use crate::model::{At, Model};
+use crate::model::{ApplyContext, Model};
 use crate::steps::{CLIENTS, GROUPS, QUEUES, Step, client, group, topic};
 
 /// The holder of each lock, and when it locked last.
@@ -63,7 +63,7 @@ impl Model {
         self.locks.get(locked).filter(|(_, since)| now < since + LOCK_MS).map(|(client, _)| client)
     }
 
-    pub(crate) fn lock_queues(&mut self, at: At, c: &QueueLocks, lock: bool) -> Outcome {
+    pub(crate) fn lock_queues(&mut self, at: ApplyContext, c: &QueueLocks, lock: bool) -> Outcome {
         for queue in &c.queues {
             let locked = (c.group.clone(), queue.clone());
             if self.holder(&locked, at.stamp).is_none_or(|holder| *holder == c.client) {
@@ -75,7 +75,11 @@ impl Model {
     }
 
     /// A commit, then an immediately followed reset if the group is further ahead.
-    pub(crate) fn rewind_offset(&mut self, at: At, c: &CommitOffset) -> Result<Outcome, Rejection> {
+    pub(crate) fn rewind_offset(
+        &mut self,
+        at: ApplyContext,
+        c: &CommitOffset,
+    ) -> Result<Outcome, Rejection> {
         let to = c.offset.max(QueueOffset(self.min_of(&c.topic, c.queue)));
         let committed = Outcome::OffsetCommitted { offset: to };
         let outcome = self.commit_offset(at, c)?;
@@ -94,7 +98,7 @@ impl Model {
 
     pub(crate) fn append_dead_letter(
         &mut self,
-        at: At,
+        at: ApplyContext,
         c: &AppendDeadLetter,
     ) -> Result<Outcome, Rejection> {
         if !self.topics.contains_key(&c.topic) {

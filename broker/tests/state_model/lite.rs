@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::command::{
-    Ack, AckOutcome, Append, Attributes, ChangeInvisible, Command, FifoAgain, FifoFresh, FifoPick,
-    Granted, Handle, LiteAction, LiteCommand, LiteRejection, LiteStart, NewMessage, Outcome,
-    Placed, PopFifo, PutTopic, Rejection, SyncLite, TopicConfig,
+    Ack, AckOutcome, Append, AppendResult, Attributes, ChangeInvisible, Command, FifoFresh,
+    FifoPick, FifoRedelivery, Granted, Handle, LiteAction, LiteCommand, LiteRejection, LiteStart,
+    NewMessage, Outcome, PopFifo, PutTopic, Rejection, SyncLite, TopicConfig,
 };
 use bytes::Bytes;
 use commitlog::position::{LogId, LogOffset};
@@ -225,7 +225,7 @@ impl World {
         let placed = (1..=count).rev().map(|from_end| {
             let offset = QueueOffset(lite.messages.len() as u64);
             lite.messages.push((end - (from_end * BODY.len()) as u64, self.now));
-            Placed { queue: lite.queue, offset, repeated: false }
+            AppendResult { queue: lite.queue, offset, repeated: false }
         });
         Outcome::Appended { stamp: Timestamp(self.now), messages: placed.collect() }
     }
@@ -305,7 +305,7 @@ impl World {
             from: QueueOffset(from),
             to: QueueOffset(to),
             again: again
-                .map(|it| FifoAgain {
+                .map(|it| FifoRedelivery {
                     offset: QueueOffset(it.offset),
                     delivery: it.delivery,
                     block: 0,
@@ -394,7 +394,11 @@ impl World {
             assert_eq!(state.progress(&group(0), &topic(0), lite.queue).unwrap().lag(), lag);
         }
         let messages: usize = self.topics.values().map(|lite| lite.messages.len()).sum();
-        assert_eq!(state.kept().messages, messages as u64, "the log is retained for these alone");
+        assert_eq!(
+            state.retention_stats().messages,
+            messages as u64,
+            "the log is retained for these alone"
+        );
         for me in 0..CLIENTS.len() {
             let names = self.subscriptions.iter().filter(|it| it.1 == me).map(|it| lite(it.0));
             let found =

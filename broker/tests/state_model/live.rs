@@ -10,7 +10,7 @@ use commitlog::position::LogIndex;
 use proptest::prelude::*;
 use proto::users::{Account, Record};
 
-use crate::model::{At, Model};
+use crate::model::{ApplyContext, Model};
 use crate::replica::Replica;
 use crate::steps::{Log, Step};
 
@@ -60,7 +60,7 @@ impl Model {
     }
 }
 
-pub(crate) fn mark(at: At) -> Outcome {
+pub(crate) fn mark(at: ApplyContext) -> Outcome {
     Outcome::Marked { index: at.index() }
 }
 

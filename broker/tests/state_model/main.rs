@@ -21,7 +21,7 @@ mod steps;
 mod timers;
 mod transactions;
 
-use broker::command::{Accepted, AckOutcome, Outcome, RecallOutcome, Rejection};
+use broker::command::{AckOutcome, Outcome, RecallOutcome, Rejection, ScheduleResult};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::{FileFailurePersistence, TestRunner};
@@ -117,10 +117,11 @@ fn the_logs_delay_fire_and_recall() {
     for outcome in logs.iter().flat_map(|log| log.outcomes.iter().flatten()) {
         let more = match outcome {
             Outcome::Delayed { messages, .. } => {
-                let count = |of: fn(&Accepted) -> bool| messages.iter().filter(|m| of(m)).count();
-                let waits = count(|m| matches!(m, Accepted::Waits { repeated: false, .. }));
-                let repeated = count(|m| matches!(m, Accepted::Waits { repeated: true, .. }));
-                let queued = count(|m| matches!(m, Accepted::Queued(_)));
+                let count =
+                    |of: fn(&ScheduleResult) -> bool| messages.iter().filter(|m| of(m)).count();
+                let waits = count(|m| matches!(m, ScheduleResult::Waits { repeated: false, .. }));
+                let repeated = count(|m| matches!(m, ScheduleResult::Waits { repeated: true, .. }));
+                let queued = count(|m| matches!(m, ScheduleResult::Queued(_)));
                 [waits, repeated, queued, 0, 0, 0, 0]
             }
             Outcome::Fired { due, .. } => [0, 0, 0, due.len(), 0, 0, 0],

@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use crate::administration::Administration;
 use broker::command::{
-    Ack, AckOutcome, Append, ChangeInvisible, Command, GiveBack, Granted, GroupConfig, Handle,
-    NewMessage, Outcome, Placed, Pop, PutGroup, PutTopic, Rejection, Release, Renew, TopicConfig,
+    Ack, AckOutcome, Append, AppendResult, ChangeInvisible, Command, Granted, GroupConfig, Handle,
+    NewMessage, Outcome, Pop, PutGroup, PutTopic, Rejection, Release, Renew, Requeue, TopicConfig,
 };
 use broker::kv::reset::Reset;
 use broker::state::QueueEntry;
@@ -20,14 +20,14 @@ use crate::transactions::Transactions;
 
 /// The time, id and log position of the command that is being applied.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct At {
+pub(crate) struct ApplyContext {
     pub(crate) stamp: u64,
     pub(crate) delivery: u64,
     /// Where the command ends in the log.
     pub(crate) end: u64,
 }
 
-impl At {
+impl ApplyContext {
     /// The index of the entry that contains the command.
     pub(crate) fn index(self) -> LogIndex {
         LogIndex(self.delivery >> 20)
@@ -61,20 +61,20 @@ pub(crate) struct Sent {
     pub(crate) id: u128,
     /// `None` once the topic is deleted.
     pub(crate) topic: Option<Topic>,
-    pub(crate) went: Went,
+    pub(crate) destination: Destination,
     pub(crate) stamp: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Went {
-    ToQueue(Placed),
+pub(crate) enum Destination {
+    ToQueue(AppendResult),
     /// A half message, with its transaction's number.
     AsHalf(u64),
     /// A delayed message, with its timer's number.
     Delayed(u64),
 }
 
-pub(crate) type Place = (ConsumerGroup, Topic, QueueId);
+pub(crate) type ProgressKey = (ConsumerGroup, Topic, QueueId);
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Model {
@@ -82,9 +82,9 @@ pub(crate) struct Model {
     pub(crate) shares_records: bool,
     pub(crate) topics: BTreeMap<Topic, TopicModel>,
     pub(crate) groups: BTreeMap<ConsumerGroup, GroupConfig>,
-    pub(crate) next: BTreeMap<Place, u64>,
-    pub(crate) held: BTreeMap<(Place, u64), Held>,
-    pub(crate) resets: BTreeMap<Place, Reset>,
+    pub(crate) next: BTreeMap<ProgressKey, u64>,
+    pub(crate) held: BTreeMap<(ProgressKey, u64), Held>,
+    pub(crate) resets: BTreeMap<ProgressKey, Reset>,
     /// Key hash, topic, queue, offset.
     pub(crate) keys: Vec<(u64, Topic, QueueId, QueueOffset)>,
     pub(crate) origins: Origins,
@@ -110,7 +110,7 @@ const RENEW_MS: u64 = 3 * 60 * 60 * 1000;
 const FIRST_MS: u64 = 60 * 1000;
 
 impl Model {
-    pub(crate) fn apply(&mut self, at: At, command: &Command) -> Outcome {
+    pub(crate) fn apply(&mut self, at: ApplyContext, command: &Command) -> Outcome {
         let result = match command {
             Command::PutTopic(c) => self.put_topic(at, c),
             Command::PutGroup(PutGroup { group, config }) => {
@@ -124,7 +124,7 @@ impl Model {
             Command::ChangeInvisible(c) => self.change_invisible(at, c),
             Command::Renew(c) => self.renew(at, c),
             Command::Release(c) => self.release(at, c),
-            Command::GiveBack(c) => self.give_back(at, c),
+            Command::GiveBack(c) => self.requeue(at, c),
             Command::AppendDelayed(c) => self.append_delayed(at, c),
             Command::Fire(c) => Ok(self.fire(at, *c)),
             Command::Recall(c) => self.recall(at, c),
@@ -150,7 +150,7 @@ impl Model {
             Command::PutRetention(c) => self.put_retention(c),
             Command::Expire(c) => self.expire(c),
             Command::CloseQueues(c) => self.close_queues(c),
-            Command::Carry(c) => Ok(self.carry(at, c)),
+            Command::Carry(c) => Ok(self.relocate(at, c)),
             Command::ExpireTransactions(c) => Ok(self.expire_transactions(c)),
             Command::PutSetting(c) => self.put_setting(at.delivery, c),
             Command::RetireTopic(c) => self.retire_topic(c),
@@ -168,19 +168,19 @@ impl Model {
         result.unwrap_or_else(Outcome::Rejected)
     }
 
-    pub(crate) fn next_of(&self, place: &Place) -> u64 {
+    pub(crate) fn next_of(&self, place: &ProgressKey) -> u64 {
         let next = self.next.get(place).copied().unwrap_or(0);
         next.max(self.min_of(&place.1, place.2))
     }
 
     pub(crate) fn held_in<'a>(
         &'a self,
-        place: &'a Place,
+        place: &'a ProgressKey,
     ) -> impl Iterator<Item = (u64, &'a Held)> + 'a {
         self.held.iter().filter(move |((p, _), _)| p == place).map(|((_, o), h)| (*o, h))
     }
 
-    fn put_topic(&mut self, at: At, c: &PutTopic) -> Result<Outcome, Rejection> {
+    fn put_topic(&mut self, at: ApplyContext, c: &PutTopic) -> Result<Outcome, Rejection> {
         let Some(known) = self.topics.get_mut(&c.topic) else {
             let readable = c.config.queues.max(1);
             let queues = vec![vec![]; readable as usize];
@@ -204,7 +204,7 @@ impl Model {
         Ok(Outcome::TopicPut { created: false, version })
     }
 
-    fn append(&mut self, at: At, c: &Append) -> Result<Outcome, Rejection> {
+    fn append(&mut self, at: ApplyContext, c: &Append) -> Result<Outcome, Rejection> {
         self.writable(&c.topic, c.queue)?;
         let mut messages = vec![];
         for (number, message) in c.messages.iter().enumerate() {
@@ -217,25 +217,31 @@ impl Model {
 
     pub(crate) fn append_one(
         &mut self,
-        at: At,
+        at: ApplyContext,
         topic: &Topic,
         queue: QueueId,
         position: u64,
         message: &NewMessage,
-    ) -> Placed {
-        if let Some(Went::ToQueue(first)) = self.sent_before(at, topic, message.dedupe) {
-            return Placed { repeated: true, ..first };
+    ) -> AppendResult {
+        if let Some(Destination::ToQueue(first)) = self.sent_before(at, topic, message.dedupe) {
+            return AppendResult { repeated: true, ..first };
         }
         let offset = self.enqueue(at, topic, queue, position, message);
-        let placed = Placed { queue, offset, repeated: false };
-        self.remember(at, topic, message, Went::ToQueue(placed));
+        let placed = AppendResult { queue, offset, repeated: false };
+        self.remember(at, topic, message, Destination::ToQueue(placed));
         placed
     }
 
-    pub(crate) fn remember(&mut self, at: At, topic: &Topic, message: &NewMessage, went: Went) {
+    pub(crate) fn remember(
+        &mut self,
+        at: ApplyContext,
+        topic: &Topic,
+        message: &NewMessage,
+        destination: Destination,
+    ) {
         if let Some(id) = message.dedupe {
             let topic = Some(topic.clone());
-            self.sent.push(Sent { id, topic, went, stamp: at.stamp });
+            self.sent.push(Sent { id, topic, destination, stamp: at.stamp });
         }
     }
 
@@ -249,16 +255,21 @@ impl Model {
     }
 
     /// The destination of an earlier attempt of the same send.
-    pub(crate) fn sent_before(&self, at: At, topic: &Topic, id: Option<u128>) -> Option<Went> {
+    pub(crate) fn sent_before(
+        &self,
+        at: ApplyContext,
+        topic: &Topic,
+        id: Option<u128>,
+    ) -> Option<Destination> {
         let earlier = self.sent.iter().rev().find(|sent| Some(sent.id) == id)?;
         let known = earlier.topic.as_ref() == Some(topic) && at.stamp < earlier.stamp + WINDOW_MS;
-        known.then_some(earlier.went)
+        known.then_some(earlier.destination)
     }
 
     /// Adds an entry for the message at `position` to an existing queue.
     pub(crate) fn enqueue(
         &mut self,
-        at: At,
+        at: ApplyContext,
         topic: &Topic,
         queue: QueueId,
         position: u64,
@@ -281,7 +292,7 @@ impl Model {
         offset
     }
 
-    fn pop(&mut self, at: At, c: &Pop) -> Result<Outcome, Rejection> {
+    fn pop(&mut self, at: ApplyContext, c: &Pop) -> Result<Outcome, Rejection> {
         let picks = c.picks.iter().map(|p| (p.queue, p.from..p.to, p.fresh.clone()));
         self.check_picks(&c.topic, picks)?;
         self.touch_group(&c.group, at.delivery);
@@ -296,17 +307,19 @@ impl Model {
         let mut granted = vec![];
         for pick in &c.picks {
             let place = (c.group.clone(), c.topic.clone(), pick.queue);
-            let mut hand_out = vec![];
+            let mut delivered = vec![];
             for again in &pick.again {
                 // Sequential, so a delivery that is listed twice in one pick is repeated once.
                 let key = (place.clone(), again.offset.0);
                 let held = self.held.get(&key);
                 let ended = held.filter(|h| h.delivery == again.delivery && h.due <= at.stamp);
                 match ended.map(|h| h.attempt) {
-                    Some(attempts) if most <= attempts => self.bury(at, &place, again.offset.0),
+                    Some(attempts) if most <= attempts => {
+                        self.move_to_dlq(at, &place, again.offset.0)
+                    }
                     Some(attempts) => {
                         self.held.insert(key, holder(at, c, attempts + 1));
-                        hand_out.push((again.offset, attempts + 1));
+                        delivered.push((again.offset, attempts + 1));
                     }
                     None => {}
                 }
@@ -319,10 +332,10 @@ impl Model {
                 self.subscribed.insert((c.group.clone(), c.topic.clone()));
                 for offset in pick.fresh.iter().filter(|o| next <= o.0 && o.0 < end) {
                     self.held.insert((place.clone(), offset.0), holder(at, c, 1));
-                    hand_out.push((*offset, 1));
+                    delivered.push((*offset, 1));
                 }
             }
-            for (offset, attempt) in hand_out {
+            for (offset, attempt) in delivered {
                 let entry = &queue[usize::try_from(offset.0).unwrap()];
                 granted.push(Granted {
                     queue: pick.queue,
@@ -369,12 +382,12 @@ impl Model {
         Ok(())
     }
 
-    pub(crate) fn valid(&self, at: At, place: &Place, handle: &Handle) -> bool {
+    pub(crate) fn valid(&self, at: ApplyContext, place: &ProgressKey, handle: &Handle) -> bool {
         let held = self.held.get(&(place.clone(), handle.offset.0));
         held.is_some_and(|h| h.delivery == handle.delivery && at.stamp < h.due)
     }
 
-    fn ack(&mut self, at: At, c: &Ack) -> Result<Outcome, Rejection> {
+    fn ack(&mut self, at: ApplyContext, c: &Ack) -> Result<Outcome, Rejection> {
         self.known(&c.group, &c.topic)?;
         let mut outcomes = vec![];
         for handle in &c.handles {
@@ -393,7 +406,11 @@ impl Model {
         Ok(Outcome::Acked(outcomes))
     }
 
-    fn change_invisible(&mut self, at: At, c: &ChangeInvisible) -> Result<Outcome, Rejection> {
+    fn change_invisible(
+        &mut self,
+        at: ApplyContext,
+        c: &ChangeInvisible,
+    ) -> Result<Outcome, Rejection> {
         self.known(&c.group, &c.topic)?;
         let place = (c.group.clone(), c.topic.clone(), c.handle.queue);
         if !self.valid(at, &place, &c.handle) {
@@ -405,7 +422,7 @@ impl Model {
         Ok(Outcome::InvisibleChanged { due: Timestamp(held.due) })
     }
 
-    fn renew(&mut self, at: At, c: &Renew) -> Result<Outcome, Rejection> {
+    fn renew(&mut self, at: ApplyContext, c: &Renew) -> Result<Outcome, Rejection> {
         self.known(&c.group, &c.topic)?;
         let place = (c.group.clone(), c.topic.clone(), c.queue);
         let mut count = 0;
@@ -423,7 +440,7 @@ impl Model {
         Ok(Outcome::Renewed { count })
     }
 
-    fn release(&mut self, at: At, c: &Release) -> Result<Outcome, Rejection> {
+    fn release(&mut self, at: ApplyContext, c: &Release) -> Result<Outcome, Rejection> {
         self.groups.get(&c.group).ok_or(Rejection::GroupNotFound)?;
         let mut count = 0;
         for (((group, ..), _), held) in &mut self.held {
@@ -436,7 +453,7 @@ impl Model {
         Ok(Outcome::Released { count })
     }
 
-    fn give_back(&mut self, at: At, c: &GiveBack) -> Result<Outcome, Rejection> {
+    fn requeue(&mut self, at: ApplyContext, c: &Requeue) -> Result<Outcome, Rejection> {
         self.known(&c.group, &c.topic)?;
         let mut count = 0;
         for back in &c.deliveries {
@@ -456,7 +473,7 @@ impl Model {
     }
 }
 
-fn holder(at: At, c: &Pop, attempt: u32) -> Held {
+fn holder(at: ApplyContext, c: &Pop, attempt: u32) -> Held {
     Held {
         due: at.stamp + c.invisible_ms,
         since: at.stamp,

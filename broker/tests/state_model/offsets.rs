@@ -8,7 +8,7 @@ use broker::state::{Consumption, State};
 use proptest::prelude::*;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use crate::model::{At, Model, Place};
+use crate::model::{ApplyContext, Model, ProgressKey};
 use crate::steps::{QUEUES, Step};
 
 impl Model {
@@ -21,11 +21,15 @@ impl Model {
         Ok((QueueOffset(self.min_of(topic, queue)), QueueOffset(max)))
     }
 
-    fn committed(&self, place: &Place) -> u64 {
+    fn committed(&self, place: &ProgressKey) -> u64 {
         self.held_in(place).map(|(offset, _)| offset).min().unwrap_or(self.next_of(place))
     }
 
-    pub(crate) fn commit_offset(&mut self, at: At, c: &CommitOffset) -> Result<Outcome, Rejection> {
+    pub(crate) fn commit_offset(
+        &mut self,
+        at: ApplyContext,
+        c: &CommitOffset,
+    ) -> Result<Outcome, Rejection> {
         let (min, max) = self.ends(&c.topic, c.queue)?;
         if c.offset > max {
             return Err(Rejection::OffsetOutOfRange { min, max });
@@ -42,7 +46,11 @@ impl Model {
         Ok(Outcome::OffsetCommitted { offset: QueueOffset(self.committed(&place)) })
     }
 
-    pub(crate) fn reset_offsets(&mut self, at: At, c: &ResetOffsets) -> Result<Outcome, Rejection> {
+    pub(crate) fn reset_offsets(
+        &mut self,
+        at: ApplyContext,
+        c: &ResetOffsets,
+    ) -> Result<Outcome, Rejection> {
         self.known(&c.group, &c.topic)?;
         let mut targets = vec![];
         for (queue, to) in &c.queues {
@@ -113,7 +121,7 @@ pub(crate) fn reset(group: ConsumerGroup, topic: Topic, queues: &[(u32, ResetTo)
     Command::ResetOffsets(ResetOffsets { group, topic, queues })
 }
 
-pub(crate) fn follow(place: Place, wrong: bool, model: &Model) -> Command {
+pub(crate) fn follow(place: ProgressKey, wrong: bool, model: &Model) -> Command {
     let pending = model.resets.get(&place).filter(|reset| reset.pending && !wrong);
     let reset = pending.map_or(7, |reset| reset.id);
     let (group, topic, queue) = place;
@@ -121,7 +129,7 @@ pub(crate) fn follow(place: Place, wrong: bool, model: &Model) -> Command {
 }
 
 /// Checks offsets and counts against a message-by-message count.
-pub(crate) fn check(state: &State, model: &Model, place: &Place, now: Timestamp) {
+pub(crate) fn check(state: &State, model: &Model, place: &ProgressKey, now: Timestamp) {
     let (group, topic, queue) = place;
     let known = model.next.contains_key(place);
     let committed = known.then(|| QueueOffset(model.committed(place)));

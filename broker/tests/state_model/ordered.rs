@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 
 use broker::command::{
-    DeadLetter, FifoAgain, FifoPick, Granted, Outcome, PopFifo, Redrive, Rejection, TopicConfig,
+    DeadLetter, FifoPick, FifoRedelivery, Granted, Outcome, PopFifo, Redrive, Rejection,
+    TopicConfig,
 };
 use broker::state::QueueEntry;
 use proto::{QueueId, QueueOffset, Timestamp, Topic, v2};
 
-use crate::model::{At, Held, Model, Place, TopicModel};
+use crate::model::{ApplyContext, Held, Model, ProgressKey, TopicModel};
 
 /// Where a dead letter came from.
 pub(crate) type Origins = BTreeMap<(Topic, u64), (Topic, QueueId)>;
 
 impl Model {
-    pub(crate) fn pop_fifo(&mut self, at: At, c: &PopFifo) -> Result<Outcome, Rejection> {
+    pub(crate) fn pop_fifo(&mut self, at: ApplyContext, c: &PopFifo) -> Result<Outcome, Rejection> {
         let fresh = |pick: &FifoPick| pick.fresh.iter().map(|fresh| fresh.offset).collect();
         let picks = c.picks.iter().map(|pick| (pick.queue, pick.from..pick.to, fresh(pick)));
         self.check_picks(&c.topic, picks)?;
@@ -36,7 +37,7 @@ impl Model {
     }
 
     /// Checks the FIFO invariant: at most one client holds messages of a block at a time.
-    fn check_holders(&self, at: At, c: &PopFifo) {
+    fn check_holders(&self, at: ApplyContext, c: &PopFifo) {
         let mut holders = BTreeMap::new();
         for (((group, topic, queue), offset), held) in &self.held {
             let Some(block) = held.block else { continue };
@@ -47,7 +48,7 @@ impl Model {
         }
     }
 
-    fn replay(&mut self, at: At, c: &PopFifo) -> Vec<Granted> {
+    fn replay(&mut self, at: ApplyContext, c: &PopFifo) -> Vec<Granted> {
         let Some(attempt) = c.attempt_id else { return vec![] };
         let mut granted = vec![];
         let topics = self.topics.clone();
@@ -75,7 +76,13 @@ impl Model {
         granted
     }
 
-    fn pick_in_order(&mut self, at: At, c: &PopFifo, pick: &FifoPick, granted: &mut Vec<Granted>) {
+    fn pick_in_order(
+        &mut self,
+        at: ApplyContext,
+        c: &PopFifo,
+        pick: &FifoPick,
+        granted: &mut Vec<Granted>,
+    ) {
         let place = (c.group.clone(), c.topic.clone(), pick.queue);
         let mut taken = BTreeMap::new();
         for again in &pick.again {
@@ -83,7 +90,7 @@ impl Model {
             let Some(attempts) = self.may_repeat(at, &place, again, &taken) else { continue };
             let behind = taken.insert(again.block, again.offset.0).is_some();
             if !behind && self.groups[&c.group].max_attempts.max(1) <= attempts {
-                self.bury(at, &place, again.offset.0);
+                self.move_to_dlq(at, &place, again.offset.0);
                 continue;
             }
             let attempt = if behind { attempts.max(1) } else { attempts + 1 };
@@ -126,9 +133,9 @@ impl Model {
     /// The message's attempt count, if it is next to be redelivered.
     fn may_repeat(
         &self,
-        at: At,
-        place: &Place,
-        again: &FifoAgain,
+        at: ApplyContext,
+        place: &ProgressKey,
+        again: &FifoRedelivery,
         taken: &BTreeMap<u64, u64>,
     ) -> Option<u32> {
         let held = self.held.get(&(place.clone(), again.offset.0))?;
@@ -159,14 +166,14 @@ impl Model {
     }
 
     /// The in-flight and waiting offsets of one block, ascending.
-    pub(crate) fn block(&self, place: &Place, block: u64) -> Vec<u64> {
+    pub(crate) fn block(&self, place: &ProgressKey, block: u64) -> Vec<u64> {
         let all = self.held_in(place).filter(|(_, held)| held.block == Some(block));
         all.map(|(offset, _)| offset).collect()
     }
 
     /// The redelivery time of each unordered in-flight message of a queue, and of each block's
     /// first message.
-    pub(crate) fn dues(&self, place: &Place) -> Vec<(u64, u64)> {
+    pub(crate) fn dues(&self, place: &ProgressKey) -> Vec<(u64, u64)> {
         let all = self.held_in(place);
         all.filter_map(|(offset, held)| match held.block {
             None => Some((held.due, offset)),
@@ -179,11 +186,15 @@ impl Model {
         .collect()
     }
 
-    fn entry(&self, place: &Place, offset: u64) -> QueueEntry {
+    fn entry(&self, place: &ProgressKey, offset: u64) -> QueueEntry {
         self.topics[&place.1].queues[place.2.0 as usize][usize::try_from(offset).unwrap()]
     }
 
-    pub(crate) fn dead_letter(&mut self, at: At, c: &DeadLetter) -> Result<Outcome, Rejection> {
+    pub(crate) fn dead_letter(
+        &mut self,
+        at: ApplyContext,
+        c: &DeadLetter,
+    ) -> Result<Outcome, Rejection> {
         self.known(&c.group, &c.topic)?;
         let place = (c.group.clone(), c.topic.clone(), c.handle.queue);
         let key = (place.clone(), c.handle.offset.0);
@@ -194,26 +205,26 @@ impl Model {
         if !self.valid(at, &place, &c.handle) {
             return Err(Rejection::InvalidHandle);
         }
-        self.bury(at, &place, c.handle.offset.0);
+        self.move_to_dlq(at, &place, c.handle.offset.0);
         Ok(Outcome::DeadLettered)
     }
 
-    pub(crate) fn bury(&mut self, at: At, place: &Place, offset: u64) {
+    pub(crate) fn move_to_dlq(&mut self, at: ApplyContext, place: &ProgressKey, offset: u64) {
         self.held.remove(&(place.clone(), offset));
         let entry = self.entry(place, offset);
         let name = self.dead_letter_topic(at, &place.0, &place.1);
-        let graves = self.topics.get_mut(&name).unwrap();
-        let at_end = graves.queues[0].len() as u64;
+        let dlq = self.topics.get_mut(&name).unwrap();
+        let at_end = dlq.queues[0].len() as u64;
         self.origins.insert((name.clone(), at_end), (place.1.clone(), place.2));
         let (offset, visible) = (QueueOffset(at_end), Timestamp(at.stamp));
-        graves.queues[0].push(QueueEntry { offset, visible, ..entry });
+        dlq.queues[0].push(QueueEntry { offset, visible, ..entry });
         self.copy_retry(&(place.1.clone(), place.2, entry.offset), (name, QueueId(0), offset));
     }
 
     /// The group's dead-letter topic, created if needed.
     pub(crate) fn dead_letter_topic(
         &mut self,
-        at: At,
+        at: ApplyContext,
         group: &proto::ConsumerGroup,
         origin: &Topic,
     ) -> Topic {
@@ -237,7 +248,7 @@ impl Model {
         name
     }
 
-    pub(crate) fn redrive(&mut self, at: At, c: &Redrive) -> Result<Outcome, Rejection> {
+    pub(crate) fn redrive(&mut self, at: ApplyContext, c: &Redrive) -> Result<Outcome, Rejection> {
         let topic = self.topics.get(&c.topic).ok_or(Rejection::TopicNotFound)?;
         let queues = topic.readable;
         if c.queue.0 >= queues {
@@ -267,7 +278,7 @@ impl Model {
     }
 }
 
-fn holder(at: At, c: &PopFifo, block: u64, attempt: u32) -> Held {
+fn holder(at: ApplyContext, c: &PopFifo, block: u64, attempt: u32) -> Held {
     Held {
         due: at.stamp + c.invisible_ms,
         since: at.stamp,

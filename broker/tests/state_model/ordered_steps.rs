@@ -1,10 +1,10 @@
 //! Random steps for FIFO deliveries, dead letters and redrives.
 
-use broker::command::{Command, DeadLetter, FifoAgain, FifoFresh, FifoPick, PopFifo, Redrive};
+use broker::command::{Command, DeadLetter, FifoFresh, FifoPick, FifoRedelivery, PopFifo, Redrive};
 use proptest::prelude::*;
 use proto::{QueueId, QueueOffset};
 
-use crate::model::{Model, Place};
+use crate::model::{Model, ProgressKey};
 use crate::steps::{
     GROUPS, HandleStep, QUEUES, TOPICS, client, group, handle, handle_step, place_of, topic,
 };
@@ -63,7 +63,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
     let ordered = GROUPS.len() - 1;
     let groups = prop_oneof![9 => Just(ordered), 1 => 0..GROUPS.len()];
     let topics = prop_oneof![2 => Just(0), 1 => 0..TOPICS.len()];
-    let graves = TOPICS.len() - 1;
+    let dlq = TOPICS.len() - 1;
     let ms = prop::sample::select(vec![0_u64, 100, 60_000]);
     let attempt = prop_oneof![1 => Just(None), 1 => (0..2_u64).prop_map(Some)];
     let picks = prop::collection::vec(pick_step(), 0..3);
@@ -74,7 +74,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
             }
         ),
         1 => handle_step().prop_map(|handle| Step::DeadLetter { handle }),
-        3 => (prop_oneof![4 => Just(graves), 1 => 0..TOPICS.len()], 0..2_u32,
+        3 => (prop_oneof![4 => Just(dlq), 1 => 0..TOPICS.len()], 0..2_u32,
             prop_oneof![4 => Just(0), 1 => -1..2_i8], 0..4_u32,
         ).prop_map(|(topic, queue, from, count)| Step::Redrive { topic, queue, from, count }),
     ]
@@ -119,7 +119,7 @@ pub(crate) fn resolve(step: &Step, model: &Model) -> Command {
     }
 }
 
-fn pick(step: &PickStep, model: &Model, place: &Place) -> FifoPick {
+fn pick(step: &PickStep, model: &Model, place: &ProgressKey) -> FifoPick {
     let next = model.next_of(place);
     let from = next.saturating_add_signed(step.from.into());
     let to = from + step.len;
@@ -140,7 +140,7 @@ fn pick(step: &PickStep, model: &Model, place: &Place) -> FifoPick {
         let handle = handle(step, model, |other| other == place);
         (handle.offset.0, handle.delivery)
     }));
-    let again = again.into_iter().map(|(offset, delivery)| FifoAgain {
+    let again = again.into_iter().map(|(offset, delivery)| FifoRedelivery {
         offset: QueueOffset(offset),
         delivery,
         block: block_at(model, place, offset),
@@ -155,7 +155,7 @@ fn pick(step: &PickStep, model: &Model, place: &Place) -> FifoPick {
 }
 
 /// The tag stands in for the message group.
-fn block_at(model: &Model, place: &Place, offset: u64) -> u64 {
+fn block_at(model: &Model, place: &ProgressKey, offset: u64) -> u64 {
     let queue = model.topics.get(&place.1).and_then(|t| t.queues.get(place.2.0 as usize));
     let entry = queue.and_then(|queue| queue.get(usize::try_from(offset).unwrap()));
     entry.map_or(0, |entry| entry.tag_hash)

@@ -215,7 +215,7 @@ impl<'a> Replica<'a> {
         assert_eq!(backlogged, fresh);
         let now = Timestamp(self.log.stamp);
         let due = model.dues(&place).iter().any(|(due, _)| *due <= now.0);
-        assert_eq!(state.has_anything(&place.0, &place.1, Some(queue), now), fresh || due);
+        assert_eq!(state.has_available(&place.0, &place.1, Some(queue), now), fresh || due);
         crate::offsets::check(state, model, &place, now);
     }
 

@@ -4,16 +4,16 @@
 use std::collections::BTreeMap;
 
 use broker::command::{
-    CarriedMessage, Carry, Command, ExpireTransactions, Outcome, Reference, TimerId,
+    Command, ExpireTransactions, Outcome, Reference, Relocate, RelocatedMessage, TimerId,
 };
-use broker::state::{State, Walk};
+use broker::state::{ReferenceCursor, State};
 use bytes::Bytes;
 use commitlog::position::LogOffset;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use proto::{QueueId, Timestamp, Topic};
 
-use crate::model::{At, Model};
+use crate::model::{ApplyContext, Model};
 use crate::steps::Log;
 
 /// Two entries of the log are in one segment.
@@ -21,7 +21,7 @@ pub(crate) const SEGMENT: u64 = 2_000_000;
 
 /// A reference to a message, with the message's topic, position and length.
 #[derive(Debug, Clone)]
-pub(crate) struct Live {
+pub(crate) struct LiveReference {
     pub(crate) reference: Reference,
     pub(crate) topic: Topic,
     pub(crate) position: u64,
@@ -56,7 +56,7 @@ pub(crate) fn resolve(step: &Step, model: &Model) -> Command {
         Step::Carry { which, oldest, wrong } => {
             let all = model.live();
             let first = all.iter().map(|live| live.position / SEGMENT).min();
-            let chosen: Vec<&Live> = match (all.is_empty(), oldest) {
+            let chosen: Vec<&LiveReference> = match (all.is_empty(), oldest) {
                 (true, _) => vec![],
                 (false, true) => {
                     all.iter().filter(|live| Some(live.position / SEGMENT) == first).collect()
@@ -67,12 +67,12 @@ pub(crate) fn resolve(step: &Step, model: &Model) -> Command {
             for live in chosen {
                 bodies.entry((live.position, live.len)).or_default().push(live.reference.clone());
             }
-            let messages = bodies.into_iter().map(|((from, len), references)| CarriedMessage {
+            let messages = bodies.into_iter().map(|((from, len), references)| RelocatedMessage {
                 from: LogOffset(from + u64::from(*wrong)),
                 references,
                 bytes: Bytes::from(vec![b'x'; usize::try_from(len).unwrap()]),
             });
-            Command::Carry(Carry { messages: messages.collect() })
+            Command::Carry(Relocate { messages: messages.collect() })
         }
         Step::ExpireTransactions { which } => Command::ExpireTransactions(ExpireTransactions {
             transactions: which.iter().map(|which| model.transactions.some(which, false)).collect(),
@@ -82,7 +82,7 @@ pub(crate) fn resolve(step: &Step, model: &Model) -> Command {
 
 impl Model {
     /// All live references.
-    pub(crate) fn live(&self) -> Vec<Live> {
+    pub(crate) fn live(&self) -> Vec<LiveReference> {
         let mut all = vec![];
         for (topic, known) in &self.topics {
             let readable = known.queues[..known.readable as usize].iter();
@@ -92,7 +92,7 @@ impl Model {
                     let reference =
                         Reference::Entry { topic: topic.clone(), queue, offset: entry.offset };
                     let (position, len) = (entry.position.0, entry.len.into());
-                    Live { reference, topic: topic.clone(), position, len }
+                    LiveReference { reference, topic: topic.clone(), position, len }
                 }));
             }
         }
@@ -101,14 +101,14 @@ impl Model {
         all
     }
 
-    pub(crate) fn carry(&mut self, at: At, c: &Carry) -> Outcome {
+    pub(crate) fn relocate(&mut self, at: ApplyContext, c: &Relocate) -> Outcome {
         let (mut references, mut bytes) = (0, 0);
         for (number, message) in c.messages.iter().enumerate() {
             let rest: u64 = c.messages[number..].iter().map(|m| m.bytes.len() as u64).sum();
             let (from, to) = (message.from.0, at.end - rest);
             let mut moved = 0;
             for reference in &message.references {
-                moved += u32::from(self.carry_one(reference, from, to));
+                moved += u32::from(self.relocate_one(reference, from, to));
             }
             references += moved;
             if moved > 0 {
@@ -120,8 +120,8 @@ impl Model {
     }
 
     /// Moves the reference if it pointed to `from`, and returns whether it did.
-    fn carry_one(&mut self, reference: &Reference, from: u64, to: u64) -> bool {
-        let pointed = |live: &Live| live.reference == *reference && live.position == from;
+    fn relocate_one(&mut self, reference: &Reference, from: u64, to: u64) -> bool {
+        let pointed = |live: &LiveReference| live.reference == *reference && live.position == from;
         if !self.live().iter().any(pointed) {
             return false;
         }
@@ -131,8 +131,8 @@ impl Model {
                 let entry = &mut queue[usize::try_from(offset.0).unwrap()];
                 entry.position = LogOffset(to);
             }
-            Reference::Timer(TimerId { number, .. }) => self.carry_timer(*number, to),
-            Reference::Half(number) => self.transactions.carry(*number, to),
+            Reference::Timer(TimerId { number, .. }) => self.relocate_timer(*number, to),
+            Reference::Half(number) => self.transactions.relocate(*number, to),
         }
         true
     }
@@ -158,7 +158,7 @@ pub(crate) fn check(state: &State, log: &Log) {
     let counted = state.live_segments().map(|(base, live)| (base.0, (live.references, live.bytes)));
     assert_eq!(counted.collect::<BTreeMap<_, _>>(), segments);
     for topic in model.topics.keys() {
-        let counted = state.kept_of(topic);
+        let counted = state.retained_of(topic);
         let expected = topics.get(topic).copied().unwrap_or_default();
         assert_eq!((counted.references, counted.bytes), expected, "{topic}");
     }
@@ -169,19 +169,19 @@ pub(crate) fn check(state: &State, log: &Log) {
     let end = ends.last().map_or(0, |last| last.position.0 + last.bytes.len() as u64);
     let end = end / SEGMENT * SEGMENT;
     let floor = segments.keys().next().copied().unwrap_or(end);
-    let kept = state.kept();
+    let kept = state.retention_stats();
     assert_eq!((state.floor().0, kept.end.0), (floor, end));
     assert_eq!(kept.carried_bytes, model.carried);
     check_walks(state, &all, segments.keys());
 }
 
 /// Checks that a scan of a segment finds every reference exactly once.
-fn check_walks<'a>(state: &State, all: &[Live], segments: impl Iterator<Item = &'a u64>) {
+fn check_walks<'a>(state: &State, all: &[LiveReference], segments: impl Iterator<Item = &'a u64>) {
     for base in segments {
         let mut found = vec![];
-        let mut walk = Walk::BEGIN;
-        while walk != Walk::Done {
-            let (some, next) = state.lying_in(LogOffset(*base), walk, 3).unwrap();
+        let mut walk = ReferenceCursor::BEGIN;
+        while walk != ReferenceCursor::Done {
+            let (some, next) = state.references_in(LogOffset(*base), walk, 3).unwrap();
             assert!(walk < next, "{walk:?} goes on to {next:?}");
             found.extend(some.into_iter().map(|l| (l.position.0, u64::from(l.len), l.reference)));
             walk = next;

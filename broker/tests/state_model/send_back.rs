@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 
 use broker::command::{
-    Command, DeleteTopic, Expire, Fire, NewMessage, Outcome, Placed, PutTopic, Redrive, Rejection,
-    Retry, SendBack, TopicConfig, dead_letter_topic,
+    AppendResult, Command, DeleteTopic, Expire, Fire, NewMessage, Outcome, PutTopic, Redrive,
+    Rejection, Retry, SendBack, TopicConfig, dead_letter_topic,
 };
 use broker::state::{QueueEntry, State};
 use proptest::prelude::*;
 use proto::remoting::retry_topic;
 use proto::{QueueId, QueueOffset, Topic, v2};
 
-use crate::model::{At, Model, Went};
+use crate::model::{ApplyContext, Destination, Model};
 use crate::steps::{GROUPS, Step, group, topic};
 
-type Place = (Topic, QueueId, QueueOffset);
-pub(crate) type Retries = BTreeMap<Place, Retry>;
+type EntryKey = (Topic, QueueId, QueueOffset);
+pub(crate) type Retries = BTreeMap<EntryKey, Retry>;
 
 /// Other steps consume and redrive the dead letters of this group.
 const GROUP: usize = GROUPS.len() - 1;
@@ -66,7 +66,11 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
 }
 
 impl Model {
-    pub(crate) fn send_back(&mut self, at: At, c: &SendBack) -> Result<Outcome, Rejection> {
+    pub(crate) fn send_back(
+        &mut self,
+        at: ApplyContext,
+        c: &SendBack,
+    ) -> Result<Outcome, Rejection> {
         let (retries, letters) = (retry_topic(&c.group), dead_letter_topic(&c.group));
         if [&retries, &letters].iter().any(|to| self.sent_before(at, to, c.dedupe).is_some()) {
             return Ok(Outcome::Done);
@@ -90,14 +94,14 @@ impl Model {
         message.key_hashes.clear();
         let queue = QueueId(0);
         let offset = self.enqueue(at, &letters, queue, entry.position.0, &message);
-        let placed = Placed { queue, offset, repeated: false };
-        self.remember(at, &letters, &message, Went::ToQueue(placed));
+        let placed = AppendResult { queue, offset, repeated: false };
+        self.remember(at, &letters, &message, Destination::ToQueue(placed));
         self.origins.insert((letters.clone(), offset.0), (retries, SendBack::QUEUE));
         self.retries.insert((letters, queue, offset), c.retry.clone());
         Ok(Outcome::Done)
     }
 
-    fn held_entry(&self, (topic, queue, offset): &Place) -> Result<QueueEntry, Rejection> {
+    fn held_entry(&self, (topic, queue, offset): &EntryKey) -> Result<QueueEntry, Rejection> {
         let known = self.topics.get(topic).ok_or(Rejection::TopicNotFound)?;
         let queues = known.readable;
         let entries = known.queues[..queues as usize].get(queue.0 as usize);
@@ -108,7 +112,7 @@ impl Model {
         entry.copied().ok_or(Rejection::OffsetOutOfRange { min, max })
     }
 
-    pub(crate) fn copy_retry(&mut self, from: &Place, to: Place) {
+    pub(crate) fn copy_retry(&mut self, from: &EntryKey, to: EntryKey) {
         let retry = self.retries.get(from).cloned();
         self.retries.extend(retry.map(|retry| (to, retry)));
     }

@@ -4,8 +4,8 @@
 //! and offsets are taken from the model's state at that point.
 
 use broker::command::{
-    Ack, Again, Append, Backoff, ChangeInvisible, Command, GiveBack, GroupConfig, Handle,
-    NewMessage, Outcome, Pick, Pop, PutGroup, PutTopic, Release, Renew, ResetTo, Returned,
+    Ack, Append, Backoff, ChangeInvisible, Command, GroupConfig, Handle, NewMessage, Outcome, Pick,
+    Pop, PutGroup, PutTopic, Redelivery, Release, Renew, Requeue, RequeuedDelivery, ResetTo,
     TopicConfig,
 };
 use bytes::{Bytes, BytesMut};
@@ -17,7 +17,7 @@ use raft::{Entry, Payload};
 
 use crate::administration;
 use crate::live;
-use crate::model::{At, Model, Place};
+use crate::model::{ApplyContext, Model, ProgressKey};
 use crate::offsets;
 use crate::ordered_steps;
 use crate::retention;
@@ -282,7 +282,11 @@ impl Log {
             let mut bytes = BytesMut::new();
             command.encode().iter().for_each(|part| bytes.extend_from_slice(part));
             let end = position + bytes.len() as u64;
-            let at = At { stamp: self.stamp, delivery: (index << 20) | commands.len() as u64, end };
+            let at = ApplyContext {
+                stamp: self.stamp,
+                delivery: (index << 20) | commands.len() as u64,
+                end,
+            };
             outcomes.push(self.model.apply(at, &command));
             commands.push(raft::Command { position: LogOffset(position), bytes: bytes.freeze() });
             position = end;
@@ -340,7 +344,7 @@ fn resolve(step: &Step, model: &Model, now: u64) -> Option<Command> {
         }
         Step::Ack { handles } => {
             let (group, topic, _) = place_of(&handles[0], model);
-            let held = |place: &Place| (&place.0, &place.1) == (&group, &topic);
+            let held = |place: &ProgressKey| (&place.0, &place.1) == (&group, &topic);
             let handles = handles.iter().map(|step| handle(step, model, held)).collect();
             Command::Ack(Ack { group: group.clone(), topic: topic.clone(), handles })
         }
@@ -366,22 +370,22 @@ fn resolve(step: &Step, model: &Model, now: u64) -> Option<Command> {
         Step::Release { group: g, client: c, after_ms } => {
             Command::Release(Release { client: client(c), group: group(g), after_ms })
         }
-        Step::GiveBack { back } => give_back(&back, model),
+        Step::GiveBack { back } => requeue(&back, model),
         Step::Transaction(step) => step.command(model),
     })
 }
 
-fn give_back(back: &[(HandleStep, u32, bool)], model: &Model) -> Command {
+fn requeue(back: &[(HandleStep, u32, bool)], model: &Model) -> Command {
     let at = place_of(&back[0].0, model);
     let returned = |(step, attempt, earlier): &(HandleStep, u32, bool)| {
         let handle = handle(step, model, |place| (&place.0, &place.1) == (&at.0, &at.1));
         let place = (at.0.clone(), at.1.clone(), handle.queue);
         let since = model.held.get(&(place, handle.offset.0)).map_or(0, |held| held.since);
         let since = Timestamp(since.saturating_sub(u64::from(*earlier)));
-        Returned { handle, since, attempt: *attempt }
+        RequeuedDelivery { handle, since, attempt: *attempt }
     };
     let deliveries = back.iter().map(returned).collect();
-    Command::GiveBack(GiveBack { group: at.0.clone(), topic: at.1.clone(), deliveries })
+    Command::GiveBack(Requeue { group: at.0.clone(), topic: at.1.clone(), deliveries })
 }
 
 pub(crate) fn new_message(step: &MessageStep) -> NewMessage {
@@ -393,14 +397,14 @@ pub(crate) fn new_message(step: &MessageStep) -> NewMessage {
     }
 }
 
-fn pick(step: &PickStep, model: &Model, place: &Place) -> Pick {
+fn pick(step: &PickStep, model: &Model, place: &ProgressKey) -> Pick {
     let next = model.next_of(place);
     let from = next.saturating_add_signed(step.from.into());
     let to = from + step.len;
     let wanted = (from..to).filter(|offset| step.wanted >> (offset - from) & 1 == 1);
     let again = step.again.iter().map(|step| {
         let Handle { offset, delivery, .. } = handle(step, model, |other| other == place);
-        Again { offset, delivery }
+        Redelivery { offset, delivery }
     });
     Pick {
         queue: place.2,
@@ -412,7 +416,7 @@ fn pick(step: &PickStep, model: &Model, place: &Place) -> Pick {
 }
 
 /// The group, topic and queue of a random in-flight delivery, or a default if there is none.
-pub(crate) fn place_of(step: &HandleStep, model: &Model) -> Place {
+pub(crate) fn place_of(step: &HandleStep, model: &Model) -> ProgressKey {
     let held: Vec<_> = model.held.keys().collect();
     match held.is_empty() {
         true => (group(0), topic(0), QueueId(0)),
@@ -420,7 +424,11 @@ pub(crate) fn place_of(step: &HandleStep, model: &Model) -> Place {
     }
 }
 
-pub(crate) fn handle(step: &HandleStep, model: &Model, among: impl Fn(&Place) -> bool) -> Handle {
+pub(crate) fn handle(
+    step: &HandleStep,
+    model: &Model,
+    among: impl Fn(&ProgressKey) -> bool,
+) -> Handle {
     let held: Vec<_> = model.held.iter().filter(|((place, _), _)| among(place)).collect();
     if held.is_empty() || step.wrong {
         let queue = QueueId(u32::try_from(step.which.index(QUEUES as usize)).unwrap());

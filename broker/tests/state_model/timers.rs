@@ -1,8 +1,8 @@
 //! A naive model of delayed messages: a list of every timer ever set.
 
 use broker::command::{
-    Accepted, AppendDelayed, Command, DelayedMessage, Fire, NewMessage, Outcome, Recall,
-    RecallOutcome, Rejection, Retry, SendBack, TimerId,
+    AppendDelayed, Command, DelayedMessage, Fire, NewMessage, Outcome, Recall, RecallOutcome,
+    Rejection, Retry, ScheduleResult, SendBack, TimerId,
 };
 use broker::state::State;
 use commitlog::position::LogOffset;
@@ -11,8 +11,8 @@ use proptest::sample::Index;
 use proptest::strategy::BoxedStrategy;
 use proto::{QueueId, Timestamp, Topic};
 
-use crate::model::{At, Model, Went};
-use crate::retention::{Live, timer_id};
+use crate::model::{ApplyContext, Destination, Model};
+use crate::retention::{LiveReference, timer_id};
 use crate::steps::{MessageStep, QUEUES, TOPICS, message_step, new_message, topic};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -29,12 +29,12 @@ pub(crate) struct Timer {
     position: u64,
     message: NewMessage,
     sent: u64,
-    fate: Fate,
+    status: TimerStatus,
     retry: Option<Retry>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum TimerStatus {
     Waits,
     Fired,
     Recalled,
@@ -45,7 +45,7 @@ enum Fate {
 impl Model {
     pub(crate) fn append_delayed(
         &mut self,
-        at: At,
+        at: ApplyContext,
         c: &AppendDelayed,
     ) -> Result<Outcome, Rejection> {
         self.writable(&c.topic, c.queue)?;
@@ -60,18 +60,20 @@ impl Model {
 
     fn delay_one(
         &mut self,
-        at: At,
+        at: ApplyContext,
         c: &AppendDelayed,
         delayed: &DelayedMessage,
         position: u64,
-    ) -> Accepted {
+    ) -> ScheduleResult {
         let DelayedMessage { due, message } = delayed;
         let earlier = self.sent_before(at, &c.topic, message.dedupe);
-        if let Some(Went::Delayed(number)) = earlier {
-            return Accepted::Waits { timer: TimerId { due: *due, number }, repeated: true };
+        if let Some(Destination::Delayed(number)) = earlier {
+            return ScheduleResult::Waits { timer: TimerId { due: *due, number }, repeated: true };
         }
-        if due.0 <= at.stamp || matches!(earlier, Some(Went::ToQueue(_))) {
-            return Accepted::Queued(self.append_one(at, &c.topic, c.queue, position, message));
+        if due.0 <= at.stamp || matches!(earlier, Some(Destination::ToQueue(_))) {
+            return ScheduleResult::Queued(
+                self.append_one(at, &c.topic, c.queue, position, message),
+            );
         }
         let number = self.timers.len() as u64;
         self.timers.push(Timer {
@@ -81,21 +83,21 @@ impl Model {
             position,
             message: message.clone(),
             sent: at.stamp,
-            fate: Fate::Waits,
+            status: TimerStatus::Waits,
             retry: None,
         });
-        self.remember(at, &c.topic, message, Went::Delayed(number));
-        Accepted::Waits { timer: TimerId { due: *due, number }, repeated: false }
+        self.remember(at, &c.topic, message, Destination::Delayed(number));
+        ScheduleResult::Waits { timer: TimerId { due: *due, number }, repeated: false }
     }
 
     pub(crate) fn delay_retry(
         &mut self,
-        at: At,
+        at: ApplyContext,
         (topic, due): (Topic, u64),
         (position, message): (u64, NewMessage),
         retry: Retry,
     ) {
-        self.remember(at, &topic, &message, Went::Delayed(self.timers.len() as u64));
+        self.remember(at, &topic, &message, Destination::Delayed(self.timers.len() as u64));
         self.timers.push(Timer {
             due,
             topic: Some(topic),
@@ -103,20 +105,23 @@ impl Model {
             position,
             message,
             sent: at.stamp,
-            fate: Fate::Waits,
+            status: TimerStatus::Waits,
             retry: Some(retry),
         });
     }
 
-    pub(crate) fn fire(&mut self, at: At, c: Fire) -> Outcome {
+    pub(crate) fn fire(&mut self, at: ApplyContext, c: Fire) -> Outcome {
         let mut ready: Vec<usize> = (0..self.timers.len()).collect();
-        ready.retain(|n| self.timers[*n].fate == Fate::Waits && self.timers[*n].due <= at.stamp);
+        ready.retain(|n| {
+            self.timers[*n].status == TimerStatus::Waits && self.timers[*n].due <= at.stamp
+        });
         ready.sort_by_key(|n| (self.timers[*n].due, *n));
         ready.truncate(c.most as usize);
         let (mut due, mut dropped) = (vec![], 0);
         for number in ready {
             let timer = &mut self.timers[number];
-            timer.fate = if timer.topic.is_some() { Fate::Fired } else { Fate::Dropped };
+            timer.status =
+                if timer.topic.is_some() { TimerStatus::Fired } else { TimerStatus::Dropped };
             let timer = timer.clone();
             let Some(topic) = timer.topic else {
                 dropped += 1;
@@ -131,10 +136,11 @@ impl Model {
     }
 
     /// The references of pending timers whose topic exists.
-    pub(crate) fn live_timers(&self) -> impl Iterator<Item = Live> {
-        let waiting = (0..).zip(&self.timers).filter(|(_, timer)| timer.fate == Fate::Waits);
+    pub(crate) fn live_timers(&self) -> impl Iterator<Item = LiveReference> {
+        let waiting =
+            (0..).zip(&self.timers).filter(|(_, timer)| timer.status == TimerStatus::Waits);
         waiting.filter_map(|(number, timer)| {
-            Some(Live {
+            Some(LiveReference {
                 reference: timer_id(timer.due, number),
                 topic: timer.topic.clone()?,
                 position: timer.position,
@@ -143,24 +149,24 @@ impl Model {
         })
     }
 
-    pub(crate) fn carry_timer(&mut self, number: u64, to: u64) {
+    pub(crate) fn relocate_timer(&mut self, number: u64, to: u64) {
         self.timers[usize::try_from(number).unwrap()].position = to;
     }
 
     /// Number of pending delayed messages of a topic.
     pub(crate) fn timers_of(&self, topic: &Topic) -> u64 {
-        let waits = |timer: &&Timer| timer.fate == Fate::Waits;
+        let waits = |timer: &&Timer| timer.status == TimerStatus::Waits;
         let here = self.timers.iter().filter(|timer| timer.topic.as_ref() == Some(topic));
         here.filter(waits).count() as u64
     }
 
-    pub(crate) fn forget_timers(&mut self, topic: &Topic) {
+    pub(crate) fn orphan_timers(&mut self, topic: &Topic) {
         for timer in self.timers.iter_mut().filter(|timer| timer.topic.as_ref() == Some(topic)) {
             timer.topic = None;
         }
     }
 
-    pub(crate) fn recall(&mut self, at: At, c: &Recall) -> Result<Outcome, Rejection> {
+    pub(crate) fn recall(&mut self, at: ApplyContext, c: &Recall) -> Result<Outcome, Rejection> {
         self.topics.get(&c.topic).ok_or(Rejection::TopicNotFound)?;
         let number = usize::try_from(c.timer.number).unwrap();
         let ever_set = number < self.timers.len();
@@ -175,16 +181,16 @@ impl Model {
             return Ok(Outcome::Recalled(outcome));
         };
         let own = timer.topic.as_ref() == Some(&c.topic);
-        Ok(Outcome::Recalled(match timer.fate {
-            Fate::Waits if own => {
-                timer.fate = Fate::Recalled;
+        Ok(Outcome::Recalled(match timer.status {
+            TimerStatus::Waits if own => {
+                timer.status = TimerStatus::Recalled;
                 RecallOutcome::Done
             }
-            Fate::Waits | Fate::Dropped => RecallOutcome::Unknown,
+            TimerStatus::Waits | TimerStatus::Dropped => RecallOutcome::Unknown,
             _ if forgotten => RecallOutcome::Unknown,
-            Fate::Recalled if own => RecallOutcome::Done,
-            Fate::Recalled => RecallOutcome::Unknown,
-            Fate::Fired => RecallOutcome::Delivered,
+            TimerStatus::Recalled if own => RecallOutcome::Done,
+            TimerStatus::Recalled => RecallOutcome::Unknown,
+            TimerStatus::Fired => RecallOutcome::Delivered,
         }))
     }
 }
@@ -260,7 +266,7 @@ pub(crate) fn resolve(step: &Step, model: &Model, now: u64) -> Command {
 
 /// Checks the listing and counts of pending timers.
 pub(crate) fn check(state: &State, model: &Model) {
-    let all = || (0..).zip(&model.timers).filter(|(_, timer)| timer.fate == Fate::Waits);
+    let all = || (0..).zip(&model.timers).filter(|(_, timer)| timer.status == TimerStatus::Waits);
     assert_eq!(state.timers_pending(), all().count() as u64);
     assert_eq!(state.next_timer().map(|due| due.0), all().map(|(_, timer)| timer.due).min());
     for topic in (0..TOPICS.len()).map(topic) {

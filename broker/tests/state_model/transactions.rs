@@ -10,9 +10,9 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use proto::{QueueId, Timestamp, Topic};
 
-use crate::model::{At, Model, Sent, Went};
+use crate::model::{ApplyContext, Destination, Model, Sent};
 use crate::replica::Replica;
-use crate::retention::Live;
+use crate::retention::LiveReference;
 use crate::steps::{
     CLIENTS, MessageStep, QUEUES, TOPICS, client, message_step, new_message, topic,
 };
@@ -132,8 +132,8 @@ impl Transactions {
     }
 
     /// The references of unresolved transactions.
-    pub(crate) fn live(&self) -> impl Iterator<Item = Live> {
-        self.pending.iter().map(|(number, half)| Live {
+    pub(crate) fn live(&self) -> impl Iterator<Item = LiveReference> {
+        self.pending.iter().map(|(number, half)| LiveReference {
             reference: Reference::Half(*number),
             topic: half.command.topic.clone(),
             position: half.position,
@@ -141,7 +141,7 @@ impl Transactions {
         })
     }
 
-    pub(crate) fn carry(&mut self, number: u64, to: u64) {
+    pub(crate) fn relocate(&mut self, number: u64, to: u64) {
         self.pending.get_mut(&number).unwrap().position = to;
     }
 
@@ -168,18 +168,22 @@ impl Transactions {
         which.iter().map(orphan).collect()
     }
 
-    fn as_seen(&mut self, orphan: &Orphan) -> Option<&mut HalfModel> {
+    fn if_unchanged(&mut self, orphan: &Orphan) -> Option<&mut HalfModel> {
         let half = self.pending.get_mut(&orphan.transaction)?;
         (half.checks == orphan.checks && !half.parked).then_some(half)
     }
 }
 
 impl Model {
-    pub(crate) fn append_half(&mut self, at: At, c: &AppendHalf) -> Result<Outcome, Rejection> {
+    pub(crate) fn append_half(
+        &mut self,
+        at: ApplyContext,
+        c: &AppendHalf,
+    ) -> Result<Outcome, Rejection> {
         self.writable(&c.topic, c.queue)?;
         let stamp = Timestamp(at.stamp);
         let earlier = self.sent_before(at, &c.topic, c.message.dedupe);
-        if let Some(Went::AsHalf(transaction)) = earlier {
+        if let Some(Destination::AsHalf(transaction)) = earlier {
             return Ok(Outcome::HalfAppended { stamp, transaction, repeated: true });
         }
         let transaction = at.delivery;
@@ -193,16 +197,16 @@ impl Model {
         };
         self.transactions.pending.insert(transaction, half);
         if let Some(id) = c.message.dedupe {
-            let went = Went::AsHalf(transaction);
+            let destination = Destination::AsHalf(transaction);
             let topic = Some(c.topic.clone());
-            self.sent.push(Sent { id, topic, went, stamp: at.stamp });
+            self.sent.push(Sent { id, topic, destination, stamp: at.stamp });
         }
         Ok(Outcome::HalfAppended { stamp, transaction, repeated: false })
     }
 
     pub(crate) fn end_transaction(
         &mut self,
-        at: At,
+        at: ApplyContext,
         c: EndTransaction,
     ) -> Result<Outcome, Rejection> {
         let all = &mut self.transactions;
@@ -229,10 +233,14 @@ impl Model {
         Ok(Outcome::TransactionEnded { repeated: false })
     }
 
-    pub(crate) fn check_transactions(&mut self, at: At, c: &CheckTransactions) -> Outcome {
+    pub(crate) fn check_transactions(
+        &mut self,
+        at: ApplyContext,
+        c: &CheckTransactions,
+    ) -> Outcome {
         let mut count = 0;
         for orphan in &c.orphans {
-            if let Some(half) = self.transactions.as_seen(orphan) {
+            if let Some(half) = self.transactions.if_unchanged(orphan) {
                 half.checks += 1;
                 half.next_check = at.stamp + c.next_ms;
                 count += 1;
@@ -241,10 +249,10 @@ impl Model {
         Outcome::TransactionsChecked { count }
     }
 
-    pub(crate) fn park_transactions(&mut self, at: At, c: &ParkTransactions) -> Outcome {
+    pub(crate) fn park_transactions(&mut self, at: ApplyContext, c: &ParkTransactions) -> Outcome {
         let mut count = 0;
         for orphan in &c.orphans {
-            if let Some(half) = self.transactions.as_seen(orphan) {
+            if let Some(half) = self.transactions.if_unchanged(orphan) {
                 half.parked = true;
                 half.next_check = at.stamp;
                 count += 1;

@@ -4,8 +4,12 @@ use bytes::{BufMut, BytesMut};
 
 use super::{DecodeError, Encoding, Input, text};
 use crate::command::{
-    CloseQueues, DeleteGroup, DeleteTopic, Expire, Limited, PutGroup, PutLiveSetting, PutQuota,
-    PutRetention, PutSetting, Quota, Retention, RetireTopic, Setting, SwitchGroup,
+    PutGroup,
+    administration::{
+        CloseQueues, DeleteGroup, DeleteTopic, Expire, PutQuota, PutRetention, Quota, QuotaTarget,
+        Retention, RetireTopic, SwitchGroup,
+    },
+    setting::{PutLiveSetting, PutSetting, Setting},
 };
 
 /// First byte of a [`Setting`]: the tag that it has as a command of its own. Persisted.
@@ -16,8 +20,8 @@ mod setting {
     pub(super) const RETENTION: u8 = 64;
 }
 
-/// Tags of the [`Limited`] variants. Persisted.
-mod limited {
+/// Tags of the [`QuotaTarget`] variants. Persisted.
+mod quota_target {
     pub(super) const TOPIC: u8 = 0;
     pub(super) const GROUP: u8 = 1;
     pub(super) const CLIENT: u8 = 2;
@@ -56,33 +60,33 @@ impl Encoding for SwitchGroup {
 
 impl Encoding for PutQuota {
     fn encode(&self, out: &mut BytesMut) {
-        encode_limited(out, &self.of);
+        encode_quota_target(out, &self.of);
         out.put_u64(self.quota.messages_per_second);
         out.put_u64(self.quota.bytes_per_second);
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let of = input.limited()?;
+        let of = input.quota_target()?;
         let quota = Quota { messages_per_second: input.u64()?, bytes_per_second: input.u64()? };
         Ok(Self { of, quota })
     }
 }
 
 /// Encodes a quota target. Commands and the key-value store share this encoding.
-pub(crate) fn encode_limited(out: &mut BytesMut, of: &Limited) {
+pub(crate) fn encode_quota_target(out: &mut BytesMut, of: &QuotaTarget) {
     let (kind, name) = match of {
-        Limited::Topic(topic) => (limited::TOPIC, topic.as_str()),
-        Limited::Group(group) => (limited::GROUP, group.as_str()),
-        Limited::Client(client) => (limited::CLIENT, client.as_str()),
+        QuotaTarget::Topic(topic) => (quota_target::TOPIC, topic.as_str()),
+        QuotaTarget::Group(group) => (quota_target::GROUP, group.as_str()),
+        QuotaTarget::Client(client) => (quota_target::CLIENT, client.as_str()),
     };
     out.put_u8(kind);
     text(out, name);
 }
 
-/// Decodes the output of [`encode_limited`].
-pub(crate) fn decode_limited(bytes: bytes::Bytes) -> Result<Limited, DecodeError> {
+/// Decodes the output of [`encode_quota_target`].
+pub(crate) fn decode_quota_target(bytes: bytes::Bytes) -> Result<QuotaTarget, DecodeError> {
     let mut input = Input(bytes);
-    let of = input.limited()?;
+    let of = input.quota_target()?;
     input.end(of)
 }
 
@@ -186,11 +190,11 @@ impl Encoding for RetireTopic {
 }
 
 impl Input {
-    fn limited(&mut self) -> Result<Limited, DecodeError> {
+    fn quota_target(&mut self) -> Result<QuotaTarget, DecodeError> {
         Ok(match self.u8()? {
-            limited::TOPIC => Limited::Topic(self.name("topic")?),
-            limited::GROUP => Limited::Group(self.name("consumer group")?),
-            limited::CLIENT => Limited::Client(self.name("client id")?),
+            quota_target::TOPIC => QuotaTarget::Topic(self.name("topic")?),
+            quota_target::GROUP => QuotaTarget::Group(self.name("consumer group")?),
+            quota_target::CLIENT => QuotaTarget::Client(self.name("client id")?),
             value => return Err(DecodeError::UnknownValue { field: "limited", value }),
         })
     }

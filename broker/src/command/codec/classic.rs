@@ -6,7 +6,10 @@ use proto::Queue;
 use super::{
     DecodeError, Encoding, Input, count_u16, put_dedupe_and_keys, put_message_header, text,
 };
-use crate::command::{AppendDeadLetter, NewMessage, QueueLocks, Retry, SendBack};
+use crate::command::{
+    NewMessage,
+    classic::{AppendDeadLetter, QueueLocks, Retry, SendBack},
+};
 
 impl Encoding for QueueLocks {
     fn encode(&self, out: &mut BytesMut) {
@@ -84,7 +87,10 @@ mod tests {
     use proto::{QueueId, QueueOffset};
 
     use super::*;
-    use crate::command::{Command, CommitOffset, table};
+    use crate::{
+        command::offsets::CommitOffset,
+        state::table::{self, Command},
+    };
 
     #[test]
     fn golden() {

@@ -2,13 +2,14 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::{
-    InvalidName, Timestamp, Word,
+    InvalidName, NameKind, Timestamp,
     lite::{GroupAttributes, LiteTopic, TopicAttributes},
 };
 
 use super::{DecodeError, Encoding, Input, count_u16, text};
 use crate::command::{
-    Append, Attributes, ChangeInvisible, LiteAction, LiteCommand, LiteStart, SyncLite,
+    Append, ChangeInvisible,
+    lite::{Attributes, LiteAction, LiteCommand, LiteStart, SyncLite},
 };
 
 /// The tags of [`LiteCommand`], and of the commands that two of them wrap. Persisted.
@@ -155,7 +156,7 @@ impl Input {
 
     fn lite_topic(&mut self) -> Result<LiteTopic, DecodeError> {
         let name = self.text("lite topic")?.parse();
-        Ok(name.map_err(|flaw| InvalidName { word: Word::Topic, flaw })?)
+        Ok(name.map_err(|flaw| InvalidName { word: NameKind::Topic, flaw })?)
     }
 
     fn sync_lite(&mut self) -> Result<SyncLite, DecodeError> {

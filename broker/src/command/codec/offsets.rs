@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use proto::QueueOffset;
 
 use super::{DecodeError, Encoding, Input, count_u16, text};
-use crate::command::{CommitOffset, FollowReset, ResetOffsets, ResetTo};
+use crate::command::offsets::{CommitOffset, FollowReset, ResetOffsets, ResetTo};
 
 /// Tags of the [`ResetTo`] variants. Persisted.
 mod to {

@@ -5,7 +5,10 @@ use commitlog::position::LogOffset;
 use proto::Timestamp;
 
 use super::{DecodeError, Encoding, Input, count_u16, text};
-use crate::command::{CarriedMessage, Carry, ExpireTransactions, Reference, TimerId};
+use crate::command::{
+    retention::{ExpireTransactions, Reference, Relocate, RelocatedMessage},
+    timers::TimerId,
+};
 
 /// Tags of the [`Reference`] variants. Persisted.
 mod reference {
@@ -18,7 +21,7 @@ mod reference {
 const REFERENCE: usize = 9;
 const MESSAGE: usize = 14;
 
-impl Encoding for Carry {
+impl Encoding for Relocate {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u16(count_u16(self.messages.len()));
         for message in &self.messages {
@@ -35,7 +38,7 @@ impl Encoding for Carry {
             let from = LogOffset(i.u64()?);
             lens.push(i.u32()? as usize);
             let references = i.list(REFERENCE, Input::reference)?;
-            Ok(CarriedMessage { from, references, bytes: Bytes::new() })
+            Ok(RelocatedMessage { from, references, bytes: Bytes::new() })
         })?;
         for (message, len) in messages.iter_mut().zip(lens) {
             message.bytes = input.take(len)?;

@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use proto::Timestamp;
 
 use super::{DecodeError, Encoding, Input, count_u16, put_message_header, text};
-use crate::command::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId};
+use crate::command::timers::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId};
 
 impl Encoding for AppendDelayed {
     fn encode(&self, out: &mut BytesMut) {

@@ -3,7 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{DecodeError, Encoding, Input, count_u16, put_message_header, text};
-use crate::command::{
+use crate::command::transactions::{
     AppendHalf, CheckTransactions, EndTransaction, Orphan, ParkTransactions, Resolver, Verdict,
 };
 
@@ -37,7 +37,7 @@ impl Encoding for AppendHalf {
 impl Encoding for EndTransaction {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u64(self.transaction);
-        out.put_u8(verdict_byte(self.verdict));
+        out.put_u8(encode_verdict(self.verdict));
         out.put_u8(match self.by {
             Resolver::Producer => 0,
             Resolver::Administrator => 1,
@@ -48,7 +48,7 @@ impl Encoding for EndTransaction {
         let transaction = input.u64()?;
         let value = input.u8()?;
         let verdict =
-            verdict_of(value).ok_or(DecodeError::UnknownValue { field: "verdict", value })?;
+            decode_verdict(value).ok_or(DecodeError::UnknownValue { field: "verdict", value })?;
         let by = match input.flag("resolver")? {
             false => Resolver::Producer,
             true => Resolver::Administrator,
@@ -95,15 +95,15 @@ fn orphans(out: &mut BytesMut, orphans: &[Orphan]) {
 }
 
 /// Encodes a verdict. Commands and the key-value store share this encoding.
-pub(crate) fn verdict_byte(verdict: Verdict) -> u8 {
+pub(crate) fn encode_verdict(verdict: Verdict) -> u8 {
     match verdict {
         Verdict::Commit => 1,
         Verdict::Rollback => 2,
     }
 }
 
-/// Decodes the output of [`verdict_byte`].
-pub(crate) fn verdict_of(byte: u8) -> Option<Verdict> {
+/// Decodes the output of [`encode_verdict`].
+pub(crate) fn decode_verdict(byte: u8) -> Option<Verdict> {
     match byte {
         1 => Some(Verdict::Commit),
         2 => Some(Verdict::Rollback),

@@ -13,20 +13,20 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::{
-    message_groups::Blocks,
-    unordered::{Entry, HIGHEST_FIRST, Plan, Queues, Wish},
+    message_groups::MessageGroupCache,
+    unordered::{Entry, HIGHEST_FIRST, PickRequest, Plan, Queues},
 };
 use crate::{
     Error,
-    command::{FifoAgain, FifoFresh, FifoPick},
-    delivery::{Marked, Marks},
-    filter::Verdict,
-    state::DueDelivery,
+    command::ordered::{FifoFresh, FifoPick, FifoRedelivery},
+    delivery::lanes::{QueueReservation, ReservedOffsets},
+    filter::sieve::Verdict,
+    state::view::DueDelivery,
 };
 
 /// A message that was delivered before, or deferred behind its block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Held {
+pub(crate) struct BlockMessage {
     pub(crate) entry: Entry,
     pub(crate) delivery: u64,
     /// Its attempts are exhausted: proposing it moves it to the dead-letter queue.
@@ -35,11 +35,11 @@ pub(crate) struct Held {
 
 /// Messages of a block that can be redelivered.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Ready {
+pub(crate) struct DueBlock {
     /// In order, starting at the first unacknowledged message. Not empty.
-    pub(crate) messages: Vec<Held>,
+    pub(crate) messages: Vec<BlockMessage>,
     /// Whether `messages` is the entire block.
-    pub(crate) whole: bool,
+    pub(crate) complete: bool,
 }
 
 /// The queues of one topic as seen by a FIFO consumer group.
@@ -49,7 +49,7 @@ pub(crate) trait OrderedQueues: Queues {
     fn ready(&self, now: Timestamp, most: usize) -> Vec<DueDelivery>;
     /// Up to `most` messages of a due block. Each costs a lookup, so callers should request no more
     /// than they can deliver.
-    fn messages(&self, head: &DueDelivery, most: usize) -> Result<Ready, Error>;
+    fn messages(&self, head: &DueDelivery, most: usize) -> Result<DueBlock, Error>;
     /// Whether a message of the block is in flight or waiting.
     fn is_held(&self, queue: QueueId, block: u64) -> bool;
     /// Whether waiting messages share records, which makes deferring many of them cheap.
@@ -59,16 +59,16 @@ pub(crate) trait OrderedQueues: Queues {
 /// The filter result and message group hash of the messages read so far, keyed by log position,
 /// which is never reused.
 #[derive(Debug, Default)]
-pub(crate) struct Looked<'a> {
+pub(crate) struct InspectedMessages<'a> {
     messages: HashMap<LogOffset, (bool, u64)>,
     /// Message groups cached by other calls. Usable only if the tag alone decides whether a message
     /// matches.
-    kept: Option<&'a Blocks>,
+    cache: Option<&'a MessageGroupCache>,
 }
 
-impl<'a> Looked<'a> {
-    pub(crate) fn beside(kept: Option<&'a Blocks>) -> Self {
-        Self { messages: HashMap::new(), kept }
+impl<'a> InspectedMessages<'a> {
+    pub(crate) fn with_cache(cache: Option<&'a MessageGroupCache>) -> Self {
+        Self { messages: HashMap::new(), cache }
     }
 
     pub(crate) fn add(&mut self, message: LogOffset, wanted: bool, block: u64) {
@@ -76,8 +76,8 @@ impl<'a> Looked<'a> {
     }
 
     fn get(&self, message: LogOffset) -> Option<(bool, u64)> {
-        let kept = || Some((true, self.kept?.get(message)?));
-        self.messages.get(&message).copied().or_else(kept)
+        let cache = || Some((true, self.cache?.get(message)?));
+        self.messages.get(&message).copied().or_else(cache)
     }
 }
 
@@ -97,36 +97,36 @@ pub(crate) struct OrderedPlan {
 /// Maximum entries scanned per queue for messages that are not blocked.
 const LOOK_AHEAD: usize = 1024;
 /// A run of this many blocked messages is deferred, to reach the messages after it.
-const PASS_OVER_FROM: u64 = 256;
+const MIN_DEFERRED_RUN: u64 = 256;
 /// Maximum messages read per round.
-const UNREAD: usize = 64;
+const MAX_READS_PER_ROUND: usize = 64;
 /// Maximum blocks redelivered per command.
-const BLOCKS_REPEATED: usize = 256;
+const MAX_REDELIVERED_BLOCKS: usize = 256;
 
 /// Plans one FIFO receive. An empty plan without unread messages means that none is available.
 pub(crate) fn plan_in_order(
     queues: &impl OrderedQueues,
-    marks: &Marks,
-    looked: &Looked<'_>,
-    wish: &Wish<'_>,
+    reserved: &ReservedOffsets,
+    inspected: &InspectedMessages<'_>,
+    pick_request: &PickRequest<'_>,
 ) -> Result<OrderedPlan, Error> {
     let mut plan = OrderedPlan::default();
-    plan.plan.by_priority = wish.first == HIGHEST_FIRST;
-    for head in queues.ready(wish.now, BLOCKS_REPEATED) {
+    plan.plan.by_priority = pick_request.first == HIGHEST_FIRST;
+    for head in queues.ready(pick_request.now, MAX_REDELIVERED_BLOCKS) {
         if plan.plan.full {
             return Ok(plan);
         }
-        if !marks.is_pending(head.queue) {
-            let ready = queues.messages(&head, wish.messages - plan.plan.messages)?;
-            plan.take_ready(queues, &head, &ready, looked, wish);
+        if !reserved.is_pending(head.queue) {
+            let ready = queues.messages(&head, pick_request.messages - plan.plan.messages)?;
+            plan.take_ready(queues, &head, &ready, inspected, pick_request);
         }
     }
-    for queue in queues.backlogged(wish.first) {
+    for queue in queues.backlogged(pick_request.first) {
         if plan.plan.full {
             break;
         }
-        if !marks.is_pending(queue) {
-            plan.take_fresh(queue, queues, looked, wish)?;
+        if !reserved.is_pending(queue) {
+            plan.take_fresh(queue, queues, inspected, pick_request)?;
         }
     }
     Ok(plan)
@@ -138,8 +138,8 @@ impl OrderedPlan {
     }
 
     /// The queues to reserve while the proposal is in flight.
-    pub(crate) fn marked(&self) -> Vec<(QueueId, Marked)> {
-        self.picks.keys().map(|queue| (*queue, Marked::default())).collect()
+    pub(crate) fn to_reserve(&self) -> Vec<(QueueId, QueueReservation)> {
+        self.picks.keys().map(|queue| (*queue, QueueReservation::default())).collect()
     }
 
     /// The ranges of a plan that does nothing but skip filtered messages.
@@ -160,15 +160,15 @@ impl OrderedPlan {
         &mut self,
         queues: &impl OrderedQueues,
         head: &DueDelivery,
-        ready: &Ready,
-        looked: &Looked<'_>,
-        wish: &Wish<'_>,
+        ready: &DueBlock,
+        inspected: &InspectedMessages<'_>,
+        pick_request: &PickRequest<'_>,
     ) {
         let queue = head.queue;
         let Some(first) = ready.messages.first() else { return };
-        let known = looked.get(first.entry.position).map(|(_, block)| block);
+        let known = inspected.get(first.entry.position).map(|(_, block)| block);
         let Some(block) = head.block.or(known) else {
-            self.is_unread(&first.entry);
+            self.queue_for_reading(&first.entry);
             return;
         };
         if head.block.is_none() && queues.is_held(queue, block) {
@@ -181,13 +181,13 @@ impl OrderedPlan {
                 return;
             }
             // Only the first becomes a dead letter; the following ones are delivered.
-            if (number > 0 || !held.exhausted) && !self.plan.add(queue, &held.entry, wish) {
+            if (number > 0 || !held.exhausted) && !self.plan.add(queue, &held.entry, pick_request) {
                 return;
             }
-            let Held { entry, delivery, .. } = *held;
-            let again = FifoAgain { offset: entry.offset, delivery, block };
+            let BlockMessage { entry, delivery, .. } = *held;
+            let again = FifoRedelivery { offset: entry.offset, delivery, block };
             self.pick(queue, queues.next(queue)).again.push(again);
-            if ready.whole && number + 1 == count {
+            if ready.complete && number + 1 == count {
                 self.open.insert((queue, block));
             }
         }
@@ -197,8 +197,8 @@ impl OrderedPlan {
         &mut self,
         queue: QueueId,
         queues: &impl OrderedQueues,
-        looked: &Looked<'_>,
-        wish: &Wish<'_>,
+        inspected: &InspectedMessages<'_>,
+        pick_request: &PickRequest<'_>,
     ) -> Result<(), Error> {
         let from = queues.next(queue);
         let read_before = self.unread.len();
@@ -211,12 +211,12 @@ impl OrderedPlan {
             if self.plan.full {
                 break;
             }
-            let verdict = wish.sieve.verdict(entry.position, entry.tag_hash);
-            let (wanted, block) = match (verdict, looked.get(entry.position)) {
+            let verdict = pick_request.filter_state.verdict(entry.position, entry.tag_hash);
+            let (wanted, block) = match (verdict, inspected.get(entry.position)) {
                 (Verdict::Unwanted, _) => (false, 0),
                 (Verdict::Wanted | Verdict::Unknown, Some(known)) => known,
                 (Verdict::Wanted | Verdict::Unknown, None) => {
-                    if !self.is_unread(&entry) {
+                    if !self.queue_for_reading(&entry) {
                         break;
                     }
                     continue;
@@ -231,7 +231,7 @@ impl OrderedPlan {
                     to = entry.offset.next();
                 }
             } else if self.is_free(queue, block, queues) {
-                if !self.plan.add(queue, &entry, wish) {
+                if !self.plan.add(queue, &entry, pick_request) {
                     break;
                 }
                 fresh.append(&mut passed);
@@ -244,11 +244,11 @@ impl OrderedPlan {
             }
             evaluated = entry.offset.next();
         }
-        if evaluated.0 - to.0 >= PASS_OVER_FROM && queues.shares_records() {
+        if evaluated.0 - to.0 >= MIN_DEFERRED_RUN && queues.shares_records() {
             fresh.append(&mut passed);
             to = evaluated;
         }
-        self.plan.more |= to.0 - from.0 >= PASS_OVER_FROM;
+        self.plan.more |= to.0 - from.0 >= MIN_DEFERRED_RUN;
         if from < to {
             let pick = self.pick(queue, from);
             (pick.from, pick.to, pick.fresh) = (from, to, fresh);
@@ -263,9 +263,9 @@ impl OrderedPlan {
     }
 
     /// Queues a message for reading. Returns false once the round is full.
-    fn is_unread(&mut self, entry: &Entry) -> bool {
+    fn queue_for_reading(&mut self, entry: &Entry) -> bool {
         self.unread.push((entry.position, entry.len));
-        self.unread.len() < UNREAD
+        self.unread.len() < MAX_READS_PER_ROUND
     }
 
     /// Returns the queue's pick, created with an empty range at `at` if it is missing.
@@ -285,7 +285,7 @@ mod tests {
     use std::{cell::Cell, sync::Arc};
 
     use super::*;
-    use crate::{delivery::Lane, filter::Sieve};
+    use crate::{delivery::lanes::ReservationTable, filter::sieve::FilterState};
 
     /// One queue. A message's block is its tag hash, and all messages count as read.
     #[derive(Default)]
@@ -293,7 +293,7 @@ mod tests {
         blocks: Vec<u64>,
         next: u64,
         held: Vec<u64>,
-        ready: Vec<(DueDelivery, Ready)>,
+        ready: Vec<(DueDelivery, DueBlock)>,
         /// Number of block messages looked up.
         asked: Cell<usize>,
     }
@@ -304,12 +304,12 @@ mod tests {
     }
 
     impl Fake {
-        fn looked(&self) -> Looked<'static> {
-            let mut looked = Looked::default();
+        fn inspected(&self) -> InspectedMessages<'static> {
+            let mut inspected = InspectedMessages::default();
             for (offset, block) in (0..).zip(&self.blocks) {
-                looked.add(LogOffset(1000 + offset), true, *block);
+                inspected.add(LogOffset(1000 + offset), true, *block);
             }
-            looked
+            inspected
         }
     }
 
@@ -331,7 +331,7 @@ mod tests {
             &self,
             _: Timestamp,
             _: usize,
-        ) -> Result<Vec<super::super::unordered::Overdue>, Error> {
+        ) -> Result<Vec<crate::delivery::plan::unordered::Overdue>, Error> {
             Ok(vec![])
         }
     }
@@ -341,11 +341,11 @@ mod tests {
             self.ready.iter().map(|(head, _)| *head).collect()
         }
 
-        fn messages(&self, head: &DueDelivery, most: usize) -> Result<Ready, Error> {
+        fn messages(&self, head: &DueDelivery, most: usize) -> Result<DueBlock, Error> {
             let (_, ready) = self.ready.iter().find(|(known, _)| known == head).expect("known");
-            let messages: Vec<Held> = ready.messages.iter().take(most).copied().collect();
+            let messages: Vec<BlockMessage> = ready.messages.iter().take(most).copied().collect();
             self.asked.set(self.asked.get() + messages.len());
-            Ok(Ready { whole: messages.len() == ready.messages.len(), messages })
+            Ok(DueBlock { complete: messages.len() == ready.messages.len(), messages })
         }
 
         fn shares_records(&self) -> bool {
@@ -357,15 +357,16 @@ mod tests {
         }
     }
 
-    fn wish(messages: usize) -> Wish<'static> {
-        let (first, sieve) = (QueueId(0), Sieve::All);
-        Wish { first, messages, bytes: u64::MAX, sieve, now: Timestamp(0) }
+    fn pick_request(messages: usize) -> PickRequest<'static> {
+        let (first, filter_state) = (QueueId(0), FilterState::All);
+        PickRequest { first, messages, bytes: u64::MAX, filter_state, now: Timestamp(0) }
     }
 
-    fn look(queues: &Fake, messages: usize) -> Option<FifoPick> {
-        let marks = Marks::default();
-        let looked = queues.looked();
-        let mut plan = plan_in_order(queues, &marks, &looked, &wish(messages)).expect("readable");
+    fn run_plan(queues: &Fake, messages: usize) -> Option<FifoPick> {
+        let reserved = ReservedOffsets::default();
+        let inspected = queues.inspected();
+        let mut plan = plan_in_order(queues, &reserved, &inspected, &pick_request(messages))
+            .expect("readable");
         plan.take_picks().pop()
     }
 
@@ -376,23 +377,26 @@ mod tests {
     #[test]
     fn messages_of_held_groups_are_passed_over_only_for_others_behind_them() {
         let queues = Fake { blocks: vec![1, 2, 1, 3, 1], held: vec![1], ..Fake::default() };
-        let pick = look(&queues, 9).expect("2 and 3 are free");
+        let pick = run_plan(&queues, 9).expect("2 and 3 are free");
         assert_eq!(fresh(&pick), [(0, false), (1, true), (2, false), (3, true)]);
         assert_eq!((pick.from.0, pick.to.0), (0, 4), "the last one of 1 stays where it is");
         let queues = Fake { blocks: vec![1, 1], held: vec![1], ..Fake::default() };
-        assert_eq!(look(&queues, 9), None);
+        assert_eq!(run_plan(&queues, 9), None);
     }
 
     #[test]
     fn a_batch_holds_several_messages_of_a_group_in_order() {
         let queues = Fake { blocks: vec![1, 2, 1, 1], ..Fake::default() };
-        let pick = look(&queues, 3).expect("all are free");
+        let pick = run_plan(&queues, 3).expect("all are free");
         assert_eq!(fresh(&pick), [(0, true), (1, true), (2, true)]);
     }
 
-    fn ready(offsets: &[u64], block: u64) -> (DueDelivery, Ready) {
-        let held =
-            |offset: &u64| Held { entry: entry(*offset, block), delivery: 5, exhausted: false };
+    fn ready(offsets: &[u64], block: u64) -> (DueDelivery, DueBlock) {
+        let held = |offset: &u64| BlockMessage {
+            entry: entry(*offset, block),
+            delivery: 5,
+            exhausted: false,
+        };
         let head = DueDelivery {
             queue: QueueId(0),
             offset: QueueOffset(offsets[0]),
@@ -401,14 +405,14 @@ mod tests {
             due: Timestamp(0),
             block: Some(block),
         };
-        (head, Ready { messages: offsets.iter().map(held).collect(), whole: true })
+        (head, DueBlock { messages: offsets.iter().map(held).collect(), complete: true })
     }
 
     #[test]
     fn no_more_is_looked_up_than_is_delivered() {
         let blocks = (0..9).map(|block| ready(&[block * 9, block * 9 + 1], block)).collect();
         let queues = Fake { ready: blocks, ..Fake::default() };
-        let pick = look(&queues, 3).expect("ready");
+        let pick = run_plan(&queues, 3).expect("ready");
         assert_eq!((pick.again.len(), queues.asked.get()), (3, 3));
     }
 
@@ -417,21 +421,23 @@ mod tests {
         let blocks = vec![1, 1, 1];
         let ready = vec![ready(&[0, 1], 1)];
         let queues = Fake { blocks, next: 2, held: vec![1], ready, ..Fake::default() };
-        let pick = look(&queues, 9).expect("ready");
+        let pick = run_plan(&queues, 9).expect("ready");
         assert_eq!(pick.again.iter().map(|a| a.offset.0).collect::<Vec<_>>(), [0, 1]);
         assert_eq!(fresh(&pick), [(2, true)]);
-        let pick = look(&queues, 1).expect("ready");
+        let pick = run_plan(&queues, 1).expect("ready");
         assert_eq!((pick.again.len(), pick.fresh.len()), (1, 0));
     }
 
     #[test]
     fn what_was_not_read_is_asked_for_in_order() {
         let queues = Fake { blocks: vec![1; 200], ..Fake::default() };
-        let mut looked = Looked::default();
-        looked.add(LogOffset(1000), true, 1);
-        looked.add(LogOffset(1002), true, 1);
-        let plan = plan_in_order(&queues, &Marks::default(), &looked, &wish(9)).expect("readable");
-        assert_eq!(plan.unread.len(), UNREAD);
+        let mut inspected = InspectedMessages::default();
+        inspected.add(LogOffset(1000), true, 1);
+        inspected.add(LogOffset(1002), true, 1);
+        let plan =
+            plan_in_order(&queues, &ReservedOffsets::default(), &inspected, &pick_request(9))
+                .expect("readable");
+        assert_eq!(plan.unread.len(), MAX_READS_PER_ROUND);
         assert_eq!(plan.unread[0], (LogOffset(1001), 100));
         assert_eq!(plan.plan.messages, 1, "the first one is known");
     }
@@ -439,14 +445,17 @@ mod tests {
     #[test]
     fn a_queue_that_is_proposed_from_is_left_alone() {
         let queues = Fake { blocks: vec![1], ready: vec![ready(&[0], 2)], ..Fake::default() };
-        let lane = Arc::<Lane>::default();
-        let held = lane.reserve(&mut lane.lock(), vec![(QueueId(0), Marked::default())]);
-        let look = || {
-            let looked = queues.looked();
-            plan_in_order(&queues, &lane.lock(), &looked, &wish(9)).expect("readable").is_empty()
+        let table = Arc::<ReservationTable>::default();
+        let held =
+            table.reserve(&mut table.lock(), vec![(QueueId(0), QueueReservation::default())]);
+        let run_plan = || {
+            let inspected = queues.inspected();
+            plan_in_order(&queues, &table.lock(), &inspected, &pick_request(9))
+                .expect("readable")
+                .is_empty()
         };
-        assert!(look());
+        assert!(run_plan());
         drop(held);
-        assert!(!look());
+        assert!(!run_plan());
     }
 }

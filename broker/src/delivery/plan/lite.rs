@@ -7,14 +7,14 @@ use proto::{ClientId, QueueId, QueueOffset, Timestamp};
 
 use super::{
     fifo::OrderedQueues,
-    queues::Looking,
-    unordered::{Plan, Queues, Wish},
+    queues::QueueView,
+    unordered::{PickRequest, Plan, Queues},
 };
 use crate::{
     Error,
-    command::{FifoAgain, FifoFresh, FifoPick},
-    delivery::{Marks, subscribers::Pending},
-    state::lite::{BLOCK, Next},
+    command::ordered::{FifoFresh, FifoPick, FifoRedelivery},
+    delivery::{lanes::ReservedOffsets, subscribers::Pending},
+    state::lite::{BLOCK, view::LiteAvailability},
 };
 
 /// Delay before rechecking a lite topic for which another poll has a proposal in flight.
@@ -32,12 +32,12 @@ pub(crate) struct LitePlan {
 
 /// Plans one receive, and removes from `pending` the lite topics that have nothing for the client.
 pub(crate) fn plan_lite(
-    queues: &Looking<'_>,
+    queues: &QueueView<'_>,
     (client, pending): (&ClientId, &mut Pending),
-    marks: &Marks,
-    wish: &Wish<'_>,
+    reserved: &ReservedOffsets,
+    pick_request: &PickRequest<'_>,
 ) -> Result<LitePlan, Error> {
-    let Looking { state, group, topic, .. } = *queues;
+    let QueueView { state, group, topic, .. } = *queues;
     if !std::mem::replace(&mut pending.complete, true) {
         let names = state.lite_subscriptions(group, client).into_iter().flatten();
         pending.queues.extend(names.filter_map(|name| state.lite_queue(topic, name)));
@@ -50,14 +50,16 @@ pub(crate) fn plan_lite(
             break;
         }
         match state.next_of_lite((group, topic, client), queue) {
-            Next::Nothing => consumed.push(queue),
-            _ if marks.is_pending(queue) => plan.look_again(wish.now.plus(AFTER_PROPOSAL)),
-            Next::Again(due) if wish.now < due => plan.look_again(due),
-            Next::Again(_) => plan.take_again(queues, queue, wish)?,
-            Next::Fresh(_) if state.is_at_limit(group, topic, queue) => {
-                plan.look_again(wish.now.plus(AT_LIMIT));
+            LiteAvailability::Nothing => consumed.push(queue),
+            _ if reserved.is_pending(queue) => {
+                plan.recheck_at(pick_request.now.plus(AFTER_PROPOSAL))
             }
-            Next::Fresh(from) => plan.take_fresh(queues, queue, from, wish)?,
+            LiteAvailability::Redelivery(due) if pick_request.now < due => plan.recheck_at(due),
+            LiteAvailability::Redelivery(_) => plan.take_again(queues, queue, pick_request)?,
+            LiteAvailability::Fresh(_) if state.is_at_limit(group, topic, queue) => {
+                plan.recheck_at(pick_request.now.plus(AT_LIMIT));
+            }
+            LiteAvailability::Fresh(from) => plan.take_fresh(queues, queue, from, pick_request)?,
         }
     }
     for queue in &consumed {
@@ -67,23 +69,25 @@ pub(crate) fn plan_lite(
 }
 
 impl LitePlan {
-    fn look_again(&mut self, at: Timestamp) {
+    fn recheck_at(&mut self, at: Timestamp) {
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
 
     fn take_again(
         &mut self,
-        queues: &Looking<'_>,
+        queues: &QueueView<'_>,
         queue: QueueId,
-        wish: &Wish<'_>,
+        pick_request: &PickRequest<'_>,
     ) -> Result<(), Error> {
         let heads = queues.state.block_of(queues.group, queues.topic, queue, BLOCK, 1);
         let Some(head) = heads.first() else { return Ok(()) };
-        let ready = queues.messages(head, wish.messages - self.plan.messages)?;
-        let taken =
-            ready.messages.iter().take_while(|held| self.plan.add(queue, &held.entry, wish));
+        let ready = queues.messages(head, pick_request.messages - self.plan.messages)?;
+        let taken = ready
+            .messages
+            .iter()
+            .take_while(|held| self.plan.add(queue, &held.entry, pick_request));
         let again: Vec<_> = taken
-            .map(|held| FifoAgain {
+            .map(|held| FifoRedelivery {
                 offset: held.entry.offset,
                 delivery: held.delivery,
                 block: BLOCK,
@@ -98,13 +102,13 @@ impl LitePlan {
 
     fn take_fresh(
         &mut self,
-        queues: &Looking<'_>,
+        queues: &QueueView<'_>,
         queue: QueueId,
         from: QueueOffset,
-        wish: &Wish<'_>,
+        pick_request: &PickRequest<'_>,
     ) -> Result<(), Error> {
-        let entries = queues.entries(queue, from, wish.messages - self.plan.messages)?;
-        let taken = entries.iter().take_while(|entry| self.plan.add(queue, entry, wish));
+        let entries = queues.entries(queue, from, pick_request.messages - self.plan.messages)?;
+        let taken = entries.iter().take_while(|entry| self.plan.add(queue, entry, pick_request));
         let fresh: Vec<_> = taken
             .map(|entry| FifoFresh { offset: entry.offset, block: BLOCK, deliver: true })
             .collect();

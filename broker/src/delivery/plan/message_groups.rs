@@ -5,22 +5,22 @@ use std::{collections::HashMap, sync::Mutex};
 use commitlog::position::LogOffset;
 
 /// Maximum cached entries, each 16 bytes plus as much overhead. The cache is cleared when full.
-const BLOCKS_KEPT: usize = 65_536;
+const CAPACITY: usize = 65_536;
 
 /// Message group hashes of the messages that have been read.
 #[derive(Debug, Default)]
-pub(crate) struct Blocks(Mutex<HashMap<LogOffset, u64>>);
+pub(crate) struct MessageGroupCache(Mutex<HashMap<LogOffset, u64>>);
 
-impl Blocks {
+impl MessageGroupCache {
     pub(super) fn get(&self, message: LogOffset) -> Option<u64> {
         self.0.lock().expect("no holder panics").get(&message).copied()
     }
 
-    pub(crate) fn keep(&self, message: LogOffset, block: u64) {
-        let mut kept = self.0.lock().expect("no holder panics");
-        if kept.len() >= BLOCKS_KEPT {
-            kept.clear();
+    pub(crate) fn insert(&self, message: LogOffset, block: u64) {
+        let mut cache = self.0.lock().expect("no holder panics");
+        if cache.len() >= CAPACITY {
+            cache.clear();
         }
-        kept.insert(message, block);
+        cache.insert(message, block);
     }
 }

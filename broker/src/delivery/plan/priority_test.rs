@@ -6,8 +6,8 @@ use commitlog::position::LogOffset;
 use proptest::prelude::*;
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::unordered::{Entry, HIGHEST_FIRST, Overdue, Queues, Wish, plan};
-use crate::{Error, delivery::Marks, filter::Sieve};
+use super::unordered::{Entry, HIGHEST_FIRST, Overdue, PickRequest, Queues, plan};
+use crate::{Error, delivery::lanes::ReservedOffsets, filter::sieve::FilterState};
 
 /// For each priority, how many retries are due and how many messages are new. The retries have the
 /// first offsets.
@@ -58,9 +58,9 @@ proptest! {
         batch in 1..12_usize,
     ) {
         let topic = Topic(counts);
-        let wish = Wish { first: HIGHEST_FIRST, messages: batch, bytes: 1000, sieve: Sieve::All, now: Timestamp(0) };
+        let pick_request = PickRequest { first: HIGHEST_FIRST, messages: batch, bytes: 1000, filter_state: FilterState::All, now: Timestamp(0) };
         let mut taken = Vec::new();
-        for pick in plan(&topic, &Marks::default(), &wish).unwrap().take_picks() {
+        for pick in plan(&topic, &ReservedOffsets::default(), &pick_request).unwrap().take_picks() {
             let offsets = pick.again.iter().map(|again| again.offset).chain(pick.fresh);
             taken.extend(offsets.map(|offset| (Reverse(pick.queue), offset.0)));
         }

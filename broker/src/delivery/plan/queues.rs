@@ -6,7 +6,7 @@ use commitlog::Bug;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
 use super::{
-    fifo::{Held, OrderedQueues, Ready},
+    fifo::{BlockMessage, DueBlock, OrderedQueues},
     skipped::Skipped,
     unordered::{Entry, HIGHEST_FIRST, Overdue, Queues},
 };
@@ -14,18 +14,18 @@ use crate::{
     Error,
     command::level,
     error::store,
-    state::{DueDelivery, State, TopicState},
+    state::{State, topics::TopicState, view::DueDelivery},
 };
 
 /// The queues of one topic for one receive call. No command is applied while it lives.
-pub(crate) struct Looking<'a> {
+pub(crate) struct QueueView<'a> {
     pub(crate) state: &'a State,
     pub(crate) group: &'a ConsumerGroup,
     pub(crate) topic: &'a Topic,
     pub(crate) skipped: &'a Skipped,
 }
 
-impl Queues for Looking<'_> {
+impl Queues for QueueView<'_> {
     fn backlogged(&self, first: QueueId) -> Box<dyn Iterator<Item = QueueId> + '_> {
         let queues = self.state.topic(self.topic).map_or(1, TopicState::served);
         if first == HIGHEST_FIRST {
@@ -53,7 +53,7 @@ impl Queues for Looking<'_> {
 
     fn overdue(&self, now: Timestamp, most: usize) -> Result<Vec<Overdue>, Error> {
         let mut overdue = Vec::new();
-        let early = Duration::from_millis(if Bug::B16.is_sown() { 500 } else { 0 });
+        let early = Duration::from_millis(if Bug::B16.is_injected() { 500 } else { 0 });
         for due in self.state.due_in_served(self.group, self.topic, now.plus(early), most) {
             let entry = self
                 .state
@@ -68,12 +68,12 @@ impl Queues for Looking<'_> {
     }
 }
 
-impl OrderedQueues for Looking<'_> {
+impl OrderedQueues for QueueView<'_> {
     fn ready(&self, now: Timestamp, most: usize) -> Vec<DueDelivery> {
         self.state.due_in_served(self.group, self.topic, now, most)
     }
 
-    fn messages(&self, head: &DueDelivery, most: usize) -> Result<Ready, Error> {
+    fn messages(&self, head: &DueDelivery, most: usize) -> Result<DueBlock, Error> {
         let all = match head.block {
             // Fetch one extra to detect whether there are more.
             Some(block) => self.state.block_of(self.group, self.topic, head.queue, block, most + 1),
@@ -81,7 +81,7 @@ impl OrderedQueues for Looking<'_> {
         };
         let messages = all.iter().take(most).map(|due| self.held(due));
         let messages = messages.collect::<Result<Vec<_>, Error>>()?;
-        Ok(Ready { whole: messages.len() == all.len(), messages })
+        Ok(DueBlock { complete: messages.len() == all.len(), messages })
     }
 
     fn shares_records(&self) -> bool {
@@ -89,17 +89,17 @@ impl OrderedQueues for Looking<'_> {
     }
 
     fn is_held(&self, queue: QueueId, block: u64) -> bool {
-        !Bug::B17.is_sown() && self.state.is_held(self.group, self.topic, queue, block)
+        !Bug::B17.is_injected() && self.state.is_held(self.group, self.topic, queue, block)
     }
 }
 
-impl Looking<'_> {
-    fn held(&self, due: &DueDelivery) -> Result<Held, Error> {
+impl QueueView<'_> {
+    fn held(&self, due: &DueDelivery) -> Result<BlockMessage, Error> {
         let entry = self.state.entry(self.topic, due.queue, due.offset);
         let entry =
             entry.map_err(|error| store(&error))?.expect("the queue holds what is in flight");
         let config = self.state.group(self.group);
-        Ok(Held {
+        Ok(BlockMessage {
             entry: Entry::of(&entry),
             delivery: due.delivery,
             exhausted: config.is_some_and(|config| config.is_exhausted(due.attempt)),

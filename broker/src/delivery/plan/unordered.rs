@@ -15,10 +15,10 @@ use proto::{QueueId, QueueOffset, Timestamp};
 
 use crate::{
     Error,
-    command::{Again, Pick},
-    delivery::{Marked, Marks},
-    filter::{Sieve, Verdict},
-    state::QueueEntry,
+    command::{Pick, Redelivery},
+    delivery::lanes::{QueueReservation, ReservedOffsets},
+    filter::sieve::{FilterState, Verdict},
+    state::entries::QueueEntry,
 };
 
 /// A message's entry in its queue.
@@ -70,7 +70,7 @@ pub(crate) const HIGHEST_FIRST: QueueId = QueueId(u32::MAX);
 
 /// The limits and the filter with which a receive call picks messages.
 #[derive(Debug)]
-pub(crate) struct Wish<'a> {
+pub(crate) struct PickRequest<'a> {
     /// The queue to scan first.
     pub(crate) first: QueueId,
     /// Maximum number of messages.
@@ -78,7 +78,7 @@ pub(crate) struct Wish<'a> {
     /// Maximum bytes. A single message may exceed it.
     pub(crate) bytes: u64,
     /// Selects the messages.
-    pub(crate) sieve: Sieve<'a>,
+    pub(crate) filter_state: FilterState<'a>,
     pub(crate) now: Timestamp,
 }
 
@@ -103,37 +103,41 @@ pub(crate) struct Plan {
 }
 
 /// Maximum entries scanned per queue and call. The next call continues after them.
-const ENTRIES_LOOKED_AT: usize = 1024;
+const MAX_ENTRIES_SCANNED: usize = 1024;
 /// Number of oldest expired deliveries among which the highest priority is chosen.
 const RETRIES_SORTED: usize = 1024;
 /// Maximum queues per command.
-const QUEUES_TAKEN_FROM: usize = 256;
+const MAX_QUEUES_PER_COMMAND: usize = 256;
 
 /// Plans one receive. An empty plan means that no message is available.
-pub(crate) fn plan(queues: &impl Queues, marks: &Marks, wish: &Wish<'_>) -> Result<Plan, Error> {
-    let mut plan = Plan { by_priority: wish.first == HIGHEST_FIRST, ..Plan::default() };
+pub(crate) fn plan(
+    queues: &impl Queues,
+    reserved: &ReservedOffsets,
+    pick_request: &PickRequest<'_>,
+) -> Result<Plan, Error> {
+    let mut plan = Plan { by_priority: pick_request.first == HIGHEST_FIRST, ..Plan::default() };
     // In reverse order of delivery. A retry keeps its priority, so it waits for higher ones.
-    let most = if plan.by_priority { RETRIES_SORTED } else { wish.messages };
-    let mut overdue = queues.overdue(wish.now, most + marks.again_count())?;
+    let most = if plan.by_priority { RETRIES_SORTED } else { pick_request.messages };
+    let mut overdue = queues.overdue(pick_request.now, most + reserved.redelivery_count())?;
     overdue.reverse();
     if plan.by_priority {
         overdue.sort_by_key(|overdue| overdue.queue);
     } else {
-        plan.take_overdue(&mut overdue, QueueId(0), queues, marks, wish);
+        plan.take_overdue(&mut overdue, QueueId(0), queues, reserved, pick_request);
     }
-    for queue in queues.backlogged(wish.first) {
-        plan.take_overdue(&mut overdue, queue, queues, marks, wish);
+    for queue in queues.backlogged(pick_request.first) {
+        plan.take_overdue(&mut overdue, queue, queues, reserved, pick_request);
         if plan.full {
             break;
         }
-        let from = marks.fresh_from(queue, queues.next(queue));
-        plan.take_fresh(queue, from, queues, wish)?;
-        plan.more |= plan.picks.len() >= QUEUES_TAKEN_FROM;
+        let from = reserved.fresh_from(queue, queues.next(queue));
+        plan.take_fresh(queue, from, queues, pick_request)?;
+        plan.more |= plan.picks.len() >= MAX_QUEUES_PER_COMMAND;
         if plan.more {
             return Ok(plan);
         }
     }
-    plan.take_overdue(&mut overdue, QueueId(0), queues, marks, wish);
+    plan.take_overdue(&mut overdue, QueueId(0), queues, reserved, pick_request);
     Ok(plan)
 }
 
@@ -143,8 +147,8 @@ impl Plan {
     }
 
     /// The offsets to reserve while the proposal is in flight.
-    pub(crate) fn marked(&self) -> Vec<(QueueId, Marked)> {
-        let mark = |pick: &Pick| Marked {
+    pub(crate) fn to_reserve(&self) -> Vec<(QueueId, QueueReservation)> {
+        let mark = |pick: &Pick| QueueReservation {
             fresh_to: (pick.from < pick.to).then_some(pick.to),
             again: pick.again.iter().map(|again| again.offset).collect(),
         };
@@ -171,13 +175,15 @@ impl Plan {
         overdue: &mut Vec<Overdue>,
         lowest: QueueId,
         queues: &impl Queues,
-        marks: &Marks,
-        wish: &Wish<'_>,
+        reserved: &ReservedOffsets,
+        pick_request: &PickRequest<'_>,
     ) {
         while let Some(next) = overdue.pop_if(|next| !self.full && next.queue >= lowest) {
             let Overdue { queue, entry, delivery } = next;
-            if !marks.is_marked_again(queue, entry.offset) && self.add(queue, &entry, wish) {
-                let again = Again { offset: entry.offset, delivery };
+            if !reserved.is_redelivery_reserved(queue, entry.offset)
+                && self.add(queue, &entry, pick_request)
+            {
+                let again = Redelivery { offset: entry.offset, delivery };
                 self.pick(queue, queues.next(queue)).again.push(again);
             }
         }
@@ -199,24 +205,24 @@ impl Plan {
         queue: QueueId,
         from: QueueOffset,
         queues: &impl Queues,
-        wish: &Wish<'_>,
+        pick_request: &PickRequest<'_>,
     ) -> Result<(), Error> {
-        let most = match wish.sieve.takes_all() {
-            true => wish.messages - self.messages,
-            false => ENTRIES_LOOKED_AT,
+        let most = match pick_request.filter_state.takes_all() {
+            true => pick_request.messages - self.messages,
+            false => MAX_ENTRIES_SCANNED,
         };
         let mut to = queues.skipped_to(queue, from);
         let mut fresh = Vec::new();
         let entries = queues.entries(queue, to, most)?;
-        self.more |= entries.len() == ENTRIES_LOOKED_AT;
+        self.more |= entries.len() == MAX_ENTRIES_SCANNED;
         for entry in entries {
             if self.full {
                 break;
             }
-            match wish.sieve.verdict(entry.position, entry.tag_hash) {
+            match pick_request.filter_state.verdict(entry.position, entry.tag_hash) {
                 Verdict::Unwanted => (),
                 Verdict::Wanted => {
-                    if !self.add(queue, &entry, wish) {
+                    if !self.add(queue, &entry, pick_request) {
                         break;
                     }
                     fresh.push(entry.offset);
@@ -238,14 +244,19 @@ impl Plan {
     }
 
     /// Counts a message, or returns false and ends the batch if it does not fit.
-    pub(super) fn add(&mut self, queue: QueueId, entry: &Entry, wish: &Wish<'_>) -> bool {
-        if self.messages > 0 && self.bytes + u64::from(entry.len) > wish.bytes {
+    pub(super) fn add(
+        &mut self,
+        queue: QueueId,
+        entry: &Entry,
+        pick_request: &PickRequest<'_>,
+    ) -> bool {
+        if self.messages > 0 && self.bytes + u64::from(entry.len) > pick_request.bytes {
             (self.full, self.more) = (true, true);
             return false;
         }
         self.messages += 1;
         self.bytes += u64::from(entry.len);
-        self.full = self.messages >= wish.messages || self.bytes >= wish.bytes;
+        self.full = self.messages >= pick_request.messages || self.bytes >= pick_request.bytes;
         self.more |= self.full;
         self.stamps.insert((queue, entry.offset), entry.stamp);
         true
@@ -257,7 +268,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::{delivery::Lane, filter::Verdicts};
+    use crate::{delivery::lanes::ReservationTable, filter::sieve::Verdicts};
 
     /// Two queues of messages whose tag hash is their offset modulo 3.
     struct Fake {
@@ -305,16 +316,26 @@ mod tests {
         }
     }
 
-    fn wish(messages: usize) -> Wish<'static> {
-        Wish { first: QueueId(0), messages, bytes: u64::MAX, sieve: Sieve::All, now: Timestamp(0) }
+    fn pick_request(messages: usize) -> PickRequest<'static> {
+        PickRequest {
+            first: QueueId(0),
+            messages,
+            bytes: u64::MAX,
+            filter_state: FilterState::All,
+            now: Timestamp(0),
+        }
     }
 
     fn offsets(pick: &Pick) -> Vec<u64> {
         pick.fresh.iter().map(|offset| offset.0).collect()
     }
 
-    fn look(queues: &Fake, marks: &Marks, wish: &Wish<'_>) -> (Plan, Vec<Pick>) {
-        let mut plan = plan(queues, marks, wish).expect("readable");
+    fn run_plan(
+        queues: &Fake,
+        reserved: &ReservedOffsets,
+        pick_request: &PickRequest<'_>,
+    ) -> (Plan, Vec<Pick>) {
+        let mut plan = plan(queues, reserved, pick_request).expect("readable");
         let picks = plan.take_picks();
         (plan, picks)
     }
@@ -322,7 +343,7 @@ mod tests {
     #[test]
     fn a_batch_is_filled_from_queue_after_queue() {
         let queues = Fake { lengths: [3, 9], next: [1, 0], overdue: Vec::new() };
-        let (plan, picks) = look(&queues, &Marks::default(), &wish(4));
+        let (plan, picks) = run_plan(&queues, &ReservedOffsets::default(), &pick_request(4));
         assert_eq!(plan.messages, 4);
         assert!(plan.full);
         assert_eq!(offsets(&picks[0]), [1, 2]);
@@ -334,7 +355,11 @@ mod tests {
     #[test]
     fn the_queue_asked_for_comes_first_and_the_others_after_it() {
         let queues = Fake { lengths: [5, 1], next: [0, 0], overdue: Vec::new() };
-        let (_, picks) = look(&queues, &Marks::default(), &Wish { first: QueueId(1), ..wish(3) });
+        let (_, picks) = run_plan(
+            &queues,
+            &ReservedOffsets::default(),
+            &PickRequest { first: QueueId(1), ..pick_request(3) },
+        );
         assert_eq!(offsets(&picks[1]), [0], "all of queue 1");
         assert_eq!(offsets(&picks[0]), [0, 1], "and of queue 0 what there was room for");
     }
@@ -342,8 +367,9 @@ mod tests {
     #[test]
     fn what_the_filter_does_not_want_is_part_of_the_range() {
         let queues = Fake { lengths: [7, 0], next: [0, 0], overdue: Vec::new() };
-        let wish = Wish { sieve: Sieve::Tags(&[2]), ..wish(10) };
-        let (plan, picks) = look(&queues, &Marks::default(), &wish);
+        let pick_request =
+            PickRequest { filter_state: FilterState::Tags(&[2]), ..pick_request(10) };
+        let (plan, picks) = run_plan(&queues, &ReservedOffsets::default(), &pick_request);
         assert_eq!(offsets(&picks[0]), [2, 5]);
         assert_eq!((picks[0].from.0, picks[0].to.0), (0, 7));
         assert!(!plan.full);
@@ -356,32 +382,34 @@ mod tests {
         [(0, true), (1, false), (3, true)]
             .into_iter()
             .for_each(|(offset, wanted)| verdicts.add(LogOffset(1000 + offset), wanted));
-        let wish = Wish { sieve: Sieve::Judged(&verdicts), ..wish(10) };
-        let (plan, picks) = look(&queues, &Marks::default(), &wish);
+        let pick_request =
+            PickRequest { filter_state: FilterState::Evaluated(&verdicts), ..pick_request(10) };
+        let (plan, picks) = run_plan(&queues, &ReservedOffsets::default(), &pick_request);
         assert_eq!(offsets(&picks[0]), [0]);
         assert_eq!((picks[0].from.0, picks[0].to.0), (0, 2));
         assert!(plan.unknown && plan.more && !plan.full);
 
         let queues = Fake { next: [2, 0], ..queues };
-        let (plan, picks) = look(&queues, &Marks::default(), &wish);
+        let (plan, picks) = run_plan(&queues, &ReservedOffsets::default(), &pick_request);
         assert!(plan.unknown && picks.is_empty());
     }
 
     #[test]
     fn repeats_come_first_unless_somebody_proposed_them() {
         let queues = Fake { lengths: [9, 0], next: [6, 0], overdue: vec![(0, 3), (0, 4)] };
-        let lane = Arc::<Lane>::default();
-        let marked = Marked { fresh_to: Some(QueueOffset(8)), again: vec![QueueOffset(3)] };
-        let _held = lane.reserve(&mut lane.lock(), vec![(QueueId(0), marked)]);
-        let (_, picks) = look(&queues, &lane.lock(), &wish(10));
-        assert_eq!(picks[0].again, [Again { offset: QueueOffset(4), delivery: 7 }]);
+        let table = Arc::<ReservationTable>::default();
+        let to_reserve =
+            QueueReservation { fresh_to: Some(QueueOffset(8)), again: vec![QueueOffset(3)] };
+        let _held = table.reserve(&mut table.lock(), vec![(QueueId(0), to_reserve)]);
+        let (_, picks) = run_plan(&queues, &table.lock(), &pick_request(10));
+        assert_eq!(picks[0].again, [Redelivery { offset: QueueOffset(4), delivery: 7 }]);
         assert_eq!(offsets(&picks[0]), [8], "behind what is proposed");
     }
 
     #[test]
     fn a_full_batch_of_repeats_takes_nothing_new() {
         let queues = Fake { lengths: [9, 0], next: [6, 0], overdue: vec![(0, 3), (0, 4)] };
-        let (plan, picks) = look(&queues, &Marks::default(), &wish(2));
+        let (plan, picks) = run_plan(&queues, &ReservedOffsets::default(), &pick_request(2));
         assert!(plan.full);
         assert_eq!(picks[0].again.len(), 2);
         assert!(picks[0].fresh.is_empty() && picks[0].from == picks[0].to);
@@ -391,7 +419,11 @@ mod tests {
     fn only_a_single_message_may_exceed_the_bytes() {
         let queues = Fake { lengths: [9, 9], next: [0, 0], overdue: Vec::new() };
         for (bytes, messages) in [(50, 1), (199, 1), (200, 2)] {
-            let (plan, picks) = look(&queues, &Marks::default(), &Wish { bytes, ..wish(10) });
+            let (plan, picks) = run_plan(
+                &queues,
+                &ReservedOffsets::default(),
+                &PickRequest { bytes, ..pick_request(10) },
+            );
             assert_eq!((plan.messages as u64, picks[0].to.0), (messages, messages));
             assert!(plan.full);
         }
@@ -400,6 +432,10 @@ mod tests {
     #[test]
     fn an_empty_topic_gives_an_empty_plan() {
         let queues = Fake { lengths: [2, 0], next: [2, 0], overdue: Vec::new() };
-        assert!(plan(&queues, &Marks::default(), &wish(1)).expect("readable").is_empty());
+        assert!(
+            plan(&queues, &ReservedOffsets::default(), &pick_request(1))
+                .expect("readable")
+                .is_empty()
+        );
     }
 }

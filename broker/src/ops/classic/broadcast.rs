@@ -11,7 +11,7 @@ use proto::{
 
 use crate::{
     Error,
-    command::{QueueReset, ResetTo},
+    command::{offsets::ResetTo, outcome::QueueReset},
     ops::Broker,
     sessions::classic::{broadcasts, consumer},
 };
@@ -21,7 +21,7 @@ const RESET_CONSUMER_CLIENT_OFFSET: i32 = 220;
 impl Broker {
     /// Sends the new offsets to the group's connected members. Returns `None` and sends nothing
     /// unless the group has members and all of them broadcast.
-    pub(in crate::ops) async fn reset_broadcasting(
+    pub(crate) async fn reset_broadcasting(
         &self,
         group: &ConsumerGroup,
         topic: &Topic,
@@ -55,7 +55,7 @@ impl Broker {
             fields: fields.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             body: table.into(),
         };
-        self.classic.tell_members(group.as_str(), &Content::Request(request));
+        self.classic.push_to_members(group.as_str(), &Content::Request(request));
         Ok(Some(resets))
     }
 }

@@ -4,11 +4,7 @@ use std::time::Instant;
 
 use proto::Queue;
 
-use crate::{
-    Error,
-    command::{Command, QueueLocks},
-    ops::Broker,
-};
+use crate::{Error, command::classic::QueueLocks, ops::Broker, state::table::Command};
 
 impl Broker {
     /// Takes or renews locks on the queues that exist. Returns those that the client holds now.

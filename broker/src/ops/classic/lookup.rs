@@ -6,8 +6,8 @@ use proto::{Filter, Queue, QueueOffset, TagFilter, Topic, classic::Stored, remot
 
 use crate::{
     Error,
-    command::Rejection,
-    ops::{Broker, Query, Reading, assemble::Body},
+    command::outcome::Rejection,
+    ops::{Broker, ReadConsistency, assemble::Body, queries::Query},
 };
 
 impl Broker {
@@ -56,16 +56,16 @@ impl Broker {
         query: Query,
         deadline: Instant,
     ) -> Result<Vec<Stored>, Error> {
-        let query = Query { reading: Some(Reading::Latest), ..query };
-        let answer = match self.query(&query, deadline).await {
+        let query = Query { reading: Some(ReadConsistency::Latest), ..query };
+        let result = match self.query(&query, deadline).await {
             // Tools ask every broker group of the cluster.
             Err(Error::TopicNotFound(_) | Error::Rejected(Rejection::QueueNotFound { .. })) => {
                 return Ok(Vec::new());
             }
-            answer => answer?,
+            result => result?,
         };
         let (all, mut stored) = (Filter::Tags(TagFilter::ALL), Vec::new());
-        for found in answer.found {
+        for found in result.found {
             let packed =
                 self.stored(&query.topic, found.queue, &found.entry, &all, Body::AsSent)?;
             let tickets = self.view.read(|state| state.tickets(&query.topic, found.queue));

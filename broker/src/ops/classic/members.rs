@@ -12,9 +12,9 @@ use proto::{
 
 use crate::{
     Error,
-    ops::{ANSWER_RESERVE, Broker, CLIENT_RESERVE},
+    ops::{Broker, CLIENT_RESERVE, RESPONSE_RESERVE},
     sessions::classic::consumer,
-    state::Transaction,
+    state::transactions_view::Transaction,
 };
 
 /// How long an access point may take to write a transaction check to its client.
@@ -26,7 +26,7 @@ const CONSUME_MESSAGE_DIRECTLY: i32 = 309;
 impl Broker {
     /// The connections of a group's members. A new leader first waits for clients to be announced.
     pub(crate) async fn classic_consumers(&self, group: &str) -> Result<Vec<Arc<Client>>, Error> {
-        self.await_introductions().await?;
+        self.await_announcements().await?;
         Ok(self.classic.consumers(group))
     }
 
@@ -60,15 +60,15 @@ impl Broker {
                 why: "is set, so a message cannot be consumed directly over remoting",
             });
         }
-        self.await_introductions().await?;
+        self.await_announcements().await?;
         let connections = self.classic.find(|client| match relay.group.as_str() {
             "" => client.reply_address == relay.client_id,
             group => client.client_id == relay.client_id && consumer(client, group).is_some(),
         });
-        let until = deadline.checked_sub(2 * ANSWER_RESERVE).unwrap_or(deadline);
+        let until = deadline.checked_sub(2 * RESPONSE_RESERVE).unwrap_or(deadline);
         for (connection, _) in connections {
             let request = Content::Request(relay.request.clone().unwrap_or_default());
-            let response = self.classic.ask(connection, request, until).await;
+            let response = self.classic.request_client(connection, request, until).await;
             if response.is_some() || Instant::now() >= until {
                 return Ok(response);
             }
@@ -77,7 +77,7 @@ impl Broker {
     }
 
     /// Sends a transaction check to a member of the message's producer group. False if none took it.
-    pub(in crate::ops) async fn check_classic(&self, orphan: &Transaction, group: &str) -> bool {
+    pub(crate) async fn check_classic(&self, orphan: &Transaction, group: &str) -> bool {
         let mut producers =
             self.classic.find(|client| client.producer_groups.iter().any(|it| it == group));
         if producers.is_empty() {
@@ -93,7 +93,7 @@ impl Broker {
         producers.rotate_left(first);
         for (connection, _) in producers.into_iter().take(CHECK_ATTEMPTS) {
             let (check, until) = (Content::Check(stored.clone()), Instant::now() + CHECK_TIMEOUT);
-            if self.classic.ask(connection, check, until).await.is_some() {
+            if self.classic.request_client(connection, check, until).await.is_some() {
                 return true;
             }
         }

@@ -10,8 +10,9 @@ use proto::{
 
 use crate::{
     Error,
-    command::{Command, CommitOffset, Rejection},
-    ops::{Broker, consume::Protocol},
+    command::{offsets::CommitOffset, outcome::Rejection},
+    ops::{Broker, consume::restored::Protocol},
+    state::table::Command,
 };
 
 impl Broker {

@@ -13,7 +13,14 @@ use proto::{
 
 use crate::{
     Error,
-    ops::{Broker, Poll, assemble::Body, invisible_duration, pulling_time},
+    ops::{
+        Broker,
+        assemble::Body,
+        consume::{
+            pull::pulling_time,
+            receive::{ReceiveRequest, invisible_duration},
+        },
+    },
 };
 
 /// Java asks for as little as 5 s, which is below the default of `limits.invisible_min`.
@@ -29,7 +36,7 @@ impl Broker {
         let now = Instant::now();
         let invisible = Some(Duration::from_millis(request.invisible_ms));
         let wait = Some(Duration::from_millis(request.wait_ms));
-        let poll = Poll {
+        let poll = ReceiveRequest {
             client: request.client_id.parse()?,
             group: request.group.parse()?,
             topic: request.topic.parse()?,
@@ -47,9 +54,9 @@ impl Broker {
         if request.from_end {
             self.start_at_end(&poll.group, &poll.topic, deadline).await?;
         }
-        while let Some(taking) = self.find(&poll).await? {
-            let is_last = taking.is_final_skip() && Instant::now() >= poll.wait_until;
-            let messages = self.take_as(&poll, taking, Body::AsSent).await?.messages;
+        while let Some(pending_pop) = self.find(&poll).await? {
+            let is_last = pending_pop.is_final_skip() && Instant::now() >= poll.wait_until;
+            let messages = self.take_as(&poll, pending_pop, Body::AsSent).await?.messages;
             if !messages.is_empty() || is_last || !poll.has_time() {
                 let stored = messages.into_iter().map(|delivered| {
                     let handle = delivered.outgoing.handle;

@@ -15,7 +15,11 @@ use tokio::time::timeout_at;
 
 use crate::{
     Error,
-    ops::{ANSWER_BYTES, Broker, Misplaced, Pull, assemble::Body, pulling_time},
+    ops::{
+        Broker, RESPONSE_BYTES,
+        assemble::Body,
+        consume::pull::{InvalidPullOffset, Pull, pulling_time},
+    },
 };
 
 /// How long a pull waits for the heartbeat that carries its subscription.
@@ -63,13 +67,13 @@ impl Broker {
         };
         let ticket = self.view.read(|state| state.tickets(&queue.topic, queue.id));
         let max_bytes = match request.max_bytes {
-            0 => ANSWER_BYTES,
-            max => max.min(ANSWER_BYTES),
+            0 => RESPONSE_BYTES,
+            max => max.min(RESPONSE_BYTES),
         };
         let mut pulled = self.pull_as(pull, Body::AsSent, max_bytes).await?;
         let held = self.view.queue(&queue.topic, queue.id)?;
         let committed = self.view.committed_offset(&group, &queue.topic, queue.id);
-        if let Some(Misplaced::BeyondEnd { .. }) = pulled.misplaced {
+        if let Some(InvalidPullOffset::BeyondEnd { .. }) = pulled.misplaced {
             // The client commits the offset returned here. Its position is from another queue of
             // this name, so returning the end would skip messages that it has not seen.
             pulled.next = committed.unwrap_or(held.start);

@@ -18,11 +18,14 @@ use super::send::new_messages;
 use crate::{
     Error,
     command::{
-        AppendDeadLetter, Command, NewMessage, Outcome, Rejection, Retry, SendBack,
-        dead_letter_topic,
+        NewMessage,
+        classic::{AppendDeadLetter, Retry, SendBack},
+        ordered::dead_letter_topic,
+        outcome::{Outcome, Rejection},
     },
     error::store,
     ops::{Broker, assemble::Packed, unexpected},
+    state::table::Command,
 };
 
 /// The delay level of the first retry; each further one has the next.
@@ -78,7 +81,7 @@ impl Broker {
 
     /// Adds the reconsume count and the origin to a message that was sent back. `None` if its
     /// entry has expired meanwhile.
-    pub(in crate::ops) fn with_retry(
+    pub(crate) fn with_retry(
         &self,
         (topic, queue, offset): (&Topic, QueueId, QueueOffset),
         (position, len): (LogOffset, u32),
@@ -106,7 +109,7 @@ impl Broker {
 
     /// Whether a message that a consumer sends to its retry topic is a dead letter. An orderly
     /// consumer, which holds the lock of that topic's queue, sends only dead letters there.
-    pub(super) fn gives_up(
+    pub(super) fn is_dead_letter(
         &self,
         group: &ConsumerGroup,
         retry_queue: &Queue,

@@ -17,8 +17,8 @@ use crate::{
     command::{NewMessage, TopicConfig},
     error::LiteError,
     ops::{
-        Broker, Sent,
-        send::{check_writable, new_message, priority_queue},
+        Broker,
+        send::{Sent, check_writable, new_message, priority_queue},
     },
     state::State,
 };
@@ -106,7 +106,7 @@ impl Broker {
         message::check_classic(&messages, topic, &rules, now)?;
         let id = priority_queue(config, &messages)?.unwrap_or(queue.id);
         let queue = &Queue { topic: topic.clone(), id };
-        self.spend(client, topic, &messages)?;
+        self.charge_send(client, topic, &messages)?;
         let mut new = new_messages(topic, &messages, request.messages, &send.nonce);
 
         let mut sender = None;
@@ -116,7 +116,7 @@ impl Broker {
             sender = Some(remoting::half_sender(&group)?);
         } else if let (Some(group), [only]) = (remoting::retrying_group(topic), &new[..]) {
             let times = classic_part(only)?.reconsume_times;
-            if self.gives_up(&group, queue, times, send.max_reconsume_times) {
+            if self.is_dead_letter(&group, queue, times, send.max_reconsume_times) {
                 let ticket = self.append_dead_letter(group, times, new.remove(0), deadline).await?;
                 return Ok(classic::SendResult { tickets: vec![ticket], ..Default::default() });
             }

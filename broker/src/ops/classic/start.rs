@@ -14,7 +14,7 @@ use proto::{
 
 use crate::{
     Error,
-    command::{CommitOffset, Subscribe},
+    command::{offsets::CommitOffset, queues::Subscribe},
     ops::Broker,
     sessions::classic::consumer,
 };

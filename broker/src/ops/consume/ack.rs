@@ -5,11 +5,15 @@ use std::{str::FromStr, time::Instant};
 use commitlog::Bug;
 use proto::{ConsumerGroup, ReceiptHandle, Topic, limits};
 
-use crate::ops::{Broker, sown, unexpected};
 use crate::{
     Error,
-    command::{Ack, AckOutcome, Command, Handle, Outcome},
-    delivery::Place,
+    command::{
+        Ack, Handle,
+        outcome::{AckOutcome, Outcome},
+    },
+    delivery::long_poll::SubscriptionKey,
+    ops::{Broker, sown, unexpected},
+    state::table::Command,
 };
 
 /// The result for each handle, in order.
@@ -36,9 +40,9 @@ impl Broker {
         if valid.is_empty() {
             return Ok(parsed.into_iter().map(|handle| handle.map(|_| ())).collect());
         }
-        let place = Place { group: group.clone(), topic: topic.clone() };
+        let subscription = SubscriptionKey { group: group.clone(), topic: topic.clone() };
         let command = Command::Ack(Ack { group, topic, handles: valid });
-        if Bug::B15.is_sown() {
+        if Bug::B15.is_injected() {
             sown::propose_later(self, &command, deadline);
             return Ok(parsed.into_iter().map(|handle| handle.map(|_| ())).collect());
         }
@@ -48,7 +52,7 @@ impl Broker {
         };
         let acked = outcomes.iter().filter(|outcome| **outcome == AckOutcome::Acked).count();
         self.metrics.acked(acked);
-        self.call_for_room(&place);
+        self.wake_if_available(&subscription);
         let mut outcomes = outcomes.into_iter();
         let mut next = || match outcomes.next().expect("one outcome for each handle") {
             AckOutcome::Acked => Ok(()),
@@ -59,14 +63,16 @@ impl Broker {
 
     /// Wakes a waiter if messages are available. A queue at its in-flight limit delivers nothing
     /// until some deliveries are acknowledged.
-    pub(in crate::ops) fn call_for_room(&self, place: &Place) {
-        if self.waiting.has_line(place) && self.view.has_anything(&place.group, &place.topic) {
-            self.waiting.pass_on(place);
+    pub(super) fn wake_if_available(&self, subscription: &SubscriptionKey) {
+        if self.waiting.has_waiters(subscription)
+            && self.view.has_available(&subscription.group, &subscription.topic)
+        {
+            self.waiting.wake_next(subscription);
         }
     }
 
     /// Parses a receipt handle, which must belong to this broker, group and topic.
-    pub(in crate::ops) fn handle(
+    pub(super) fn handle(
         &self,
         text: &str,
         group: &ConsumerGroup,

@@ -4,22 +4,24 @@ use std::{collections::BTreeSet, time::Instant};
 
 use proto::{ConsumerGroup, Topic};
 
-use crate::ops::{Broker, unexpected};
 use crate::{
     Error,
     command::{
-        Command, DeadLetter, Outcome, Redrive, RedriveToGroup, Rejection, dead_letter_topic,
+        ordered::{DeadLetter, Redrive, RedriveToGroup, dead_letter_topic},
+        outcome::{Outcome, Rejection},
     },
-    delivery::Place,
+    delivery::long_poll::SubscriptionKey,
     error::store,
+    ops::{Broker, unexpected},
+    state::table::Command,
 };
 
 /// Maximum messages redriven per command.
-const REDRIVEN_AT_ONCE: u32 = 512;
+const REDRIVE_BATCH: u32 = 512;
 
 impl Broker {
     /// Moves a delivered message to the consumer group's dead-letter queue. Idempotent.
-    pub async fn give_up(
+    pub async fn dead_letter(
         &self,
         group: ConsumerGroup,
         topic: Topic,
@@ -28,11 +30,11 @@ impl Broker {
     ) -> Result<(), Error> {
         self.leading()?;
         let handle = self.handle(handle, &group, &topic)?;
-        let place = Place { group: group.clone(), topic: topic.clone() };
+        let subscription = SubscriptionKey { group: group.clone(), topic: topic.clone() };
         let command = Command::DeadLetter(DeadLetter { group, topic, handle });
         match self.propose(&command, deadline).await {
             Ok(Outcome::DeadLettered) => {
-                self.call_for_room(&place);
+                self.wake_if_available(&subscription);
                 Ok(())
             }
             Ok(other) => unexpected(&other),
@@ -71,7 +73,7 @@ impl Broker {
             loop {
                 let from = self.view.redriven_to(&topic, queue);
                 let left = end.0.saturating_sub(from.0).min(most - count);
-                let at_once = u32::try_from(left).unwrap_or(u32::MAX).min(REDRIVEN_AT_ONCE);
+                let at_once = u32::try_from(left).unwrap_or(u32::MAX).min(REDRIVE_BATCH);
                 if at_once == 0 {
                     break;
                 }

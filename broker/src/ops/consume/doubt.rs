@@ -1,7 +1,7 @@
 //! Tracks unconfirmed deliveries, which may never have reached their client.
 //!
 //! An access point reports the outcome of each receive response, and messages that did not arrive
-//! are released by `take_back`. Two outcomes cannot be known: that of the previous leader's
+//! are released by `release_batch`. Two outcomes cannot be known: that of the previous leader's
 //! responses, which only that leader tracked, and whether bytes written to a connection arrived
 //! before it broke. Without auto-renewal such messages are redelivered when their invisible
 //! duration expires. With it they would stay invisible for hours, because their client is alive. So
@@ -18,18 +18,18 @@ use proto::{ClientId, Timestamp, limits::AUTO_RENEW_INVISIBLE};
 use crate::ops::Broker;
 
 /// Margin, because the report of a loss may overtake the response that was lost.
-const ON_ITS_WAY: Duration = Duration::from_secs(1);
+const IN_FLIGHT_MARGIN: Duration = Duration::from_secs(1);
 
 /// The log times from which deliveries count as confirmed.
 #[derive(Debug, Default)]
-pub(in crate::ops) struct Doubts {
+pub(crate) struct ConfirmationCutoffs {
     all: Timestamp,
     /// Per-client times, later than `all`. An entry is dropped once the deliveries it affects have
     /// expired.
     clients: HashMap<ClientId, Timestamp>,
 }
 
-impl Doubts {
+impl ConfirmationCutoffs {
     fn of_all(&mut self, now: Timestamp) {
         self.all = just_after(now);
         self.clients.clear();
@@ -37,7 +37,7 @@ impl Doubts {
 
     fn of(&mut self, clients: impl IntoIterator<Item = ClientId>, now: Timestamp) {
         self.clients.retain(|_, until| until.plus(AUTO_RENEW_INVISIBLE) >= now);
-        let until = now.plus(ON_ITS_WAY);
+        let until = now.plus(IN_FLIGHT_MARGIN);
         self.clients.extend(clients.into_iter().map(|client| (client, until)));
     }
 
@@ -53,23 +53,23 @@ fn just_after(now: Timestamp) -> Timestamp {
 
 impl Broker {
     /// Marks all deliveries so far as unconfirmed, because another node was the leader.
-    pub fn doubt_all(&self) {
-        self.doubts().of_all(self.view.log_time());
+    pub fn mark_all_unconfirmed(&self) {
+        self.confirmation_cutoffs().of_all(self.view.log_time());
     }
 
     /// Marks the deliveries to these clients so far as unconfirmed: their responses may have been
     /// lost.
-    pub fn doubt(&self, clients: impl IntoIterator<Item = ClientId>) {
-        self.doubts().of(clients, self.view.log_time());
+    pub fn mark_unconfirmed(&self, clients: impl IntoIterator<Item = ClientId>) {
+        self.confirmation_cutoffs().of(clients, self.view.log_time());
     }
 
     /// The time from which the client's deliveries count as confirmed.
     pub fn trusted_since(&self, client: &ClientId) -> Timestamp {
-        self.doubts().trusted_since(client)
+        self.confirmation_cutoffs().trusted_since(client)
     }
 
-    fn doubts(&self) -> std::sync::MutexGuard<'_, Doubts> {
-        self.doubts.lock().expect("no holder panics")
+    fn confirmation_cutoffs(&self) -> std::sync::MutexGuard<'_, ConfirmationCutoffs> {
+        self.confirmation_cutoffs.lock().expect("no holder panics")
     }
 }
 
@@ -83,24 +83,24 @@ mod tests {
 
     #[test]
     fn a_client_is_doubted_by_its_own_losses_and_by_everybodys() {
-        let mut doubts = Doubts::default();
-        assert_eq!(doubts.trusted_since(&client("a")), Timestamp(0));
-        doubts.of([client("a")], Timestamp(10));
-        assert_eq!(doubts.trusted_since(&client("a")), Timestamp(1_010));
-        assert_eq!(doubts.trusted_since(&client("b")), Timestamp(0));
-        doubts.of_all(Timestamp(2_000));
-        assert_eq!(doubts.trusted_since(&client("a")), Timestamp(2_001));
-        assert_eq!(doubts.trusted_since(&client("b")), Timestamp(2_001));
+        let mut confirmation_cutoffs = ConfirmationCutoffs::default();
+        assert_eq!(confirmation_cutoffs.trusted_since(&client("a")), Timestamp(0));
+        confirmation_cutoffs.of([client("a")], Timestamp(10));
+        assert_eq!(confirmation_cutoffs.trusted_since(&client("a")), Timestamp(1_010));
+        assert_eq!(confirmation_cutoffs.trusted_since(&client("b")), Timestamp(0));
+        confirmation_cutoffs.of_all(Timestamp(2_000));
+        assert_eq!(confirmation_cutoffs.trusted_since(&client("a")), Timestamp(2_001));
+        assert_eq!(confirmation_cutoffs.trusted_since(&client("b")), Timestamp(2_001));
     }
 
     #[test]
     fn doubts_that_concern_nothing_any_more_are_forgotten() {
-        let mut doubts = Doubts::default();
-        doubts.of([client("a")], Timestamp(10));
-        let end = Timestamp(10).plus(ON_ITS_WAY).plus(AUTO_RENEW_INVISIBLE);
-        doubts.of([client("b")], end);
-        assert_eq!(doubts.clients.len(), 2);
-        doubts.of([], end.plus(Duration::from_millis(1)));
-        assert_eq!(doubts.clients.len(), 1);
+        let mut confirmation_cutoffs = ConfirmationCutoffs::default();
+        confirmation_cutoffs.of([client("a")], Timestamp(10));
+        let end = Timestamp(10).plus(IN_FLIGHT_MARGIN).plus(AUTO_RENEW_INVISIBLE);
+        confirmation_cutoffs.of([client("b")], end);
+        assert_eq!(confirmation_cutoffs.clients.len(), 2);
+        confirmation_cutoffs.of([], end.plus(Duration::from_millis(1)));
+        assert_eq!(confirmation_cutoffs.clients.len(), 1);
     }
 }

@@ -8,126 +8,134 @@ use std::{
 use proto::{hop::CallId, session::Answer};
 use tracing::debug;
 
-use crate::ops::Broker;
 use crate::{
-    Fate,
-    command::{Command, GiveBack, Outcome},
-    sessions::{End, HandedOut, Parcel, SessionId},
+    command::{outcome::Outcome, requeue::Requeue},
+    error::ErrorOutcome,
+    ops::Broker,
+    sessions::{
+        couriers::SessionId,
+        handed_out::{DeliveryBatch, ResponseOutcome, UnconfirmedDeliveries},
+    },
+    state::table::Command,
 };
 
 /// Time limit for all attempts to release one batch.
-const LONGEST: Duration = Duration::from_secs(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay between attempts.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 impl Broker {
-    fn handed_out(&self) -> MutexGuard<'_, HandedOut> {
-        self.handed_out.lock().expect("no holder panics")
+    fn unconfirmed(&self) -> MutexGuard<'_, UnconfirmedDeliveries> {
+        self.unconfirmed.lock().expect("no holder panics")
     }
 
     /// Number of unconfirmed responses. At the limit no more messages are delivered.
-    pub fn answers_on_their_way(&self) -> usize {
-        self.handed_out().len()
+    pub fn unconfirmed_responses(&self) -> usize {
+        self.unconfirmed().len()
     }
 
-    pub(in crate::ops) fn has_too_many_on_their_way(&self) -> bool {
-        self.handed_out().is_full()
+    pub(super) fn has_too_many_unconfirmed(&self) -> bool {
+        self.unconfirmed().is_full()
     }
 
     /// Registers a response that is being sent to its access point.
-    pub fn send_out(self: &Arc<Self>, call: CallId, parcel: Parcel) {
-        let early = self.handed_out().send(call, parcel, Instant::now());
-        if let Some((parcel, end)) = early {
-            self.take_back(parcel, end);
+    pub fn track_response(self: &Arc<Self>, call: CallId, batch: DeliveryBatch) {
+        let early = self.unconfirmed().send(call, batch, Instant::now());
+        if let Some((batch, end)) = early {
+            self.release_batch(batch, end);
         }
     }
 
     /// Handles an access point's report of the outcomes of responses.
-    pub fn answered(self: &Arc<Self>, access_point: u64, answers: &[Answer]) {
+    pub fn confirm_responses(self: &Arc<Self>, access_point: u64, answers: &[Answer]) {
         let now = Instant::now();
         for answer in answers {
             let passed = usize::try_from(answer.passed).unwrap_or(usize::MAX);
-            let end = End { passed, read: answer.read };
-            let parcel = self.handed_out().ended(access_point, answer.call, end, now);
-            if let Some(parcel) = parcel {
-                self.take_back(parcel, end);
+            let end = ResponseOutcome { passed, read: answer.read };
+            let batch = self.unconfirmed().ended(access_point, answer.call, end, now);
+            if let Some(batch) = batch {
+                self.release_batch(batch, end);
             }
         }
     }
 
     /// Registers a new session of an access point.
     pub fn access_point_opened(&self, access_point: u64, session: SessionId) {
-        self.handed_out().open(access_point, session, Instant::now());
+        self.unconfirmed().open(access_point, session, Instant::now());
     }
 
     /// Deregisters a session of an access point.
     pub fn access_point_closed(&self, access_point: u64, session: SessionId) {
-        self.handed_out().close(access_point, session, Instant::now());
+        self.unconfirmed().close(access_point, session, Instant::now());
     }
 
     /// Releases the unconfirmed responses of access points that did not reconnect.
-    pub(crate) fn take_back_lost(self: &Arc<Self>) {
-        let lost = self.handed_out().lost(Instant::now());
-        for parcel in lost {
-            debug!(client = %parcel.client, "an answer was lost with its access point");
-            self.take_back(parcel, End::UNKNOWN);
+    pub(crate) fn release_lost_responses(self: &Arc<Self>) {
+        let lost = self.unconfirmed().lost(Instant::now());
+        for batch in lost {
+            debug!(client = %batch.client, "an answer was lost with its access point");
+            self.release_batch(batch, ResponseOutcome::UNKNOWN);
         }
     }
 
     /// The clients with a response that has been unconfirmed for `age`. None of their deliveries is
     /// renewed for the first time: if this leader fails, it is unknown which ones they received.
-    pub(crate) fn waiting_for_longer_than(
+    pub(crate) fn clients_unconfirmed_for(
         &self,
         age: Duration,
     ) -> std::collections::HashSet<proto::ClientId> {
         match Instant::now().checked_sub(age) {
-            Some(then) => self.handed_out().clients_since(then),
+            Some(then) => self.unconfirmed().clients_since(then),
             None => Default::default(),
         }
     }
 
     /// Forgets the unconfirmed responses on loss of leadership.
-    pub(crate) fn forget_answers(&self) {
-        self.handed_out().clear();
+    pub(crate) fn clear_unconfirmed(&self) {
+        self.unconfirmed().clear();
     }
 
     /// Makes the messages of a response that the client did not receive visible again.
-    pub fn take_back(self: &Arc<Self>, parcel: Parcel, end: End) {
-        let deliveries = parcel.left_by(end);
+    pub fn release_batch(self: &Arc<Self>, batch: DeliveryBatch, end: ResponseOutcome) {
+        let deliveries = batch.to_release(end);
         if deliveries.is_empty() {
             return;
         }
         self.metrics.undelivered(deliveries.len());
-        let may_be_held = parcel.may_be_held();
-        let Parcel { group, topic, client, .. } = parcel;
+        let may_be_held = batch.may_be_held();
+        let DeliveryBatch { group, topic, client, .. } = batch;
         if may_be_held {
             // The client must retry the call; otherwise the deliveries expire.
-            self.doubt([client]);
+            self.mark_unconfirmed([client]);
             return;
         }
-        let command = Command::GiveBack(GiveBack { group, topic, deliveries });
+        let command = Command::GiveBack(Requeue { group, topic, deliveries });
         let broker = Arc::clone(self);
         tokio::spawn(async move {
-            if !broker.insist(&command).await {
+            if !broker.propose_with_retry(&command).await {
                 // The deliveries then expire, provided that they are not renewed.
-                broker.doubt([client]);
+                broker.mark_unconfirmed([client]);
             }
         });
     }
 
     /// Proposes until the command is applied or rejected. Returns false if the outcome stays
     /// unknown.
-    async fn insist(&self, command: &Command) -> bool {
-        let deadline = Instant::now() + LONGEST;
+    async fn propose_with_retry(&self, command: &Command) -> bool {
+        let deadline = Instant::now() + RELEASE_TIMEOUT;
         while Instant::now() < deadline {
             match self.propose(command, deadline).await {
                 Ok(Outcome::GivenBack { .. }) => return true,
                 Ok(other) => crate::ops::unexpected(&other),
-                Err(error) => match error.fate() {
+                Err(error) => match error.outcome() {
                     // The group or the topic was deleted.
-                    Fate::Rejected => return true,
-                    Fate::NotDone | Fate::Unknown if self.leading().is_err() => return false,
-                    Fate::NotDone | Fate::Unknown => tokio::time::sleep(PAUSE).await,
+                    ErrorOutcome::Rejected => return true,
+                    ErrorOutcome::NotDone | ErrorOutcome::Unknown if self.leading().is_err() => {
+                        return false;
+                    }
+                    ErrorOutcome::NotDone | ErrorOutcome::Unknown => {
+                        tokio::time::sleep(RETRY_DELAY).await
+                    }
                 },
             }
         }

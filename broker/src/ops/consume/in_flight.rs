@@ -4,11 +4,12 @@ use std::time::Instant;
 
 use proto::{ConsumerGroup, Topic};
 
-use crate::ops::Broker;
-use crate::{Error, command::Rejection, state::InFlightAt};
+use crate::{
+    Error, command::outcome::Rejection, ops::Broker, state::delivery::in_flight_view::InFlightAt,
+};
 
 /// Maximum deliveries per response.
-const MOST: usize = 10_000;
+const MAX_RESULTS: usize = 10_000;
 
 impl Broker {
     /// Up to `most` deliveries of a group (0 for the server's limit), and whether there are more.
@@ -22,7 +23,7 @@ impl Broker {
     ) -> Result<(Vec<InFlightAt>, bool), Error> {
         self.leading()?;
         self.catch_up(deadline).await?;
-        let most = if most == 0 { MOST } else { most.min(MOST) };
+        let most = if most == 0 { MAX_RESULTS } else { most.min(MAX_RESULTS) };
         let found = self.view.in_flight(group, topic, most + 1);
         let mut found = found.ok_or(Error::Rejected(Rejection::GroupNotFound))?;
         let more = found.len() > most;

@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 use proto::{ConsumerGroup, Topic, clock::millis, limits, lite::is_lite};
 
-use crate::ops::{Broker, unexpected};
 use crate::{
     Error,
-    command::{ChangeInvisible, Command, Handle, LiteCommand, Outcome},
+    command::{ChangeInvisible, Handle, lite::LiteCommand, outcome::Outcome},
+    ops::{Broker, unexpected},
+    state::table::Command,
 };
 
 /// The back-off after the last attempt: long enough for the request to be repeated.
@@ -72,7 +73,7 @@ impl Broker {
         match self.propose(command, deadline).await {
             Ok(Outcome::InvisibleChanged { .. }) => Ok(()),
             Ok(other) => unexpected(&other),
-            Err(Error::Rejected(crate::command::Rejection::InvalidHandle)) => {
+            Err(Error::Rejected(crate::command::outcome::Rejection::InvalidHandle)) => {
                 Err(Error::StaleHandle)
             }
             Err(error) => Err(error),

@@ -10,20 +10,22 @@ use commitlog::position::LogOffset;
 use gateway::off_thread;
 use proto::{QueueId, filter::Expression};
 
-use crate::ops::{Broker, Poll, View};
+use super::receive::ReceiveRequest;
 use crate::{
     Error,
     delivery::{
-        Marks, Place,
-        plan::{Queues, Skipped},
+        lanes::ReservedOffsets,
+        long_poll::SubscriptionKey,
+        plan::{skipped::Skipped, unordered::Queues},
     },
-    filter::Verdicts,
+    filter::sieve::Verdicts,
+    ops::{Broker, view::View},
 };
 
 /// Maximum messages read per round.
-const MESSAGES_JUDGED: usize = 512;
+const MAX_MESSAGES_EVALUATED: usize = 512;
 /// A round reads no further message once it has this many bytes.
-const BYTES_JUDGED: u64 = 8 << 20;
+const MAX_BYTES_EVALUATED: u64 = 8 << 20;
 /// Larger reads run off the request threads.
 const INLINE_BYTES: u64 = 1 << 20;
 
@@ -37,20 +39,20 @@ struct Candidate {
 impl Broker {
     /// Evaluates the expression on the group's next messages, starting at queue `first`. Stops when
     /// enough match for one response, or at the limit of a round.
-    pub(in crate::ops) async fn judge(
+    pub(super) async fn evaluate_filter(
         &self,
-        poll: &Poll,
-        place: &Place,
+        poll: &ReceiveRequest,
+        subscription: &SubscriptionKey,
         first: QueueId,
         expression: &Arc<Expression>,
         skipped: &mut Skipped,
     ) -> Result<Verdicts, Error> {
         let (candidates, bytes) = {
-            let lane = self.lanes.at(place);
-            let marks = lane.lock();
+            let table = self.reservations.at(subscription);
+            let reserved = table.lock();
             let found = self
                 .view
-                .plan(&poll.group, &poll.topic, skipped, |q| candidates(q, &marks, first))?;
+                .plan(&poll.group, &poll.topic, skipped, |q| candidates(q, &reserved, first))?;
             found.unwrap_or_default()
         };
         if bytes <= INLINE_BYTES {
@@ -64,20 +66,20 @@ impl Broker {
 /// The next messages that are not reserved, and their total size.
 fn candidates(
     queues: &impl Queues,
-    marks: &Marks,
+    reserved: &ReservedOffsets,
     first: QueueId,
 ) -> Result<(Vec<Candidate>, u64), Error> {
     let (mut found, mut bytes) = (Vec::new(), 0);
     for queue in queues.backlogged(first) {
-        let room = MESSAGES_JUDGED - found.len();
+        let room = MAX_MESSAGES_EVALUATED - found.len();
         if room == 0 {
             break;
         }
-        let from = marks.fresh_from(queue, queues.next(queue));
+        let from = reserved.fresh_from(queue, queues.next(queue));
         for entry in queues.entries(queue, queues.skipped_to(queue, from), room)? {
             found.push(Candidate { position: entry.position, len: entry.len });
             bytes += u64::from(entry.len);
-            if bytes >= BYTES_JUDGED {
+            if bytes >= MAX_BYTES_EVALUATED {
                 return Ok((found, bytes));
             }
         }

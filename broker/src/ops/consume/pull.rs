@@ -11,24 +11,24 @@ use proto::{
 };
 
 use super::restored::Protocol;
-use crate::ops::{
-    ANSWER_BYTES, ANSWER_RESERVE, Broker, CLIENT_RESERVE, Reading,
-    assemble::{Body, Packed},
-    quota::limited,
-};
 use crate::{
     Error,
-    command::{Command, FollowReset, Rejection},
-    delivery::Lease,
+    command::{offsets::FollowReset, outcome::Rejection},
+    delivery::budget::Lease,
     error::Bound,
-    metrics::Tally,
-    state::{QueueEntry, TopicState},
+    metrics::rates::Tally,
+    ops::{
+        Broker, CLIENT_RESERVE, RESPONSE_BYTES, RESPONSE_RESERVE, ReadConsistency,
+        assemble::{Body, Packed},
+        quota::quota_targets,
+    },
+    state::{entries::QueueEntry, table::Command, topics::TopicState},
 };
 
 /// Maximum entries scanned per step with a tag filter.
-const ENTRIES_LOOKED_AT: usize = 1024;
+const MAX_ENTRIES_SCANNED: usize = 1024;
 /// Maximum messages read per step when the filter needs the message itself.
-const ENTRIES_READ: usize = 256;
+const MAX_MESSAGES_READ: usize = 256;
 
 /// A pull call.
 #[derive(Debug, Clone)]
@@ -61,7 +61,7 @@ pub struct Pulled {
     /// The offset of the next pull.
     pub next: QueueOffset,
     /// Set if the requested offset is illegal; `next` is then the nearest legal one.
-    pub misplaced: Option<Misplaced>,
+    pub misplaced: Option<InvalidPullOffset>,
     /// The offset of each message.
     pub(crate) offsets: Vec<QueueOffset>,
     _lease: Option<Lease>,
@@ -69,7 +69,7 @@ pub struct Pulled {
 
 /// Why an offset cannot be pulled from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Misplaced {
+pub enum InvalidPullOffset {
     /// The messages at that offset are no longer retained.
     #[error("offset {asked} is below the first one of the queue, {min}")]
     BeforeBegin {
@@ -95,7 +95,7 @@ pub enum Misplaced {
 }
 
 /// The result of scanning part of a queue on this replica.
-struct Look {
+struct ScanResult {
     /// Entries whose tags may match.
     entries: Vec<QueueEntry>,
     /// The offset after the last scanned entry.
@@ -107,11 +107,11 @@ impl Broker {
     /// follower that may serve reads returns what it has applied, and defers to the leader for what
     /// it cannot know. Changes no state, except to record that a reset was followed.
     pub async fn pull(self: &Arc<Self>, pull: Pull) -> Result<Pulled, Error> {
-        self.pull_as(pull, Body::Decompressed, ANSWER_BYTES).await
+        self.pull_as(pull, Body::Decompressed, RESPONSE_BYTES).await
     }
 
     /// Reads at most `max_bytes` of stored messages, unless the first alone is larger.
-    pub(in crate::ops) async fn pull_as(
+    pub(crate) async fn pull_as(
         self: &Arc<Self>,
         mut pull: Pull,
         body: Body,
@@ -119,53 +119,55 @@ impl Broker {
     ) -> Result<Pulled, Error> {
         let reading = self.reading()?;
         let config = match reading {
-            Reading::Latest => {
+            ReadConsistency::Latest => {
                 if let Some(client) = &pull.client {
                     self.clients().seen(client, Instant::now());
                 }
                 self.topic(&pull.topic, pull.deadline).await?
             }
-            Reading::Applied => self.view.topic(&pull.topic).ok_or_else(|| self.elsewhere())?,
+            ReadConsistency::Applied => {
+                self.view.topic(&pull.topic).ok_or_else(|| self.not_leader())?
+            }
         };
         if !matches!(config.permission, Permission::Read | Permission::ReadWrite) {
             return Err(Error::NotReadable(pull.topic.clone()));
         }
-        if reading == Reading::Latest {
+        if reading == ReadConsistency::Latest {
             self.catch_up(pull.deadline).await?;
         }
         if !self.view.may_consume(&pull.group) {
             return Err(Error::Rejected(Rejection::GroupDisabled));
         }
-        self.must_not_owe(limited(&pull.group, pull.client.as_ref()))?;
+        self.check_quotas(quota_targets(&pull.group, pull.client.as_ref()))?;
         if let Some(misplaced) = self.follow_reset(&pull, reading).await? {
             return Ok(Pulled::misplaced(misplaced));
         }
         let protocol =
             if matches!(body, Body::AsSent) { Protocol::Classic } else { Protocol::Grpc };
         if let Some(to) = self.resume_after_restore(&pull, protocol, reading)? {
-            return Ok(Pulled::misplaced(Misplaced::Reset { to }));
+            return Ok(Pulled::misplaced(InvalidPullOffset::Reset { to }));
         }
         let began = pull.offset;
         loop {
-            let Ok(mut place) = self.readers.join(&pull.topic, pull.queue) else {
+            let Ok(mut waiter) = self.readers.join(&pull.topic, pull.queue) else {
                 return Err(Error::Overloaded(Bound::LongPolls));
             };
             // Earlier offsets were already scanned, and only retention removes entries.
-            let look = match self.look_from(&pull, max_bytes)? {
-                Ok(look) => look,
+            let scan = match self.scan_from(&pull, max_bytes)? {
+                Ok(scan) => scan,
                 // This replica may just be lagging.
-                Err(Misplaced::BeyondEnd { .. }) if reading == Reading::Applied => {
-                    return Err(self.elsewhere());
+                Err(InvalidPullOffset::BeyondEnd { .. }) if reading == ReadConsistency::Applied => {
+                    return Err(self.not_leader());
                 }
                 Err(misplaced) => return Ok(Pulled::misplaced(misplaced)),
             };
-            let found = self.read(&pull, look, body).await?;
+            let found = self.read(&pull, scan, body).await?;
             if !found.messages.is_empty() {
                 let mut all = Tally::default();
                 found.messages.iter().for_each(|message| all.add(Tally::of(message.body)));
                 self.metrics.delivered((&pull.group, &pull.topic), all, false);
                 let bodies = found.messages.iter().map(|message| message.body);
-                self.charge(limited(&pull.group, pull.client.as_ref()), bodies);
+                self.charge(quota_targets(&pull.group, pull.client.as_ref()), bodies);
                 return Ok(found);
             }
             let moved = found.next > pull.offset;
@@ -175,11 +177,11 @@ impl Broker {
             }
             if !moved {
                 let until = pull.wait_until.into();
-                if tokio::time::timeout_at(until, place.called()).await.is_err() {
+                if tokio::time::timeout_at(until, waiter.woken()).await.is_err() {
                     return Ok(Pulled::nothing(pull.offset));
                 }
                 if self.reading()? != reading {
-                    return Err(self.elsewhere());
+                    return Err(self.not_leader());
                 }
                 let asked = Pull { offset: began, ..pull.clone() };
                 if let Some(misplaced) = self.follow_reset(&asked, reading).await? {
@@ -194,18 +196,18 @@ impl Broker {
     async fn follow_reset(
         &self,
         pull: &Pull,
-        reading: Reading,
-    ) -> Result<Option<Misplaced>, Error> {
+        reading: ReadConsistency,
+    ) -> Result<Option<InvalidPullOffset>, Error> {
         let Pull { group, topic, queue, .. } = pull;
         let Some((reset, committed)) = self.view.pending_reset(group, topic, *queue) else {
             return Ok(None);
         };
-        if reading == Reading::Applied {
+        if reading == ReadConsistency::Applied {
             // Following a reset is a write, and this replica may have missed later ones.
-            return Err(self.elsewhere());
+            return Err(self.not_leader());
         }
         if !(reset.to..=committed).contains(&pull.offset) {
-            return Ok(Some(Misplaced::Reset { to: committed }));
+            return Ok(Some(InvalidPullOffset::Reset { to: committed }));
         }
         let follow = Command::FollowReset(FollowReset {
             group: group.clone(),
@@ -217,19 +219,24 @@ impl Broker {
         Ok(None)
     }
 
-    fn look_from(&self, pull: &Pull, max_bytes: u64) -> Result<Result<Look, Misplaced>, Error> {
+    fn scan_from(
+        &self,
+        pull: &Pull,
+        max_bytes: u64,
+    ) -> Result<Result<ScanResult, InvalidPullOffset>, Error> {
         let (hashes, most) = match &pull.filter {
             Filter::Tags(tags) => (tags.hashes(), pull.batch),
-            Filter::Sql(_) => (None, ENTRIES_READ),
+            Filter::Sql(_) => (None, MAX_MESSAGES_READ),
         };
-        let at = if hashes.is_none() { most } else { ENTRIES_LOOKED_AT };
-        let (range, mut entries) = self.view.stretch(&pull.topic, pull.queue, pull.offset, at)?;
+        let at = if hashes.is_none() { most } else { MAX_ENTRIES_SCANNED };
+        let (range, mut entries) =
+            self.view.queue_page(&pull.topic, pull.queue, pull.offset, at)?;
         let asked = pull.offset;
         if asked < range.start {
-            return Ok(Err(Misplaced::BeforeBegin { asked, min: range.start }));
+            return Ok(Err(InvalidPullOffset::BeforeBegin { asked, min: range.start }));
         }
         if asked > range.end {
-            return Ok(Err(Misplaced::BeyondEnd { asked, max: range.end }));
+            return Ok(Err(InvalidPullOffset::BeyondEnd { asked, max: range.end }));
         }
         let served = self.view.read(|state| state.topic(&pull.topic).map(TopicState::served));
         if !is_lite(pull.queue) && served.is_some_and(|served| pull.queue.0 >= served) {
@@ -241,24 +248,29 @@ impl Broker {
             entries
                 .retain(|entry| state.is_for(&pull.group, &pull.topic, pull.queue, entry.offset));
         });
-        let mut look = Look { entries: Vec::new(), next };
+        let mut scan = ScanResult { entries: Vec::new(), next };
         let mut bytes = 0;
         for entry in entries {
             if hashes.as_ref().is_none_or(|hashes| hashes.contains(&entry.tag_hash)) {
                 bytes += u64::from(entry.len);
-                let full = look.entries.len() == most || bytes > max_bytes;
-                if full && !look.entries.is_empty() {
-                    look.next = entry.offset;
+                let full = scan.entries.len() == most || bytes > max_bytes;
+                if full && !scan.entries.is_empty() {
+                    scan.next = entry.offset;
                     break;
                 }
-                look.entries.push(entry);
+                scan.entries.push(entry);
             }
         }
-        Ok(Ok(look))
+        Ok(Ok(scan))
     }
 
-    async fn read(self: &Arc<Self>, pull: &Pull, look: Look, body: Body) -> Result<Pulled, Error> {
-        let Look { entries, next } = look;
+    async fn read(
+        self: &Arc<Self>,
+        pull: &Pull,
+        scan: ScanResult,
+        body: Body,
+    ) -> Result<Pulled, Error> {
+        let ScanResult { entries, next } = scan;
         let bytes = entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
         let lease = self.receive_budget.take(usize::try_from(bytes).unwrap_or(usize::MAX));
         let lease = lease.ok_or(Error::Overloaded(Bound::ReceiveBytes))?;
@@ -281,7 +293,7 @@ impl Broker {
         let (mut pulled, mut bytes) = (Pulled::nothing(next), 0);
         for entry in entries {
             // Decompressed bodies may be far larger than their entries say.
-            if pulled.messages.len() == pull.batch || bytes > ANSWER_BYTES {
+            if pulled.messages.len() == pull.batch || bytes > RESPONSE_BYTES {
                 pulled.next = entry.offset;
                 break;
             }
@@ -301,11 +313,11 @@ impl Pulled {
         Pulled { messages: Vec::new(), next, misplaced: None, offsets: Vec::new(), _lease: None }
     }
 
-    fn misplaced(misplaced: Misplaced) -> Self {
+    fn misplaced(misplaced: InvalidPullOffset) -> Self {
         let next = match misplaced {
-            Misplaced::BeforeBegin { min, .. } => min,
-            Misplaced::BeyondEnd { max, .. } => max,
-            Misplaced::Reset { to } => to,
+            InvalidPullOffset::BeforeBegin { min, .. } => min,
+            InvalidPullOffset::BeyondEnd { max, .. } => max,
+            InvalidPullOffset::Reset { to } => to,
         };
         Pulled { misplaced: Some(misplaced), ..Pulled::nothing(next) }
     }
@@ -317,7 +329,7 @@ pub fn pulling_time(asked: Option<Duration>, left: Duration) -> Duration {
     asked
         .unwrap_or_else(|| left.saturating_sub(CLIENT_RESERVE))
         .min(limits::LONG_POLL_MAX)
-        .min(left.saturating_sub(ANSWER_RESERVE))
+        .min(left.saturating_sub(RESPONSE_RESERVE))
 }
 
 #[cfg(test)]
@@ -331,7 +343,7 @@ mod tests {
         assert_eq!(pulling_time(Some(S(0)), S(3)), S(0));
         assert_eq!(pulling_time(Some(S(10)), S(13)), S(10));
         assert_eq!(pulling_time(Some(S(60)), S(90)), S(20));
-        assert_eq!(pulling_time(Some(S(20)), S(20)), S(20) - ANSWER_RESERVE);
+        assert_eq!(pulling_time(Some(S(20)), S(20)), S(20) - RESPONSE_RESERVE);
         assert_eq!(pulling_time(None, S(3)), Duration::from_millis(1500));
         assert_eq!(pulling_time(None, S(1)), S(0));
     }

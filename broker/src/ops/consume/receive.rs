@@ -4,7 +4,7 @@ use std::{
     future::{Future, poll_fn},
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll as Ready},
+    task::{Context, Poll},
     time::{Duration, Instant},
 };
 
@@ -17,35 +17,44 @@ use proto::{
     v2::{MessageType, Permission},
 };
 
-use crate::ops::{
-    ANSWER_BYTES, ANSWER_RESERVE, Broker, CLIENT_RESERVE,
-    assemble::{Body, Packed, assemble},
-    quota::limited,
-    unexpected,
-};
 use crate::{
-    Error, Fate,
-    command::{Ack, Command, Granted, Handle, Outcome, Pop, Rejection, TopicConfig},
-    delivery::{
-        Lease, Place, Reservation,
-        plan::{HIGHEST_FIRST, Plan, Skipped, Wish, plan},
+    Error,
+    command::{
+        Ack, Handle, Pop, TopicConfig,
+        outcome::{Granted, Outcome, Rejection},
     },
-    error::Bound,
-    filter::Sieve,
-    metrics::Tally,
-    sessions::Outgoing,
+    delivery::{
+        budget::Lease,
+        lanes::Reservation,
+        long_poll::SubscriptionKey,
+        plan::{
+            skipped::Skipped,
+            unordered::{HIGHEST_FIRST, PickRequest, Plan, plan},
+        },
+    },
+    error::{Bound, ErrorOutcome},
+    filter::sieve::FilterState,
+    metrics::rates::Tally,
+    ops::{
+        Broker, CLIENT_RESERVE, RESPONSE_BYTES, RESPONSE_RESERVE,
+        assemble::{Body, Packed, assemble},
+        quota::quota_targets,
+        unexpected,
+    },
+    sessions::handed_out::Outgoing,
+    state::table::Command,
 };
 
 /// Delay until messages that could not be sent are visible again.
-const GIVEN_BACK_AFTER: Duration = Duration::from_secs(1);
+const RELEASE_DELAY: Duration = Duration::from_secs(1);
 /// Time that a call needs before its deadline to begin another proposal.
 const PROPOSAL_RESERVE: Duration = Duration::from_millis(300);
 /// Timeout of background cleanup commands.
-const CLEAN_UP: Duration = Duration::from_secs(5);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A receive call.
 #[derive(Debug, Clone)]
-pub struct Poll {
+pub struct ReceiveRequest {
     /// The calling client.
     pub client: ClientId,
     /// The consumer group.
@@ -72,7 +81,7 @@ pub struct Poll {
     pub deadline: Instant,
 }
 
-impl Poll {
+impl ReceiveRequest {
     /// Whether there is time for another round of reading or proposing.
     pub(crate) fn has_time(&self) -> bool {
         Instant::now() < self.wait_until || Instant::now() + PROPOSAL_RESERVE < self.deadline
@@ -96,11 +105,11 @@ pub struct Delivered {
     pub outgoing: Outgoing,
 }
 
-pub(in crate::ops) type Proposal = Pin<Box<dyn Future<Output = Result<Outcome, Error>> + Send>>;
+pub(crate) type Proposal = Pin<Box<dyn Future<Output = Result<Outcome, Error>> + Send>>;
 
 /// A pop whose proposal is in flight. Dropping it does not cancel the proposal: the messages are
 /// redelivered when their invisible duration expires.
-pub struct Taking {
+pub struct PendingPop {
     proposal: Proposal,
     first: Option<Result<Outcome, Error>>,
     reservation: Reservation,
@@ -109,13 +118,13 @@ pub struct Taking {
     exclusive: bool,
 }
 
-impl Taking {
+impl PendingPop {
     /// It only skips filtered messages, up to the end of the queues.
     pub(crate) fn is_final_skip(&self) -> bool {
         self.plan.final_skip
     }
 
-    pub(in crate::ops) fn new(
+    pub(crate) fn new(
         proposal: Proposal,
         first: Option<Result<Outcome, Error>>,
         reservation: Reservation,
@@ -127,44 +136,50 @@ impl Taking {
 }
 
 /// The result of scanning the queues.
-enum Look {
-    Taking(Box<Taking>),
+enum ScanResult {
+    PendingPop(Box<PendingPop>),
     Nothing,
     /// There are messages, but the filter must be evaluated on them first.
     Unknown,
 }
 
-impl Look {
-    fn taking(self) -> Option<Taking> {
+impl ScanResult {
+    fn pending_pop(self) -> Option<PendingPop> {
         match self {
-            Self::Taking(taking) => Some(*taking),
+            Self::PendingPop(pending_pop) => Some(*pending_pop),
             Self::Nothing | Self::Unknown => None,
         }
     }
 }
 
-impl std::fmt::Debug for Taking {
+impl std::fmt::Debug for PendingPop {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Taking").field("plan", &self.plan).finish_non_exhaustive()
+        f.debug_struct("PendingPop").field("plan", &self.plan).finish_non_exhaustive()
     }
 }
 
 impl Broker {
     /// Builds the pick request of a receive call, starting at queue `first`.
-    pub(in crate::ops) fn wish<'a>(
+    pub(crate) fn pick_request<'a>(
         &self,
-        poll: &Poll,
+        poll: &ReceiveRequest,
         first: QueueId,
-        sieve: Sieve<'a>,
-    ) -> Wish<'a> {
-        Wish { first, messages: poll.batch, bytes: ANSWER_BYTES, sieve, now: self.view.now() }
+        filter_state: FilterState<'a>,
+    ) -> PickRequest<'a> {
+        PickRequest {
+            first,
+            messages: poll.batch,
+            bytes: RESPONSE_BYTES,
+            filter_state,
+            now: self.view.now(),
+        }
     }
 
     /// Waits for messages and proposes their delivery. Returns `None` if the polling time has
     /// elapsed. Cancel-safe: nothing is proposed if the future is dropped before it returns.
-    pub async fn find(&self, poll: &Poll) -> Result<Option<Taking>, Error> {
+    pub async fn find(&self, poll: &ReceiveRequest) -> Result<Option<PendingPop>, Error> {
         self.leading()?;
-        if self.has_too_many_on_their_way() {
+        if self.has_too_many_unconfirmed() {
             return Err(Error::Overloaded(Bound::Answers));
         }
         self.clients().seen(&poll.client, Instant::now());
@@ -174,10 +189,10 @@ impl Broker {
             Err(error) => return Err(error),
         };
         self.may_consume(poll, config.as_ref())?;
-        self.must_not_owe(limited(&poll.group, Some(&poll.client)))?;
-        let place = Place { group: poll.group.clone(), topic: poll.topic.clone() };
+        self.check_quotas(quota_targets(&poll.group, Some(&poll.client)))?;
+        let subscription = SubscriptionKey { group: poll.group.clone(), topic: poll.topic.clone() };
         if config.map_or(Ok(false), |config| self.is_lite_poll(poll, &config))? {
-            return Box::pin(self.find_lite(poll, &place)).await;
+            return Box::pin(self.find_lite(poll, &subscription)).await;
         }
         let mut skipped = Skipped::default();
         let flush_at = poll
@@ -185,12 +200,12 @@ impl Broker {
             .checked_sub(PROPOSAL_RESERVE)
             .unwrap_or(poll.deadline)
             .min(poll.wait_until);
-        if let Some(taking) = self.try_take(poll, &place, &mut skipped).await? {
-            return Ok(Some(taking));
+        if let Some(pending_pop) = self.try_take(poll, &subscription, &mut skipped).await? {
+            return Ok(Some(pending_pop));
         }
         loop {
             // Register first and then scan again, so that no wake-up is missed.
-            let Ok(wait) = self.waiting.join(&place) else {
+            let Ok(wait) = self.waiting.join(&subscription) else {
                 return Err(Error::Overloaded(Bound::LongPolls));
             };
             if self.is_stopping() {
@@ -199,21 +214,21 @@ impl Broker {
             self.leading()?;
             if let Err(error) = self.may_consume(poll, self.view.topic(&poll.topic).as_ref()) {
                 // The other waiters must fail too.
-                self.waiting.pass_on(&place);
+                self.waiting.wake_next(&subscription);
                 return Err(error);
             }
-            if let Some(taking) = self.try_take(poll, &place, &mut skipped).await? {
-                return Ok(Some(taking));
+            if let Some(pending_pop) = self.try_take(poll, &subscription, &mut skipped).await? {
+                return Ok(Some(pending_pop));
             }
             let next_due = self.view.read(|it| it.next_due_in_served(&poll.group, &poll.topic));
             if let Some(due) = next_due {
-                self.waiting.due_at(&place, due);
+                self.waiting.due_at(&subscription, due);
             }
             let must_flush = !skipped.is_empty() && !skipped.flush;
             let until = if must_flush { flush_at } else { poll.wait_until };
             // A steady stream of wake-ups must not keep the poll from ending.
             let timed_out = Instant::now() >= until
-                || tokio::time::timeout_at(until.into(), wait.called()).await.is_err();
+                || tokio::time::timeout_at(until.into(), wait.woken()).await.is_err();
             skipped.flush |= timed_out;
             if timed_out && !must_flush {
                 return Ok(None);
@@ -221,9 +236,9 @@ impl Broker {
         }
     }
 
-    pub(in crate::ops) fn may_consume(
+    pub(crate) fn may_consume(
         &self,
-        poll: &Poll,
+        poll: &ReceiveRequest,
         topic: Option<&TopicConfig>,
     ) -> Result<(), Error> {
         match topic.map(|topic| topic.permission) {
@@ -244,39 +259,50 @@ impl Broker {
     /// Proposes the delivery of available messages; `None` if there are none.
     async fn try_take(
         &self,
-        poll: &Poll,
-        place: &Place,
+        poll: &ReceiveRequest,
+        subscription: &SubscriptionKey,
         skipped: &mut Skipped,
-    ) -> Result<Option<Taking>, Error> {
-        if self.keeps_order(poll) {
-            return self.try_take_in_order(poll, place, skipped).await;
+    ) -> Result<Option<PendingPop>, Error> {
+        if self.is_fifo_group(poll) {
+            return self.try_take_in_order(poll, subscription, skipped).await;
         }
         let expression = match &poll.filter {
             Filter::Sql(expression) => expression,
             Filter::Tags(tags) => {
                 let hashes = tags.hashes();
-                let sieve = hashes.as_deref().map_or(Sieve::All, Sieve::Tags);
-                let first = self.first_queue(poll, place);
-                return Ok(self.look(poll, place, first, sieve, skipped).await?.taking());
+                let filter_state = hashes.as_deref().map_or(FilterState::All, FilterState::Tags);
+                let first = self.first_queue(poll, subscription);
+                return Ok(self
+                    .scan(poll, subscription, first, filter_state, skipped)
+                    .await?
+                    .pending_pop());
             }
         };
         loop {
-            let first = self.first_queue(poll, place);
-            let verdicts = self.judge(poll, place, first, expression, skipped).await?;
-            match self.look(poll, place, first, Sieve::Judged(&verdicts), skipped).await? {
+            let first = self.first_queue(poll, subscription);
+            let verdicts =
+                self.evaluate_filter(poll, subscription, first, expression, skipped).await?;
+            match self
+                .scan(poll, subscription, first, FilterState::Evaluated(&verdicts), skipped)
+                .await?
+            {
                 // New messages arrived, or other calls took the evaluated ones. Let those calls
                 // proceed.
-                Look::Unknown if poll.has_time() => {
+                ScanResult::Unknown if poll.has_time() => {
                     tokio::task::yield_now().await;
                 }
-                look => return Ok(look.taking()),
+                scan => return Ok(scan.pending_pop()),
             }
         }
     }
 
     /// The queue to scan first: the highest priority or the requested queue, otherwise round-robin.
-    pub(in crate::ops) fn first_queue(&self, poll: &Poll, place: &Place) -> QueueId {
-        let turn = || self.lanes.at(place).lock().next_turn();
+    pub(super) fn first_queue(
+        &self,
+        poll: &ReceiveRequest,
+        subscription: &SubscriptionKey,
+    ) -> QueueId {
+        let turn = || self.reservations.at(subscription).lock().next_turn();
         let priority_factor = self.view.read(|state| {
             let accepts = &state.topic(&poll.topic)?.config().accepts;
             let has_priorities = accepts.contains(&MessageType::Priority);
@@ -291,28 +317,29 @@ impl Broker {
 
     /// Plans, reserves and proposes under one lock, so that commands enter the log in reservation
     /// order.
-    async fn look(
+    async fn scan(
         &self,
-        poll: &Poll,
-        place: &Place,
+        poll: &ReceiveRequest,
+        subscription: &SubscriptionKey,
         first: QueueId,
-        sieve: Sieve<'_>,
+        filter_state: FilterState<'_>,
         skipped: &mut Skipped,
-    ) -> Result<Look, Error> {
-        let lane = self.lanes.at(place);
+    ) -> Result<ScanResult, Error> {
+        let table = self.reservations.at(subscription);
         poll_fn(|context| {
-            let mut marks = lane.lock();
-            let wish = self.wish(poll, first, sieve);
-            let mut plan =
-                match self.view.plan(&poll.group, &poll.topic, skipped, |q| plan(q, &marks, &wish))
-                {
-                    Ok(Some(plan)) if !plan.is_empty() && !skipped.defer(plan.only_skips()) => plan,
-                    Ok(Some(plan)) if plan.unknown => return Ready::Ready(Ok(Look::Unknown)),
-                    Ok(_) => return Ready::Ready(Ok(Look::Nothing)),
-                    Err(error) => return Ready::Ready(Err(error)),
-                };
+            let mut reserved = table.lock();
+            let pick_request = self.pick_request(poll, first, filter_state);
+            let mut plan = match self
+                .view
+                .plan(&poll.group, &poll.topic, skipped, |q| plan(q, &reserved, &pick_request))
+            {
+                Ok(Some(plan)) if !plan.is_empty() && !skipped.defer(plan.only_skips()) => plan,
+                Ok(Some(plan)) if plan.unknown => return Poll::Ready(Ok(ScanResult::Unknown)),
+                Ok(_) => return Poll::Ready(Ok(ScanResult::Nothing)),
+                Err(error) => return Poll::Ready(Err(error)),
+            };
             plan.final_skip = !plan.more && plan.messages == 0;
-            let marked = plan.marked();
+            let to_reserve = plan.to_reserve();
             let command = Command::Pop(Pop {
                 group: poll.group.clone(),
                 topic: poll.topic.clone(),
@@ -321,20 +348,20 @@ impl Broker {
                 invisible_ms: millis(poll.invisible),
                 picks: plan.take_picks(),
             });
-            let reservation = lane.reserve(&mut marks, marked);
+            let reservation = table.reserve(&mut reserved, to_reserve);
             let (proposal, first) = self.begin(&command, poll.deadline, context);
-            drop(marks);
+            drop(reserved);
             if plan.more {
-                self.waiting.pass_on(place);
+                self.waiting.wake_next(subscription);
             }
-            let taking = Taking::new(proposal, first, reservation, plan, false);
-            Ready::Ready(Ok(Look::Taking(Box::new(taking))))
+            let pending_pop = PendingPop::new(proposal, first, reservation, plan, false);
+            Poll::Ready(Ok(ScanResult::PendingPop(Box::new(pending_pop))))
         })
         .await
     }
 
     /// Starts a proposal immediately, so that commands enter the log in call order.
-    pub(in crate::ops) fn begin(
+    pub(super) fn begin(
         &self,
         command: &Command,
         deadline: Instant,
@@ -342,8 +369,8 @@ impl Broker {
     ) -> (Proposal, Option<Result<Outcome, Error>>) {
         let mut proposal = self.proposal(command, deadline);
         match proposal.as_mut().poll(context) {
-            Ready::Ready(result) => (proposal, Some(result)),
-            Ready::Pending => (proposal, None),
+            Poll::Ready(result) => (proposal, Some(result)),
+            Poll::Pending => (proposal, None),
         }
     }
 
@@ -355,41 +382,45 @@ impl Broker {
 
     /// Waits for the proposal and reads the granted messages. Empty if other calls won them, or if
     /// the filter rejects them after all.
-    pub async fn take(self: &Arc<Self>, poll: &Poll, taking: Taking) -> Result<Delivery, Error> {
-        self.take_as(poll, taking, Body::Decompressed).await
+    pub async fn take(
+        self: &Arc<Self>,
+        poll: &ReceiveRequest,
+        pending_pop: PendingPop,
+    ) -> Result<Delivery, Error> {
+        self.take_as(poll, pending_pop, Body::Decompressed).await
     }
 
     /// Like [`Self::take`], with CRC-32 digests, which cost a twentieth of MD5.
     pub(crate) async fn take_with_crc32(
         self: &Arc<Self>,
-        poll: &Poll,
-        taking: Taking,
+        poll: &ReceiveRequest,
+        pending_pop: PendingPop,
     ) -> Result<Delivery, Error> {
-        self.take_as(poll, taking, Body::DecompressedWithCrc32).await
+        self.take_as(poll, pending_pop, Body::DecompressedWithCrc32).await
     }
 
-    pub(in crate::ops) async fn take_as(
+    pub(crate) async fn take_as(
         self: &Arc<Self>,
-        poll: &Poll,
-        taking: Taking,
+        poll: &ReceiveRequest,
+        pending_pop: PendingPop,
         body: Body,
     ) -> Result<Delivery, Error> {
-        let Taking { proposal, first, reservation, plan, exclusive } = taking;
+        let PendingPop { proposal, first, reservation, plan, exclusive } = pending_pop;
         let outcome = match first {
             Some(result) => result,
             None => proposal.await,
         };
-        let place = Place { group: poll.group.clone(), topic: poll.topic.clone() };
+        let subscription = SubscriptionKey { group: poll.group.clone(), topic: poll.topic.clone() };
         let mut granted = match outcome {
             Ok(Outcome::Popped { granted }) => granted,
             Ok(other) => unexpected(&other),
             Err(error) => {
-                if error.fate() == Fate::Unknown {
+                if error.outcome() == ErrorOutcome::Unknown {
                     // The client may have been granted messages that no response will contain.
-                    self.doubt([poll.client.clone()]);
+                    self.mark_unconfirmed([poll.client.clone()]);
                 }
                 drop(reservation);
-                self.waiting.pass_on(&place);
+                self.waiting.wake_next(&subscription);
                 return Err(error);
             }
         };
@@ -397,7 +428,7 @@ impl Broker {
             reservation.fulfilled();
         } else {
             drop(reservation);
-            self.waiting.pass_on(&place);
+            self.waiting.wake_next(&subscription);
         }
         if plan.by_priority {
             granted.sort_by_key(|granted| std::cmp::Reverse(granted.queue));
@@ -407,7 +438,7 @@ impl Broker {
 
     async fn deliver(
         self: &Arc<Self>,
-        poll: &Poll,
+        poll: &ReceiveRequest,
         granted: Vec<Granted>,
         plan: Plan,
         body: Body,
@@ -417,7 +448,7 @@ impl Broker {
         let bytes = granted.iter().map(|g| u64::from(g.len)).sum::<u64>();
         let Some(lease) = self.receive_budget.take(usize::try_from(bytes).unwrap_or(usize::MAX))
         else {
-            self.give_back(poll, handles);
+            self.release_undelivered(poll, handles);
             return Err(Error::Overloaded(Bound::ReceiveBytes));
         };
         let extent = (granted.first().map(|granted| granted.position), bytes);
@@ -427,13 +458,13 @@ impl Broker {
         match read {
             Ok((messages, unwanted)) => {
                 let bodies = messages.iter().map(|delivered| delivered.message.body);
-                self.charge(limited(&poll.group, Some(&poll.client)), bodies);
-                self.consume_unwanted(poll, unwanted);
+                self.charge(quota_targets(&poll.group, Some(&poll.client)), bodies);
+                self.ack_filtered(poll, unwanted);
                 Ok(Delivery { messages, _lease: Some(lease) })
             }
             Err(error) => {
                 tracing::error!(%error, topic = %poll.topic, "failed to read a message");
-                self.give_back(poll, handles);
+                self.release_undelivered(poll, handles);
                 Err(error)
             }
         }
@@ -443,7 +474,7 @@ impl Broker {
     /// hash collisions, and redeliveries from before the filter changed.
     fn read_all(
         &self,
-        poll: &Poll,
+        poll: &ReceiveRequest,
         granted: &[Granted],
         plan: &Plan,
         body: Body,
@@ -458,7 +489,7 @@ impl Broker {
             // It may have expired since, and its delivery with it.
             let Some(stored) = self.view.message_of(entry, seen)? else { continue };
             let unreadable = |error| Error::unreadable(granted.position, granted.len, &error);
-            let Some(message) = poll.filter.sift(&stored).map_err(unreadable)? else {
+            let Some(message) = poll.filter.read_matching(&stored).map_err(unreadable)? else {
                 unwanted.push(handle);
                 continue;
             };
@@ -480,14 +511,14 @@ impl Broker {
             let outgoing = Outgoing { handle, since, attempt, before, repeated };
             messages.push(Delivered { message, outgoing });
         }
-        let place = (&poll.group, &poll.topic);
-        self.metrics.delivered(place, first, false);
-        self.metrics.delivered(place, again, true);
+        let subscription = (&poll.group, &poll.topic);
+        self.metrics.delivered(subscription, first, false);
+        self.metrics.delivered(subscription, again, true);
         Ok((messages, unwanted))
     }
 
     /// Acknowledges filtered messages, which count as consumed.
-    fn consume_unwanted(self: &Arc<Self>, poll: &Poll, handles: Vec<Handle>) {
+    fn ack_filtered(self: &Arc<Self>, poll: &ReceiveRequest, handles: Vec<Handle>) {
         if handles.is_empty() {
             return;
         }
@@ -496,12 +527,12 @@ impl Broker {
         tokio::spawn(async move {
             let command = Command::Ack(ack);
             // On failure they are redelivered and filtered again.
-            let _ = broker.propose(&command, Instant::now() + CLEAN_UP).await;
+            let _ = broker.propose(&command, Instant::now() + CLEANUP_TIMEOUT).await;
         });
     }
 
     /// Releases messages that cannot be sent to the client, so that they are soon visible again.
-    fn give_back(self: &Arc<Self>, poll: &Poll, handles: Vec<Handle>) {
+    fn release_undelivered(self: &Arc<Self>, poll: &ReceiveRequest, handles: Vec<Handle>) {
         if handles.is_empty() {
             return;
         }
@@ -509,9 +540,9 @@ impl Broker {
         let broker = Arc::clone(self);
         let (group, topic) = (poll.group.clone(), poll.topic.clone());
         tokio::spawn(async move {
-            let deadline = Instant::now() + CLEAN_UP;
+            let deadline = Instant::now() + CLEANUP_TIMEOUT;
             let moves = handles.into_iter().map(|handle| {
-                broker.move_due(group.clone(), topic.clone(), handle, GIVEN_BACK_AFTER, deadline)
+                broker.move_due(group.clone(), topic.clone(), handle, RELEASE_DELAY, deadline)
             });
             // On failure a message is redelivered when its invisible duration expires.
             join_all(moves).await;
@@ -550,11 +581,11 @@ pub fn invisible_duration(
 pub fn polling_time(asked: Option<Duration>, left: Duration) -> Result<Duration, Error> {
     let beside = left.saturating_sub(CLIENT_RESERVE);
     let wanted = asked.unwrap_or(beside).clamp(limits::LONG_POLL_MIN, limits::LONG_POLL_MAX);
-    if wanted + ANSWER_RESERVE <= left {
+    if wanted + RESPONSE_RESERVE <= left {
         return Ok(wanted);
     }
     if left + limits::LONG_POLL_SLACK >= limits::LONG_POLL_MIN {
-        return Ok(left - ANSWER_RESERVE);
+        return Ok(left - RESPONSE_RESERVE);
     }
     if asked.is_none_or(|asked| asked <= beside) {
         return Ok(beside);
@@ -574,14 +605,14 @@ mod tests {
         assert_eq!(polling_time(Some(S(0)), S(13)), Ok(S(5)), "no wait is legal, and clamped");
         assert_eq!(polling_time(Some(S(60)), S(90)), Ok(S(20)));
         assert_eq!(polling_time(None, S(13)), Ok(Duration::from_millis(11_500)));
-        assert_eq!(polling_time(Some(S(20)), S(20)), Ok(S(20) - ANSWER_RESERVE));
+        assert_eq!(polling_time(Some(S(20)), S(20)), Ok(S(20) - RESPONSE_RESERVE));
         assert!(matches!(polling_time(Some(S(20)), S(3)), Err(Error::NoTimeToPoll { .. })));
         let beside = Duration::from_millis(1_500);
         assert_eq!(polling_time(Some(S(0)), S(3)), Ok(beside), "told not to wait");
         assert_eq!(polling_time(None, S(3)), Ok(beside), "told so by the deadline alone");
         assert_eq!(polling_time(None, S(1)), Ok(S(0)));
         let heard_late = S(5) - Duration::from_millis(40);
-        assert_eq!(polling_time(Some(S(5)), heard_late), Ok(heard_late - ANSWER_RESERVE));
+        assert_eq!(polling_time(Some(S(5)), heard_late), Ok(heard_late - RESPONSE_RESERVE));
     }
 
     #[test]

@@ -3,25 +3,32 @@
 //! The message group is stored only in the message, in the log. It is read without holding a lock
 //! and cached by log position, which is never reused.
 
-use std::{future::poll_fn, sync::Arc, task::Poll as Ready};
+use std::{future::poll_fn, sync::Arc, task::Poll};
 
 use commitlog::position::LogOffset;
 use gateway::off_thread;
 use proto::{Filter, QueueId, clock::millis, tag_hash, v2};
 
-use crate::ops::{Broker, Poll, Taking, view::View};
+use super::receive::{PendingPop, ReceiveRequest};
 use crate::{
     Error,
-    command::{Command, FifoPick, PopFifo},
+    command::ordered::{FifoPick, PopFifo},
     delivery::{
-        Lane, Marked, Marks, Place,
-        plan::{Looked, Plan, Skipped, plan_in_order},
+        lanes::{QueueReservation, ReservationTable, ReservedOffsets},
+        long_poll::SubscriptionKey,
+        plan::{
+            fifo::{InspectedMessages, plan_in_order},
+            skipped::Skipped,
+            unordered::Plan,
+        },
     },
-    filter::Sieve,
+    filter::sieve::FilterState,
+    ops::{Broker, view::View},
+    state::table::Command,
 };
 
 /// Maximum rounds of reading before a call proposes the messages it has found.
-const ROUNDS: usize = 32;
+const MAX_ROUNDS: usize = 32;
 
 /// The block of a message. Messages without a message group share one.
 fn block_of(message: &v2::Message) -> u64 {
@@ -45,8 +52,8 @@ fn read_block(
     Ok(Some((position, wanted, block_of(&message))))
 }
 
-enum Look {
-    Taking(Box<Taking>),
+enum ScanResult {
+    PendingPop(Box<PendingPop>),
     Nothing,
     /// These messages must be read first.
     Unread(Vec<(LogOffset, u32)>),
@@ -54,34 +61,41 @@ enum Look {
 
 impl Broker {
     /// Proposes the FIFO delivery of available messages; `None` if there are none.
-    pub(in crate::ops) async fn try_take_in_order(
+    pub(super) async fn try_take_in_order(
         &self,
-        poll: &Poll,
-        place: &Place,
+        poll: &ReceiveRequest,
+        subscription: &SubscriptionKey,
         skipped: &mut Skipped,
-    ) -> Result<Option<Taking>, Error> {
+    ) -> Result<Option<PendingPop>, Error> {
         let hashes = match &poll.filter {
             Filter::Tags(tags) => tags.hashes(),
             Filter::Sql(_) => None,
         };
-        let sieve = hashes.as_deref().map_or(Sieve::All, Sieve::Tags);
-        let first = self.first_queue(poll, place);
-        let kept = matches!(poll.filter, Filter::Tags(_)).then_some(&self.blocks);
-        let mut looked = Looked::beside(kept);
+        let filter_state = hashes.as_deref().map_or(FilterState::All, FilterState::Tags);
+        let first = self.first_queue(poll, subscription);
+        let cache = matches!(poll.filter, Filter::Tags(_)).then_some(&self.blocks);
+        let mut inspected = InspectedMessages::with_cache(cache);
         for round in 0.. {
             match self
-                .look_in_order(poll, place, (first, sieve), &looked, skipped, round < ROUNDS)
+                .scan_in_order(
+                    poll,
+                    subscription,
+                    (first, filter_state),
+                    &inspected,
+                    skipped,
+                    round < MAX_ROUNDS,
+                )
                 .await?
             {
-                Look::Taking(taking) => return Ok(Some(*taking)),
-                Look::Unread(unread) => {
+                ScanResult::PendingPop(pending_pop) => return Ok(Some(*pending_pop)),
+                ScanResult::Unread(unread) => {
                     for (position, wanted, block) in self.read_blocks(poll, unread).await? {
-                        self.blocks.keep(position, block);
-                        looked.add(position, wanted, block);
+                        self.blocks.insert(position, block);
+                        inspected.add(position, wanted, block);
                     }
                     tokio::task::yield_now().await;
                 }
-                Look::Nothing => return Ok(None),
+                ScanResult::Nothing => return Ok(None),
             }
         }
         unreachable!("the last round does not ask for more")
@@ -90,7 +104,7 @@ impl Broker {
     /// Reads the message groups of messages, omitting those that are gone.
     async fn read_blocks(
         &self,
-        poll: &Poll,
+        poll: &ReceiveRequest,
         unread: Vec<(LogOffset, u32)>,
     ) -> Result<Vec<(LogOffset, bool, u64)>, Error> {
         let cold = unread.first().is_some_and(|(position, _)| self.is_cold(*position));
@@ -105,59 +119,59 @@ impl Broker {
 
     /// Plans, reserves and proposes under one lock. With `may_read`, returns the unread messages
     /// instead of proposing a partial batch.
-    async fn look_in_order(
+    async fn scan_in_order(
         &self,
-        poll: &Poll,
-        place: &Place,
-        (first, sieve): (QueueId, Sieve<'_>),
-        looked: &Looked<'_>,
+        poll: &ReceiveRequest,
+        subscription: &SubscriptionKey,
+        (first, filter_state): (QueueId, FilterState<'_>),
+        inspected: &InspectedMessages<'_>,
         skipped: &mut Skipped,
         may_read: bool,
-    ) -> Result<Look, Error> {
-        let lane = self.lanes.at(place);
+    ) -> Result<ScanResult, Error> {
+        let table = self.reservations.at(subscription);
         poll_fn(|context| {
-            let mut marks = lane.lock();
+            let mut reserved = table.lock();
             let repeated =
                 |id: &u64| self.view.is_repeated(&poll.group, &poll.topic, &poll.client, *id);
             if poll.attempt_id.as_ref().is_some_and(repeated) {
-                let taking =
-                    self.propose_in_order(context, poll, &lane, &mut marks, (vec![], vec![]));
-                return Ready::Ready(Ok(Look::Taking(taking(Plan::default()))));
+                let pending_pop =
+                    self.propose_in_order(context, poll, &table, &mut reserved, (vec![], vec![]));
+                return Poll::Ready(Ok(ScanResult::PendingPop(pending_pop(Plan::default()))));
             }
-            let wish = self.wish(poll, first, sieve);
+            let pick_request = self.pick_request(poll, first, filter_state);
             let plan = self.view.plan(&poll.group, &poll.topic, skipped, |queues| {
-                plan_in_order(queues, &marks, looked, &wish)
+                plan_in_order(queues, &reserved, inspected, &pick_request)
             });
             let mut plan = match plan {
                 Ok(Some(plan)) => plan,
-                Ok(None) => return Ready::Ready(Ok(Look::Nothing)),
-                Err(error) => return Ready::Ready(Err(error)),
+                Ok(None) => return Poll::Ready(Ok(ScanResult::Nothing)),
+                Err(error) => return Poll::Ready(Err(error)),
             };
             let idle = plan.is_empty() || skipped.defer(plan.only_skips());
             let may_read = may_read || idle && poll.has_time();
             if may_read && !plan.plan.full && !plan.unread.is_empty() {
-                return Ready::Ready(Ok(Look::Unread(plan.unread)));
+                return Poll::Ready(Ok(ScanResult::Unread(plan.unread)));
             }
             if idle {
-                return Ready::Ready(Ok(Look::Nothing));
+                return Poll::Ready(Ok(ScanResult::Nothing));
             }
             plan.plan.final_skip =
                 !plan.plan.more && plan.unread.is_empty() && plan.only_skips().is_some();
-            let proposed = (plan.marked(), plan.take_picks());
-            let taking = self.propose_in_order(context, poll, &lane, &mut marks, proposed);
-            Ready::Ready(Ok(Look::Taking(taking(plan.plan))))
+            let proposed = (plan.to_reserve(), plan.take_picks());
+            let pending_pop = self.propose_in_order(context, poll, &table, &mut reserved, proposed);
+            Poll::Ready(Ok(ScanResult::PendingPop(pending_pop(plan.plan))))
         })
         .await
     }
 
-    pub(in crate::ops) fn propose_in_order(
+    pub(crate) fn propose_in_order(
         &self,
         context: &mut std::task::Context<'_>,
-        poll: &Poll,
-        lane: &Arc<Lane>,
-        marks: &mut Marks,
-        (marked, picks): (Vec<(QueueId, Marked)>, Vec<FifoPick>),
-    ) -> impl FnOnce(Plan) -> Box<Taking> + use<> {
+        poll: &ReceiveRequest,
+        table: &Arc<ReservationTable>,
+        reserved: &mut ReservedOffsets,
+        (to_reserve, picks): (Vec<(QueueId, QueueReservation)>, Vec<FifoPick>),
+    ) -> impl FnOnce(Plan) -> Box<PendingPop> + use<> {
         let command = Command::PopFifo(PopFifo {
             group: poll.group.clone(),
             topic: poll.topic.clone(),
@@ -167,13 +181,13 @@ impl Broker {
             attempt_id: poll.attempt_id,
             picks,
         });
-        let reservation = lane.reserve(marks, marked);
+        let reservation = table.reserve(reserved, to_reserve);
         let (proposal, first) = self.begin(&command, poll.deadline, context);
-        move |plan| Box::new(Taking::new(proposal, first, reservation, plan, true))
+        move |plan| Box::new(PendingPop::new(proposal, first, reservation, plan, true))
     }
 
     /// Whether the consumer group is FIFO.
-    pub(in crate::ops) fn keeps_order(&self, poll: &Poll) -> bool {
+    pub(super) fn is_fifo_group(&self, poll: &ReceiveRequest) -> bool {
         self.view.consumer_group(&poll.group).is_some_and(|config| config.fifo)
     }
 }

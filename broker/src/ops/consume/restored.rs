@@ -12,10 +12,11 @@ use std::{
 
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
 
+use super::pull::Pull;
 use crate::{
     Error,
-    command::CommitOffset,
-    ops::{Broker, Pull, Reading},
+    command::offsets::CommitOffset,
+    ops::{Broker, ReadConsistency},
 };
 
 /// How long after a queue's first new message the positions of unknown groups are distrusted.
@@ -25,7 +26,7 @@ const UNKNOWN_GROUP_WINDOW: Duration = Duration::from_mins(10);
 const CLIENTS: usize = 262_144;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::ops) enum Protocol {
+pub(crate) enum Protocol {
     Classic,
     Grpc,
 }
@@ -34,7 +35,7 @@ type GroupQueue = (ConsumerGroup, Topic, QueueId);
 
 /// The clients that have pulled from before the restore point, as far as this node has seen.
 #[derive(Debug, Default)]
-pub(in crate::ops) struct Resumed(Mutex<Clients>);
+pub(crate) struct Resumed(Mutex<Clients>);
 
 #[derive(Debug, Default)]
 struct Clients {
@@ -73,14 +74,14 @@ impl Broker {
         &self,
         pull: &Pull,
         protocol: Protocol,
-        reading: Reading,
+        reading: ReadConsistency,
     ) -> Result<Option<QueueOffset>, Error> {
         let Some(fence) = self.fence(&pull.group, &pull.topic, pull.queue, protocol)? else {
             return Ok(None);
         };
-        if reading == Reading::Applied {
+        if reading == ReadConsistency::Applied {
             // Only the leader knows which clients have resumed.
-            return Err(self.elsewhere());
+            return Err(self.not_leader());
         }
         let queue = (pull.group.clone(), pull.topic.clone(), pull.queue);
         if pull.offset <= fence.end {
@@ -95,7 +96,7 @@ impl Broker {
     }
 
     /// Where the group must pull from first, if the offset may be from before the restore.
-    pub(in crate::ops) fn stale_since_restore(
+    pub(crate) fn stale_since_restore(
         &self,
         CommitOffset { group, topic, queue, offset }: &CommitOffset,
         protocol: Protocol,

@@ -6,10 +6,10 @@ use proto::{ConsumerGroup, Topic, clock::wall_now, lite::is_lite};
 
 use crate::{
     Error,
-    command::{Attributes, Command, LiteCommand},
+    command::lite::{Attributes, LiteCommand},
     error::store,
-    ops::{Broker, View},
-    state::Backlog,
+    ops::{Broker, view::View},
+    state::{delivery::offsets::Backlog, table::Command},
 };
 
 /// Subscribed lite topics scanned per lock of the state, which blocks applying.
@@ -33,7 +33,7 @@ impl Broker {
     }
 
     /// Adds the rows of lite topics to the row before them, which is a queue of their parent.
-    pub(in crate::ops) fn sum_lite(mut rows: Vec<(Topic, Backlog)>) -> Vec<(Topic, Backlog)> {
+    pub(crate) fn sum_lite(mut rows: Vec<(Topic, Backlog)>) -> Vec<(Topic, Backlog)> {
         rows.dedup_by(|(_, lite), (_, sum)| {
             let merges = is_lite(lite.progress.queue);
             if merges {
@@ -56,7 +56,7 @@ impl Broker {
 
 impl View {
     /// Appends a row for each subscribed lite topic in which the consumer group has lag.
-    pub(in crate::ops) fn add_lite_backlogs(
+    pub(crate) fn add_lite_backlogs(
         &self,
         (group, topic): (&ConsumerGroup, &Topic),
         rows: &mut Vec<(Topic, Backlog)>,

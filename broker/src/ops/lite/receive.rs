@@ -1,6 +1,6 @@
 //! Serves the receive calls of lite consumers.
 
-use std::{future::poll_fn, pin::pin, task::Poll as Ready, time::Instant};
+use std::{future::poll_fn, pin::pin, task::Poll, time::Instant};
 
 use proto::{
     QueueId, Timestamp,
@@ -9,19 +9,23 @@ use proto::{
 
 use crate::{
     Error,
-    command::{LiteRejection, Rejection, TopicConfig},
+    command::{TopicConfig, lite::LiteRejection, outcome::Rejection},
     delivery::{
-        Marked, Place,
-        plan::{Plan, Skipped, plan_lite},
+        lanes::QueueReservation,
+        long_poll::SubscriptionKey,
+        plan::{lite::plan_lite, skipped::Skipped, unordered::Plan},
         subscribers::Subscriber,
     },
     error::{Bound, LiteError},
-    filter::Sieve,
-    ops::{Broker, Poll, Taking},
+    filter::sieve::FilterState,
+    ops::{
+        Broker,
+        consume::receive::{PendingPop, ReceiveRequest},
+    },
 };
 
-enum Look {
-    Taking(Box<Taking>),
+enum ScanResult {
+    PendingPop(Box<PendingPop>),
     /// No message is available before this time.
     Wait(Option<Timestamp>),
 }
@@ -33,9 +37,9 @@ pub(super) fn is_lite_client(kind: ClientType) -> bool {
 impl Broker {
     /// Whether a poll is for lite topics. Refuses a client, consumer group and topic that do not
     /// fit together, since the client would get the wrong messages or none.
-    pub(in crate::ops) fn is_lite_poll(
+    pub(crate) fn is_lite_poll(
         &self,
-        poll: &Poll,
+        poll: &ReceiveRequest,
         topic: &TopicConfig,
     ) -> Result<bool, Error> {
         let kind = self.clients().kind(&poll.client);
@@ -69,76 +73,83 @@ impl Broker {
     }
 
     /// [`Broker::find`] for a lite consumer.
-    pub(in crate::ops) async fn find_lite(
+    pub(crate) async fn find_lite(
         &self,
-        poll: &Poll,
-        place: &Place,
-    ) -> Result<Option<Taking>, Error> {
+        poll: &ReceiveRequest,
+        subscription: &SubscriptionKey,
+    ) -> Result<Option<PendingPop>, Error> {
         let subscriber = self.view.subscribers().of(&poll.group, &poll.client);
         loop {
             // Both are registered before the scan, so that no wake-up is missed. The wait queue
             // limits the number of polls, and signals a leader change.
             let changed = pin!(subscriber.changed.notified());
-            let line = self.waiting.join(place);
+            let waiter = self.waiting.join(subscription);
             if self.is_stopping() {
                 return Ok(None);
             }
             self.leading()?;
             if let Err(error) = self.may_consume(poll, self.view.topic(&poll.topic).as_ref()) {
-                drop(line);
-                self.waiting.pass_on(place);
+                drop(waiter);
+                self.waiting.wake_next(subscription);
                 return Err(error);
             }
-            let due = match self.look_lite(poll, place, &subscriber).await? {
-                Look::Taking(taking) => return Ok(Some(*taking)),
-                Look::Wait(due) => due,
+            let due = match self.scan_lite(poll, subscription, &subscriber).await? {
+                ScanResult::PendingPop(pending_pop) => return Ok(Some(*pending_pop)),
+                ScanResult::Wait(due) => due,
             };
             let now = Instant::now();
             if now >= poll.wait_until {
                 return Ok(None);
             }
-            let line = line.map_err(|_| Error::Overloaded(Bound::LongPolls))?;
+            let waiter = waiter.map_err(|_| Error::Overloaded(Bound::LongPolls))?;
             let until = due.map_or(poll.wait_until, |due| {
                 poll.wait_until.min(now + due.since(self.view.now()))
             });
             tokio::select! {
                 () = changed => {}
-                () = line.called() => {}
+                () = waiter.woken() => {}
                 () = tokio::time::sleep_until(until.into()) => {}
             }
         }
     }
 
     /// Plans, reserves and proposes under one lock.
-    async fn look_lite(
+    async fn scan_lite(
         &self,
-        poll: &Poll,
-        place: &Place,
+        poll: &ReceiveRequest,
+        subscription: &SubscriptionKey,
         subscriber: &Subscriber,
-    ) -> Result<Look, Error> {
-        let lane = self.lanes.at(place);
+    ) -> Result<ScanResult, Error> {
+        let table = self.reservations.at(subscription);
         poll_fn(|context| {
-            let mut marks = lane.lock();
+            let mut reserved = table.lock();
             let repeated = |id| self.view.is_repeated(&poll.group, &poll.topic, &poll.client, id);
             let (plan, picks) = if poll.attempt_id.is_some_and(repeated) {
                 (Plan::default(), Vec::new())
             } else {
-                let wish = self.wish(poll, QueueId(0), Sieve::All);
+                let pick_request = self.pick_request(poll, QueueId(0), FilterState::All);
                 let plan =
                     self.view.plan(&poll.group, &poll.topic, &mut Skipped::default(), |queues| {
-                        plan_lite(queues, (&poll.client, &mut subscriber.pending()), &marks, &wish)
+                        plan_lite(
+                            queues,
+                            (&poll.client, &mut subscriber.pending()),
+                            &reserved,
+                            &pick_request,
+                        )
                     });
                 match plan.map(Option::unwrap_or_default) {
                     Ok(plan) if plan.picks.is_empty() => {
-                        return Ready::Ready(Ok(Look::Wait(plan.due)));
+                        return Poll::Ready(Ok(ScanResult::Wait(plan.due)));
                     }
                     Ok(plan) => (plan.plan, plan.picks),
-                    Err(error) => return Ready::Ready(Err(error)),
+                    Err(error) => return Poll::Ready(Err(error)),
                 }
             };
-            let marked = picks.iter().map(|pick| (pick.queue, Marked::default())).collect();
-            let taking = self.propose_in_order(context, poll, &lane, &mut marks, (marked, picks));
-            Ready::Ready(Ok(Look::Taking(taking(plan))))
+            let to_reserve =
+                picks.iter().map(|pick| (pick.queue, QueueReservation::default())).collect();
+            let pending_pop =
+                self.propose_in_order(context, poll, &table, &mut reserved, (to_reserve, picks));
+            Poll::Ready(Ok(ScanResult::PendingPop(pending_pop(plan))))
         })
         .await
     }

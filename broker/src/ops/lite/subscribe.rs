@@ -15,9 +15,13 @@ use tracing::debug;
 
 use crate::{
     Error,
-    command::{Command, LiteAction, LiteCommand, LiteRejection, Outcome, Rejection, SyncLite},
+    command::{
+        lite::{LiteAction, LiteCommand, LiteRejection, SyncLite},
+        outcome::{Outcome, Rejection},
+    },
     directory::route,
     ops::{Broker, unexpected},
+    state::table::Command,
 };
 
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -74,8 +78,8 @@ impl Broker {
                     broker.clients().kind(&client).is_some_and(super::receive::is_lite_client);
                 if is_lite
                     && !broker
-                        .couriers
-                        .hand(&client, &TelemetryCommand { status: None, command })
+                        .client_channels
+                        .deliver(&client, &TelemetryCommand { status: None, command })
                         .await
                 {
                     debug!(%client, %name, "failed to tell a client that it lost a lite topic");

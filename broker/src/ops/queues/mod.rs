@@ -2,6 +2,4 @@
 
 mod put;
 mod remove;
-mod traffic;
-
-pub(super) use traffic::ClassicTraffic;
+pub(crate) mod traffic;

@@ -7,10 +7,12 @@ use proto::{Topic, queues};
 use crate::{
     Error,
     command::{
-        AddSubscriptions, Added, Command, Outcome, PutQueues, PutTopic, QueueCounts, Subscribe,
-        TopicConfig,
+        PutTopic, TopicConfig,
+        outcome::Outcome,
+        queues::{AddSubscriptions, PutQueues, QueueCounts, Subscribe},
     },
-    ops::{Broker, TopicSpec, unexpected},
+    ops::{Broker, admin::TopicSpec, unexpected},
+    state::table::{Added, Command},
 };
 
 impl Broker {

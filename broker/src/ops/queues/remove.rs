@@ -11,11 +11,14 @@ use proto::{
 
 use crate::{
     Error,
-    command::{Added, Command, Rejection, RemoveDrainedTopic, RetireTopic},
+    command::{administration::RetireTopic, outcome::Rejection, queues::RemoveDrainedTopic},
     error::Failure,
     ops::Broker,
     sessions::classic::broadcasts,
-    state::Undrained,
+    state::{
+        queues::remove::Undrained,
+        table::{Added, Command},
+    },
 };
 
 impl Broker {
@@ -55,7 +58,7 @@ impl Broker {
     }
 
     async fn all_classic_clients(&self, deadline: Instant) -> Result<Vec<Arc<Client>>, Error> {
-        self.await_introductions().await?;
+        self.await_announcements().await?;
         self.catch_up(deadline).await?;
         Ok(self.classic.find(|_| true).into_iter().map(|(_, client)| client).collect())
     }

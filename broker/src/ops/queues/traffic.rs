@@ -13,11 +13,11 @@ use proto::{Queue, QueueOffset, Timestamp, queues::STALE_ROUTE};
 const POSITIONS: usize = 262_144;
 
 /// A consumer group, a client and a queue.
-pub(in crate::ops) type Reader = (String, String, Queue);
+pub(crate) type Reader = (String, String, Queue);
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(in crate::ops) struct ClassicTraffic(Mutex<Seen>);
+pub(crate) struct ClassicTraffic(Mutex<Seen>);
 
 #[derive(Debug, Default)]
 struct Seen {
@@ -31,7 +31,7 @@ impl ClassicTraffic {
         self.0.lock().expect("no holder panics")
     }
 
-    pub(in crate::ops) fn sent(&self) {
+    pub(crate) fn sent(&self) {
         self.lock().last_send = Some(Instant::now());
     }
 
@@ -40,7 +40,7 @@ impl ClassicTraffic {
     }
 
     /// Notes a pull from a topic that was closed at `closed`.
-    pub(in crate::ops) fn pulled(&self, reader: Reader, closed: Timestamp, offset: QueueOffset) {
+    pub(crate) fn pulled(&self, reader: Reader, closed: Timestamp, offset: QueueOffset) {
         let positions = &mut self.lock().positions;
         if positions.len() >= POSITIONS {
             positions.clear();

@@ -6,12 +6,16 @@ use bytes::Bytes;
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 use raft::LogOffset;
 
-use super::{View, store};
+use super::View;
 use crate::{
     Error,
-    command::Retention,
-    kv::retained::Live,
-    state::{Kept, Lying, TopicState, Walk},
+    command::administration::Retention,
+    error::store,
+    kv::retained::LiveRefs,
+    state::{
+        retained_view::{MessageLocation, ReferenceCursor, RetentionStats},
+        topics::TopicState,
+    },
 };
 
 /// The cached first message of a queue: its offset, and when it entered the queue.
@@ -29,20 +33,20 @@ impl View {
     }
 
     /// Every topic with its retention setting and number of queues.
-    pub fn topics_kept(&self) -> Vec<(Topic, Retention, u32)> {
+    pub fn topic_retentions(&self) -> Vec<(Topic, Retention, u32)> {
         let state = self.state.read();
         let kept = |t: &TopicState| (t.name().clone(), t.retention(), t.readable());
         state.topics().map(kept).collect()
     }
 
     /// Retention statistics of the log.
-    pub fn kept(&self) -> Kept {
-        self.state.read().kept()
+    pub fn retention_stats(&self) -> RetentionStats {
+        self.state.read().retention_stats()
     }
 
     /// The retained data of a topic.
-    pub fn kept_of(&self, topic: &Topic) -> Live {
-        self.state.read().kept_of(topic)
+    pub fn retained_of(&self, topic: &Topic) -> LiveRefs {
+        self.state.read().retained_of(topic)
     }
 
     /// When the segment at `base` began, or the first one after it.
@@ -53,7 +57,7 @@ impl View {
     /// For each queue whose first message entered before `before`, the offset below which all
     /// messages entered before `since`, covering at most `most` messages. `heads` caches each
     /// queue's first message, which is read again only when it has changed.
-    pub fn overdue_in(
+    pub fn expired_in(
         &self,
         topic: &Topic,
         queues: Range<u32>,
@@ -99,19 +103,23 @@ impl View {
         self.state.read().parked_before(most, until)
     }
 
-    /// See [`crate::state::State::worth_carrying`].
-    pub fn worth_carrying(&self, share: u64, pressed: bool) -> Option<(LogOffset, Live)> {
-        self.state.read().worth_carrying(share, pressed)
+    /// See [`crate::state::State::relocation_candidate`].
+    pub fn relocation_candidate(
+        &self,
+        share: u64,
+        over_limit: bool,
+    ) -> Option<(LogOffset, LiveRefs)> {
+        self.state.read().relocation_candidate(share, over_limit)
     }
 
-    /// See [`crate::state::State::lying_in`].
-    pub fn lying_in(
+    /// See [`crate::state::State::references_in`].
+    pub fn references_in(
         &self,
         base: LogOffset,
-        from: Walk,
+        from: ReferenceCursor,
         most: usize,
-    ) -> Result<(Vec<Lying>, Walk), Error> {
-        self.state.read().lying_in(base, from, most).map_err(|error| store(&error))
+    ) -> Result<(Vec<MessageLocation>, ReferenceCursor), Error> {
+        self.state.read().references_in(base, from, most).map_err(|error| store(&error))
     }
 
     /// Reads the encoded message of an entry last seen at `position`, following it if it was

@@ -2,8 +2,10 @@
 
 use proto::{Timestamp, Topic};
 
-use super::{View, store};
-use crate::{Error, command::TimerId, ops::alarm::Alarm, state::TimerPage};
+use super::View;
+use crate::{
+    Error, command::timers::TimerId, error::store, ops::alarm::Alarm, state::pending::TimerPage,
+};
 
 impl View {
     /// Fires when a delayed message is stored that is due before the timer task would wake.

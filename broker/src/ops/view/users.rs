@@ -9,7 +9,7 @@ use super::View;
 use crate::state::State;
 
 /// See [`View::on_users`].
-pub(super) struct UsersHook(Box<dyn Fn() + Send + Sync>);
+pub(super) struct UsersHook(pub(super) Box<dyn Fn() + Send + Sync>);
 
 impl UsersHook {
     pub(super) fn run(&self) {

@@ -2,13 +2,20 @@
 
 use proto::QueueId;
 
-use crate::command::{Ack, AckOutcome, Effect, Handle, Outcome, Rejection};
-use crate::kv::in_flight::Place;
-use crate::kv::{ConsumerGroupId, TopicId};
-use crate::state::{At, State};
+use crate::{
+    command::{
+        Ack, Handle,
+        outcome::{AckOutcome, Effect, Outcome, Rejection},
+    },
+    kv::{
+        ids::{ConsumerGroupId, TopicId},
+        in_flight::InFlightKey,
+    },
+    state::{ApplyContext, State},
+};
 
 impl State {
-    pub(in crate::state) fn ack(&mut self, at: At, c: &Ack) -> Outcome {
+    pub(crate) fn ack(&mut self, at: ApplyContext, c: &Ack) -> Outcome {
         let Some(topic) = self.topics.id(&c.topic) else {
             return Outcome::Rejected(Rejection::TopicNotFound);
         };
@@ -17,8 +24,8 @@ impl State {
         };
         let mut outcomes = Vec::with_capacity(c.handles.len());
         for handle in &c.handles {
-            let was_full = self.subscriptions.room(group, topic, handle.queue) == 0;
-            let place = Place { group, topic, queue: handle.queue, offset: handle.offset };
+            let was_full = self.subscriptions.capacity(group, topic, handle.queue) == 0;
+            let place = InFlightKey { group, topic, queue: handle.queue, offset: handle.offset };
             let order = self.subscriptions.find(&place).and_then(|r| r.delivery.order);
             let outcome = self.ack_one(at, group, topic, handle);
             outcomes.push(outcome);
@@ -26,8 +33,9 @@ impl State {
                 continue;
             }
             // This frees in-flight capacity, so wake the pops that were waiting for it.
-            let room = was_full.then_some(at.stamp);
-            if let Some(visible) = room.or_else(|| self.block_moved(at.stamp, &place, order)) {
+            let capacity = was_full.then_some(at.stamp);
+            if let Some(visible) = capacity.or_else(|| self.block_ready_at(at.stamp, &place, order))
+            {
                 self.change.effects.push(Effect::Visible {
                     group: c.group.clone(),
                     topic: c.topic.clone(),
@@ -41,12 +49,12 @@ impl State {
 
     fn ack_one(
         &mut self,
-        at: At,
+        at: ApplyContext,
         group: ConsumerGroupId,
         topic: TopicId,
         handle: &Handle,
     ) -> AckOutcome {
-        let place = Place { group, topic, queue: handle.queue, offset: handle.offset };
+        let place = InFlightKey { group, topic, queue: handle.queue, offset: handle.offset };
         match self.subscriptions.find(&place) {
             Some(record) => {
                 let delivery = record.delivery;
@@ -68,18 +76,16 @@ impl State {
             None => AckOutcome::InvalidHandle,
         }
     }
-}
 
-impl State {
     /// The lowest valid delivery id. Lower ids predate this group, this topic or the latest reset.
-    pub(in crate::state) fn oldest_delivery(
+    pub(super) fn oldest_delivery(
         &self,
         group: ConsumerGroupId,
         topic: TopicId,
         queue: QueueId,
     ) -> u64 {
         let reset = self.subscriptions.reset_id(group, topic, queue);
-        reset.max(self.topics.get(topic).born()).max(self.groups.standing(group).born)
+        reset.max(self.topics.get(topic).born()).max(self.groups.metadata(group).born)
     }
 }
 
@@ -87,10 +93,17 @@ impl State {
 mod tests {
     use proto::QueueOffset;
 
-    use super::AckOutcome::{Acked, InvalidHandle};
     use super::*;
-    use crate::command::{Command, Pick};
-    use crate::state::script::{Script, ack, group, handle, message, topic};
+    use crate::{
+        command::{
+            Pick,
+            outcome::AckOutcome::{Acked, InvalidHandle},
+        },
+        state::{
+            script::{Script, ack, group, handle, message, topic},
+            table::Command,
+        },
+    };
 
     #[test]
     fn acks_come_in_any_order_and_can_be_repeated() {
@@ -113,7 +126,8 @@ mod tests {
         assert_eq!(script.at(59_999).acks(&[handle(&first[0])]), [Acked]);
         assert_eq!(script.at(60_000).acks(&[handle(&first[1])]), [InvalidHandle]);
 
-        let again = crate::command::Again { offset: QueueOffset(1), delivery: first[1].delivery };
+        let again =
+            crate::command::Redelivery { offset: QueueOffset(1), delivery: first[1].delivery };
         let repeat = Pick { again: vec![again], ..crate::state::script::pick(0, 0..0, &[]) };
         let second = script.pops(crate::state::script::pop("other", vec![repeat]));
         assert_eq!(script.acks(&[handle(&first[1]), handle(&second[0])]), [InvalidHandle, Acked]);
@@ -141,11 +155,11 @@ mod tests {
         let mut script = Script::with_queues(1);
         script.appends(0, &[message("x")]);
         let rejected = Outcome::Rejected(Rejection::GroupNotFound);
-        assert_eq!(script.does(ack(&[])), rejected);
+        assert_eq!(script.execute(ack(&[])), rejected);
         script.pops_range(0..1);
         let elsewhere = Ack { group: group(), topic: "bills".parse().unwrap(), handles: vec![] };
         let rejected = Outcome::Rejected(Rejection::TopicNotFound);
-        assert_eq!(script.does(Command::Ack(elsewhere)), rejected);
+        assert_eq!(script.execute(Command::Ack(elsewhere)), rejected);
         assert!(script.state.topic(&topic()).is_some());
     }
 }

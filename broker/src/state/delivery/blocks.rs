@@ -8,12 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use crate::kv::in_flight::Delivery;
-use crate::kv::offset_page::Page;
+use crate::kv::{in_flight::Delivery, offset_page::Page};
 
 /// The unacknowledged messages of one message group in one queue.
 #[derive(Debug, Default)]
-pub(in crate::state) struct Block {
+pub(crate) struct Block {
     messages: BTreeMap<Page, u64>,
     /// The delivered messages, by deadline.
     ends: BTreeSet<(Timestamp, QueueOffset)>,
@@ -26,12 +25,12 @@ impl Block {
     }
 
     /// The latest delivery deadline; 0 if all messages are waiting.
-    pub(in crate::state) fn ready_at(&self) -> Timestamp {
+    pub(crate) fn ready_at(&self) -> Timestamp {
         self.ends.last().map_or(Timestamp(0), |(end, _)| *end)
     }
 
     /// The message after `last`, or the first message.
-    pub(in crate::state) fn next(&self, last: Option<QueueOffset>) -> Option<QueueOffset> {
+    pub(crate) fn next(&self, last: Option<QueueOffset>) -> Option<QueueOffset> {
         let from = last.map_or(QueueOffset(0), QueueOffset::next);
         let mut pages = self.messages.range(Page::locate(from).0..);
         pages.find_map(|(page, mask)| page.offsets(mask & !page.below(from)).next())
@@ -42,20 +41,20 @@ impl Block {
     }
 
     /// The offsets, ascending.
-    pub(in crate::state) fn messages(&self) -> impl Iterator<Item = QueueOffset> {
+    pub(crate) fn messages(&self) -> impl Iterator<Item = QueueOffset> {
         self.messages.iter().flat_map(|(page, mask)| page.offsets(*mask))
     }
 }
 
 /// All blocks of a subscription. `ready` always lists every block exactly once.
 #[derive(Debug, Default)]
-pub(in crate::state) struct Blocks {
+pub(crate) struct Blocks {
     map: BTreeMap<(QueueId, u64), Block>,
     ready: BTreeSet<(Timestamp, QueueId, QueueOffset)>,
 }
 
 impl Blocks {
-    pub(in crate::state) fn get(&self, queue: QueueId, block: u64) -> Option<&Block> {
+    pub(crate) fn get(&self, queue: QueueId, block: u64) -> Option<&Block> {
         self.map.get(&(queue, block))
     }
 
@@ -86,12 +85,12 @@ impl Blocks {
     }
 
     /// When the first block is ready.
-    pub(in crate::state) fn next_ready(&self) -> Option<Timestamp> {
+    pub(super) fn next_ready(&self) -> Option<Timestamp> {
         self.ready.first().map(|(at, ..)| *at)
     }
 
     /// The first message of each block that is ready at `until`, earliest ready first.
-    pub(in crate::state) fn ready(
+    pub(super) fn ready(
         &self,
         until: Timestamp,
     ) -> impl Iterator<Item = (Timestamp, QueueId, QueueOffset)> {

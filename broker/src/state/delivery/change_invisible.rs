@@ -2,19 +2,24 @@
 
 use std::time::Duration;
 
-use crate::command::{ChangeInvisible, Effect, Outcome, Rejection};
-use crate::kv::in_flight::{Place, SUSPENDED};
-use crate::state::{At, State};
+use crate::{
+    command::{
+        ChangeInvisible,
+        outcome::{Effect, Outcome, Rejection},
+    },
+    kv::in_flight::{InFlightKey, SUSPENDED},
+    state::{ApplyContext, State},
+};
 
 impl State {
-    pub(in crate::state) fn change_invisible(&mut self, at: At, c: &ChangeInvisible) -> Outcome {
+    pub(crate) fn change_invisible(&mut self, at: ApplyContext, c: &ChangeInvisible) -> Outcome {
         let Some(topic) = self.topics.id(&c.topic) else {
             return Outcome::Rejected(Rejection::TopicNotFound);
         };
         let Some(group) = self.groups.id(&c.group) else {
             return Outcome::Rejected(Rejection::GroupNotFound);
         };
-        let place = Place { group, topic, queue: c.handle.queue, offset: c.handle.offset };
+        let place = InFlightKey { group, topic, queue: c.handle.queue, offset: c.handle.offset };
         let held = self.subscriptions.find(&place).filter(|record| {
             record.delivery.id == c.handle.delivery && at.stamp < record.delivery.due
         });
@@ -37,12 +42,13 @@ impl State {
     }
 
     /// Like `change_invisible`, but an ordered delivery then does not count as an attempt.
-    pub(in crate::state) fn suspend(&mut self, at: At, c: &ChangeInvisible) -> Outcome {
+    pub(crate) fn suspend(&mut self, at: ApplyContext, c: &ChangeInvisible) -> Outcome {
         let outcome = self.change_invisible(at, c);
         if let (Outcome::InvisibleChanged { .. }, Some(group), Some(topic)) =
             (&outcome, self.groups.id(&c.group), self.topics.id(&c.topic))
         {
-            let place = Place { group, topic, queue: c.handle.queue, offset: c.handle.offset };
+            let place =
+                InFlightKey { group, topic, queue: c.handle.queue, offset: c.handle.offset };
             self.subscriptions.update(&place, |delivery| {
                 if let Some(order) = &mut delivery.order {
                     order.attempt_id = Some(SUSPENDED);
@@ -58,8 +64,13 @@ mod tests {
     use proto::{QueueId, Timestamp};
 
     use super::*;
-    use crate::command::{AckOutcome, Again, Command, Handle, Pick, Pop};
-    use crate::state::script::{Script, group, handle, pick, pop, renew, topic};
+    use crate::{
+        command::{Handle, Pick, Pop, Redelivery, outcome::AckOutcome},
+        state::{
+            script::{Script, group, handle, pick, pop, renew, topic},
+            table::Command,
+        },
+    };
 
     fn changed(due: u64) -> Outcome {
         Outcome::InvisibleChanged { due: Timestamp(due) }
@@ -88,7 +99,7 @@ mod tests {
         assert_eq!(script.due(), [0]);
         assert_eq!(script.changes_invisible(handle(&first), 10), INVALID);
         assert_eq!(script.acks(&[handle(&first)]), [AckOutcome::InvalidHandle]);
-        let again = vec![Again { offset: first.offset, delivery: first.delivery }];
+        let again = vec![Redelivery { offset: first.offset, delivery: first.delivery }];
         let second = script.pops(pop("other", vec![Pick { again, ..pick(0, 0..0, &[]) }]));
         assert_eq!(second[0].attempt, 2);
     }
@@ -111,7 +122,7 @@ mod tests {
         let held = handle(&script.pops(auto)[0]);
         script.changes_invisible(held, 5_000);
         let script = &mut script.restarted();
-        assert_eq!(script.does(renew("worker", 0, 60_000)), Outcome::Renewed { count: 0 });
+        assert_eq!(script.execute(renew("worker", 0, 60_000)), Outcome::Renewed { count: 0 });
         assert_eq!(script.releases("worker", 0), Outcome::Released { count: 0 });
         script.at(5_000);
         assert_eq!(script.due(), [0]);
@@ -127,10 +138,10 @@ mod tests {
             handle: held,
             invisible_ms: 1,
         };
-        let outcome = script.does(Command::ChangeInvisible(change.clone()));
+        let outcome = script.execute(Command::ChangeInvisible(change.clone()));
         assert_eq!(outcome, Outcome::Rejected(Rejection::GroupNotFound));
         let change = ChangeInvisible { topic: "bills".parse().unwrap(), ..change };
-        let outcome = script.does(Command::ChangeInvisible(change));
+        let outcome = script.execute(Command::ChangeInvisible(change));
         assert_eq!(outcome, Outcome::Rejected(Rejection::TopicNotFound));
     }
 }

@@ -6,7 +6,7 @@ use proto::ClientId;
 
 /// An interned client id, valid while it is referenced. Local to this process: replicas may differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::state) struct ClientSlot(u32);
+pub(crate) struct ClientSlot(u32);
 
 #[derive(Debug)]
 struct Client {
@@ -17,23 +17,23 @@ struct Client {
 
 /// Referenced clients, by slot and by id.
 #[derive(Debug, Default)]
-pub(in crate::state) struct Clients {
+pub(super) struct Clients {
     slots: Vec<Option<Client>>,
     by_id: HashMap<ClientId, ClientSlot>,
     free: Vec<ClientSlot>,
 }
 
 impl Clients {
-    pub(in crate::state) fn find(&self, id: &ClientId) -> Option<ClientSlot> {
+    pub(crate) fn find(&self, id: &ClientId) -> Option<ClientSlot> {
         self.by_id.get(id).copied()
     }
 
-    pub(in crate::state) fn id(&self, slot: ClientSlot) -> &ClientId {
+    pub(crate) fn id(&self, slot: ClientSlot) -> &ClientId {
         &self.slots[slot.0 as usize].as_ref().expect("the slot is in use").id
     }
 
     /// Returns a client's slot, and increments its reference count.
-    pub(in crate::state) fn take(&mut self, id: &ClientId) -> ClientSlot {
+    pub(crate) fn take(&mut self, id: &ClientId) -> ClientSlot {
         let slot = match self.find(id) {
             Some(slot) => slot,
             None => self.add(id.clone()),
@@ -42,12 +42,12 @@ impl Clients {
         slot
     }
 
-    pub(in crate::state) fn take_again(&mut self, slot: ClientSlot) {
+    pub(super) fn take_again(&mut self, slot: ClientSlot) {
         self.client_mut(slot).uses += 1;
     }
 
     /// Decrements the reference count. At 0 the slot is freed for reuse.
-    pub(in crate::state) fn give_back(&mut self, slot: ClientSlot) {
+    pub(crate) fn release(&mut self, slot: ClientSlot) {
         let client = self.client_mut(slot);
         client.uses -= 1;
         if client.uses == 0 {
@@ -82,9 +82,9 @@ mod tests {
         let (a, b): (ClientId, ClientId) = ("a".parse().unwrap(), "b".parse().unwrap());
         let slot = clients.take(&a);
         assert_eq!(clients.take(&a), slot);
-        clients.give_back(slot);
+        clients.release(slot);
         assert_eq!(clients.find(&a), Some(slot));
-        clients.give_back(slot);
+        clients.release(slot);
         assert_eq!(clients.find(&a), None);
         assert_eq!(clients.take(&b), slot);
         assert_eq!(clients.id(slot), &b);

@@ -2,12 +2,17 @@
 
 use proto::QueueOffset;
 
-use crate::command::{CommitOffset, Effect, FollowReset, Outcome, Rejection};
-use crate::kv::{self, TopicId};
-use crate::state::{At, State};
+use crate::{
+    command::{
+        offsets::{CommitOffset, FollowReset},
+        outcome::{Effect, Outcome, Rejection},
+    },
+    kv::{ids::TopicId, progress, reset},
+    state::{ApplyContext, State},
+};
 
 impl State {
-    pub(in crate::state) fn commit_offset(&mut self, at: At, c: &CommitOffset) -> Outcome {
+    pub(crate) fn commit_offset(&mut self, at: ApplyContext, c: &CommitOffset) -> Outcome {
         let accepted = self.committable(c).and_then(|t| Ok((t, self.ensure_group(&c.group)?)));
         let (topic, group) = match accepted {
             Ok(found) => found,
@@ -15,11 +20,11 @@ impl State {
         };
         let place = (group, topic, c.queue);
         let ended = self.end_deliveries(place, c.offset);
-        let (next, known) = self.subscriptions.stands(group, topic, c.queue);
+        let (next, known) = self.subscriptions.next_and_known(group, topic, c.queue);
         if next < c.offset || !known {
             let next = next.max(c.offset);
             self.subscriptions.set_next(group, topic, c.queue, next);
-            kv::progress::put(&mut self.change.batch, place, next);
+            progress::put(&mut self.change.batch, place, next);
         }
         if ended > 0 {
             // This frees in-flight capacity and unblocks waiting messages, so wake the pops.
@@ -34,10 +39,7 @@ impl State {
     }
 
     /// The committed offset: every message below it is consumed by the group or has expired.
-    pub(in crate::state) fn committed(
-        &self,
-        (group, topic, queue): kv::progress::Place,
-    ) -> QueueOffset {
+    pub(crate) fn committed(&self, (group, topic, queue): progress::ProgressKey) -> QueueOffset {
         let committed = self.subscriptions.get(group, topic).map(|s| s.committed(queue));
         let min = self.topics.get(topic).head(queue).map(|head| head.min);
         committed.max(min).unwrap_or_default()
@@ -59,9 +61,9 @@ impl State {
     }
 
     /// Removes a queue's deliveries below an offset as if acknowledged, and returns their number.
-    pub(in crate::state) fn end_deliveries(
+    pub(crate) fn end_deliveries(
         &mut self,
-        place: kv::progress::Place,
+        place: progress::ProgressKey,
         below: QueueOffset,
     ) -> u32 {
         let ended = self.subscriptions.remove_below(place, below);
@@ -69,7 +71,7 @@ impl State {
         ended
     }
 
-    pub(in crate::state) fn follow_reset(&mut self, c: &FollowReset) -> Outcome {
+    pub(crate) fn follow_reset(&mut self, c: &FollowReset) -> Outcome {
         let Some(topic) = self.topics.id(&c.topic) else {
             return Outcome::Rejected(Rejection::TopicNotFound);
         };
@@ -80,7 +82,7 @@ impl State {
         if let Some(mut reset) = reset.filter(|reset| reset.id == c.reset && reset.pending) {
             reset.pending = false;
             self.subscriptions.put_reset(group, topic, c.queue, reset);
-            kv::reset::put(&mut self.change.batch, (group, topic, c.queue), &reset);
+            reset::put(&mut self.change.batch, (group, topic, c.queue), &reset);
         }
         Outcome::Done
     }
@@ -91,8 +93,13 @@ mod tests {
     use proto::QueueId;
 
     use super::*;
-    use crate::command::{AckOutcome, Command};
-    use crate::state::script::{Script, commit, group, handle, topic};
+    use crate::{
+        command::outcome::AckOutcome,
+        state::{
+            script::{Script, commit, group, handle, topic},
+            table::Command,
+        },
+    };
 
     fn committed(outcome: &Outcome) -> u64 {
         match outcome {
@@ -105,14 +112,14 @@ mod tests {
     fn a_commit_moves_the_group_ahead_and_never_back() {
         let mut script = Script::with_messages(9);
         assert_eq!(script.state.committed_offset(&group(), &topic(), QueueId(0)), None);
-        assert_eq!(committed(&script.does(commit(0, 4))), 4);
+        assert_eq!(committed(&script.execute(commit(0, 4))), 4);
         assert_eq!(script.progress(), (4, 4, 0));
-        assert_eq!(committed(&script.does(commit(0, 2))), 4);
-        assert_eq!(committed(&script.does(commit(0, 9))), 9);
+        assert_eq!(committed(&script.execute(commit(0, 2))), 4);
+        assert_eq!(committed(&script.execute(commit(0, 9))), 9);
         let out_of_range = Rejection::OffsetOutOfRange { min: QueueOffset(0), max: QueueOffset(9) };
-        assert_eq!(script.does(commit(0, 10)), Outcome::Rejected(out_of_range));
+        assert_eq!(script.execute(commit(0, 10)), Outcome::Rejected(out_of_range));
         let no_queue = Rejection::QueueNotFound { queues: 1 };
-        assert_eq!(script.does(commit(1, 0)), Outcome::Rejected(no_queue));
+        assert_eq!(script.execute(commit(1, 0)), Outcome::Rejected(no_queue));
         let script = script.restarted();
         assert_eq!(script.progress(), (9, 9, 0));
     }
@@ -121,7 +128,7 @@ mod tests {
     fn a_commit_of_zero_is_a_commit() {
         let mut script = Script::with_messages(1);
         let before = script.state.digest();
-        assert_eq!(committed(&script.does(commit(0, 0))), 0);
+        assert_eq!(committed(&script.execute(commit(0, 0))), 0);
         assert_ne!(script.state.digest(), before);
         let digest = script.state.digest();
         let script = script.restarted();
@@ -134,7 +141,7 @@ mod tests {
     fn deliveries_below_a_commit_end_and_the_others_do_not() {
         let mut script = Script::with_messages(9);
         let granted = script.pops_range(0..6);
-        assert_eq!(committed(&script.does(commit(0, 4))), 4);
+        assert_eq!(committed(&script.execute(commit(0, 4))), 4);
         assert_eq!(script.progress(), (6, 4, 2));
         let handles: Vec<_> = granted.iter().map(handle).collect();
         assert_eq!(script.acks(&handles[3..5]), [AckOutcome::Acked; 2]);
@@ -142,7 +149,7 @@ mod tests {
         let digest = script.state.digest();
         let mut script = script.restarted();
         assert_eq!(script.state.digest(), digest);
-        assert_eq!(committed(&script.does(commit(0, 8))), 8);
+        assert_eq!(committed(&script.execute(commit(0, 8))), 8);
         assert_eq!(script.progress(), (8, 8, 0));
         assert_eq!(script.pops_range(8..9).len(), 1, "pops go on after it");
     }
@@ -151,9 +158,9 @@ mod tests {
     fn a_commit_for_no_topic_is_rejected_and_makes_no_group() {
         let mut script = Script::new();
         let rejected = Outcome::Rejected(Rejection::TopicNotFound);
-        assert_eq!(script.does(commit(0, 0)), rejected);
+        assert_eq!(script.execute(commit(0, 0)), rejected);
         let follow = FollowReset { group: group(), topic: topic(), queue: QueueId(0), reset: 1 };
-        assert_eq!(script.does(Command::FollowReset(follow)), rejected);
+        assert_eq!(script.execute(Command::FollowReset(follow)), rejected);
         assert_eq!(script.state.groups().count(), 0);
     }
 }

@@ -4,23 +4,31 @@
 use commitlog::position::LogOffset;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
-use crate::command::{
-    AppendDeadLetter, DeadLetter, Effect, Outcome, Rejection, TopicConfig, dead_letter_placement,
-    dead_letter_topic,
+use crate::{
+    command::{
+        TopicConfig,
+        classic::AppendDeadLetter,
+        ordered::{DeadLetter, dead_letter_placement, dead_letter_topic},
+        outcome::{Effect, Outcome, Rejection},
+    },
+    kv::{
+        self,
+        consume_queue::Entry,
+        dead_letter::{self, Origin},
+        ids::TopicId,
+        in_flight::InFlightKey,
+        topic,
+    },
+    state::{ApplyContext, State, entries::QueueEntry, limits},
 };
-use crate::kv::consume_queue::Entry;
-use crate::kv::dead_letter::Origin;
-use crate::kv::in_flight::Place;
-use crate::kv::{self, TopicId};
-use crate::state::{At, QueueEntry, State, limits};
 
 /// Dead letters of a broker group are in one queue, unless an administrator adds others.
 const QUEUE: QueueId = QueueId(0);
 
 impl State {
-    pub(in crate::state) fn dead_letter(
+    pub(crate) fn dead_letter(
         &mut self,
-        at: At,
+        at: ApplyContext,
         c: &DeadLetter,
     ) -> Result<Outcome, kv::Error> {
         let Some(topic) = self.topics.id(&c.topic) else {
@@ -29,7 +37,7 @@ impl State {
         let Some(group) = self.groups.id(&c.group) else {
             return Ok(Outcome::Rejected(Rejection::GroupNotFound));
         };
-        let place = Place { group, topic, queue: c.handle.queue, offset: c.handle.offset };
+        let place = InFlightKey { group, topic, queue: c.handle.queue, offset: c.handle.offset };
         let Some(record) = self.subscriptions.find(&place) else {
             let known = self.oldest_delivery(group, topic, c.handle.queue) <= c.handle.delivery;
             let next = self.subscriptions.next(group, topic, c.handle.queue);
@@ -43,17 +51,17 @@ impl State {
         if delivery.id != c.handle.delivery || delivery.due <= at.stamp {
             return Ok(Outcome::Rejected(Rejection::InvalidHandle));
         }
-        if !self.bury(at.stamp, &c.group, &place, delivery.attempt)? {
+        if !self.move_to_dlq(at.stamp, &c.group, &place, delivery.attempt)? {
             return Ok(Outcome::Rejected(Rejection::TooManyTopics { max: limits::TOPICS }));
         }
-        if let Some(visible) = self.block_moved(at.stamp, &place, delivery.order) {
+        if let Some(visible) = self.block_ready_at(at.stamp, &place, delivery.order) {
             let (group, topic, queue) = (c.group.clone(), c.topic.clone(), place.queue);
             self.change.effects.push(Effect::Visible { group, topic, queue, at: visible });
         }
         Ok(Outcome::DeadLettered)
     }
 
-    pub(in crate::state) fn append_dead_letter(&mut self, at: At, c: &AppendDeadLetter) -> Outcome {
+    pub(crate) fn append_dead_letter(&mut self, at: ApplyContext, c: &AppendDeadLetter) -> Outcome {
         let Some(topic) = self.topics.id(&c.topic) else {
             return Outcome::Rejected(Rejection::TopicNotFound);
         };
@@ -70,7 +78,7 @@ impl State {
             self.change.effects.push(effect);
             let origin =
                 Origin { topic, queue: c.queue, offset: QueueOffset(0), attempts: c.attempts };
-            kv::dead_letter::put(&mut self.change.batch, (letters, QUEUE, placed.offset), &origin);
+            dead_letter::put(&mut self.change.batch, (letters, QUEUE, placed.offset), &origin);
             self.change.origins.insert((letters, QUEUE, placed.offset), origin);
         }
         Outcome::Appended { stamp: at.stamp, messages: vec![placed] }
@@ -78,14 +86,14 @@ impl State {
 
     /// Moves an in-flight message to the dead-letter queue. Returns false and changes nothing if
     /// that queue cannot be created.
-    pub(in crate::state) fn bury(
+    pub(super) fn move_to_dlq(
         &mut self,
         stamp: Timestamp,
         group: &ConsumerGroup,
-        place: &Place,
+        place: &InFlightKey,
         attempts: u32,
     ) -> Result<bool, kv::Error> {
-        let Place { topic, queue, offset, .. } = *place;
+        let InFlightKey { topic, queue, offset, .. } = *place;
         let found = self.entries_at(topic, queue, &[offset])?[0];
         let origin = Origin { topic, queue, offset, attempts };
         let Some(letter) = self.add_dead_letter(stamp, group, &found, origin) else {
@@ -98,25 +106,25 @@ impl State {
 
     /// Adds a dead letter that points to an entry's message. Returns `None` and changes nothing if
     /// the dead-letter queue cannot be created.
-    pub(in crate::state) fn add_dead_letter(
+    pub(crate) fn add_dead_letter(
         &mut self,
         stamp: Timestamp,
         group: &ConsumerGroup,
         of: &QueueEntry,
         origin: Origin,
-    ) -> Option<kv::dead_letter::Place> {
-        let graves = self.ensure_dead_letter_topic(group, origin.topic)?;
+    ) -> Option<dead_letter::EntryKey> {
+        let dlq = self.ensure_dead_letter_topic(group, origin.topic)?;
         let QueueEntry { position, len, tag_hash, .. } = *of;
-        self.retained.add(graves, position, 1, len.into());
+        self.retained.add(dlq, position, 1, len.into());
         let entry = Entry { position, len, tag_hash, visible: stamp };
-        let letter = (graves, QUEUE, self.enqueue_late(graves, QUEUE, entry));
-        kv::dead_letter::put(&mut self.change.batch, letter, &origin);
+        let letter = (dlq, QUEUE, self.enqueue_existing(dlq, QUEUE, entry));
+        dead_letter::put(&mut self.change.batch, letter, &origin);
         self.change.origins.insert(letter, origin);
         Some(letter)
     }
 
     /// Adds an entry to a queue for a message that is in the log already.
-    pub(in crate::state) fn enqueue_late(
+    pub(super) fn enqueue_existing(
         &mut self,
         topic: TopicId,
         queue: QueueId,
@@ -154,7 +162,7 @@ impl State {
             config.version += more.len() as u64;
             config.placement.extend(more);
             config.placement.sort();
-            kv::topic::put(&mut self.change.batch, id, &topic, &config);
+            topic::put(&mut self.change.batch, id, &topic, &config);
             self.topics.replace(id, config);
             self.topics_version += 1;
             self.change.effects.push(Effect::TopicChanged { topic });
@@ -182,25 +190,28 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use proto::{QueueOffset, Timestamp};
-
     use super::*;
-    use crate::command::{
-        AckOutcome, Again, Command, GroupConfig, Handle, Pick, PutGroup, Redrive,
+    use crate::{
+        command::{
+            GroupConfig, Handle, Pick, PutGroup, Redelivery, ordered::Redrive, outcome::AckOutcome,
+        },
+        state::{
+            script::{Script, config, group, handle, pick, pop, put_topic, topic},
+            table::Command,
+        },
     };
-    use crate::state::script::{Script, config, group, handle, pick, pop, put_topic, topic};
 
-    fn graves() -> Topic {
+    fn dlq() -> Topic {
         "%DLQ%audit".parse().unwrap()
     }
 
-    fn gives_up(script: &mut Script, handle: Handle) -> Outcome {
-        script.does(Command::DeadLetter(DeadLetter { group: group(), topic: topic(), handle }))
+    fn dead_letters(script: &mut Script, handle: Handle) -> Outcome {
+        script.execute(Command::DeadLetter(DeadLetter { group: group(), topic: topic(), handle }))
     }
 
     fn redrives(script: &mut Script, from: u64, count: u32) -> Outcome {
         let from = QueueOffset(from);
-        script.does(Command::Redrive(Redrive { topic: graves(), queue: QUEUE, from, count }))
+        script.execute(Command::Redrive(Redrive { topic: dlq(), queue: QUEUE, from, count }))
     }
 
     fn positions(script: &Script, topic: &Topic) -> Vec<u64> {
@@ -214,13 +225,13 @@ mod tests {
     fn a_message_given_up_is_in_the_dead_letter_queue_once() {
         let mut script = Script::with_messages(2);
         let held = script.pops_range(0..2);
-        assert_eq!(gives_up(script.at(5), handle(&held[1])), Outcome::DeadLettered);
-        assert_eq!(gives_up(&mut script, handle(&held[1])), Outcome::DeadLettered, "again");
+        assert_eq!(dead_letters(script.at(5), handle(&held[1])), Outcome::DeadLettered);
+        assert_eq!(dead_letters(&mut script, handle(&held[1])), Outcome::DeadLettered, "again");
         assert_eq!(script.acks(&[handle(&held[1])]), [AckOutcome::Acked]);
         let script = script.restarted();
         assert_eq!(script.progress(), (2, 0, 1));
-        assert_eq!(positions(&script, &graves()), positions(&script, &topic())[1..]);
-        let config = script.state.topic(&graves()).unwrap().config().clone();
+        assert_eq!(positions(&script, &dlq()), positions(&script, &topic())[1..]);
+        let config = script.state.topic(&dlq()).unwrap().config().clone();
         assert_eq!((config.queues, config.permission), (1, v2::Permission::Read));
         assert_eq!(config.placement, [("broker-a".parse().unwrap(), 1)]);
     }
@@ -230,28 +241,28 @@ mod tests {
         let mut script = Script::with_messages(2);
         let held = script.pops_range(0..1);
         let never = Handle { offset: QueueOffset(1), ..handle(&held[0]) };
-        assert_eq!(gives_up(&mut script, never), INVALID);
-        assert_eq!(gives_up(&mut script, Handle { delivery: 1, ..handle(&held[0]) }), INVALID);
-        assert_eq!(gives_up(script.at(60_000), handle(&held[0])), INVALID, "it has ended");
-        assert_eq!(script.state.topic(&graves()).map(|topic| topic.config().queues), None);
+        assert_eq!(dead_letters(&mut script, never), INVALID);
+        assert_eq!(dead_letters(&mut script, Handle { delivery: 1, ..handle(&held[0]) }), INVALID);
+        assert_eq!(dead_letters(script.at(60_000), handle(&held[0])), INVALID, "it has ended");
+        assert_eq!(script.state.topic(&dlq()).map(|topic| topic.config().queues), None);
     }
 
     #[test]
     fn attempts_used_up_make_a_dead_letter() {
         let mut script = Script::with_messages(1);
         let config = GroupConfig { max_attempts: 2, ..GroupConfig::default() };
-        script.does(Command::PutGroup(PutGroup { group: group(), config }));
+        script.execute(Command::PutGroup(PutGroup { group: group(), config }));
         let mut last = script.pops_range(0..1);
-        let again = |of: &crate::command::Granted| {
-            let again = vec![Again { offset: of.offset, delivery: of.delivery }];
+        let again = |of: &crate::command::outcome::Granted| {
+            let again = vec![Redelivery { offset: of.offset, delivery: of.delivery }];
             pop("worker", vec![Pick { again, ..pick(0, 0..0, &[]) }])
         };
         last = script.at(60_000).pops(again(&last[0]));
         assert_eq!(last[0].attempt, 2);
         assert!(script.at(120_000).pops(again(&last[0])).is_empty());
         assert_eq!(script.progress(), (1, 1, 0));
-        assert_eq!(positions(&script, &graves()), positions(&script, &topic()));
-        let appended = Effect::Appended { topic: graves(), queue: QUEUE };
+        assert_eq!(positions(&script, &dlq()), positions(&script, &topic()));
+        let appended = Effect::Appended { topic: dlq(), queue: QUEUE };
         assert!(script.effects.contains(&appended));
     }
 
@@ -259,14 +270,14 @@ mod tests {
     fn dead_letters_go_back_in_order_and_once() {
         let mut script = Script::with_messages(3);
         let held = script.pops_range(0..3);
-        held.iter().rev().for_each(|g| drop(gives_up(&mut script, handle(g))));
+        held.iter().rev().for_each(|g| drop(dead_letters(&mut script, handle(g))));
         let mut script = script.restarted();
         let next = QueueOffset(2);
         assert_eq!(redrives(script.at(9), 0, 2), Outcome::Redriven { count: 2, next });
         let stale = Outcome::Rejected(Rejection::StaleRedrive { next });
         assert_eq!(redrives(&mut script, 0, 2), stale);
         let mut script = script.restarted();
-        assert_eq!(script.state.redriven_to(&graves(), QUEUE), next);
+        assert_eq!(script.state.redriven_to(&dlq(), QUEUE), next);
         let next = QueueOffset(3);
         assert_eq!(redrives(&mut script, 2, 9), Outcome::Redriven { count: 1, next });
         assert_eq!(redrives(&mut script, 3, 9), Outcome::Redriven { count: 0, next });
@@ -283,12 +294,12 @@ mod tests {
         let mut wide = config(1, 2);
         wide.placement.push(("broker-b".parse().unwrap(), 4));
         let held = script.pops_range(0..1);
-        gives_up(&mut script, handle(&held[0]));
-        script.does(put_topic("orders", wide));
+        dead_letters(&mut script, handle(&held[0]));
+        script.execute(put_topic("orders", wide));
         script.appends(0, &[crate::state::script::message("more")]);
         let held = script.pops_range(1..2);
-        gives_up(&mut script, handle(&held[0]));
-        let config = script.state.topic(&graves()).unwrap().config().clone();
+        dead_letters(&mut script, handle(&held[0]));
+        let config = script.state.topic(&dlq()).unwrap().config().clone();
         assert_eq!((config.placement.len(), config.version), (2, 2));
     }
 }

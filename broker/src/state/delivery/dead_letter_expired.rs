@@ -3,23 +3,31 @@
 
 use proto::{ConsumerGroup, Timestamp, Topic};
 
-use super::{Block, give_back};
-use crate::command::{DeadLetterExpired, Effect, Handle, Outcome, Rejection};
-use crate::kv;
-use crate::kv::in_flight::{Delivery, Place};
-use crate::state::{At, State};
+use super::{blocks::Block, requeue};
+use crate::{
+    command::{
+        Handle,
+        ordered::DeadLetterExpired,
+        outcome::{Effect, Outcome, Rejection},
+    },
+    kv::{
+        self,
+        in_flight::{Delivery, InFlightKey},
+    },
+    state::{ApplyContext, State},
+};
 
 impl State {
-    pub(in crate::state) fn dead_letter_expired(
+    pub(crate) fn dead_letter_expired(
         &mut self,
-        at: At,
+        at: ApplyContext,
         c: &DeadLetterExpired,
     ) -> Result<Outcome, kv::Error> {
         let Some((group, topic)) = self.groups.id(&c.group).zip(self.topics.id(&c.topic)) else {
             return Ok(Outcome::Done);
         };
         for &Handle { queue, offset, delivery: id } in &c.handles {
-            let place = Place { group, topic, queue, offset };
+            let place = InFlightKey { group, topic, queue, offset };
             let Some(delivery) = self.subscriptions.find(&place).map(|record| record.delivery)
             else {
                 continue;
@@ -27,7 +35,7 @@ impl State {
             if delivery.id != id || !self.is_expired(&place, &delivery, at.stamp) {
                 continue;
             }
-            if !self.bury(at.stamp, &c.group, &place, delivery.attempt)? {
+            if !self.move_to_dlq(at.stamp, &c.group, &place, delivery.attempt)? {
                 return Ok(Outcome::Rejected(Rejection::TooManyTopics {
                     max: crate::state::limits::TOPICS,
                 }));
@@ -36,8 +44,8 @@ impl State {
             if let Some(offset) =
                 self.block_at(&place, &delivery).and_then(|block| block.next(None))
             {
-                self.subscriptions.update(&Place { offset, ..place }, |next| {
-                    give_back::end(next, at.stamp, next.attempt.saturating_sub(1));
+                self.subscriptions.update(&InFlightKey { offset, ..place }, |next| {
+                    requeue::end(next, at.stamp, next.attempt.saturating_sub(1));
                 });
             }
             let (group, topic) = (c.group.clone(), c.topic.clone());
@@ -46,7 +54,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn block_at(&self, place: &Place, delivery: &Delivery) -> Option<&Block> {
+    fn block_at(&self, place: &InFlightKey, delivery: &Delivery) -> Option<&Block> {
         self.subscriptions
             .get(place.group, place.topic)?
             .in_flight
@@ -55,7 +63,7 @@ impl State {
     }
 
     /// Whether the message would be redelivered at `now`, if it had an attempt left.
-    fn is_expired(&self, place: &Place, delivery: &Delivery, now: Timestamp) -> bool {
+    fn is_expired(&self, place: &InFlightKey, delivery: &Delivery, now: Timestamp) -> bool {
         let is_next =
             |block: &Block| block.next(None) == Some(place.offset) && block.ready_at() <= now;
         self.groups.config(place.group).is_exhausted(delivery.counted_attempts())
@@ -74,7 +82,11 @@ impl State {
                 .in_flight
                 .ended_from_attempt(self.groups.config(group).max_attempts, now)
                 .filter(|&(queue, offset, record)| {
-                    self.is_expired(&Place { group, topic, queue, offset }, &record.delivery, now)
+                    self.is_expired(
+                        &InFlightKey { group, topic, queue, offset },
+                        &record.delivery,
+                        now,
+                    )
                 })
                 .map(|(queue, offset, record)| Handle {
                     queue,
@@ -103,7 +115,7 @@ impl State {
         let Some((group, topic)) = self.groups.id(group).zip(self.topics.id(topic)) else {
             return false;
         };
-        let place = Place { group, topic, queue: handle.queue, offset: handle.offset };
+        let place = InFlightKey { group, topic, queue: handle.queue, offset: handle.offset };
         self.subscriptions.find(&place).map(|record| record.delivery).is_some_and(|delivery| {
             delivery.auto_renew
                 && delivery.order.is_none()

@@ -2,20 +2,25 @@
 
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use crate::kv::dead_letter::Place;
-use crate::kv::{self, ConsumerGroupId, TopicId};
-use crate::state::State;
+use crate::{
+    kv::{
+        dead_letter::EntryKey,
+        exclusive,
+        ids::{ConsumerGroupId, TopicId},
+    },
+    state::State,
+};
 
 impl State {
     /// The last range of the queue that starts at or before a message: start, end and recipient.
-    fn range_before(&self, place: Place) -> Option<(Place, QueueOffset, ConsumerGroupId)> {
+    fn range_before(&self, place: EntryKey) -> Option<(EntryKey, QueueOffset, ConsumerGroupId)> {
         let (first, (end, group)) =
             self.exclusive.range((place.0, place.1, QueueOffset(0))..=place).next_back()?;
         Some((*first, *end, *group))
     }
 
     /// The only consumer group that receives a message; `None` when all do.
-    pub(super) fn recipient(&self, place: Place) -> Option<ConsumerGroupId> {
+    pub(super) fn recipient(&self, place: EntryKey) -> Option<ConsumerGroupId> {
         self.range_before(place).and_then(|(_, end, group)| (place.2 < end).then_some(group))
     }
 
@@ -35,24 +40,19 @@ impl State {
     }
 
     /// Restricts the last message of a queue to one consumer group.
-    pub(super) fn make_exclusive(&mut self, place: Place, group: ConsumerGroupId) {
+    pub(super) fn make_exclusive(&mut self, place: EntryKey, group: ConsumerGroupId) {
         let adjacent =
             self.range_before(place).filter(|(_, end, of)| (*end, *of) == (place.2, group));
         let (first, end) = (adjacent.map_or(place, |(first, ..)| first), place.2.next());
         self.exclusive.insert(first, (end, group));
-        kv::exclusive::put(&mut self.change.batch, first, end, group);
+        exclusive::put(&mut self.change.batch, first, end, group);
     }
 
     /// Deletes the ranges whose messages are all below `to`.
-    pub(in crate::state) fn expire_exclusive(
-        &mut self,
-        topic: TopicId,
-        queue: QueueId,
-        to: QueueOffset,
-    ) {
+    pub(crate) fn expire_exclusive(&mut self, topic: TopicId, queue: QueueId, to: QueueOffset) {
         let below = (topic, queue, QueueOffset(0))..(topic, queue, to);
         for (first, _) in self.exclusive.extract_if(below, |_, (end, _)| *end <= to) {
-            kv::exclusive::delete(&mut self.change.batch, first);
+            exclusive::delete(&mut self.change.batch, first);
         }
     }
 }

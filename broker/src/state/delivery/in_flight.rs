@@ -7,16 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::blocks::Blocks;
-use super::clients::ClientSlot;
-use crate::kv::in_flight::Delivery;
-use crate::kv::offset_page::Page;
+use super::{blocks::Blocks, clients::ClientSlot};
+use crate::kv::{in_flight::Delivery, offset_page::Page};
 
 /// A delivery and its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::state) struct Record {
-    pub(in crate::state) delivery: Delivery,
-    pub(in crate::state) client: ClientSlot,
+pub(crate) struct Record {
+    pub(crate) delivery: Delivery,
+    pub(crate) client: ClientSlot,
 }
 
 /// The keys of a record in the indexes of [`InFlight`].
@@ -44,9 +42,9 @@ impl Record {
 
 /// The messages of a page that share a record. The masks of a page are disjoint and not empty.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::state) struct Entry {
-    pub(in crate::state) mask: u64,
-    pub(in crate::state) record: Record,
+pub(crate) struct Entry {
+    pub(crate) mask: u64,
+    pub(crate) record: Record,
 }
 
 /// The pages that hold a record with a key.
@@ -65,10 +63,10 @@ fn union<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> u64 {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::state) struct InFlight {
+pub(crate) struct InFlight {
     /// Entries are sorted by mask, so that their order is the same on all replicas.
     pages: BTreeMap<(QueueId, Page), Vec<Entry>>,
-    pub(in crate::state) blocks: Blocks,
+    pub(crate) blocks: Blocks,
     due: Index<Timestamp>,
     renewals: Index<Timestamp>,
     renewed: Index<ClientSlot>,
@@ -81,7 +79,7 @@ impl InFlight {
         self.pages.get(&(queue, page)).map_or(&[], Vec::as_slice)
     }
 
-    pub(in crate::state) fn get(&self, queue: QueueId, offset: QueueOffset) -> Option<&Record> {
+    pub(crate) fn get(&self, queue: QueueId, offset: QueueOffset) -> Option<&Record> {
         let (page, bit) = Page::locate(offset);
         self.page(queue, page).iter().find(|entry| entry.mask & bit != 0).map(|entry| &entry.record)
     }
@@ -162,7 +160,7 @@ impl InFlight {
     }
 
     /// By queue and last offset.
-    pub(in crate::state) fn entries(&self) -> impl Iterator<Item = (QueueId, Page, &Entry)> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (QueueId, Page, &Entry)> {
         self.pages
             .iter()
             .flat_map(|(&(queue, page), all)| all.iter().map(move |one| (queue, page, one)))
@@ -187,13 +185,13 @@ impl InFlight {
     }
 
     /// How many messages of a queue below `end` are in flight.
-    pub(in crate::state) fn count_below(&self, queue: QueueId, end: QueueOffset) -> usize {
+    pub(crate) fn count_below(&self, queue: QueueId, end: QueueOffset) -> usize {
         let offsets = self.pages_of(queue).flat_map(|(page, entries)| page.offsets(union(entries)));
         offsets.take_while(|offset| *offset < end).count()
     }
 
     /// Number of a queue's deliveries that have not expired at `now`.
-    pub(super) fn lasting(&self, queue: QueueId, now: Timestamp) -> u32 {
+    pub(super) fn active_count(&self, queue: QueueId, now: Timestamp) -> u32 {
         let entries = self.pages_of(queue).flat_map(|(_, entries)| entries);
         entries
             .filter(|entry| now < entry.record.delivery.due)
@@ -202,13 +200,13 @@ impl InFlight {
     }
 
     /// When the next message can be delivered again.
-    pub(in crate::state) fn next_due(&self) -> Option<Timestamp> {
+    pub(crate) fn next_due(&self) -> Option<Timestamp> {
         let due = self.due.first().map(|(due, ..)| *due);
         [due, self.blocks.next_ready()].into_iter().flatten().min()
     }
 
     /// [`InFlight::next_due`] of the queues below `queues`.
-    pub(in crate::state) fn next_due_below(&self, queues: u32) -> Option<Timestamp> {
+    pub(crate) fn next_due_below(&self, queues: u32) -> Option<Timestamp> {
         let due = self.due.iter().map(|(due, queue, ..)| (*due, *queue));
         let ready = self.blocks.ready(Timestamp(u64::MAX)).map(|(at, queue, _)| (at, queue));
         let below = |(at, queue): (Timestamp, QueueId)| (queue.0 < queues).then_some(at);
@@ -217,7 +215,7 @@ impl InFlight {
 
     /// The messages that can be redelivered at `until`: expired deliveries in deadline order, then
     /// the first message of each ready block.
-    pub(in crate::state) fn due(
+    pub(crate) fn due(
         &self,
         until: Timestamp,
     ) -> impl Iterator<Item = (QueueId, QueueOffset, &Record)> {
@@ -226,7 +224,7 @@ impl InFlight {
     }
 
     /// Auto-renewed deliveries that expire at or before `until`.
-    pub(in crate::state) fn ending(
+    pub(crate) fn expiring_renewals(
         &self,
         until: Timestamp,
     ) -> impl Iterator<Item = (QueueId, QueueOffset, &Record)> {
@@ -246,7 +244,7 @@ impl InFlight {
     /// The unacknowledged messages of one receive call that can be replayed: those whose
     /// predecessors in the block can be replayed too. After a delivery expires, another client may
     /// hold the first messages of a block while the rest still has this call's attempt id.
-    pub(in crate::state) fn of_attempt(
+    pub(crate) fn replayable(
         &self,
         attempt_id: u64,
         client: ClientSlot,

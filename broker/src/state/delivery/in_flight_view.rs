@@ -2,8 +2,7 @@
 
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use crate::kv::in_flight::Delivery;
-use crate::state::State;
+use crate::{kv::in_flight::Delivery, state::State};
 
 /// An in-flight message: its location, client and delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,6 +49,7 @@ impl State {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::state::script::{Script, group, handle, topic};
 
     #[test]

@@ -2,9 +2,10 @@
 
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use crate::kv::reset::Reset;
-use crate::state::State;
-use crate::state::view::QueueProgress;
+use crate::{
+    kv::reset::Reset,
+    state::{State, view::QueueProgress},
+};
 
 /// A consumer group's backlog in a queue. Exact except for filters: messages that would be filtered
 /// out count until they are evaluated.
@@ -65,7 +66,7 @@ impl State {
     /// Whether the group may consume; one that does not exist may.
     #[must_use]
     pub fn may_consume(&self, group: &ConsumerGroup) -> bool {
-        self.groups.id(group).is_none_or(|group| self.groups.standing(group).enabled)
+        self.groups.id(group).is_none_or(|group| self.groups.metadata(group).enabled)
     }
 
     /// The reset of the group in the queue that no pull has followed yet.
@@ -94,7 +95,7 @@ impl State {
         let Some(progress) = self.progress(group, topic, queue) else { return Ok(None) };
         let ids = self.groups.id(group).zip(self.topics.id(topic));
         let subscription = ids.and_then(|(group, topic)| self.subscriptions.get(group, topic));
-        let held = u64::from(subscription.map_or(0, |s| s.in_flight.lasting(queue, now)));
+        let held = u64::from(subscription.map_or(0, |s| s.in_flight.active_count(queue, now)));
         let ended = u64::from(progress.in_flight) + u64::from(progress.waiting) - held;
         let last = match progress.committed.0.checked_sub(1) {
             Some(last) => self.entry(topic, queue, QueueOffset(last))?,
@@ -113,7 +114,7 @@ impl State {
     #[must_use]
     pub fn is_at_limit(&self, group: &ConsumerGroup, topic: &Topic, queue: QueueId) -> bool {
         let ids = self.groups.id(group).zip(self.topics.id(topic));
-        ids.is_some_and(|(group, topic)| self.subscriptions.room(group, topic, queue) == 0)
+        ids.is_some_and(|(group, topic)| self.subscriptions.capacity(group, topic, queue) == 0)
     }
 
     /// The consumer groups that are at an in-flight limit in any queue.
@@ -179,8 +180,8 @@ mod tests {
     fn a_group_may_consume_unless_it_is_stopped() {
         let mut script = Script::with_messages(1);
         assert!(script.state.may_consume(&group()));
-        let stop = crate::command::SwitchGroup { group: group(), enabled: false };
-        script.does(crate::command::Command::SwitchGroup(stop));
+        let stop = crate::command::administration::SwitchGroup { group: group(), enabled: false };
+        script.execute(crate::state::table::Command::SwitchGroup(stop));
         assert!(!script.state.may_consume(&group()));
     }
 
@@ -192,7 +193,7 @@ mod tests {
             all.into_iter().map(|(_, consumption)| consumption).collect::<Vec<_>>()
         };
         assert_eq!(of(&script), []);
-        script.does(commit(0, 1));
+        script.execute(commit(0, 1));
         assert_eq!(of(&script), [Consumption::Waiting]);
         let granted = script.at(50).pops_range(1..2);
         let in_flight =

@@ -1,38 +1,45 @@
 //! Applies `Pop`: delivers messages to a client.
 
-use std::ops::Range;
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use commitlog::Bug;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
-use super::clients::ClientSlot;
-use super::in_flight::Record;
-use crate::command::{Effect, Granted, Outcome, Pick, Pop, Rejection};
-use crate::kv::in_flight::{Delivery, Order, Place};
-use crate::kv::{self, ConsumerGroupId, TopicId};
-use crate::state::{At, State};
+use super::{clients::ClientSlot, in_flight::Record};
+use crate::{
+    command::{
+        Pick, Pop,
+        outcome::{Effect, Granted, Outcome, Rejection},
+    },
+    kv::{
+        self,
+        ids::{ConsumerGroupId, TopicId},
+        in_flight::{Delivery, InFlightKey, Order},
+        progress,
+    },
+    state::{ApplyContext, State},
+};
 
 /// A granted message whose log position is not resolved yet.
-pub(in crate::state) struct Grant {
-    pub(in crate::state) offset: QueueOffset,
-    pub(in crate::state) attempt: u32,
+pub(super) struct Grant {
+    pub(crate) offset: QueueOffset,
+    pub(crate) attempt: u32,
     /// Number of earlier attempts.
-    pub(in crate::state) before: u32,
+    pub(super) before: u32,
 }
 
 /// The recipient and deadline of a pop's deliveries.
 #[derive(Clone, Copy)]
-pub(in crate::state) struct Receiver {
-    pub(in crate::state) group: ConsumerGroupId,
-    pub(in crate::state) topic: TopicId,
-    pub(in crate::state) client: ClientSlot,
-    pub(in crate::state) auto_renew: bool,
-    pub(in crate::state) due: Timestamp,
+pub(super) struct Receiver {
+    pub(crate) group: ConsumerGroupId,
+    pub(crate) topic: TopicId,
+    pub(crate) client: ClientSlot,
+    pub(crate) auto_renew: bool,
+    pub(crate) due: Timestamp,
 }
 
 impl State {
-    pub(in crate::state) fn pop(&mut self, at: At, c: &Pop) -> Result<Outcome, kv::Error> {
+    pub(crate) fn pop(&mut self, at: ApplyContext, c: &Pop) -> Result<Outcome, kv::Error> {
         let accepted = self.readable(c).and_then(|topic| Ok((topic, self.enabled(&c.group)?)));
         let (topic, group) = match accepted {
             Ok(ids) => ids,
@@ -43,7 +50,7 @@ impl State {
             return Ok(Outcome::Popped { granted: vec![] });
         }
         let due = at.stamp.plus(Duration::from_millis(c.invisible_ms));
-        let client = self.subscriptions.hold_client(&c.client);
+        let client = self.subscriptions.pin_client(&c.client);
         let receiver = Receiver { group, topic, client, auto_renew: c.auto_renew, due };
         let mut granted = Vec::new();
         for pick in &c.picks {
@@ -60,7 +67,7 @@ impl State {
                 at: due,
             });
         }
-        self.subscriptions.let_go_of_client(client);
+        self.subscriptions.unpin_client(client);
         Ok(Outcome::Popped { granted })
     }
 
@@ -74,10 +81,7 @@ impl State {
     }
 
     /// Checks that a topic is readable, and returns its id and queue count.
-    pub(in crate::state) fn readable_topic(
-        &self,
-        topic: &Topic,
-    ) -> Result<(TopicId, u32), Rejection> {
+    pub(super) fn readable_topic(&self, topic: &Topic) -> Result<(TopicId, u32), Rejection> {
         let (id, topic) = self.topics.find(topic).ok_or(Rejection::TopicNotFound)?;
         match topic.config().permission {
             v2::Permission::Read | v2::Permission::ReadWrite => {}
@@ -89,12 +93,9 @@ impl State {
     }
 
     /// Returns the consumer group's id, creating the group if needed. Rejects a disabled group.
-    pub(in crate::state) fn enabled(
-        &mut self,
-        group: &ConsumerGroup,
-    ) -> Result<ConsumerGroupId, Rejection> {
+    pub(super) fn enabled(&mut self, group: &ConsumerGroup) -> Result<ConsumerGroupId, Rejection> {
         let id = self.ensure_group(group)?;
-        match self.groups.standing(id).enabled {
+        match self.groups.metadata(id).enabled {
             true => Ok(id),
             false => Err(Rejection::GroupDisabled),
         }
@@ -104,7 +105,7 @@ impl State {
     /// message without attempts left is dead-lettered instead.
     fn deliver_again(
         &mut self,
-        at: At,
+        at: ApplyContext,
         to: Receiver,
         c: &Pop,
         pick: &Pick,
@@ -113,12 +114,12 @@ impl State {
         for again in &pick.again {
             let place = to.place(pick.queue, again.offset);
             let ended = self.subscriptions.find(&place).map(|record| record.delivery);
-            let early = Duration::from_millis(if Bug::B16.is_sown() { 500 } else { 0 });
+            let early = Duration::from_millis(if Bug::B16.is_injected() { 500 } else { 0 });
             let now = at.stamp.plus(early);
             let ended = ended.filter(|d| d.id == again.delivery && d.due <= now);
             let Some(ended) = ended else { continue };
             if self.groups.config(to.group).is_exhausted(ended.attempt)
-                && self.bury(at.stamp, &c.group, &place, ended.attempt)?
+                && self.move_to_dlq(at.stamp, &c.group, &place, ended.attempt)?
             {
                 continue;
             }
@@ -131,7 +132,7 @@ impl State {
 
     /// Delivers messages that are new to the consumer group, and advances its progress over the
     /// evaluated range.
-    fn deliver_fresh(&mut self, at: At, to: Receiver, pick: &Pick) -> Vec<Grant> {
+    fn deliver_fresh(&mut self, at: ApplyContext, to: Receiver, pick: &Pick) -> Vec<Grant> {
         let Some((offsets, _)) = self.advance(to, pick.queue, pick.from..pick.to, |range| {
             pick.fresh.iter().copied().filter(|o| range.contains(o)).map(|o| (o, ())).collect()
         }) else {
@@ -149,7 +150,7 @@ impl State {
     /// Advances the group's progress over the evaluated range, as far as in-flight capacity allows.
     /// Returns the messages that `fresh` selects from the newly covered offsets, and the new
     /// progress. `None` if the range has no new offsets.
-    pub(in crate::state) fn advance<T>(
+    pub(super) fn advance<T>(
         &mut self,
         to: Receiver,
         queue: QueueId,
@@ -163,26 +164,26 @@ impl State {
         if next < evaluated.start || end <= next {
             return None;
         }
-        let room = self.subscriptions.room(to.group, to.topic, queue);
+        let capacity = self.subscriptions.capacity(to.group, to.topic, queue);
         let mut fresh = fresh(&(next..end));
         fresh.retain(|(offset, _)| {
             self.recipient((to.topic, queue, *offset)).is_none_or(|only| only == to.group)
         });
         // The next pop resumes at the first message that exceeds the in-flight capacity.
-        let end = fresh.get(room).map_or(end, |(offset, _)| *offset);
-        fresh.truncate(room);
+        let end = fresh.get(capacity).map_or(end, |(offset, _)| *offset);
+        fresh.truncate(capacity);
         if next < end {
             self.subscriptions.set_next(to.group, to.topic, queue, end);
-            kv::progress::put(&mut self.change.batch, (to.group, to.topic, queue), end);
+            progress::put(&mut self.change.batch, (to.group, to.topic, queue), end);
         }
         Some((fresh, end))
     }
 
-    pub(in crate::state) fn deliver(
+    pub(super) fn deliver(
         &mut self,
-        at: At,
+        at: ApplyContext,
         to: Receiver,
-        place: &Place,
+        place: &InFlightKey,
         attempt: u32,
         order: Option<Order>,
     ) {
@@ -190,9 +191,9 @@ impl State {
     }
 
     /// Looks up the log positions of the granted messages.
-    pub(in crate::state) fn locate(
+    pub(super) fn locate(
         &self,
-        at: At,
+        at: ApplyContext,
         to: Receiver,
         queue: QueueId,
         grants: &[Grant],
@@ -217,20 +218,20 @@ impl State {
 }
 
 impl Receiver {
-    fn record(self, at: At, attempt: u32, order: Option<Order>) -> Record {
+    fn record(self, at: ApplyContext, attempt: u32, order: Option<Order>) -> Record {
         let Self { client, auto_renew, due, .. } = self;
         let delivery =
             Delivery { due, since: at.stamp, id: at.delivery, attempt, auto_renew, order };
         Record { delivery, client }
     }
 
-    pub(in crate::state) fn place(&self, queue: QueueId, offset: QueueOffset) -> Place {
-        Place { group: self.group, topic: self.topic, queue, offset }
+    pub(super) fn place(&self, queue: QueueId, offset: QueueOffset) -> InFlightKey {
+        InFlightKey { group: self.group, topic: self.topic, queue, offset }
     }
 }
 
 /// Validates a pick: the queue exists, and the new offsets ascend within the evaluated range.
-pub(in crate::state) fn check_pick(
+pub(super) fn check_pick(
     queues: u32,
     queue: QueueId,
     evaluated: Range<QueueOffset>,
@@ -247,10 +248,13 @@ pub(in crate::state) fn check_pick(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Again, Command, TopicConfig};
-    use crate::state::limits;
-    use crate::state::script::{
-        Script, ack, config, group, handle, message, pick, pop, put_topic, topic,
+    use crate::{
+        command::{Redelivery, TopicConfig},
+        state::{
+            limits,
+            script::{Script, ack, config, group, handle, message, pick, pop, put_topic, topic},
+            table::Command,
+        },
     };
 
     fn offsets(granted: &[Granted]) -> Vec<u64> {
@@ -258,7 +262,7 @@ mod tests {
     }
 
     fn again(of: &[&Granted]) -> Pick {
-        let again = of.iter().map(|g| Again { offset: g.offset, delivery: g.delivery });
+        let again = of.iter().map(|g| Redelivery { offset: g.offset, delivery: g.delivery });
         Pick { again: again.collect(), ..pick(0, 0..0, &[]) }
     }
 
@@ -366,16 +370,16 @@ mod tests {
         ];
         for (bad, rejection) in cases {
             let picks = vec![pick(0, 0..1, &[0]), bad];
-            let outcome = script.does(Command::Pop(pop("worker", picks)));
+            let outcome = script.execute(Command::Pop(pop("worker", picks)));
             assert_eq!(outcome, Outcome::Rejected(rejection));
             assert_eq!(script.state.groups().count(), 0);
         }
         let elsewhere = Pop { topic: "bills".parse().unwrap(), ..pop("worker", vec![]) };
-        let outcome = script.does(Command::Pop(elsewhere));
+        let outcome = script.execute(Command::Pop(elsewhere));
         assert_eq!(outcome, Outcome::Rejected(Rejection::TopicNotFound));
         let write_only = TopicConfig { permission: v2::Permission::Write, ..config(1, 2) };
-        script.does(put_topic("orders", write_only));
-        let outcome = script.does(Command::Pop(pop("worker", vec![])));
+        script.execute(put_topic("orders", write_only));
+        let outcome = script.execute(Command::Pop(pop("worker", vec![])));
         assert_eq!(outcome, Outcome::Rejected(Rejection::TopicNotReadable));
     }
 
@@ -392,13 +396,13 @@ mod tests {
         }
         assert_eq!(granted.len() as u64, full);
         assert_eq!(script.progress(), (full, 0, limits::IN_FLIGHT_PER_QUEUE));
-        assert!(!script.state.has_anything(&group(), &topic(), None, script.now()));
+        assert!(!script.state.has_available(&group(), &topic(), None, script.now()));
 
-        script.does(ack(&[handle(&granted[9])]));
-        let room =
+        script.execute(ack(&[handle(&granted[9])]));
+        let capacity =
             Effect::Visible { group: group(), topic: topic(), queue: QueueId(0), at: script.now() };
-        assert_eq!(script.effects, [room]);
-        assert!(script.state.has_anything(&group(), &topic(), None, script.now()));
+        assert_eq!(script.effects, [capacity]);
+        assert!(script.state.has_available(&group(), &topic(), None, script.now()));
         assert_eq!(offsets(&script.pops_range(full..full + 2)), [full]);
     }
 

@@ -3,24 +3,32 @@
 //! The leader assigns each message to a block, but the in-flight deliveries decide here whether a
 //! block is free. A block therefore has one holder at a time, whatever was proposed.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use commitlog::Bug;
 use proto::{QueueId, QueueOffset, Timestamp, lite::is_lite};
 
-use super::in_flight::Record;
-use super::pop::{Grant, Receiver};
-use crate::command::{Effect, FifoAgain, FifoFresh, FifoPick, Granted, Outcome, PopFifo};
-use crate::kv;
-use crate::kv::in_flight::{Delivery, Order, Place};
-use crate::state::{At, State};
+use super::{
+    in_flight::Record,
+    pop::{Grant, Receiver},
+};
+use crate::{
+    command::{
+        ordered::{FifoFresh, FifoPick, FifoRedelivery, PopFifo},
+        outcome::{Effect, Granted, Outcome},
+    },
+    kv::{
+        self, ids,
+        in_flight::{Delivery, InFlightKey, Order},
+    },
+    state::{ApplyContext, State},
+};
 
 /// The blocks that a command delivers, with the last message of each.
 type Taken = BTreeMap<(QueueId, u64), QueueOffset>;
 
 impl State {
-    pub(in crate::state) fn pop_fifo(&mut self, at: At, c: &PopFifo) -> Result<Outcome, kv::Error> {
+    pub(crate) fn pop_fifo(&mut self, at: ApplyContext, c: &PopFifo) -> Result<Outcome, kv::Error> {
         let accepted = self.readable_fifo(c).and_then(|topic| {
             let group = self.enabled(&c.group)?;
             Ok((topic, group))
@@ -33,7 +41,7 @@ impl State {
             return Ok(Outcome::Popped { granted: vec![] });
         }
         let due = at.stamp.plus(Duration::from_millis(c.invisible_ms));
-        let client = self.subscriptions.hold_client(&c.client);
+        let client = self.subscriptions.pin_client(&c.client);
         let to = Receiver { group, topic, client, auto_renew: c.auto_renew, due };
         let mut granted = self.replay(at, to, c)?;
         if granted.is_empty() {
@@ -48,7 +56,7 @@ impl State {
                 self.locate(at, to, pick.queue, &grants, &mut granted)?;
             }
         }
-        self.subscriptions.let_go_of_client(client);
+        self.subscriptions.unpin_client(client);
         let mut queues: Vec<_> = granted.iter().map(|granted| granted.queue).collect();
         queues.dedup();
         for queue in queues {
@@ -58,7 +66,10 @@ impl State {
         Ok(Outcome::Popped { granted })
     }
 
-    fn readable_fifo(&self, c: &PopFifo) -> Result<kv::TopicId, crate::command::Rejection> {
+    fn readable_fifo(
+        &self,
+        c: &PopFifo,
+    ) -> Result<ids::TopicId, crate::command::outcome::Rejection> {
         let (topic, queues) = self.readable_topic(&c.topic)?;
         for pick in &c.picks {
             let fresh = pick.fresh.iter().map(|fresh| fresh.offset);
@@ -70,12 +81,17 @@ impl State {
     }
 
     /// Replays the deliveries that an earlier attempt of the same call got, with a new deadline.
-    fn replay(&mut self, at: At, to: Receiver, c: &PopFifo) -> Result<Vec<Granted>, kv::Error> {
+    fn replay(
+        &mut self,
+        at: ApplyContext,
+        to: Receiver,
+        c: &PopFifo,
+    ) -> Result<Vec<Granted>, kv::Error> {
         let subscription = self.subscriptions.get(to.group, to.topic);
         let (Some(attempt), Some(subscription)) = (c.attempt_id, subscription) else {
             return Ok(vec![]);
         };
-        let places: Vec<_> = subscription.in_flight.of_attempt(attempt, to.client).collect();
+        let places: Vec<_> = subscription.in_flight.replayable(attempt, to.client).collect();
         let mut granted = Vec::with_capacity(places.len());
         for (queue, offset) in places {
             let place = to.place(queue, offset);
@@ -100,7 +116,7 @@ impl State {
 
     fn deliver_in_order(
         &mut self,
-        at: At,
+        at: ApplyContext,
         to: Receiver,
         c: &PopFifo,
         pick: &FifoPick,
@@ -115,7 +131,7 @@ impl State {
             let behind = taken.insert((pick.queue, again.block), again.offset).is_some();
             if !behind
                 && self.groups.config(to.group).is_exhausted(ended.counted_attempts())
-                && self.bury(at.stamp, &c.group, &place, ended.attempt)?
+                && self.move_to_dlq(at.stamp, &c.group, &place, ended.attempt)?
             {
                 continue;
             }
@@ -135,10 +151,10 @@ impl State {
     /// The expired delivery to repeat, if it is next in its block and the block is free.
     fn next_of_block(
         &self,
-        at: At,
+        at: ApplyContext,
         to: Receiver,
         queue: QueueId,
-        again: &FifoAgain,
+        again: &FifoRedelivery,
         taken: &Taken,
     ) -> Option<Delivery> {
         let record = self.subscriptions.find(&to.place(queue, again.offset))?;
@@ -172,7 +188,7 @@ impl State {
     /// group's progress over both.
     fn deliver_fresh_in_order(
         &mut self,
-        at: At,
+        at: ApplyContext,
         to: Receiver,
         c: &PopFifo,
         pick: &FifoPick,
@@ -193,7 +209,7 @@ impl State {
                 self.deliver(at, to, &place, 1, Some(order(block, c)));
                 grants.push(Grant { offset, attempt: 1, before: 0 });
             } else {
-                self.pass_over(at, to, &place, block);
+                self.mark_waiting(at, to, &place, block);
             }
         }
         grants
@@ -205,13 +221,13 @@ impl State {
         let held = subscription.and_then(|s| s.in_flight.blocks.get(queue, block));
         match (held, taken.get(&(queue, block))) {
             (None, _) => true,
-            _ if Bug::B17.is_sown() => true,
+            _ if Bug::B17.is_injected() => true,
             (Some(_), None) => false,
             (Some(held), Some(last)) => held.next(Some(*last)).is_none(),
         }
     }
 
-    fn pass_over(&mut self, at: At, to: Receiver, place: &Place, block: u64) {
+    fn mark_waiting(&mut self, at: ApplyContext, to: Receiver, place: &InFlightKey, block: u64) {
         let delivery = Delivery {
             due: Timestamp(0),
             since: at.stamp,
@@ -226,10 +242,10 @@ impl State {
 
     /// Called after a message left its block. Returns when waiting receivers should check again, if
     /// at all.
-    pub(in crate::state) fn block_moved(
+    pub(super) fn block_ready_at(
         &mut self,
         stamp: Timestamp,
-        place: &Place,
+        place: &InFlightKey,
         order: Option<Order>,
     ) -> Option<Timestamp> {
         let block = order?.block;
@@ -251,19 +267,27 @@ fn order(block: u64, c: &PopFifo) -> Order {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{AckOutcome, Backoff, Command, GroupConfig, PutGroup, Rejection};
-    use crate::state::script::{Script, group, handle, message, put_topic, topic};
+    use crate::{
+        command::{
+            Backoff, GroupConfig, PutGroup,
+            outcome::{AckOutcome, Rejection},
+        },
+        state::{
+            script::{Script, group, handle, message, put_topic, topic},
+            table::Command,
+        },
+    };
 
     /// A FIFO group, and one queue of messages.
     fn script(count: usize) -> Script {
         let mut script = Script::with_messages(count);
-        keeps_order(&mut script, true);
+        set_fifo(&mut script, true);
         script
     }
 
-    fn keeps_order(script: &mut Script, fifo: bool) {
+    fn set_fifo(script: &mut Script, fifo: bool) {
         let config = GroupConfig { fifo, max_attempts: 3, backoff: Backoff::default() };
-        script.does(Command::PutGroup(PutGroup { group: group(), config }));
+        script.execute(Command::PutGroup(PutGroup { group: group(), config }));
     }
 
     fn pop(client: &str, attempt_id: Option<u64>, pick: FifoPick) -> PopFifo {
@@ -299,7 +323,7 @@ mod tests {
     fn again(script: &Script, offsets: &[u64], block: u64) -> FifoPick {
         let all = script.state.block_of(&group(), &topic(), QueueId(0), block, usize::MAX);
         let again = all.iter().filter(|held| offsets.contains(&held.offset.0));
-        let again = again.map(|h| FifoAgain { offset: h.offset, delivery: h.delivery, block });
+        let again = again.map(|h| FifoRedelivery { offset: h.offset, delivery: h.delivery, block });
         FifoPick { again: again.collect(), ..fresh(0, &[]) }
     }
 
@@ -308,7 +332,7 @@ mod tests {
     }
 
     fn granted(script: &mut Script, pop: PopFifo) -> Vec<Granted> {
-        match script.does(Command::PopFifo(pop)) {
+        match script.execute(Command::PopFifo(pop)) {
             Outcome::Popped { granted } => granted,
             other => panic!("{other:?}"),
         }
@@ -416,15 +440,18 @@ mod tests {
         let mut script = Script::with_messages(4);
         assert_eq!(pops(&mut script, pop("a", None, fresh(0, &[1]))), []);
         let loose = script.pops_range(0..2);
-        keeps_order(&mut script, true);
+        set_fifo(&mut script, true);
         assert!(script.pops_range(2..4).is_empty());
         script.at(60_000);
         // Messages that were delivered unordered join their block.
-        let again =
-            loose.iter().map(|g| FifoAgain { offset: g.offset, delivery: g.delivery, block: 1 });
+        let again = loose.iter().map(|g| FifoRedelivery {
+            offset: g.offset,
+            delivery: g.delivery,
+            block: 1,
+        });
         let pick = FifoPick { again: again.rev().collect(), ..fresh(2, &[1]) };
         assert_eq!(pops(&mut script, pop("a", None, pick)), [(1, 2), (2, 1)], "never 0 after 1");
-        keeps_order(&mut script, false);
+        set_fifo(&mut script, false);
         assert_eq!(script.progress(), (3, 0, 3));
     }
 
@@ -441,10 +468,10 @@ mod tests {
         script.at(180_000);
         let rest = FifoPick { again: again(&script, &[0, 1], 1).again, ..fresh(2, &[1]) };
         assert_eq!(pops(&mut script, pop("a", None, rest)), [(1, 1), (2, 1)]);
-        let graves = "%DLQ%audit".parse().unwrap();
-        let dead = script.state.scan(&graves, QueueId(0), QueueOffset(0), 9).unwrap();
+        let dlq = "%DLQ%audit".parse().unwrap();
+        let dead = script.state.scan(&dlq, QueueId(0), QueueOffset(0), 9).unwrap();
         let alive = script.state.scan(&topic(), QueueId(0), QueueOffset(0), 1).unwrap();
-        let place = |e: &crate::state::QueueEntry| (e.position, e.len);
+        let place = |e: &crate::state::entries::QueueEntry| (e.position, e.len);
         assert_eq!(
             dead.iter().map(place).collect::<Vec<_>>(),
             alive.iter().map(place).collect::<Vec<_>>()
@@ -456,12 +483,12 @@ mod tests {
     fn nonsense_is_refused() {
         let mut script = script(3);
         let bad = FifoPick { to: QueueOffset(0), ..fresh(0, &[1]) };
-        let outcome = script.does(Command::PopFifo(pop("a", None, bad)));
+        let outcome = script.execute(Command::PopFifo(pop("a", None, bad)));
         assert_eq!(outcome, Outcome::Rejected(Rejection::BadPick));
-        script.does(put_topic("bills", crate::state::script::config(1, 1)));
+        script.execute(put_topic("bills", crate::state::script::config(1, 1)));
         script.appends(0, &[message("x")]);
         let elsewhere = FifoPick { queue: QueueId(7), ..fresh(0, &[]) };
-        let outcome = script.does(Command::PopFifo(pop("a", None, elsewhere)));
+        let outcome = script.execute(Command::PopFifo(pop("a", None, elsewhere)));
         assert_eq!(outcome, Outcome::Rejected(Rejection::QueueNotFound { queues: 1 }));
     }
 }

@@ -4,24 +4,33 @@ use std::collections::BTreeSet;
 
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic, lite::is_lite};
 
-use crate::command::{Outcome, Redrive, RedriveToGroup, Rejection};
-use crate::kv::consume_queue::Entry;
-use crate::kv::dead_letter::{Origin, Place};
-use crate::kv::{self, ConsumerGroupId};
-use crate::state::{At, State, TopicState};
+use crate::{
+    command::{
+        ordered::{Redrive, RedriveToGroup},
+        outcome::{Outcome, Rejection},
+    },
+    kv::{
+        self,
+        consume_queue::Entry,
+        dead_letter::{self, EntryKey, Origin},
+        ids::ConsumerGroupId,
+        redrive,
+    },
+    state::{ApplyContext, State, topics::TopicState},
+};
 
 impl State {
-    pub(in crate::state) fn redrive(
+    pub(crate) fn redrive(
         &mut self,
-        at: At,
+        at: ApplyContext,
         c: &Redrive,
         only: Option<ConsumerGroupId>,
     ) -> Result<Outcome, kv::Error> {
-        let Some((topic, graves)) = self.topics.find(&c.topic) else {
+        let Some((topic, dlq)) = self.topics.find(&c.topic) else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
-        let queues = graves.readable();
-        let Some(head) = graves.head(c.queue) else {
+        let queues = dlq.readable();
+        let Some(head) = dlq.head(c.queue) else {
             return Ok(Outcome::Rejected(Rejection::QueueNotFound { queues }));
         };
         let (min, max) = (head.min, head.max);
@@ -33,17 +42,17 @@ impl State {
         let end = QueueOffset(first.0.saturating_add(c.count.into()).min(max.0));
         let mut count = 0;
         for offset in (first.0..end.0).map(QueueOffset) {
-            count += u32::from(self.put_back(at, (topic, c.queue, offset), only)?);
+            count += u32::from(self.redrive_one(at, (topic, c.queue, offset), only)?);
         }
         let end = end.max(next);
         self.redriven.insert((topic, c.queue), end);
-        kv::redrive::put(&mut self.change.batch, topic, c.queue, end);
+        redrive::put(&mut self.change.batch, topic, c.queue, end);
         Ok(Outcome::Redriven { count, next: end })
     }
 
-    pub(in crate::state) fn redrive_to_group(
+    pub(crate) fn redrive_to_group(
         &mut self,
-        at: At,
+        at: ApplyContext,
         c: &RedriveToGroup,
     ) -> Result<Outcome, kv::Error> {
         match self.groups.id(&c.group) {
@@ -69,10 +78,10 @@ impl State {
 
     /// Re-enqueues one dead letter. Returns false if its topic or lite topic no longer exists. If
     /// its queue no longer accepts messages, another queue gets it.
-    fn put_back(
+    fn redrive_one(
         &mut self,
-        at: At,
-        place: Place,
+        at: ApplyContext,
+        place: EntryKey,
         only: Option<ConsumerGroupId>,
     ) -> Result<bool, kv::Error> {
         let Some(Origin { topic, queue, .. }) = self.origin(place)? else {
@@ -80,7 +89,7 @@ impl State {
         };
         let target = |topic: &TopicState| match is_lite(queue) {
             true => topic.head(queue).map(|_| queue),
-            false => Some(topic.instead_of(queue)),
+            false => Some(topic.target_queue(queue)),
         };
         let Some(queue) = self.topics.find_id(topic).and_then(target) else {
             return Ok(false);
@@ -88,8 +97,11 @@ impl State {
         let found = self.entries_at(place.0, place.1, &[place.2])?[0];
         let (position, len, tag_hash) = (found.position, found.len, found.tag_hash);
         self.retained.add(topic, position, 1, len.into());
-        let offset =
-            self.enqueue_late(topic, queue, Entry { position, len, tag_hash, visible: at.stamp });
+        let offset = self.enqueue_existing(
+            topic,
+            queue,
+            Entry { position, len, tag_hash, visible: at.stamp },
+        );
         self.copy_retry(place, (topic, queue, offset))?;
         if let Some(group) = only {
             self.make_exclusive((topic, queue, offset), group);
@@ -97,10 +109,10 @@ impl State {
         Ok(true)
     }
 
-    fn origin(&self, place: Place) -> Result<Option<Origin>, kv::Error> {
+    fn origin(&self, place: EntryKey) -> Result<Option<Origin>, kv::Error> {
         match self.change.origins.get(&place) {
             Some(origin) => Ok(Some(*origin)),
-            None => kv::dead_letter::get(&*self.kv, place),
+            None => dead_letter::get(&*self.kv, place),
         }
     }
 

@@ -1,14 +1,18 @@
 //! Applies `Release`: makes a departed client's auto-renewed messages visible again.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use crate::command::{Effect, Outcome, Rejection, Release};
-use crate::kv::in_flight::Place;
-use crate::state::{At, State};
+use crate::{
+    command::{
+        Release,
+        outcome::{Effect, Outcome, Rejection},
+    },
+    kv::in_flight::InFlightKey,
+    state::{ApplyContext, State},
+};
 
 impl State {
-    pub(in crate::state) fn release(&mut self, at: At, c: &Release) -> Outcome {
+    pub(crate) fn release(&mut self, at: ApplyContext, c: &Release) -> Outcome {
         let Some(group) = self.groups.id(&c.group) else {
             return Outcome::Rejected(Rejection::GroupNotFound);
         };
@@ -18,7 +22,7 @@ impl State {
         let mut places = Vec::new();
         for (topic, subscription) in self.subscriptions.of_group(group) {
             let held = subscription.in_flight.renewed_of(client, None);
-            places.extend(held.map(|(queue, offset)| Place { group, topic, queue, offset }));
+            places.extend(held.map(|(queue, offset)| InFlightKey { group, topic, queue, offset }));
         }
         let latest = at.stamp.plus(Duration::from_millis(c.after_ms));
         let mut visible = BTreeSet::new();
@@ -46,8 +50,13 @@ mod tests {
     use proto::{QueueId, Timestamp};
 
     use super::*;
-    use crate::command::{Command, Pop};
-    use crate::state::script::{Script, group, message, pick, pop, topic};
+    use crate::{
+        command::Pop,
+        state::{
+            script::{Script, group, message, pick, pop, topic},
+            table::Command,
+        },
+    };
 
     #[test]
     fn what_a_gone_client_was_renewed_becomes_visible_soon() {
@@ -99,7 +108,7 @@ mod tests {
             group: "nobody".parse().unwrap(),
             after_ms: 0,
         };
-        let outcome = script.does(Command::Release(release));
+        let outcome = script.execute(Command::Release(release));
         assert_eq!(outcome, Outcome::Rejected(Rejection::GroupNotFound));
         let next_due = script.state.next_due(&"billing".parse().unwrap(), &topic());
         assert_eq!(next_due, Some(Timestamp(60_000)));

@@ -4,14 +4,19 @@ use std::time::Duration;
 
 use proto::limits::AUTO_RENEW_TOTAL;
 
-use crate::command::{Outcome, Rejection, Renew};
-use crate::kv::in_flight::Place;
-use crate::state::{At, State};
+use crate::{
+    command::{
+        Renew,
+        outcome::{Outcome, Rejection},
+    },
+    kv::in_flight::InFlightKey,
+    state::{ApplyContext, State},
+};
 
 impl State {
     /// Also extends an expired delivery that has not been redelivered: its client is alive and
     /// still processing, and no other client holds the message.
-    pub(in crate::state) fn renew(&mut self, at: At, c: &Renew) -> Outcome {
+    pub(crate) fn renew(&mut self, at: ApplyContext, c: &Renew) -> Outcome {
         let Some(topic) = self.topics.id(&c.topic) else {
             return Outcome::Rejected(Rejection::TopicNotFound);
         };
@@ -23,15 +28,15 @@ impl State {
             return Outcome::Renewed { count: 0 };
         };
         let held: Vec<_> = held.in_flight.renewed_of(client, Some(c.queue)).collect();
-        let asked = at.stamp.plus(Duration::from_millis(c.invisible_ms));
+        let requested = at.stamp.plus(Duration::from_millis(c.invisible_ms));
         let mut count = 0;
         for (queue, offset) in held {
-            let place = Place { group, topic, queue, offset };
+            let place = InFlightKey { group, topic, queue, offset };
             let delivery = self.subscriptions.find(&place).expect("it is held").delivery;
-            if delivery.is_doubtful(c.trusted_since) {
+            if delivery.is_unconfirmed(c.trusted_since) {
                 continue;
             }
-            let due = asked.min(delivery.since.plus(AUTO_RENEW_TOTAL));
+            let due = requested.min(delivery.since.plus(AUTO_RENEW_TOTAL));
             if due <= delivery.due {
                 continue;
             }
@@ -48,8 +53,13 @@ mod tests {
     use proto::{ClientId, QueueId, Timestamp};
 
     use super::*;
-    use crate::command::{AckOutcome, Command, Pop};
-    use crate::state::script::{Script, group, handle, message, pick, pop, renew, topic};
+    use crate::{
+        command::{Pop, outcome::AckOutcome},
+        state::{
+            script::{Script, group, handle, message, pick, pop, renew, topic},
+            table::Command,
+        },
+    };
 
     const HOUR: u64 = 3_600_000;
 
@@ -66,8 +76,8 @@ mod tests {
         script
     }
 
-    fn holdings(script: &Script, until: u64) -> Vec<(u32, String, u64)> {
-        let found = script.state.holdings(Timestamp(until), 100, |_| Timestamp(0));
+    fn renewal_candidates(script: &Script, until: u64) -> Vec<(u32, String, u64)> {
+        let found = script.state.renewal_candidates(Timestamp(until), 100, |_| Timestamp(0));
         found.iter().map(|h| (h.queue.0, h.client.to_string(), h.due.0)).collect()
     }
 
@@ -75,7 +85,7 @@ mod tests {
     fn what_one_client_holds_in_one_queue_is_extended() {
         let mut script = held();
         assert_eq!(
-            script.at(50_000).does(renew("worker", 0, 60_000)),
+            script.at(50_000).execute(renew("worker", 0, 60_000)),
             Outcome::Renewed { count: 1 }
         );
         let script = &mut script.restarted();
@@ -84,9 +94,9 @@ mod tests {
         let due = script.state.due(&group(), &topic(), Some(QueueId(0)), script.now(), 9);
         assert_eq!(due.iter().map(|d| d.offset.0).collect::<Vec<_>>(), [1, 2]);
         // It is never shortened.
-        assert_eq!(script.does(renew("worker", 0, 1_000)), Outcome::Renewed { count: 0 });
-        assert_eq!(script.does(renew("worker", 1, 60_000)), Outcome::Renewed { count: 2 });
-        assert_eq!(script.does(renew("nobody", 1, 60_000)), Outcome::Renewed { count: 0 });
+        assert_eq!(script.execute(renew("worker", 0, 1_000)), Outcome::Renewed { count: 0 });
+        assert_eq!(script.execute(renew("worker", 1, 60_000)), Outcome::Renewed { count: 2 });
+        assert_eq!(script.execute(renew("nobody", 1, 60_000)), Outcome::Renewed { count: 0 });
     }
 
     #[test]
@@ -94,15 +104,15 @@ mod tests {
         let mut script = held();
         for half_hour in 1..7 {
             let now = half_hour * HOUR / 2 - 1;
-            script.at(now).does(renew("worker", 0, 40 * 60_000));
+            script.at(now).execute(renew("worker", 0, 40 * 60_000));
         }
         assert_eq!(script.state.next_due(&group(), &topic()), Some(Timestamp(60_000)));
         let first = script.state.due(&group(), &topic(), Some(QueueId(0)), Timestamp(u64::MAX), 9);
         let mine = first.iter().find(|d| d.offset.0 == 0).unwrap();
         assert_eq!(mine.due, Timestamp(3 * HOUR));
         // It needs no further renewal.
-        assert!(!holdings(&script, u64::MAX).contains(&(0, "worker".into(), 3 * HOUR)));
-        let late = script.at(3 * HOUR).does(renew("worker", 0, 60_000));
+        assert!(!renewal_candidates(&script, u64::MAX).contains(&(0, "worker".into(), 3 * HOUR)));
+        let late = script.at(3 * HOUR).execute(renew("worker", 0, 60_000));
         assert_eq!(late, Outcome::Renewed { count: 0 });
     }
 
@@ -113,7 +123,7 @@ mod tests {
         let handle = handle(&script.pops(auto)[0]);
         script.at(70_000);
         assert_eq!(script.due(), [0]);
-        assert_eq!(script.does(renew("worker", 0, 60_000)), Outcome::Renewed { count: 1 });
+        assert_eq!(script.execute(renew("worker", 0, 60_000)), Outcome::Renewed { count: 1 });
         assert!(script.due().is_empty());
         assert_eq!(script.acks(&[handle]), [AckOutcome::Acked]);
     }
@@ -121,20 +131,23 @@ mod tests {
     #[test]
     fn the_leader_is_told_whom_to_renew_for() {
         let mut script = held();
-        assert_eq!(holdings(&script, 59_999), []);
+        assert_eq!(renewal_candidates(&script, 59_999), []);
         let all = [
             (0, "worker".into(), 60_000),
             (0, "other".into(), 60_000),
             (1, "worker".into(), 60_000),
         ];
-        let mut found = holdings(&script, 60_000);
+        let mut found = renewal_candidates(&script, 60_000);
         found.sort();
         let mut expected = all.to_vec();
         expected.sort();
         assert_eq!(found, expected);
-        script.at(50_000).does(renew("worker", 1, 60_000));
-        assert_eq!(holdings(&script, 60_000).len(), 2);
-        assert_eq!(script.state.holdings(Timestamp(60_000), 1, |_| Timestamp(0)).len(), 1);
+        script.at(50_000).execute(renew("worker", 1, 60_000));
+        assert_eq!(renewal_candidates(&script, 60_000).len(), 2);
+        assert_eq!(
+            script.state.renewal_candidates(Timestamp(60_000), 1, |_| Timestamp(0)).len(),
+            1
+        );
     }
 
     #[test]
@@ -143,21 +156,21 @@ mod tests {
         let auto = |pick| Pop { auto_renew: true, ..pop("worker", vec![pick]) };
         script.pops(auto(pick(0, 0..1, &[0])));
         assert_eq!(
-            script.at(15_000).does(renew("worker", 0, 60_000)),
+            script.at(15_000).execute(renew("worker", 0, 60_000)),
             Outcome::Renewed { count: 1 }
         );
         script.at(20_000).pops(auto(pick(0, 1..2, &[1])));
         let doubtful =
             |client: &ClientId| Timestamp(if client.as_str() == "worker" { 20_001 } else { 0 });
         // The first delivery is confirmed, because a leader has already renewed it.
-        let held = script.state.holdings(Timestamp(80_000), 9, doubtful);
+        let held = script.state.renewal_candidates(Timestamp(80_000), 9, doubtful);
         assert_eq!(held.iter().map(|h| h.due.0).collect::<Vec<_>>(), [75_000]);
         assert_eq!(held[0].trusted_since, Timestamp(20_001));
-        let Command::Renew(asked) = renew("worker", 0, 60_000) else { unreachable!() };
-        let asked = Renew { trusted_since: Timestamp(20_001), ..asked };
+        let Command::Renew(requested) = renew("worker", 0, 60_000) else { unreachable!() };
+        let requested = Renew { trusted_since: Timestamp(20_001), ..requested };
         let script = &mut script.restarted();
         script.at(30_000);
-        assert_eq!(script.does(Command::Renew(asked)), Outcome::Renewed { count: 1 });
+        assert_eq!(script.execute(Command::Renew(requested)), Outcome::Renewed { count: 1 });
         script.at(80_000);
         assert_eq!(script.due(), [1]);
     }

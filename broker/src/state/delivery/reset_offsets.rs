@@ -2,13 +2,21 @@
 
 use proto::{QueueId, QueueOffset};
 
-use crate::command::{CommitOffset, Effect, Outcome, QueueReset, Rejection, ResetOffsets, ResetTo};
-use crate::kv::reset::Reset;
-use crate::kv::{self, ConsumerGroupId, TopicId};
-use crate::state::{At, State};
+use crate::{
+    command::{
+        offsets::{CommitOffset, ResetOffsets, ResetTo},
+        outcome::{Effect, Outcome, QueueReset, Rejection},
+    },
+    kv::{
+        ids::{ConsumerGroupId, TopicId},
+        progress,
+        reset::{self, Reset},
+    },
+    state::{ApplyContext, State},
+};
 
 impl State {
-    pub(in crate::state) fn reset_offsets(&mut self, at: At, c: &ResetOffsets) -> Outcome {
+    pub(crate) fn reset_offsets(&mut self, at: ApplyContext, c: &ResetOffsets) -> Outcome {
         let (topic, group, targets) = match self.targets(c) {
             Ok(found) => found,
             Err(rejection) => return Outcome::Rejected(rejection),
@@ -28,7 +36,7 @@ impl State {
     }
 
     /// Commits the offset, and resets the group to it if the group is further ahead.
-    pub(in crate::state) fn rewind_offset(&mut self, at: At, c: &CommitOffset) -> Outcome {
+    pub(crate) fn rewind_offset(&mut self, at: ApplyContext, c: &CommitOffset) -> Outcome {
         let committed = match self.commit_offset(at, c) {
             Outcome::OffsetCommitted { offset } => offset,
             rejected => return rejected,
@@ -69,10 +77,10 @@ impl State {
         Ok((id, group, targets))
     }
 
-    pub(in crate::state) fn reset_queue(
+    pub(crate) fn reset_queue(
         &mut self,
-        at: At,
-        place: kv::progress::Place,
+        at: ApplyContext,
+        place: progress::ProgressKey,
         to: QueueOffset,
         pending: bool,
     ) -> QueueReset {
@@ -81,8 +89,8 @@ impl State {
         let ended = self.end_deliveries(place, QueueOffset(u64::MAX));
         let reset = Reset { id: at.delivery, to, pending };
         self.subscriptions.reset_to(group, topic, queue, reset);
-        kv::progress::put(&mut self.change.batch, place, to);
-        kv::reset::put(&mut self.change.batch, place, &reset);
+        progress::put(&mut self.change.batch, place, to);
+        reset::put(&mut self.change.batch, place, &reset);
         QueueReset { queue, from, to, ended }
     }
 }
@@ -90,8 +98,13 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{AckOutcome, Command, FollowReset};
-    use crate::state::script::{Script, commit, group, handle, message, pick, pop, reset, topic};
+    use crate::{
+        command::{offsets::FollowReset, outcome::AckOutcome},
+        state::{
+            script::{Script, commit, group, handle, message, pick, pop, reset, topic},
+            table::Command,
+        },
+    };
 
     fn done(outcome: Outcome) -> Vec<(u32, u64, u64, u32)> {
         match outcome {
@@ -104,7 +117,7 @@ mod tests {
 
     fn follow(script: &mut Script, id: u64) -> Outcome {
         let (group, topic, queue) = (group(), topic(), QueueId(0));
-        script.does(Command::FollowReset(FollowReset { group, topic, queue, reset: id }))
+        script.execute(Command::FollowReset(FollowReset { group, topic, queue, reset: id }))
     }
 
     #[test]
@@ -112,7 +125,7 @@ mod tests {
         let mut script = Script::with_messages(6);
         let granted = script.pops_range(0..6);
         script.acks(&[handle(&granted[0]), handle(&granted[1])]);
-        let outcome = script.does(reset(&[(0, ResetTo::Offset(QueueOffset(1)))]));
+        let outcome = script.execute(reset(&[(0, ResetTo::Offset(QueueOffset(1)))]));
         assert_eq!(done(outcome), [(0, 2, 1, 4)]);
         assert_eq!(script.progress(), (1, 1, 0));
         assert!(matches!(script.effects[..], [Effect::Reset { .. }]));
@@ -129,7 +142,7 @@ mod tests {
     fn a_reset_ahead_skips_and_old_handles_are_stale() {
         let mut script = Script::with_messages(6);
         let granted = script.pops_range(0..3);
-        assert_eq!(done(script.does(reset(&[(0, ResetTo::End)]))), [(0, 0, 6, 3)]);
+        assert_eq!(done(script.execute(reset(&[(0, ResetTo::End)]))), [(0, 0, 6, 3)]);
         assert_eq!(script.progress(), (6, 6, 0));
         assert_eq!(script.acks(&[handle(&granted[0])]), [AckOutcome::InvalidHandle]);
         assert!(script.pops_range(0..6).is_empty());
@@ -147,28 +160,28 @@ mod tests {
         let digest = script.state.digest();
         let far = (1, ResetTo::Offset(QueueOffset(1)));
         let out_of_range = Rejection::OffsetOutOfRange { min: QueueOffset(0), max: QueueOffset(0) };
-        let outcome = script.does(reset(&[(0, ResetTo::Begin), far]));
+        let outcome = script.execute(reset(&[(0, ResetTo::Begin), far]));
         assert_eq!(outcome, Outcome::Rejected(out_of_range));
-        let outcome = script.does(reset(&[(0, ResetTo::Begin), (2, ResetTo::Begin)]));
+        let outcome = script.execute(reset(&[(0, ResetTo::Begin), (2, ResetTo::Begin)]));
         assert_eq!(outcome, Outcome::Rejected(Rejection::QueueNotFound { queues: 2 }));
         assert_eq!(script.state.digest(), digest);
 
         let mut nobody = Script::with_queues(1);
-        let outcome = nobody.does(reset(&[(0, ResetTo::Begin)]));
+        let outcome = nobody.execute(reset(&[(0, ResetTo::Begin)]));
         assert_eq!(outcome, Outcome::Rejected(Rejection::GroupNotFound));
     }
 
     #[test]
     fn commits_count_again_once_a_pull_has_followed() {
         let mut script = Script::with_messages(6);
-        script.does(commit(0, 5));
-        script.does(reset(&[(0, ResetTo::Begin)]));
+        script.execute(commit(0, 5));
+        script.execute(reset(&[(0, ResetTo::Begin)]));
         let pending = |script: &Script| script.state.pending_reset(&group(), &topic(), QueueId(0));
         let first = pending(&script).unwrap();
         let refused = Outcome::Rejected(Rejection::OffsetReset { to: QueueOffset(0) });
-        assert_eq!(script.does(commit(0, 6)), refused);
+        assert_eq!(script.execute(commit(0, 6)), refused);
 
-        script.does(reset(&[(0, ResetTo::Offset(QueueOffset(2)))]));
+        script.execute(reset(&[(0, ResetTo::Offset(QueueOffset(2)))]));
         assert_eq!(follow(&mut script, first.id), Outcome::Done);
         let second = pending(&script).expect("the first reset is not the one to follow");
         let digest = script.state.digest();
@@ -178,7 +191,7 @@ mod tests {
         assert_eq!(follow(&mut script, second.id), Outcome::Done);
         assert_ne!(script.state.digest(), digest);
         assert_eq!(pending(&script), None);
-        assert!(matches!(script.does(commit(0, 6)), Outcome::OffsetCommitted { .. }));
+        assert!(matches!(script.execute(commit(0, 6)), Outcome::OffsetCommitted { .. }));
         let script = script.restarted();
         assert_eq!(script.progress(), (6, 6, 0));
     }
@@ -190,7 +203,7 @@ mod tests {
             script.appends(queue, &[message("a"), message("b")]);
         }
         let granted = script.pops(pop("worker", vec![pick(0, 0..2, &[0, 1]), pick(1, 0..2, &[1])]));
-        assert_eq!(done(script.does(reset(&[(1, ResetTo::Begin)]))), [(1, 1, 0, 1)]);
+        assert_eq!(done(script.execute(reset(&[(1, ResetTo::Begin)]))), [(1, 1, 0, 1)]);
         assert_eq!(script.progress(), (2, 0, 2));
         assert_eq!(script.acks(&[handle(&granted[0])]), [AckOutcome::Acked]);
     }

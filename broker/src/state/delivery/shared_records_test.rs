@@ -4,16 +4,23 @@ use std::ops::Range;
 
 use proto::{QueueId, QueueOffset};
 
-use crate::command::{
-    AckOutcome, Command, FifoFresh, FifoPick, GroupConfig, Outcome, PopFifo, PutGroup, RaiseLevel,
-    level,
+use crate::{
+    command::{
+        GroupConfig, PutGroup,
+        level::{self, RaiseLevel},
+        ordered::{FifoFresh, FifoPick, PopFifo},
+        outcome::{AckOutcome, Outcome},
+    },
+    kv::in_flight,
+    state::{
+        limits,
+        script::{Script, group, handle, message, topic},
+        table::Command,
+    },
 };
-use crate::kv;
-use crate::state::limits;
-use crate::state::script::{Script, group, handle, message, topic};
 
 fn raise(script: &mut Script) {
-    script.does(Command::RaiseLevel(RaiseLevel { level: level::SHARED_RECORDS }));
+    script.execute(Command::RaiseLevel(RaiseLevel { level: level::SHARED_RECORDS }));
 }
 
 fn with_messages(count: u64) -> Script {
@@ -31,7 +38,7 @@ fn stored_records(script: &Script) -> usize {
         count += 1;
         Ok(())
     };
-    kv::in_flight::load_records(&*script.kv(), visit).unwrap();
+    in_flight::load_records(&*script.kv(), visit).unwrap();
     count
 }
 
@@ -44,7 +51,7 @@ fn pop_ordered(
     plan: fn(u64) -> (u64, bool),
 ) -> Vec<u64> {
     let config = GroupConfig { fifo: true, max_attempts: 1, ..GroupConfig::default() };
-    script.does(Command::PutGroup(PutGroup { group: name.parse().unwrap(), config }));
+    script.execute(Command::PutGroup(PutGroup { group: name.parse().unwrap(), config }));
     let picks = range.clone().step_by(1000).map(|from| {
         let to = range.end.min(from + 1000);
         let fresh = (from..to).map(|n| FifoFresh {
@@ -69,7 +76,7 @@ fn pop_ordered(
         attempt_id: None,
         picks: picks.collect(),
     };
-    let Outcome::Popped { granted } = script.does(Command::PopFifo(pop)) else {
+    let Outcome::Popped { granted } = script.execute(Command::PopFifo(pop)) else {
         panic!("rejected")
     };
     granted.iter().map(|granted| granted.offset.0).collect()
@@ -122,6 +129,6 @@ fn only_the_first_message_of_an_expired_ordered_batch_becomes_a_dead_letter() {
     let expired = |script: &Script| script.state.expired_deliveries(script.now(), 10);
     assert_eq!(expired(script.at(999)), []);
     let command = expired(script.at(1000)).remove(0);
-    script.does(Command::DeadLetterExpired(command));
+    script.execute(Command::DeadLetterExpired(command));
     assert_eq!((script.due(), expired(&script)), (vec![1], vec![]));
 }

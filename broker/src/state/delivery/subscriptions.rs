@@ -7,44 +7,53 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{ClientId, QueueId, QueueOffset, Timestamp, lite::is_lite};
 
-use super::clients::{ClientSlot, Clients};
-use super::in_flight::{Entry, InFlight, Record};
-use crate::command::level;
-use crate::kv::in_flight::{Delivery, Place};
-use crate::kv::offset_page::Page;
-use crate::kv::reset::Reset;
-use crate::kv::{self, ConsumerGroupId, Kv, TopicId};
-use crate::state::limits;
+use super::{
+    clients::{ClientSlot, Clients},
+    in_flight::{Entry, InFlight, Record},
+};
+use crate::{
+    command::level,
+    kv::{
+        self, Kv,
+        ids::{ConsumerGroupId, TopicId},
+        in_flight::{self, Delivery, InFlightKey},
+        offset_page::Page,
+        progress,
+        reset::{self, Reset},
+        subscription,
+    },
+    state::limits,
+};
 
 /// A consumer group's progress in one queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(in crate::state) struct Progress {
+pub(crate) struct Progress {
     /// The first offset that was neither delivered nor filtered out.
-    pub(in crate::state) next: QueueOffset,
+    pub(crate) next: QueueOffset,
     /// Unacknowledged messages below `next`.
-    pub(in crate::state) in_flight: u32,
+    pub(crate) in_flight: u32,
     /// Whether `next` was set by a delivery, commit or reset. Distinguishes offset 0 from no
     /// offset.
-    pub(in crate::state) known: bool,
+    pub(crate) known: bool,
     /// The unacknowledged messages that wait for their message group.
-    pub(in crate::state) waiting: u32,
+    pub(crate) waiting: u32,
 }
 
 /// The state of one consumer group on one topic.
 #[derive(Debug, Default)]
-pub(in crate::state) struct Subscription {
+pub(crate) struct Subscription {
     /// By queue; queues beyond the end have not been touched.
     progress: Vec<Progress>,
     /// Progress in lite topics.
     lite: BTreeMap<QueueId, Progress>,
     resets: BTreeMap<QueueId, Reset>,
-    pub(in crate::state) in_flight: InFlight,
+    pub(crate) in_flight: InFlight,
     /// See `Subscribe::since`. `None` if it began with a pop or a commit.
-    pub(in crate::state) since: Option<Timestamp>,
+    pub(crate) since: Option<Timestamp>,
 }
 
 impl Subscription {
-    pub(in crate::state) fn of(&self, queue: QueueId) -> Progress {
+    pub(crate) fn of(&self, queue: QueueId) -> Progress {
         let known = self.progress.get(queue.0 as usize).or_else(|| self.lite.get(&queue));
         known.copied().unwrap_or_default()
     }
@@ -61,19 +70,19 @@ impl Subscription {
     }
 
     /// Queues with progress, ascending.
-    pub(in crate::state) fn progress(&self) -> impl Iterator<Item = (QueueId, Progress)> {
+    pub(crate) fn progress(&self) -> impl Iterator<Item = (QueueId, Progress)> {
         let touched = self.progress.iter().copied().zip(0..).map(|(p, q)| (QueueId(q), p));
         let touched = touched.chain(self.lite.iter().map(|(queue, progress)| (*queue, *progress)));
         touched.filter(|(_, progress)| *progress != Progress::default())
     }
 
     /// Queues that were reset, ascending.
-    pub(in crate::state) fn resets(&self) -> impl Iterator<Item = (QueueId, Reset)> {
+    pub(crate) fn resets(&self) -> impl Iterator<Item = (QueueId, Reset)> {
         self.resets.iter().map(|(queue, reset)| (*queue, *reset))
     }
 
     /// Everything below this offset was delivered and acknowledged, or filtered out.
-    pub(in crate::state) fn committed(&self, queue: QueueId) -> QueueOffset {
+    pub(crate) fn committed(&self, queue: QueueId) -> QueueOffset {
         let progress = self.of(queue);
         if progress.in_flight == 0 {
             return progress.next;
@@ -102,7 +111,7 @@ impl Dirty {
 
 /// The subscriptions of all consumer groups on all topics.
 #[derive(Debug, Default)]
-pub(in crate::state) struct Subscriptions {
+pub(crate) struct Subscriptions {
     map: BTreeMap<(ConsumerGroupId, TopicId), Subscription>,
     /// Subscriptions removed since the state was opened.
     ended: u64,
@@ -112,25 +121,25 @@ pub(in crate::state) struct Subscriptions {
     /// In-flight entries of all consumer groups, and of each that has any.
     entries: usize,
     entries_of: BTreeMap<ConsumerGroupId, usize>,
-    /// See [`level::SHARED_RECORDS`].
+    /// See `SHARED_RECORDS`.
     shared: bool,
     /// Pages changed since the last [`Subscriptions::write`].
-    dirty: BTreeMap<(kv::progress::Place, Page), Dirty>,
+    dirty: BTreeMap<(progress::ProgressKey, Page), Dirty>,
 }
 
 impl Subscriptions {
-    pub(in crate::state) fn load(kv: &dyn Kv, level: u32) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv, level: u32) -> Result<Self, kv::Error> {
         let mut all = Self::default();
-        kv::subscription::load(kv, |group, topic, since| all.add(group, topic, since))?;
-        kv::progress::load(kv, |(group, topic, queue), next| {
+        subscription::load(kv, |group, topic, since| all.add(group, topic, since))?;
+        progress::load(kv, |(group, topic, queue), next| {
             all.set_next(group, topic, queue, next);
             Ok(())
         })?;
-        kv::reset::load(kv, |(group, topic, queue), reset| {
+        reset::load(kv, |(group, topic, queue), reset| {
             all.put_reset(group, topic, queue, reset);
             Ok(())
         })?;
-        kv::in_flight::load_records(kv, |place, mask, delivery, client| {
+        in_flight::load_records(kv, |place, mask, delivery, client| {
             let next = all.get(place.group, place.topic).map(|s| s.of(place.queue).next);
             if next.is_none_or(|next| next <= place.offset) {
                 return Err("the offset is not below the progress");
@@ -138,7 +147,7 @@ impl Subscriptions {
             let client = all.clients.take(&client);
             let entry = Entry { mask, record: Record { delivery, client } };
             all.insert(queue_of(&place), Page::locate(place.offset).0, entry);
-            all.clients.give_back(client);
+            all.clients.release(client);
             Ok(())
         })?;
         all.dirty.clear();
@@ -148,51 +157,42 @@ impl Subscriptions {
         Ok(all)
     }
 
-    pub(in crate::state) fn add(
-        &mut self,
-        group: ConsumerGroupId,
-        topic: TopicId,
-        since: Timestamp,
-    ) {
+    pub(crate) fn add(&mut self, group: ConsumerGroupId, topic: TopicId, since: Timestamp) {
         self.map.entry((group, topic)).or_default().since = Some(since);
     }
 
     /// Grows whenever a subscription begins or ends. It is not the same on all replicas.
-    pub(in crate::state) fn version(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         self.map.len() as u64 + 2 * self.ended
     }
 
-    pub(in crate::state) fn set_level(&mut self, level: u32) {
+    pub(crate) fn set_level(&mut self, level: u32) {
         self.shared = level >= level::SHARED_RECORDS;
     }
 
     /// Adds the net changes of the in-flight records to `batch`.
-    pub(in crate::state) fn write(&mut self, batch: &mut kv::Batch) {
+    pub(crate) fn write(&mut self, batch: &mut kv::Batch) {
         for (((group, topic, queue), page), dirty) in std::mem::take(&mut self.dirty) {
             // Otherwise its records were deleted by range.
             let Some(subscription) = self.get(group, topic) else { continue };
-            let place = |offset| Place { group, topic, queue, offset };
+            let place = |offset| InFlightKey { group, topic, queue, offset };
             for offset in page.offsets(dirty.deleted & !dirty.written) {
-                kv::in_flight::delete(batch, &place(offset));
+                in_flight::delete(batch, &place(offset));
             }
             for Entry { mask, record } in subscription.in_flight.page(queue, page) {
                 if mask & dirty.written != 0 {
                     let (last, client) = (place(page.last(*mask)), self.client(record.client));
-                    kv::in_flight::put_record(batch, &last, *mask, &record.delivery, client);
+                    in_flight::put_record(batch, &last, *mask, &record.delivery, client);
                 }
             }
         }
     }
 
-    pub(in crate::state) fn get(
-        &self,
-        group: ConsumerGroupId,
-        topic: TopicId,
-    ) -> Option<&Subscription> {
+    pub(crate) fn get(&self, group: ConsumerGroupId, topic: TopicId) -> Option<&Subscription> {
         self.map.get(&(group, topic))
     }
 
-    pub(in crate::state) fn next(
+    pub(crate) fn next(
         &self,
         group: ConsumerGroupId,
         topic: TopicId,
@@ -202,14 +202,12 @@ impl Subscriptions {
     }
 
     /// By consumer group and topic.
-    pub(in crate::state) fn iter(
-        &self,
-    ) -> impl Iterator<Item = ((ConsumerGroupId, TopicId), &Subscription)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = ((ConsumerGroupId, TopicId), &Subscription)> {
         self.map.iter().map(|(key, subscription)| (*key, subscription))
     }
 
     /// The subscriptions of one consumer group, by topic.
-    pub(in crate::state) fn of_group(
+    pub(crate) fn of_group(
         &self,
         group: ConsumerGroupId,
     ) -> impl Iterator<Item = (TopicId, &Subscription)> {
@@ -218,7 +216,7 @@ impl Subscriptions {
     }
 
     /// Subscriptions with a delivery that expires at or before `until`.
-    pub(in crate::state) fn due(
+    pub(crate) fn due(
         &self,
         until: Timestamp,
     ) -> impl Iterator<Item = ((ConsumerGroupId, TopicId), &Subscription)> {
@@ -229,13 +227,13 @@ impl Subscriptions {
     }
 
     /// The consumer groups that subscribe to a topic, ascending. Scans all subscriptions.
-    pub(in crate::state) fn groups_of(&self, topic: TopicId) -> Vec<ConsumerGroupId> {
+    pub(crate) fn groups_of(&self, topic: TopicId) -> Vec<ConsumerGroupId> {
         let found = self.map.keys().filter(|(_, of)| *of == topic);
         found.map(|(group, _)| *group).collect()
     }
 
     /// Removes all state of a consumer group for a topic.
-    pub(in crate::state) fn end(&mut self, group: ConsumerGroupId, topic: TopicId) {
+    pub(crate) fn end(&mut self, group: ConsumerGroupId, topic: TopicId) {
         let Some(gone) = self.map.remove(&(group, topic)) else { return };
         self.ended += 1;
         if let Some(due) = gone.in_flight.next_due() {
@@ -247,18 +245,18 @@ impl Subscriptions {
     }
 
     /// Removes a consumer group's progress in a lite topic of which it has nothing in flight.
-    pub(in crate::state) fn forget_lite(
+    pub(crate) fn remove_lite_progress(
         &mut self,
         batch: &mut kv::Batch,
-        place: kv::progress::Place,
+        place: progress::ProgressKey,
     ) {
         let (group, topic, queue) = place;
         let Some(subscription) = self.map.get_mut(&(group, topic)) else { return };
         if subscription.lite.remove(&queue).is_some() {
-            kv::progress::delete(batch, place);
+            progress::delete(batch, place);
         }
         if subscription.resets.remove(&queue).is_some() {
-            kv::reset::delete(batch, place);
+            reset::delete(batch, place);
         }
         // Remove an empty subscription, because a restart would not restore it. Write first:
         // `write` skips removed subscriptions.
@@ -270,25 +268,20 @@ impl Subscriptions {
     }
 
     /// The earliest delivery deadline.
-    pub(in crate::state) fn next_due(&self) -> Option<Timestamp> {
+    pub(crate) fn next_due(&self) -> Option<Timestamp> {
         self.next_due.first().map(|(due, ..)| *due)
     }
 
-    pub(in crate::state) fn client(&self, slot: ClientSlot) -> &ClientId {
+    pub(crate) fn client(&self, slot: ClientSlot) -> &ClientId {
         self.clients.id(slot)
     }
 
-    pub(in crate::state) fn find_client(&self, id: &ClientId) -> Option<ClientSlot> {
+    pub(crate) fn find_client(&self, id: &ClientId) -> Option<ClientSlot> {
         self.clients.find(id)
     }
 
     /// How many more deliveries the queue can have in flight.
-    pub(in crate::state) fn room(
-        &self,
-        group: ConsumerGroupId,
-        topic: TopicId,
-        queue: QueueId,
-    ) -> usize {
+    pub(crate) fn capacity(&self, group: ConsumerGroupId, topic: TopicId, queue: QueueId) -> usize {
         let progress = self.get(group, topic).map(|s| s.of(queue)).unwrap_or_default();
         let in_queue = |held: u32| limits::IN_FLIGHT_PER_QUEUE.saturating_sub(held) as usize;
         let pool = limits::IN_FLIGHT.saturating_sub(self.entries);
@@ -308,13 +301,13 @@ impl Subscriptions {
                 let queues = queues.filter(|(_, at)| at.in_flight > 0).map(|(queue, _)| queue);
                 // A lite topic holds one batch, so only the group's budget can limit it.
                 let any = subscription.in_flight.entries().next().map(|(queue, ..)| queue);
-                queues.chain(any).any(|queue| self.room(*group, topic, queue) == 0)
+                queues.chain(any).any(|queue| self.capacity(*group, topic, queue) == 0)
             })
         })
     }
 
     /// Moves a consumer group ahead in a queue.
-    pub(in crate::state) fn set_next(
+    pub(crate) fn set_next(
         &mut self,
         group: ConsumerGroupId,
         topic: TopicId,
@@ -328,7 +321,7 @@ impl Subscriptions {
     }
 
     /// The next offset of a consumer group, and whether it has ever been set.
-    pub(in crate::state) fn stands(
+    pub(crate) fn next_and_known(
         &self,
         group: ConsumerGroupId,
         topic: TopicId,
@@ -339,7 +332,7 @@ impl Subscriptions {
     }
 
     /// The latest reset of a queue.
-    pub(in crate::state) fn reset(
+    pub(super) fn reset(
         &self,
         group: ConsumerGroupId,
         topic: TopicId,
@@ -349,17 +342,12 @@ impl Subscriptions {
     }
 
     /// The id of the queue's latest reset. Deliveries with a lower id predate it.
-    pub(in crate::state) fn reset_id(
-        &self,
-        group: ConsumerGroupId,
-        topic: TopicId,
-        queue: QueueId,
-    ) -> u64 {
+    pub(super) fn reset_id(&self, group: ConsumerGroupId, topic: TopicId, queue: QueueId) -> u64 {
         self.reset(group, topic, queue).map_or(0, |reset| reset.id)
     }
 
     /// Stores or updates a reset.
-    pub(in crate::state) fn put_reset(
+    pub(super) fn put_reset(
         &mut self,
         group: ConsumerGroupId,
         topic: TopicId,
@@ -370,7 +358,7 @@ impl Subscriptions {
     }
 
     /// Moves a consumer group to any offset of a queue in which it has nothing in flight.
-    pub(in crate::state) fn reset_to(
+    pub(super) fn reset_to(
         &mut self,
         group: ConsumerGroupId,
         topic: TopicId,
@@ -383,30 +371,30 @@ impl Subscriptions {
         self.put_reset(group, topic, queue, reset);
     }
 
-    /// Pins the slot of a client that is about to receive messages, until `let_go_of_client` is
+    /// Pins the slot of a client that is about to receive messages, until `unpin_client` is
     /// called.
-    pub(in crate::state) fn hold_client(&mut self, client: &ClientId) -> ClientSlot {
+    pub(super) fn pin_client(&mut self, client: &ClientId) -> ClientSlot {
         self.clients.take(client)
     }
 
-    pub(in crate::state) fn let_go_of_client(&mut self, client: ClientSlot) {
-        self.clients.give_back(client);
+    pub(super) fn unpin_client(&mut self, client: ClientSlot) {
+        self.clients.release(client);
     }
 
     /// Puts a delivery in flight, replacing the message's previous one.
-    pub(in crate::state) fn put(&mut self, place: &Place, record: Record) {
+    pub(crate) fn put(&mut self, place: &InFlightKey, record: Record) {
         // The previous record may hold the last reference to the same client.
         self.clients.take_again(record.client);
         self.remove(place);
         let (page, mask) = Page::locate(place.offset);
         self.insert(queue_of(place), page, Entry { mask, record });
-        self.clients.give_back(record.client);
+        self.clients.release(record.client);
     }
 
     /// Puts messages in flight that are new to the consumer group, all with the same record.
     pub(super) fn put_fresh(
         &mut self,
-        queue: kv::progress::Place,
+        queue: progress::ProgressKey,
         offsets: &[QueueOffset],
         record: Record,
     ) {
@@ -418,13 +406,13 @@ impl Subscriptions {
     }
 
     /// Removes a delivery, if there is one.
-    pub(super) fn remove(&mut self, place: &Place) {
+    pub(super) fn remove(&mut self, place: &InFlightKey) {
         let (page, bit) = Page::locate(place.offset);
         self.remove_from_entry(queue_of(place), page, bit);
     }
 
     /// Removes the deliveries of a queue below an offset, and returns their number.
-    pub(super) fn remove_below(&mut self, place: kv::progress::Place, end: QueueOffset) -> u32 {
+    pub(super) fn remove_below(&mut self, place: progress::ProgressKey, end: QueueOffset) -> u32 {
         let ((group, topic, queue), mut count) = (place, 0);
         while let Some(first) = self.get(group, topic).and_then(|s| s.in_flight.first_of(queue))
             && first < end
@@ -435,7 +423,7 @@ impl Subscriptions {
         count
     }
 
-    fn insert(&mut self, place: kv::progress::Place, page: Page, entry: Entry) {
+    fn insert(&mut self, place: progress::ProgressKey, page: Page, entry: Entry) {
         let ((group, _, queue), shared) = (place, self.shared);
         let before = self.change(place, |subscription| {
             let progress = subscription.of_mut(queue);
@@ -455,12 +443,7 @@ impl Subscriptions {
     }
 
     /// Removes the messages in `mask` from one entry, and returns their number.
-    pub(super) fn remove_from_entry(
-        &mut self,
-        place: kv::progress::Place,
-        page: Page,
-        mask: u64,
-    ) -> u32 {
+    fn remove_from_entry(&mut self, place: progress::ProgressKey, page: Page, mask: u64) -> u32 {
         let (group, _, queue) = place;
         let removed = self.change(place, |subscription| {
             let old = subscription.in_flight.remove(queue, page, mask)?;
@@ -480,7 +463,7 @@ impl Subscriptions {
     }
 
     fn entry_removed(&mut self, group: ConsumerGroupId, record: &Record) {
-        self.clients.give_back(record.client);
+        self.clients.release(record.client);
         self.entries -= 1;
         let count = self.entries_of.get_mut(&group).expect("it was counted");
         *count -= 1;
@@ -491,20 +474,20 @@ impl Subscriptions {
 
     /// The record that another waiting message of a block can share: that of the block's last
     /// message, if it is waiting too.
-    pub(super) fn waiting_record(&self, place: &Place, block: u64) -> Option<Record> {
+    pub(super) fn waiting_record(&self, place: &InFlightKey, block: u64) -> Option<Record> {
         let in_flight = &self.get(place.group, place.topic).filter(|_| self.shared)?.in_flight;
         let last = in_flight.blocks.get(place.queue, block)?.last()?;
         in_flight.get(place.queue, last).copied().filter(|record| record.delivery.attempt == 0)
     }
 
-    pub(in crate::state) fn find(&self, place: &Place) -> Option<Record> {
+    pub(crate) fn find(&self, place: &InFlightKey) -> Option<Record> {
         self.get(place.group, place.topic)?.in_flight.get(place.queue, place.offset).copied()
     }
 
     /// Updates an in-flight delivery, and returns its new value.
-    pub(in crate::state) fn update(
+    pub(crate) fn update(
         &mut self,
-        place: &Place,
+        place: &InFlightKey,
         f: impl FnOnce(&mut Delivery),
     ) -> Delivery {
         let mut record = self.find(place).expect("the delivery is in flight");
@@ -516,7 +499,7 @@ impl Subscriptions {
     /// Runs `f`, and updates the index by next deadline.
     fn change<R>(
         &mut self,
-        (group, topic, _): kv::progress::Place,
+        (group, topic, _): progress::ProgressKey,
         f: impl FnOnce(&mut Subscription) -> R,
     ) -> R {
         let key = (group, topic);
@@ -532,6 +515,6 @@ impl Subscriptions {
     }
 }
 
-fn queue_of(place: &Place) -> kv::progress::Place {
+fn queue_of(place: &InFlightKey) -> progress::ProgressKey {
     (place.group, place.topic, place.queue)
 }

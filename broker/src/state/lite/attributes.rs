@@ -1,11 +1,18 @@
 //! Sets and reads the attributes of topics and consumer groups.
 
-use proto::lite::{GroupAttributes, TopicAttributes};
-use proto::{ConsumerGroup, Topic};
+use proto::{
+    ConsumerGroup, Topic,
+    lite::{GroupAttributes, TopicAttributes},
+};
 
-use crate::command::{Attributes, Effect, Outcome, Rejection};
-use crate::kv;
-use crate::state::State;
+use crate::{
+    command::{
+        lite::Attributes,
+        outcome::{Effect, Outcome, Rejection},
+    },
+    kv::lite,
+    state::State,
+};
 
 impl State {
     pub(super) fn put_attributes(
@@ -28,7 +35,7 @@ impl State {
                 group.0
             }
         };
-        kv::lite::put_attributes(&mut self.change.batch, id, version, &attributes);
+        lite::put_attributes(&mut self.change.batch, id, version, &attributes);
         self.lite.set_attributes(id, version, attributes);
         Ok(Outcome::Done)
     }

@@ -5,18 +5,20 @@
 
 mod attributes;
 mod queues;
-mod registry;
+pub(crate) mod registry;
 mod sync;
 #[cfg(test)]
 mod tests;
-mod view;
+pub(crate) mod view;
 
-pub(super) use registry::Registry;
-pub(crate) use view::{LiteTopicStats, Next};
-
-use super::{At, State};
-use crate::command::{LiteCommand, LiteRejection, Outcome, Rejection};
-use crate::kv;
+use super::{ApplyContext, State};
+use crate::{
+    command::{
+        lite::{LiteCommand, LiteRejection},
+        outcome::{Outcome, Rejection},
+    },
+    kv,
+};
 
 /// The block of every message of a lite topic.
 pub(crate) const BLOCK: u64 = 0;
@@ -30,7 +32,7 @@ impl From<LiteRejection> for Rejection {
 impl State {
     pub(super) fn apply_lite(
         &mut self,
-        at: At,
+        at: ApplyContext,
         command: LiteCommand,
     ) -> Result<Outcome, kv::Error> {
         let outcome = match command {

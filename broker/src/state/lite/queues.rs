@@ -1,16 +1,25 @@
 //! Creates lite topics on their first send, and deletes idle ones.
 
-use proto::lite::LiteTopic;
-use proto::{QueueId, QueueOffset, Timestamp, Topic, v2::MessageType};
+use proto::{QueueId, QueueOffset, Timestamp, Topic, lite::LiteTopic, v2::MessageType};
 
-use crate::command::{Append, LiteRejection, Outcome, Rejection};
-use crate::kv::{self, ConsumerGroupId, TopicId};
-use crate::state::{At, State, limits};
+use crate::{
+    command::{
+        Append,
+        lite::LiteRejection,
+        outcome::{Outcome, Rejection},
+    },
+    kv::{
+        self, consume_queue,
+        ids::{ConsumerGroupId, TopicId},
+        lite,
+    },
+    state::{ApplyContext, State, limits},
+};
 
 impl State {
     pub(super) fn append_lite(
         &mut self,
-        at: At,
+        at: ApplyContext,
         name: LiteTopic,
         mut append: Append,
     ) -> Result<Outcome, Rejection> {
@@ -43,11 +52,7 @@ impl State {
             return Err(LiteRejection::TooManyTopics { max: limits::LITE_TOPICS });
         }
         let queue = self.topics.add_lite(topic, name, now);
-        kv::lite::put_next_queue(
-            &mut self.change.batch,
-            topic,
-            self.topics.get(topic).lite().next(),
-        );
+        lite::put_next_queue(&mut self.change.batch, topic, self.topics.get(topic).lite().next());
         self.put_head(topic, queue);
         Ok(queue)
     }
@@ -84,13 +89,13 @@ impl State {
         for group in groups {
             let place = (*group, topic, queue);
             self.end_deliveries(place, QueueOffset(u64::MAX));
-            self.subscriptions.forget_lite(&mut self.change.batch, place);
+            self.subscriptions.remove_lite_progress(&mut self.change.batch, place);
         }
         self.expire_exclusive(topic, queue, head.max);
         self.change.grown.remove(&(topic, queue));
         self.change.moved.retain(|(of, at, _), _| (*of, *at) != (topic, queue));
-        kv::consume_queue::delete_all(&*self.kv, &mut self.change.batch, topic, queue)?;
-        kv::lite::delete_queue(&mut self.change.batch, topic, queue);
+        consume_queue::delete_all(&*self.kv, &mut self.change.batch, topic, queue)?;
+        lite::delete_queue(&mut self.change.batch, topic, queue);
         self.topics.remove_lite(topic, queue);
         Ok(())
     }

@@ -2,17 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::lite::{GroupAttributes, LiteTopic, TopicAttributes};
-use proto::{ClientId, Topic};
+use proto::{
+    ClientId, Topic,
+    lite::{GroupAttributes, LiteTopic, TopicAttributes},
+};
 
-use crate::command::Attributes;
-use crate::kv::{self, Batch, ConsumerGroupId, Kv, TopicId};
-use crate::state::digest::Fold;
+use crate::{
+    command::lite::Attributes,
+    kv::{
+        self, Batch, Kv, forget,
+        ids::{ConsumerGroupId, TopicId},
+        lite,
+    },
+    state::digest::DigestHasher,
+};
 
 /// A consumer group that has attributes. `by_client` and `by_name` hold the same pairs, and no
 /// empty set.
 #[derive(Debug, Default)]
-pub(in crate::state) struct Group {
+pub(super) struct Group {
     pub(super) version: u64,
     pub(super) attributes: GroupAttributes,
     pub(super) by_client: BTreeMap<ClientId, BTreeSet<LiteTopic>>,
@@ -32,9 +40,9 @@ impl Group {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::state) struct Registry {
+pub(crate) struct Registry {
     /// Topic attributes, with their versions.
-    pub(in crate::state) topics: BTreeMap<TopicId, (u64, TopicAttributes)>,
+    pub(crate) topics: BTreeMap<TopicId, (u64, TopicAttributes)>,
     groups: BTreeMap<ConsumerGroupId, Group>,
     /// The consumer groups by their parent topic.
     bound: BTreeSet<(Topic, ConsumerGroupId)>,
@@ -42,10 +50,10 @@ pub(in crate::state) struct Registry {
 }
 
 impl Registry {
-    pub(in crate::state) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
         let mut all = Self::default();
-        kv::lite::load_attributes(kv, |id, version, new| all.set_attributes(id, version, new))?;
-        kv::lite::load_subscriptions(kv, |group, client, name| {
+        lite::load_attributes(kv, |id, version, new| all.set_attributes(id, version, new))?;
+        lite::load_subscriptions(kv, |group, client, name| {
             all.groups.get(&group).ok_or("the consumer group has no attributes")?;
             all.insert(group, &client, &name);
             Ok(())
@@ -86,7 +94,7 @@ impl Registry {
     }
 
     /// The caller deletes the group's records.
-    pub(in crate::state) fn remove_group(&mut self, id: ConsumerGroupId) {
+    pub(crate) fn remove_group(&mut self, id: ConsumerGroupId) {
         let Some(group) = self.groups.remove(&id) else { return };
         self.subscriptions -= group.subscriptions;
         group.attributes.bind_topic.map(|topic| self.bound.remove(&(topic, id)));
@@ -98,7 +106,7 @@ impl Registry {
         (id, client, name): (ConsumerGroupId, &ClientId, &LiteTopic),
     ) {
         self.insert(id, client, name);
-        kv::lite::set_subscription(batch, (id, client, name), true);
+        lite::set_subscription(batch, (id, client, name), true);
     }
 
     fn insert(&mut self, id: ConsumerGroupId, client: &ClientId, name: &LiteTopic) {
@@ -136,7 +144,7 @@ impl Registry {
         }
         group.subscriptions -= 1;
         self.subscriptions -= 1;
-        kv::lite::set_subscription(batch, (id, client, name), false);
+        lite::set_subscription(batch, (id, client, name), false);
         true
     }
 
@@ -145,10 +153,10 @@ impl Registry {
         self.subscriptions -= std::mem::take(&mut group.subscriptions);
         group.by_client.clear();
         group.by_name.clear();
-        kv::forget::lite_subscriptions(batch, id);
+        forget::lite_subscriptions(batch, id);
     }
 
-    pub(in crate::state) fn fold_subscriptions(&self, mut fold: Fold) -> Fold {
+    pub(crate) fn fold_subscriptions(&self, mut fold: DigestHasher) -> DigestHasher {
         for (id, group) in &self.groups {
             for (client, names) in &group.by_client {
                 fold = fold.word(id.0.into()).bytes(client.as_str().as_bytes());

@@ -2,13 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use proto::lite::LiteTopic;
-use proto::{ClientId, QueueOffset, v2::MessageType};
+use proto::{ClientId, QueueOffset, lite::LiteTopic, v2::MessageType};
 
 use super::registry::Group;
-use crate::command::{Effect, LiteAction, LiteRejection, LiteStart, Outcome, Rejection, SyncLite};
-use crate::kv::{self, ConsumerGroupId, TopicId};
-use crate::state::{At, State, limits};
+use crate::{
+    command::{
+        lite::{LiteAction, LiteRejection, LiteStart, SyncLite},
+        outcome::{Effect, Outcome, Rejection},
+    },
+    kv::{
+        self,
+        ids::{ConsumerGroupId, TopicId},
+    },
+    state::{ApplyContext, State, limits},
+};
 
 /// The subscription changes of one command.
 #[derive(Default)]
@@ -51,7 +58,11 @@ impl Diff {
 }
 
 impl State {
-    pub(super) fn sync_lite(&mut self, at: At, c: &SyncLite) -> Result<Outcome, kv::Error> {
+    pub(super) fn sync_lite(
+        &mut self,
+        at: ApplyContext,
+        c: &SyncLite,
+    ) -> Result<Outcome, kv::Error> {
         let (group, topic, diff) = match self.check_sync(c) {
             Ok(checked) => checked,
             Err(rejection) => return Ok(Outcome::Rejected(rejection)),
@@ -128,7 +139,7 @@ impl State {
     /// Moves the consumer group in a lite topic, if that exists.
     fn seek(
         &mut self,
-        at: At,
+        at: ApplyContext,
         (group, topic): (ConsumerGroupId, Option<TopicId>),
         name: &LiteTopic,
         start: LiteStart,
@@ -141,7 +152,7 @@ impl State {
             LiteStart::Committed => return Ok(()),
             LiteStart::Offset(offset) => QueueOffset(offset),
             LiteStart::Back(count) => {
-                let (_, known) = self.subscriptions.stands(group, topic, queue);
+                let (_, known) = self.subscriptions.next_and_known(group, topic, queue);
                 let from = if known { self.committed(place) } else { head.max };
                 QueueOffset(from.0.saturating_sub(count))
             }

@@ -1,27 +1,38 @@
 //! Lite topics with retention, dead letters and deletions. The model test covers delivery.
 
-use proto::lite::{FIRST_QUEUE, GroupAttributes};
-use proto::{QueueId, QueueOffset, Timestamp, v2};
+use proto::{
+    QueueId, QueueOffset, Timestamp,
+    lite::{FIRST_QUEUE, GroupAttributes},
+    v2,
+};
 
 use super::view::Expiry;
-use crate::command::{
-    Append, Attributes, Command, DeadLetter, DeleteGroup, DeleteTopic, Expire, FifoFresh, FifoPick,
-    LiteAction, LiteCommand, Outcome, PopFifo, Redrive, SyncLite, TopicConfig, dead_letter_topic,
+use crate::{
+    command::{
+        Append, TopicConfig,
+        administration::{DeleteGroup, DeleteTopic, Expire},
+        lite::{Attributes, LiteAction, LiteCommand, SyncLite},
+        ordered::{DeadLetter, FifoFresh, FifoPick, PopFifo, Redrive, dead_letter_topic},
+        outcome::Outcome,
+    },
+    kv::{Family, Kv},
+    state::{
+        script::{Script, config, group, handle, message, put_topic, topic},
+        table::Command,
+    },
 };
-use crate::kv::{Family, Kv};
-use crate::state::script::{Script, config, group, handle, message, put_topic, topic};
 
 /// A LITE topic, and a consumer group whose client subscribes to lite topic `a`.
 fn bound() -> Script {
     let mut script = Script::new();
-    script.does(put_topic(
+    script.execute(put_topic(
         "orders",
         TopicConfig { accepts: vec![v2::MessageType::Lite], ..config(1, 1) },
     ));
     let attributes = GroupAttributes { bind_topic: Some(topic()), ..GroupAttributes::default() };
     let attributes = Attributes::Group(group(), attributes);
-    script.does(Command::Lite(LiteCommand::PutAttributes { version: 1, attributes }));
-    script.does(Command::Lite(LiteCommand::Sync(SyncLite {
+    script.execute(Command::Lite(LiteCommand::PutAttributes { version: 1, attributes }));
+    script.execute(Command::Lite(LiteCommand::Sync(SyncLite {
         group: group(),
         topic: topic(),
         client: "worker".parse().unwrap(),
@@ -33,13 +44,14 @@ fn bound() -> Script {
 
 fn send(script: &mut Script, name: &str) {
     let append = Append { topic: topic(), queue: QueueId(0), messages: vec![message("body")] };
-    script.does(Command::Lite(LiteCommand::Append { lite_topic: name.parse().unwrap(), append }));
+    script
+        .execute(Command::Lite(LiteCommand::Append { lite_topic: name.parse().unwrap(), append }));
 }
 
 fn dead_letter(script: &mut Script, offset: u64) {
     let (from, to) = (QueueOffset(offset), QueueOffset(offset + 1));
     let fresh = vec![FifoFresh { offset: from, block: 0, deliver: true }];
-    let popped = script.does(Command::PopFifo(PopFifo {
+    let popped = script.execute(Command::PopFifo(PopFifo {
         group: group(),
         topic: topic(),
         client: "worker".parse().unwrap(),
@@ -50,19 +62,19 @@ fn dead_letter(script: &mut Script, offset: u64) {
     }));
     let Outcome::Popped { granted } = popped else { panic!("{popped:?}") };
     let letter = DeadLetter { group: group(), topic: topic(), handle: handle(&granted[0]) };
-    assert_eq!(script.does(Command::DeadLetter(letter)), Outcome::DeadLettered);
+    assert_eq!(script.execute(Command::DeadLetter(letter)), Outcome::DeadLettered);
 }
 
 fn expire_idle(script: &mut Script, before: u64) {
     let (queues, idle_before) = (vec![FIRST_QUEUE], Timestamp(before));
-    script.does(Command::Lite(LiteCommand::Expire { topic: topic(), queues, idle_before }));
+    script.execute(Command::Lite(LiteCommand::Expire { topic: topic(), queues, idle_before }));
 }
 
 fn kinds(script: &Script) -> Vec<&'static str> {
     let mut kinds = Vec::new();
     for family in [Family::State, Family::Queue] {
         let scanned = script.kv().scan(family, &[], &[u8::MAX], &mut |key, _| {
-            kinds.push(crate::kv::kind(family, key));
+            kinds.push(crate::kv::prefix::kind(family, key));
             Ok(std::ops::ControlFlow::Continue(()))
         });
         scanned.unwrap();
@@ -87,11 +99,15 @@ fn retention_trims_an_active_lite_topic_and_deletes_an_idle_one() {
     let b = QueueId(FIRST_QUEUE.0 + 1);
     assert_eq!(
         scan(&script),
-        Expiry { whole: vec![b], partly: vec![(FIRST_QUEUE, Timestamp(20))], next: None }
+        Expiry { to_delete: vec![b], to_trim: vec![(FIRST_QUEUE, Timestamp(20))], next: None }
     );
-    script.does(Command::Expire(Expire { topic: topic(), queue: FIRST_QUEUE, to: QueueOffset(1) }));
+    script.execute(Command::Expire(Expire {
+        topic: topic(),
+        queue: FIRST_QUEUE,
+        to: QueueOffset(1),
+    }));
     let script = script.restarted();
-    assert_eq!(scan(&script), Expiry { whole: vec![b], partly: vec![], next: None });
+    assert_eq!(scan(&script), Expiry { to_delete: vec![b], to_trim: vec![], next: None });
     assert_eq!(script.state.oldest_of(&topic(), 1, 10).unwrap(), [(b, QueueOffset(1))]);
 }
 
@@ -104,11 +120,11 @@ fn a_dead_letter_is_redriven_to_its_lite_topic_while_that_exists() {
         let (topic, from) = (dead_letter_topic(&group()), QueueOffset(from));
         Command::Redrive(Redrive { topic, queue: QueueId(0), from, count: 1 })
     };
-    assert_eq!(script.does(redrive(0)), Outcome::Redriven { count: 1, next: QueueOffset(1) });
+    assert_eq!(script.execute(redrive(0)), Outcome::Redriven { count: 1, next: QueueOffset(1) });
     dead_letter(&mut script, 1);
     expire_idle(script.at(100), 100);
-    assert_eq!(script.does(redrive(1)), Outcome::Redriven { count: 0, next: QueueOffset(2) });
-    assert_eq!(script.state.kept().messages, 2, "the dead letters stay");
+    assert_eq!(script.execute(redrive(1)), Outcome::Redriven { count: 0, next: QueueOffset(2) });
+    assert_eq!(script.state.retention_stats().messages, 2, "the dead letters stay");
 }
 
 #[test]
@@ -119,8 +135,8 @@ fn nothing_stays_in_the_store_of_what_is_deleted() {
     expire_idle(script.at(100), 100);
     assert!(!kinds(&script).iter().any(|kind| ["lite-topic", Family::Queue.name()].contains(kind)));
     send(&mut script, "a");
-    script.does(Command::DeleteTopic(DeleteTopic { topic: topic() }));
-    script.does(Command::DeleteGroup(DeleteGroup { group: group() }));
+    script.execute(Command::DeleteTopic(DeleteTopic { topic: topic() }));
+    script.execute(Command::DeleteGroup(DeleteGroup { group: group() }));
     let left = kinds(&script);
     assert!(
         !left.iter().any(|kind| kind.starts_with("lite") || kind.ends_with("attributes")),

@@ -1,25 +1,29 @@
 //! Read-only queries on lite topics.
 
-use std::collections::BTreeSet;
-use std::ops::Bound::{Excluded, Unbounded};
+use std::{
+    collections::BTreeSet,
+    ops::Bound::{Excluded, Unbounded},
+};
 
-use proto::lite::{LiteTopic, is_lite};
-use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
+use proto::{
+    ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic,
+    lite::{LiteTopic, is_lite},
+};
 
-use super::BLOCK;
-use super::registry::Group;
-use crate::command::Effect;
-use crate::kv::ConsumerGroupId;
-use crate::kv::lite::LiteQueue;
-use crate::state::{QueueProgress, State};
+use super::{BLOCK, registry::Group};
+use crate::{
+    command::outcome::Effect,
+    kv::{ids::ConsumerGroupId, lite::LiteQueue},
+    state::{State, view::QueueProgress},
+};
 
 /// The next messages of a lite topic that are available to a subscriber.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Next {
+pub(crate) enum LiteAvailability {
     /// The lite topic is consumed, deleted, or not subscribed to.
     Nothing,
     /// Unacknowledged messages, whose deliveries expire at this time.
-    Again(Timestamp),
+    Redelivery(Timestamp),
     /// New messages from this offset on.
     Fresh(QueueOffset),
 }
@@ -38,9 +42,9 @@ pub(crate) struct LiteTopicStats {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Expiry {
     /// Lite topics to delete entirely.
-    pub(crate) whole: Vec<QueueId>,
+    pub(crate) to_delete: Vec<QueueId>,
     /// Lite topics to trim, each with the time before which its messages are deleted.
-    pub(crate) partly: Vec<(QueueId, Timestamp)>,
+    pub(crate) to_trim: Vec<(QueueId, Timestamp)>,
     /// Where the scan continues.
     pub(crate) next: Option<QueueId>,
 }
@@ -90,7 +94,7 @@ impl State {
     }
 
     /// The consumer groups with a client that subscribes to the lite topic in `queue`.
-    pub(in crate::state) fn lite_subscribed_groups(
+    pub(crate) fn lite_subscribed_groups(
         &self,
         topic: &Topic,
         queue: QueueId,
@@ -102,7 +106,7 @@ impl State {
         })
     }
 
-    pub(in crate::state) fn is_subscribed(
+    pub(crate) fn is_subscribed(
         &self,
         (group, topic, client): (&ConsumerGroup, &Topic, &ClientId),
         queue: QueueId,
@@ -117,21 +121,21 @@ impl State {
         &self,
         subscriber @ (group, topic, _): (&ConsumerGroup, &Topic, &ClientId),
         queue: QueueId,
-    ) -> Next {
+    ) -> LiteAvailability {
         if !self.is_subscribed(subscriber, queue) {
-            return Next::Nothing;
+            return LiteAvailability::Nothing;
         }
         let ids = self.groups.id(group).zip(self.topics.id(topic));
         let subscription = ids.and_then(|(group, topic)| self.subscriptions.get(group, topic));
         if let Some(block) = subscription.and_then(|it| it.in_flight.blocks.get(queue, BLOCK)) {
-            return Next::Again(block.ready_at());
+            return LiteAvailability::Redelivery(block.ready_at());
         }
         let progress = self.progress(group, topic, queue).filter(|at| at.next < at.max);
-        progress.map_or(Next::Nothing, |at| Next::Fresh(at.next))
+        progress.map_or(LiteAvailability::Nothing, |at| LiteAvailability::Fresh(at.next))
     }
 
     /// Adds an effect for each subscriber of the lite topics that the effects so far concern.
-    pub(in crate::state) fn notify_subscribers(&self, effects: &mut Vec<Effect>) {
+    pub(crate) fn notify_subscribers(&self, effects: &mut Vec<Effect>) {
         let mut more = Vec::new();
         for effect in effects.iter() {
             let (only, topic, queue) = match effect {
@@ -211,12 +215,12 @@ impl State {
             }
             let idle = lite.last < idle_before;
             if lite.messages() == 0 || idle && lite.messages() <= DELETED_MESSAGES {
-                expiry.whole.push(queue);
+                expiry.to_delete.push(queue);
                 messages += lite.messages().max(1);
             } else if idle {
-                expiry.partly.push((queue, idle_before));
+                expiry.to_trim.push((queue, idle_before));
             } else if lite.first < before {
-                expiry.partly.push((queue, since));
+                expiry.to_trim.push((queue, since));
             }
         }
         expiry

@@ -2,9 +2,7 @@
 //! the deletion of the topic do.
 
 mod put;
-mod remove;
+pub(crate) mod remove;
 mod subscribe;
 #[cfg(test)]
 mod tests;
-
-pub(crate) use remove::Undrained;

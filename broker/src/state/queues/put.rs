@@ -1,11 +1,19 @@
 //! Sets a topic's read count, write count and permission.
 
-use crate::command::{Effect, Outcome, PutQueues, Rejection};
-use crate::kv::{self, queue_config::QueueConfig};
-use crate::state::{State, limits};
+use crate::{
+    command::{
+        outcome::{Effect, Outcome, Rejection},
+        queues::PutQueues,
+    },
+    kv::{
+        queue_config::{self, QueueConfig},
+        topic, topic_standing,
+    },
+    state::{State, limits},
+};
 
 impl State {
-    pub(in crate::state) fn put_queues(&mut self, c: PutQueues) -> Result<Outcome, Rejection> {
+    pub(crate) fn put_queues(&mut self, c: PutQueues) -> Result<Outcome, Rejection> {
         let PutQueues { topic: name, config, counts } = c;
         let (version, known) = (config.version, self.topics.find(&name));
         match known {
@@ -44,11 +52,11 @@ impl State {
         if config.queues < topic.config().queues {
             (next.stale_write, next.closed) = (topic.accepting(now), now);
         }
-        kv::topic::put(&mut self.change.batch, id, &name, &config);
-        kv::queue_config::put(&mut self.change.batch, id, &next);
+        topic::put(&mut self.change.batch, id, &name, &config);
+        queue_config::put(&mut self.change.batch, id, &next);
         self.topics.replace(id, config);
         self.topics.set_queue_config(id, next);
-        kv::topic_standing::put(&mut self.change.batch, id, self.topics.get(id).standing());
+        topic_standing::put(&mut self.change.batch, id, self.topics.get(id).metadata());
         self.topics_version += 1;
         self.change.effects.push(Effect::TopicChanged { topic: name });
         Ok(Outcome::TopicPut { created, version })

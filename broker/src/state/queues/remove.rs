@@ -3,9 +3,15 @@
 
 use proto::{ConsumerGroup, QueueId, Topic, queues::is_internal};
 
-use crate::command::{DeleteTopic, Outcome, Rejection, RemoveDrainedTopic};
-use crate::kv::{ConsumerGroupId, TopicId};
-use crate::state::State;
+use crate::{
+    command::{
+        administration::DeleteTopic,
+        outcome::{Outcome, Rejection},
+        queues::RemoveDrainedTopic,
+    },
+    kv::ids::{ConsumerGroupId, TopicId},
+    state::State,
+};
 
 /// The pending data that removing a topic would lose.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -20,7 +26,7 @@ pub(crate) struct Undrained {
 }
 
 impl State {
-    pub(in crate::state) fn remove_drained_topic(
+    pub(crate) fn remove_drained_topic(
         &mut self,
         c: RemoveDrainedTopic,
     ) -> Result<Outcome, Rejection> {

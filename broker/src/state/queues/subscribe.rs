@@ -2,23 +2,25 @@
 
 use proto::{ConsumerGroup, Timestamp, Topic};
 
-use crate::command::{AddSubscriptions, Outcome, Rejection, Subscribe};
-use crate::kv;
-use crate::state::{State, TopicState};
+use crate::{
+    command::{
+        outcome::{Outcome, Rejection},
+        queues::{AddSubscriptions, Subscribe},
+    },
+    kv::subscription,
+    state::{State, topics::TopicState},
+};
 
 impl State {
     /// At the limit of consumer groups, it adds those that it can and is rejected.
-    pub(in crate::state) fn add_subscriptions(
-        &mut self,
-        c: &AddSubscriptions,
-    ) -> Result<Outcome, Rejection> {
+    pub(crate) fn add_subscriptions(&mut self, c: &AddSubscriptions) -> Result<Outcome, Rejection> {
         let mut outcome = Ok(Outcome::Done);
         for Subscribe { group, topic, since } in &c.0 {
             let Some(topic) = self.topics.id(topic) else { continue };
             match self.ensure_group(group) {
                 Ok(group) if self.subscriptions.get(group, topic).is_none() => {
                     self.subscriptions.add(group, topic, *since);
-                    kv::subscription::put(&mut self.change.batch, group, topic, *since);
+                    subscription::put(&mut self.change.batch, group, topic, *since);
                 }
                 Ok(_) => {}
                 Err(rejection) => outcome = Err(rejection),

@@ -2,12 +2,18 @@ use commitlog::position::LogId;
 use proto::{QueueId, QueueOffset, Timestamp, queues::STALE_ROUTE, v2::Permission};
 use raft::{Entry, Payload};
 
-use crate::command::{
-    AddSubscriptions, Added, Command, DeleteGroup, Outcome, PutQueues, QueueCounts, Rejection,
-    RemoveDrainedTopic, Subscribe,
+use crate::{
+    command::{
+        administration::DeleteGroup,
+        outcome::{Outcome, Rejection},
+        queues::{AddSubscriptions, PutQueues, QueueCounts, RemoveDrainedTopic, Subscribe},
+    },
+    state::{
+        limits,
+        script::{Script, commit, config, group, handle, message, pick, pop, topic},
+        table::{Added, Command},
+    },
 };
-use crate::state::limits;
-use crate::state::script::{Script, commit, config, group, handle, message, pick, pop, topic};
 
 fn put(read: u32, write: u32, version: u64) -> Added {
     let counts = QueueCounts { read, write, permission: Permission::ReadWrite };
@@ -44,10 +50,10 @@ fn restarted(script: Script) -> Script {
 fn consumed_messages_survive_closing_and_reopening() {
     let mut script = Script::with_queues(2);
     script.appends(1, &[message("a"), message("b")]);
-    script.does(commit(1, 2));
+    script.execute(commit(1, 2));
     for (version, (read, write)) in (2..).zip([(2, 0), (1, 1), (2, 2)]) {
         assert_eq!(
-            script.does_added(&put(read, write, version)),
+            script.execute_added(&put(read, write, version)),
             Outcome::TopicPut { created: false, version }
         );
         script = restarted(script);
@@ -59,8 +65,8 @@ fn consumed_messages_survive_closing_and_reopening() {
 fn a_closed_queue_takes_sends_while_a_route_may_be_stale() {
     let mut script = Script::with_queues(4);
     let window = proto::clock::millis(STALE_ROUTE);
-    script.at(1000).does_added(&put(4, 2, 2));
-    script.at(2000).does_added(&put(4, 0, 3));
+    script.at(1000).execute_added(&put(4, 2, 2));
+    script.at(2000).execute_added(&put(4, 0, 3));
     let mut script = restarted(script);
     script.at(2000 + window - 1).appends(3, &[message("stale")]);
     assert_eq!(held(&script, 3), (0, 1));
@@ -74,12 +80,12 @@ fn queues_beyond_the_read_count_keep_their_messages_and_redeliveries() {
     let mut script = Script::with_queues(2);
     script.appends(1, &[message("a"), message("b")]);
     script.pops(pop("worker", vec![pick(1, 0..1, &[0])]));
-    script.does_added(&put(1, 2, 2));
+    script.execute_added(&put(1, 2, 2));
     let later = Timestamp(60_000);
     assert_eq!(backlogged(&script), [0; 0]);
     assert_eq!(script.state.due_in_served(&group(), &topic(), later, 9), []);
     assert_eq!(script.state.next_due_in_served(&group(), &topic()), None);
-    script.does_added(&put(2, 2, 3));
+    script.execute_added(&put(2, 2, 3));
     assert_eq!(backlogged(&script), [1]);
     assert_eq!(script.state.due_in_served(&group(), &topic(), later, 9).len(), 1);
     assert_eq!(script.state.next_due_in_served(&group(), &topic()), Some(later));
@@ -89,22 +95,28 @@ fn queues_beyond_the_read_count_keep_their_messages_and_redeliveries() {
 fn versions_and_limits_hold() {
     let mut script = Script::new();
     let too_many = Outcome::Rejected(Rejection::TooManyQueues { max: limits::QUEUES });
-    assert_eq!(script.does_added(&put(limits::QUEUES + 1, 1, 5)), too_many);
-    assert_eq!(script.does_added(&put(4, 2, 5)), Outcome::TopicPut { created: true, version: 5 });
-    assert_eq!(script.does_added(&put(4, 2, 5)), Outcome::TopicPut { created: false, version: 5 });
+    assert_eq!(script.execute_added(&put(limits::QUEUES + 1, 1, 5)), too_many);
+    assert_eq!(
+        script.execute_added(&put(4, 2, 5)),
+        Outcome::TopicPut { created: true, version: 5 }
+    );
+    assert_eq!(
+        script.execute_added(&put(4, 2, 5)),
+        Outcome::TopicPut { created: false, version: 5 }
+    );
     let stale = Outcome::Rejected(Rejection::StaleVersion { current: 5 });
-    assert_eq!(script.does_added(&put(3, 2, 5)), stale);
-    assert_eq!(script.does_added(&put(u32::MAX, 2, 6)), too_many);
+    assert_eq!(script.execute_added(&put(3, 2, 5)), stale);
+    assert_eq!(script.execute_added(&put(u32::MAX, 2, 6)), too_many);
     assert_eq!(held(&restarted(script), 3), (0, 0));
 }
 
 #[test]
 fn a_group_without_offsets_here_keeps_the_topic_from_being_removed() {
     let mut script = Script::with_messages(2);
-    assert_eq!(script.does_added(&remove()), Outcome::Rejected(Rejection::TopicOpen));
-    script.does_added(&subscribe("nightly", 7));
-    script.does_added(&subscribe("nightly", 9));
-    script.does_added(&put(1, 0, 2));
+    assert_eq!(script.execute_added(&remove()), Outcome::Rejected(Rejection::TopicOpen));
+    script.execute_added(&subscribe("nightly", 7));
+    script.execute_added(&subscribe("nightly", 9));
+    script.execute_added(&put(1, 0, 2));
     let granted = script.pops_range(0..2);
     script.acks(&granted.iter().map(handle).collect::<Vec<_>>());
     let mut script = restarted(script);
@@ -113,10 +125,10 @@ fn a_group_without_offsets_here_keeps_the_topic_from_being_removed() {
     assert_eq!(script.state.subscribed_since(&nightly, &topic()), Some(Timestamp(7)));
     assert_eq!(script.state.all_progress(&nightly).map(|(_, at)| at.lag()).sum::<u64>(), 2);
     let refused = Rejection::TopicNotDrained { messages: 2, delayed: 0, half: 0 };
-    assert_eq!(script.does_added(&remove()), Outcome::Rejected(refused));
-    script.does(Command::DeleteGroup(DeleteGroup { group: nightly }));
+    assert_eq!(script.execute_added(&remove()), Outcome::Rejected(refused));
+    script.execute(Command::DeleteGroup(DeleteGroup { group: nightly }));
     let mut script = restarted(script);
-    assert_eq!(script.does_added(&remove()), Outcome::Done);
+    assert_eq!(script.execute_added(&remove()), Outcome::Done);
     assert!(restarted(script).state.topic(&topic()).is_none());
 }
 

@@ -9,12 +9,18 @@ use std::{
 use raft::LogOffset;
 use tracing::info;
 
-use super::PROPOSAL_WAIT;
+use super::PROPOSAL_TIMEOUT;
 use crate::{
     Error,
-    command::{CarriedMessage, Carry, Command, Outcome},
+    command::{
+        outcome::Outcome,
+        retention::{Relocate, RelocatedMessage},
+    },
     ops::{Broker, unexpected},
-    state::{Lying, Walk},
+    state::{
+        retained_view::{MessageLocation, ReferenceCursor},
+        table::Command,
+    },
 };
 
 /// A segment is relocated when less than `1 / SHARE` of it is retained.
@@ -22,7 +28,7 @@ const SHARE: u64 = 5;
 /// Maximum segments relocated per round, because expiry waits meanwhile.
 const SEGMENTS: usize = 8;
 /// Maximum records scanned per lock of the state, which blocks applying.
-const LOOKED_AT: usize = 2048;
+const MAX_SCANNED: usize = 2048;
 /// Maximum bytes of messages per command. A single message may exceed it.
 const COMMAND_BYTES: u64 = 1 << 20;
 /// Maximum references per command.
@@ -30,13 +36,13 @@ const COMMAND_REFERENCES: usize = 2048;
 /// Rate limit of relocation, which leaves capacity for sends.
 const BYTES_PER_SECOND: u64 = 32 << 20;
 
-const _: () = assert!(COMMAND_REFERENCES <= Carry::MAX_MESSAGES);
-const _: () = assert!(COMMAND_REFERENCES <= CarriedMessage::MAX_REFERENCES);
+const _: () = assert!(COMMAND_REFERENCES <= Relocate::MAX_MESSAGES);
+const _: () = assert!(COMMAND_REFERENCES <= RelocatedMessage::MAX_REFERENCES);
 
 /// Relocates the oldest segments while that is worthwhile. Returns whether more may be left.
-pub(super) async fn forward(broker: &Arc<Broker>, pressed: bool) -> Result<bool, Error> {
+pub(super) async fn relocate_oldest(broker: &Arc<Broker>, over_limit: bool) -> Result<bool, Error> {
     for _ in 0..SEGMENTS {
-        let Some((base, live)) = broker.view().worth_carrying(SHARE, pressed) else {
+        let Some((base, live)) = broker.view().relocation_candidate(SHARE, over_limit) else {
             return Ok(false);
         };
         let moved = segment(broker, base, live.references).await?;
@@ -50,11 +56,11 @@ pub(super) async fn forward(broker: &Arc<Broker>, pressed: bool) -> Result<bool,
 
 /// Relocates the `expected` references into a segment. Returns how many moved.
 async fn segment(broker: &Arc<Broker>, base: LogOffset, expected: u64) -> Result<u64, Error> {
-    let mut load = Load::default();
-    let (mut walk, mut found, mut moved) = (Walk::BEGIN, 0, 0);
+    let mut load = RelocationBatch::default();
+    let (mut walk, mut found, mut moved) = (ReferenceCursor::BEGIN, 0, 0);
     // All references to the segment are old, so the scan can stop once they are found.
-    while walk != Walk::Done && found < expected {
-        let (some, next) = broker.view().lying_in(base, walk, LOOKED_AT)?;
+    while walk != ReferenceCursor::Done && found < expected {
+        let (some, next) = broker.view().references_in(base, walk, MAX_SCANNED)?;
         found += some.len() as u64;
         for lying in some {
             if load.is_full_with(&lying) {
@@ -71,20 +77,20 @@ async fn segment(broker: &Arc<Broker>, base: LogOffset, expected: u64) -> Result
 
 /// The messages of one command.
 #[derive(Debug, Default)]
-struct Load {
+struct RelocationBatch {
     /// The references to each message, by its position and length.
-    messages: BTreeMap<(LogOffset, u32), Vec<Lying>>,
+    messages: BTreeMap<(LogOffset, u32), Vec<MessageLocation>>,
     references: usize,
     bytes: u64,
 }
 
-impl Load {
-    fn is_full_with(&self, next: &Lying) -> bool {
+impl RelocationBatch {
+    fn is_full_with(&self, next: &MessageLocation) -> bool {
         let bytes = self.bytes + u64::from(next.len);
         self.references > 0 && (self.references == COMMAND_REFERENCES || bytes > COMMAND_BYTES)
     }
 
-    fn add(&mut self, lying: Lying) {
+    fn add(&mut self, lying: MessageLocation) {
         let at = self.messages.entry((lying.position, lying.len)).or_default();
         if at.is_empty() {
             self.bytes += u64::from(lying.len);
@@ -102,11 +108,11 @@ impl Load {
         let messages = self.messages.into_iter().map(|((from, len), all)| {
             let references = all.into_iter().map(|lying| lying.reference).collect();
             let bytes = broker.view().stored_at(from, len)?;
-            Ok(CarriedMessage { from, references, bytes })
+            Ok(RelocatedMessage { from, references, bytes })
         });
         let messages = messages.collect::<Result<Vec<_>, Error>>()?;
-        let carry = Command::Carry(Carry { messages });
-        let moved = match broker.propose(&carry, started + PROPOSAL_WAIT).await? {
+        let carry = Command::Carry(Relocate { messages });
+        let moved = match broker.propose(&carry, started + PROPOSAL_TIMEOUT).await? {
             Outcome::Carried { references, .. } => references,
             other => unexpected(&other),
         };
@@ -119,20 +125,20 @@ impl Load {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::Reference;
+    use crate::command::retention::Reference;
 
-    fn lying(position: u64, len: u32) -> Lying {
-        Lying { position: LogOffset(position), len, reference: Reference::Half(position) }
+    fn lying(position: u64, len: u32) -> MessageLocation {
+        MessageLocation { position: LogOffset(position), len, reference: Reference::Half(position) }
     }
 
     #[test]
     fn a_load_has_a_bound_and_takes_one_of_any_size() {
-        let mut load = Load::default();
+        let mut load = RelocationBatch::default();
         let large = lying(0, 4 << 20);
         assert!(!load.is_full_with(&large));
         load.add(large);
         assert!(load.is_full_with(&lying(1, 1)));
-        let mut load = Load::default();
+        let mut load = RelocationBatch::default();
         let mut count = 0;
         while !load.is_full_with(&lying(count, 0)) {
             load.add(lying(count, 0));
@@ -143,7 +149,7 @@ mod tests {
 
     #[test]
     fn a_body_is_stored_once() {
-        let mut load = Load::default();
+        let mut load = RelocationBatch::default();
         load.add(lying(7, 100));
         load.add(lying(7, 100));
         load.add(lying(9, 100));

@@ -4,13 +4,10 @@ use std::time::Instant;
 
 use proto::{QueueOffset, Timestamp, Topic, lite::FIRST_QUEUE};
 
-use super::{MOST_MESSAGES, PROPOSAL_WAIT, evictions::Eviction, expire};
+use super::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, evictions::Eviction, expire};
 use crate::{
-    Error,
-    command::{Command, LiteCommand},
-    error::store,
-    metrics::EvictionCause,
-    ops::Broker,
+    Error, command::lite::LiteCommand, error::store, metrics::evictions::EvictionCause,
+    ops::Broker, state::table::Command,
 };
 
 /// `bounds` are those of the parent's retention, or of an eviction with a `cause`. Returns whether
@@ -33,20 +30,21 @@ pub(super) async fn expire_all(
     let (mut next, mut more) = ((count > 0).then_some(FIRST_QUEUE), false);
     while let Some(from) = next {
         let expiry = view.read(|state| state.lite_expiry(topic, from, idle_before, bounds));
-        if !expiry.whole.is_empty() {
+        if !expiry.to_delete.is_empty() {
             let ends: Vec<_> =
-                expiry.whole.iter().map(|queue| (*queue, QueueOffset(u64::MAX))).collect();
+                expiry.to_delete.iter().map(|queue| (*queue, QueueOffset(u64::MAX))).collect();
             let eviction = cause.map(|cause| (Eviction::of(broker, topic, &ends), cause));
             let command =
-                LiteCommand::Expire { topic: topic.clone(), queues: expiry.whole, idle_before };
-            broker.propose(&Command::Lite(command), Instant::now() + PROPOSAL_WAIT).await?;
+                LiteCommand::Expire { topic: topic.clone(), queues: expiry.to_delete, idle_before };
+            broker.propose(&Command::Lite(command), Instant::now() + PROPOSAL_TIMEOUT).await?;
             if let Some((eviction, cause)) = eviction {
                 eviction.report(broker, topic, cause);
             }
         }
         let mut ended = Vec::new();
-        for (queue, since) in expiry.partly {
-            let to = view.read(|state| state.older_than(topic, queue, since, MOST_MESSAGES));
+        for (queue, since) in expiry.to_trim {
+            let to =
+                view.read(|state| state.older_than(topic, queue, since, MAX_MESSAGES_PER_COMMAND));
             ended.extend(to.map_err(|error| store(&error))?.map(|to| (queue, to)));
         }
         more |= !ended.is_empty();

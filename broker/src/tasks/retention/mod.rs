@@ -23,36 +23,40 @@ use tracing::{debug, info, warn};
 
 use crate::{
     Error,
-    command::{CheckTransactions, Command, Expire, ExpireTransactions, Retention},
-    metrics::EvictionCause,
-    ops::{Broker, Head},
+    command::{
+        administration::{Expire, Retention},
+        retention::ExpireTransactions,
+        transactions::CheckTransactions,
+    },
+    metrics::evictions::EvictionCause,
+    ops::{Broker, view::retention::Head},
+    state::table::Command,
 };
-
 use evictions::Eviction;
 use rules::{RecentSpans, Rules, cut};
 
 /// Interval between rounds.
-const EVERY: Duration = Duration::from_secs(5);
+const INTERVAL: Duration = Duration::from_secs(5);
 /// Minimum interval between rounds, however often topics change.
 const AFTER_CHANGE: Duration = Duration::from_millis(500);
 /// Interval after a round that left work undone.
-const SOON: Duration = Duration::from_millis(50);
+const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum messages expired per command, which takes about a millisecond to apply.
-const MOST_MESSAGES: u64 = 16_384;
+const MAX_MESSAGES_PER_COMMAND: u64 = 16_384;
 /// Queues scanned per lock of the state, which blocks applying.
 const QUEUES_AT_A_TIME: u32 = 256;
 /// Proposals in flight.
-const AT_ONCE: usize = 32;
-const MOST_TRANSACTIONS: usize = 4096;
-const PROPOSAL_WAIT: Duration = Duration::from_secs(5);
+const MAX_CONCURRENT: usize = 32;
+const MAX_TRANSACTIONS_PER_COMMAND: usize = 4096;
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-const _: () = assert!(MOST_TRANSACTIONS <= CheckTransactions::MAX_ORPHANS);
+const _: () = assert!(MAX_TRANSACTIONS_PER_COMMAND <= CheckTransactions::MAX_ORPHANS);
 
 /// Runs until dropped.
 pub(super) async fn run(broker: Arc<Broker>) {
     let mut changed = broker.view().topics_changed();
     let mut task =
-        Task { broker, heads: HashMap::new(), spans: RecentSpans::default(), pressed: false };
+        Task { broker, heads: HashMap::new(), spans: RecentSpans::default(), over_limit: false };
     loop {
         changed.mark_unchanged();
         let more = match task.round().await {
@@ -63,12 +67,12 @@ pub(super) async fn run(broker: Arc<Broker>) {
                 false
             }
         };
-        tokio::time::sleep(if more { SOON } else { AFTER_CHANGE }).await;
+        tokio::time::sleep(if more { BUSY_INTERVAL } else { AFTER_CHANGE }).await;
         if !more {
             // A topic whose retention was shortened is checked promptly.
             tokio::select! {
                 biased;
-                _ = timeout(EVERY, changed.changed()) => {}
+                _ = timeout(INTERVAL, changed.changed()) => {}
                 () = task.broker.disk.shortage() => {}
             }
         }
@@ -81,13 +85,14 @@ struct Task {
     heads: HashMap<Topic, Vec<Head>>,
     spans: RecentSpans,
     /// Whether the log or the disk was over its limit in the last round.
-    pressed: bool,
+    over_limit: bool,
 }
 
 impl Task {
     /// Runs one round. Returns whether work may be left.
     async fn round(&mut self) -> Result<bool, Error> {
-        let (settings, kept) = (self.broker.tunables().retention, self.broker.view().kept());
+        let (settings, kept) =
+            (self.broker.tunables().retention, self.broker.view().retention_stats());
         let span =
             self.broker.group.log_span().map(|span| self.spans.as_reported(span, Instant::now()));
         let by_size = cut(&settings, &kept, span.clone(), 0);
@@ -95,13 +100,13 @@ impl Task {
         let cause = if cut > by_size { EvictionCause::Disk } else { EvictionCause::Size };
         // Relocation frees the disk without a loss. If it fails, eviction is still tried.
         if cause == EvictionCause::Disk
-            && carry::forward(&self.broker, true).await.is_ok()
-            && self.broker.view().kept().floor > kept.floor
+            && carry::relocate_oldest(&self.broker, true).await.is_ok()
+            && self.broker.view().retention_stats().floor > kept.floor
         {
             return Ok(true);
         }
         let before = cut.and_then(|base| self.broker.view().segment_started(base));
-        if before.is_some() && !self.pressed {
+        if before.is_some() && !self.over_limit {
             warn!(
                 ?cut,
                 "{} exceeded; deleting the oldest messages before they expire",
@@ -111,31 +116,31 @@ impl Task {
                 }
             );
         }
-        self.pressed = before.is_some();
+        self.over_limit = before.is_some();
         let rules = Rules { settings, now: self.broker.view().clock().retention_time() };
 
-        let topics = self.broker.view().topics_kept();
+        let topics = self.broker.view().topic_retentions();
         let mut more = false;
         let known: HashSet<&Topic> = topics.iter().map(|(topic, ..)| topic).collect();
         self.heads.retain(|topic, _| known.contains(topic));
         for (topic, retention, queues) in topics {
             let bounds = rules.bounds(&topic, retention.ms);
-            more |= self.end_old(&topic, queues, bounds, None).await?;
+            more |= self.expire_old(&topic, queues, bounds, None).await?;
             more |= lite::expire_all(&self.broker, &topic, rules.now, bounds, None).await?;
             if let Some(before) = before {
                 let (bounds, cause) = (Some((before, before)), Some(cause));
-                more |= self.end_old(&topic, queues, bounds, cause).await?;
+                more |= self.expire_old(&topic, queues, bounds, cause).await?;
                 more |= lite::expire_all(&self.broker, &topic, before, bounds, cause).await?;
             }
-            more |= self.end_excess(&topic, retention).await?;
+            more |= self.evict_excess(&topic, retention).await?;
         }
-        more |= self.end_parked(&rules).await?;
-        more |= carry::forward(&self.broker, self.pressed).await?;
+        more |= self.expire_parked(&rules).await?;
+        more |= carry::relocate_oldest(&self.broker, self.over_limit).await?;
         Ok(more)
     }
 
     /// `bounds` are as in [`Rules::bounds`]. With a `cause` the messages have not expired yet.
-    async fn end_old(
+    async fn expire_old(
         &mut self,
         topic: &Topic,
         queues: u32,
@@ -148,7 +153,7 @@ impl Task {
         for first in (0..queues).step_by(QUEUES_AT_A_TIME as usize) {
             let some = first..queues.min(first + QUEUES_AT_A_TIME);
             let view = self.broker.view();
-            let ended = view.overdue_in(topic, some, bounds, MOST_MESSAGES, heads)?;
+            let ended = view.expired_in(topic, some, bounds, MAX_MESSAGES_PER_COMMAND, heads)?;
             more |= !ended.is_empty();
             expire(&self.broker, topic, ended, cause).await?;
             tokio::task::yield_now().await;
@@ -157,33 +162,33 @@ impl Task {
     }
 
     /// Evicts the messages that exceed the topic's size limit.
-    async fn end_excess(&self, topic: &Topic, retention: Retention) -> Result<bool, Error> {
+    async fn evict_excess(&self, topic: &Topic, retention: Retention) -> Result<bool, Error> {
         if retention.bytes == 0 {
             return Ok(false);
         }
-        let kept = self.broker.view().kept_of(topic).bytes;
+        let kept = self.broker.view().retained_of(topic).bytes;
         let Some(excess) = rules::excess(kept, retention.bytes) else { return Ok(false) };
-        let most = usize::try_from(MOST_MESSAGES).expect("it is small");
+        let most = usize::try_from(MAX_MESSAGES_PER_COMMAND).expect("it is small");
         let ended = self.broker.view().oldest_of(topic, excess, most)?;
         let more = !ended.is_empty();
         expire(&self.broker, topic, ended, Some(EvictionCause::Size)).await?;
         Ok(more)
     }
 
-    async fn end_parked(&self, rules: &Rules) -> Result<bool, Error> {
+    async fn expire_parked(&self, rules: &Rules) -> Result<bool, Error> {
         let view = self.broker.view();
         let retention: HashMap<Topic, u64> = match view.unresolved().parked {
             0 => return Ok(false),
-            _ => view.topics_kept().into_iter().map(|(topic, r, _)| (topic, r.ms)).collect(),
+            _ => view.topic_retentions().into_iter().map(|(topic, r, _)| (topic, r.ms)).collect(),
         };
         let until = |topic: &Topic| rules.parked_until(topic, *retention.get(topic)?);
-        let transactions = view.parked_before(MOST_TRANSACTIONS, until);
+        let transactions = view.parked_before(MAX_TRANSACTIONS_PER_COMMAND, until);
         if transactions.is_empty() {
             return Ok(false);
         }
         info!(count = transactions.len(), "parked transactions expired");
         let command = Command::ExpireTransactions(ExpireTransactions { transactions });
-        self.broker.propose(&command, Instant::now() + PROPOSAL_WAIT).await?;
+        self.broker.propose(&command, Instant::now() + PROPOSAL_TIMEOUT).await?;
         Ok(true)
     }
 }
@@ -199,9 +204,9 @@ async fn expire(
     let proposals = stream::iter(ended.into_iter().map(|(queue, to)| async move {
         let eviction = cause.map(|_| Eviction::of(broker, topic, &[(queue, to)]));
         let expire = Command::Expire(Expire { topic: topic.clone(), queue, to });
-        broker.propose(&expire, Instant::now() + PROPOSAL_WAIT).await.map(|_| eviction)
+        broker.propose(&expire, Instant::now() + PROPOSAL_TIMEOUT).await.map(|_| eviction)
     }));
-    let (mut proposals, mut result) = (proposals.buffer_unordered(AT_ONCE), Ok(()));
+    let (mut proposals, mut result) = (proposals.buffer_unordered(MAX_CONCURRENT), Ok(()));
     while result.is_ok()
         && let Some(outcome) = proposals.next().await
     {

@@ -10,15 +10,15 @@ use proto::{Timestamp, Topic, clock::millis};
 use raft::LogOffset;
 
 use crate::{
-    command::{Retention, is_dead_letter_topic},
+    command::{administration::Retention, ordered::is_dead_letter_topic},
     ops::RetentionSettings,
-    state::Kept,
+    state::retained_view::RetentionStats,
 };
 
-/// Messages expire in steps of `1 / STEP` of their retention time, at most `LONGEST_STEP`, so that
+/// Messages expire in steps of `1 / STEP` of their retention time, at most `MAX_STEP`, so that
 /// a retention of days does not cost a command every few seconds.
 const STEP: u64 = 100;
-const LONGEST_STEP: Duration = Duration::from_secs(5 * 60);
+const MAX_STEP: Duration = Duration::from_secs(5 * 60);
 /// A topic over its size limit is trimmed to `1 / SLACK` below it.
 const SLACK: u64 = 100;
 /// How long it takes until freed segments show in the replicas' disk reports.
@@ -40,7 +40,7 @@ impl Rules {
         };
         match ms {
             0 => default.map(millis),
-            Retention::FOR_EVER => None,
+            Retention::FOREVER => None,
             ms => Some(ms),
         }
     }
@@ -50,7 +50,7 @@ impl Rules {
     pub(super) fn bounds(&self, topic: &Topic, ms: u64) -> Option<(Timestamp, Timestamp)> {
         self.time(topic, ms).map(|ms| {
             let since = self.now.0.saturating_sub(ms);
-            let step = (ms / STEP).min(millis(LONGEST_STEP));
+            let step = (ms / STEP).min(millis(MAX_STEP));
             (Timestamp(since), Timestamp(since.saturating_sub(step)))
         })
     }
@@ -89,7 +89,7 @@ impl RecentSpans {
 /// their limit.
 pub(super) fn cut(
     settings: &RetentionSettings,
-    kept: &Kept,
+    kept: &RetentionStats,
     span: Option<Range<LogOffset>>,
     disk: u64,
 ) -> Option<LogOffset> {
@@ -137,7 +137,7 @@ mod tests {
         assert_eq!(since("%DLQ%g", 0), Some((1000 - 168) * HOUR));
         assert_eq!(since("t", HOUR), Some(999 * HOUR));
         assert_eq!(since("%DLQ%g", HOUR), Some(999 * HOUR));
-        assert_eq!(since("t", Retention::FOR_EVER), None);
+        assert_eq!(since("t", Retention::FOREVER), None);
         let for_ever = RetentionSettings { time: None, ..settings() };
         assert_eq!(Rules { settings: for_ever, ..rules }.bounds(&topic("t"), 0), None);
     }
@@ -164,14 +164,14 @@ mod tests {
         assert_eq!(start(20, 600, 1500), 600);
     }
 
-    fn kept(floor: u64, end: u64) -> Kept {
+    fn kept(floor: u64, end: u64) -> RetentionStats {
         let (floor, end) = (LogOffset(floor), LogOffset(end));
-        Kept { floor, end, segment: 100, ..Kept::default() }
+        RetentionStats { floor, end, segment: 100, ..RetentionStats::default() }
     }
 
     #[test]
     fn a_log_is_cut_where_its_bytes_begin() {
-        let by_bytes = |bytes, kept: Kept| {
+        let by_bytes = |bytes, kept: RetentionStats| {
             cut(&RetentionSettings { bytes, ..settings() }, &kept, None, 0).map(|at| at.0)
         };
         assert_eq!(by_bytes(0, kept(200, 900)), None);

@@ -33,15 +33,15 @@ async fn put(client: &Client, topic: &str, queues: u32, permission: Permission) 
         accepts: vec![MessageType::Normal.into()],
     };
     let request = PutTopicRequest { config: Some(config), ..Default::default() };
-    let answer = client.admin().put_topic(request).await.unwrap().into_inner();
-    assert_eq!(answer.error, None);
+    let response = client.admin().put_topic(request).await.unwrap().into_inner();
+    assert_eq!(response.error, None);
 }
 
 /// The outcome of a refused change; `None` if it succeeded.
 async fn change(client: &Client, change: Change) -> Option<Fate> {
     let request = ChangeRequest { change: Some(change) };
-    let answer = client.admin().change(request).await.unwrap().into_inner();
-    answer.error.map(|error| error.fate())
+    let response = client.admin().change(request).await.unwrap().into_inner();
+    response.error.map(|error| error.fate())
 }
 
 fn in_queue(topic: &str, id: &str, queue: i32) -> Message {
@@ -167,9 +167,9 @@ async fn what_is_not_there_is_deleted_already() {
         let request = ChangeRequest { change: Some(change) };
         let mut admin = client.admin();
         async move {
-            let answer = admin.change(request).await.unwrap().into_inner();
-            assert_eq!(answer.error, None);
-            !answer.absent
+            let response = admin.change(request).await.unwrap().into_inner();
+            assert_eq!(response.error, None);
+            !response.absent
         }
     };
     for change in [Change::DeleteTopic("t".into()), Change::DeleteGroup("g".into())] {

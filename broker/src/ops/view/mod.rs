@@ -1,6 +1,6 @@
 //! Read access to this node's replicated state for operations, and notifications of its changes.
 
-mod retention;
+pub(crate) mod retention;
 mod timers;
 mod users;
 
@@ -20,32 +20,44 @@ use tokio::sync::{broadcast, watch};
 use super::alarm::Alarm;
 use crate::{
     Error,
-    command::{Effect, GroupConfig, Limited, Quota, Rejection, SettingOf, TopicConfig},
+    command::{
+        GroupConfig, TopicConfig,
+        administration::{Quota, QuotaTarget},
+        outcome::{Effect, Rejection},
+        setting::SettingKey,
+    },
     delivery::{
-        Place, Readers, Waiting,
-        plan::{Looking, Skipped},
+        long_poll::SubscriptionKey,
+        plan::{queues::QueueView, skipped::Skipped},
+        readers::PullWaiters,
         subscribers::Subscribers,
+        waiting::ReceiveWaiters,
     },
     error::store,
-    kv,
-    kv::reset::Reset,
+    kv::{self, reset::Reset},
     state::{
-        Backlog, Consumption, Holding, InFlightAt, QueueEntry, QueueProgress, SharedState, State,
-        TopicState, Transaction, Unresolved,
+        State,
+        delivery::{
+            in_flight_view::InFlightAt,
+            offsets::{Backlog, Consumption},
+        },
+        entries::QueueEntry,
+        machine::SharedState,
+        topics::TopicState,
+        transactions_view::{Transaction, Unresolved},
+        view::{QueueProgress, RenewalCandidate},
     },
 };
-
-pub use retention::Head;
 use users::UsersHook;
 
 /// Maximum consumer group changes by which an access point may lag.
-const GROUP_CHANGES_KEPT: usize = 256;
+const GROUP_CHANGES_CAPACITY: usize = 256;
 
 /// Notifies waiters of state changes. `apply` calls it on its own thread.
 #[derive(Debug)]
 pub struct Signals {
-    waiting: Arc<Waiting>,
-    readers: Arc<Readers>,
+    waiting: Arc<ReceiveWaiters>,
+    readers: Arc<PullWaiters>,
     subscribers: Subscribers,
     topics: watch::Sender<u64>,
     groups: broadcast::Sender<ConsumerGroup>,
@@ -58,9 +70,9 @@ pub struct Signals {
 
 impl Signals {
     /// Creates signals that wake the consumers in `waiting` and `readers`.
-    pub fn new(waiting: Arc<Waiting>, readers: Arc<Readers>) -> Arc<Self> {
+    pub fn new(waiting: Arc<ReceiveWaiters>, readers: Arc<PullWaiters>) -> Arc<Self> {
         let topics = watch::Sender::new(0);
-        let groups = broadcast::Sender::new(GROUP_CHANGES_KEPT);
+        let groups = broadcast::Sender::new(GROUP_CHANGES_CAPACITY);
         let live_settings = watch::Sender::new(0);
         let (checks, timers) = (Alarm::default(), Alarm::default());
         let (users, on_users) = (watch::Sender::new(0), OnceLock::new());
@@ -79,7 +91,7 @@ impl Signals {
     }
 
     /// Dispatches the effects of an apply.
-    pub fn tell(&self, effects: &[Effect]) {
+    pub fn notify(&self, effects: &[Effect]) {
         let mut users_changed = false;
         for effect in effects {
             match effect {
@@ -91,16 +103,18 @@ impl Signals {
                     if is_lite(*queue) => {}
                 Effect::Appended { topic, queue } => {
                     self.waiting.appended(topic);
-                    self.readers.call(topic, *queue);
+                    self.readers.wake(topic, *queue);
                 }
                 Effect::Visible { group, topic, at, .. } => {
-                    let place = Place { group: group.clone(), topic: topic.clone() };
-                    self.waiting.due_at(&place, *at);
+                    let subscription =
+                        SubscriptionKey { group: group.clone(), topic: topic.clone() };
+                    self.waiting.due_at(&subscription, *at);
                 }
                 Effect::Reset { group, topic, queue, at } => {
-                    let place = Place { group: group.clone(), topic: topic.clone() };
-                    self.waiting.due_at(&place, *at);
-                    self.readers.call(topic, *queue);
+                    let subscription =
+                        SubscriptionKey { group: group.clone(), topic: topic.clone() };
+                    self.waiting.due_at(&subscription, *at);
+                    self.readers.wake(topic, *queue);
                 }
                 Effect::Orphaned { at } => self.checks.due(*at),
                 Effect::Scheduled { due } => self.timers.due(*due),
@@ -189,12 +203,15 @@ impl View {
     }
 
     /// All quotas that set a limit.
-    pub fn quotas(&self) -> Vec<(Limited, Quota)> {
+    pub fn quotas(&self) -> Vec<(QuotaTarget, Quota)> {
         self.state.read().quotas().map(|(of, quota)| (of.clone(), *quota)).collect()
     }
 
     /// The quotas of those targets in `of` that have one.
-    pub fn quotas_of(&self, of: impl IntoIterator<Item = Limited>) -> Vec<(Limited, Quota)> {
+    pub fn quotas_of(
+        &self,
+        of: impl IntoIterator<Item = QuotaTarget>,
+    ) -> Vec<(QuotaTarget, Quota)> {
         let state = self.state.read();
         let found = of.into_iter().map(|of| (state.quota(&of), of));
         found.filter(|(quota, _)| *quota != Quota::default()).map(|(q, of)| (of, q)).collect()
@@ -211,7 +228,7 @@ impl View {
     }
 
     /// The version of a setting; 0 if it was never set.
-    pub fn setting_version(&self, of: &SettingOf) -> u64 {
+    pub fn setting_version(&self, of: &SettingKey) -> u64 {
         self.state.read().setting_version(of)
     }
 
@@ -274,9 +291,9 @@ impl View {
     }
 
     /// Whether a receive call would find a message.
-    pub fn has_anything(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
+    pub fn has_available(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
         let now = self.now();
-        self.state.read().has_anything(group, topic, None, now)
+        self.state.read().has_available(group, topic, None, now)
     }
 
     /// When the group's next delivery in the topic expires.
@@ -285,14 +302,14 @@ impl View {
     }
 
     /// Clients with confirmed auto-renewed deliveries that expire by `until`; see
-    /// [`State::holdings`].
-    pub fn holdings(
+    /// [`State::renewal_candidates`].
+    pub fn renewal_candidates(
         &self,
         until: Timestamp,
         most: usize,
         trusted_since: impl Fn(&ClientId) -> Timestamp,
-    ) -> Vec<Holding> {
-        self.state.read().holdings(until, most, trusted_since)
+    ) -> Vec<RenewalCandidate> {
+        self.state.read().renewal_candidates(until, most, trusted_since)
     }
 
     /// When a message entered its queue, in log time.
@@ -391,14 +408,14 @@ impl View {
         group: &ConsumerGroup,
         topic: &Topic,
         skipped: &mut Skipped,
-        look: impl FnOnce(&Looking<'_>) -> Result<T, Error>,
+        planner: impl FnOnce(&QueueView<'_>) -> Result<T, Error>,
     ) -> Result<Option<T>, Error> {
         let state = self.state.read();
         if state.topic(topic).is_none() {
             return Ok(None);
         }
         skipped.validate(state.topics_version());
-        look(&Looking { state: &state, group, topic, skipped }).map(Some)
+        planner(&QueueView { state: &state, group, topic, skipped }).map(Some)
     }
 
     /// Reads and decodes the message at a log position.
@@ -425,7 +442,7 @@ impl View {
     }
 
     /// The pulls waiting at the ends of queues.
-    pub(super) fn readers(&self) -> Arc<Readers> {
+    pub(super) fn readers(&self) -> Arc<PullWaiters> {
         Arc::clone(&self.signals.readers)
     }
 
@@ -445,7 +462,7 @@ impl View {
     }
 
     /// The range of offsets that a queue holds, and up to `most` entries starting at `from`.
-    pub fn stretch(
+    pub fn queue_page(
         &self,
         topic: &Topic,
         queue: QueueId,

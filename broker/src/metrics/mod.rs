@@ -1,11 +1,13 @@
 //! The broker's metrics, with one recording function per event. Events are exported under RaftMQ's
 //! own names and under RocketMQ's.
 
-mod evictions;
+pub(crate) mod evictions;
 mod label;
 pub mod rates;
-mod rocketmq;
-mod standing;
+pub(crate) mod rocketmq;
+pub(crate) mod standing;
+
+pub use crate::compat::metrics::*;
 
 use std::{
     fmt,
@@ -14,27 +16,23 @@ use std::{
     time::Duration,
 };
 
-use commitlog::Syncs;
+use commitlog::SyncStats;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text},
     metrics::{counter::Counter, family::Family, gauge::Gauge, histogram::Histogram},
     registry::Registry,
 };
 use proto::{ConsumerGroup, Timestamp, Topic, clock::millis, v2::MessageType};
-use raft::Upkeep;
+use raft::MaintenanceStats;
 
-pub(crate) use self::{evictions::EvictionCause, standing::TypeStats};
-use self::{evictions::Evictions, rocketmq::Events, standing::Storage};
 use crate::{
-    command::{RecallOutcome, Verdict},
-    state::{Kept, Unresolved},
+    command::{outcome::RecallOutcome, transactions::Verdict},
+    state::{retained_view::RetentionStats, transactions_view::Unresolved},
 };
-
-pub use self::{
-    rates::{Flow, Rates, Tally, Windows},
-    rocketmq::Base,
-    standing::{Lag, Program, Standing},
-};
+use evictions::Evictions;
+use rates::{Rates, Tally};
+use rocketmq::{Events, NodeLabels};
+use standing::{BrokerGroupStats, Storage, TypeStats};
 
 /// RPCs that are timed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -137,11 +135,11 @@ pub struct Sample {
     /// Number of pending delayed messages.
     pub timers: u64,
     /// Retention statistics of the log.
-    pub kept: Kept,
+    pub kept: RetentionStats,
     /// Start and end offset of the log on this node.
     pub log: Range<u64>,
     /// Number and duration of log fsyncs.
-    pub syncs: Syncs,
+    pub syncs: SyncStats,
     /// Age in ms of the oldest retained segment.
     pub oldest_ms: u64,
     /// Usage of this node's disk.
@@ -149,7 +147,7 @@ pub struct Sample {
     /// Client calls forwarded to other nodes.
     pub forwarded: u64,
     /// Snapshot, scrub and repair statistics.
-    pub upkeep: Upkeep,
+    pub upkeep: MaintenanceStats,
     /// Usage of the fullest disk among all replicas.
     pub fullest_disk_percent: u64,
     /// Replicas whose disk is above `log.disk_high`.
@@ -268,13 +266,13 @@ const SUMS: [(&str, &str, Sum); 12] = [
 
 impl Default for Metrics {
     fn default() -> Self {
-        Metrics::new(Base::default())
+        Metrics::new(NodeLabels::default())
     }
 }
 
 impl Metrics {
     /// Creates the metrics, all zero.
-    pub fn new(base: Base) -> Self {
+    pub fn new(base: NodeLabels) -> Self {
         let mut registry = base.prefixed("raftmq");
         let calls = Family::default();
         registry.register("calls", "RPCs completed, by RocketMQ status code", calls.clone());
@@ -349,10 +347,10 @@ impl Metrics {
     }
 
     /// Records an RPC that completed with this RocketMQ status code (0: returned to the gateway).
-    pub fn answered(&self, rpc: Rpc, code: i32, took: Duration) {
+    pub fn rpc_completed(&self, rpc: Rpc, code: i32, took: Duration) {
         self.calls.get_or_create(&Call { rpc: rpc.name(), code }).inc();
         self.seconds.get_or_create(&Labels { rpc: rpc.name() }).observe(took.as_secs_f64());
-        self.rocketmq.answered(rpc, code, took);
+        self.rocketmq.rpc_completed(rpc, code, took);
     }
 
     /// Records the stored messages of one call: their total size as received, and each body's size.
@@ -438,14 +436,14 @@ impl Metrics {
     }
 
     /// Renders the Prometheus text from `sample` and, on the leader, the group's statistics.
-    pub fn text(&self, sample: &Sample, standing: Option<&Standing>) -> String {
-        self.text_with(sample, standing, &TypeStats::default())
+    pub fn text(&self, sample: &Sample, group_stats: Option<&BrokerGroupStats>) -> String {
+        self.text_with(sample, group_stats, &TypeStats::default())
     }
 
     pub(crate) fn text_with(
         &self,
         sample: &Sample,
-        standing: Option<&Standing>,
+        group_stats: Option<&BrokerGroupStats>,
         by_type: &TypeStats,
     ) -> String {
         for role in ROLES {
@@ -465,7 +463,7 @@ impl Metrics {
         let storage =
             Storage { bytes: sample.log.end - sample.log.start, reserve_ms: sample.oldest_ms };
         text::encode_registry(&mut page, &registry)
-            .and_then(|()| self.rocketmq.write(&mut page, storage, standing, by_type))
+            .and_then(|()| self.rocketmq.write(&mut page, storage, group_stats, by_type))
             .and_then(|()| text::encode_eof(&mut page))
             .expect("a String takes any text");
         page
@@ -489,9 +487,9 @@ mod tests {
 
     #[test]
     fn the_page_names_what_was_counted() {
-        let base = Base { cluster: "c".into(), node_id: "broker-a".into() };
+        let base = NodeLabels { cluster: "c".into(), node_id: "broker-a".into() };
         let (metrics, topic) = (Metrics::new(base), "t".parse().unwrap());
-        metrics.answered(Rpc::Send, 20_000, Duration::from_millis(3));
+        metrics.rpc_completed(Rpc::Send, 20_000, Duration::from_millis(3));
         metrics.sent((&topic, MessageType::Fifo), 2048, [1000, 24].into_iter());
         metrics.delivered(
             (&"g".parse().unwrap(), &topic),

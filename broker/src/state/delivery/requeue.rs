@@ -1,4 +1,4 @@
-//! Applies `GiveBack`: makes the messages of a lost receive response visible again immediately.
+//! Applies `Requeue`: makes the messages of a lost receive response visible again immediately.
 //!
 //! A message that the client cannot have seen does not count as attempted. It returns to its state
 //! before the delivery, and in a FIFO group it waits for its turn.
@@ -7,12 +7,17 @@ use std::collections::BTreeSet;
 
 use proto::{QueueId, Timestamp};
 
-use crate::command::{Effect, GiveBack, Outcome, Rejection, Returned};
-use crate::kv::in_flight::{Delivery, Place};
-use crate::state::{At, State};
+use crate::{
+    command::{
+        outcome::{Effect, Outcome, Rejection},
+        requeue::{Requeue, RequeuedDelivery},
+    },
+    kv::in_flight::{Delivery, InFlightKey},
+    state::{ApplyContext, State},
+};
 
 impl State {
-    pub(in crate::state) fn give_back(&mut self, at: At, c: &GiveBack) -> Outcome {
+    pub(crate) fn requeue(&mut self, at: ApplyContext, c: &Requeue) -> Outcome {
         let Some(topic) = self.topics.id(&c.topic) else {
             return Outcome::Rejected(Rejection::TopicNotFound);
         };
@@ -22,8 +27,8 @@ impl State {
         let mut visible: BTreeSet<QueueId> = BTreeSet::new();
         let mut count = 0;
         for returned in &c.deliveries {
-            let Returned { handle, since, attempt } = *returned;
-            let place = Place { group, topic, queue: handle.queue, offset: handle.offset };
+            let RequeuedDelivery { handle, since, attempt } = *returned;
+            let place = InFlightKey { group, topic, queue: handle.queue, offset: handle.offset };
             let held = self.subscriptions.find(&place).filter(|record| {
                 (record.delivery.id, record.delivery.since) == (handle.delivery, since)
             });
@@ -60,19 +65,25 @@ mod tests {
     use proto::QueueOffset;
 
     use super::*;
-    use crate::command::{
-        AckOutcome, Again, Backoff, Command, FifoAgain, FifoFresh, FifoPick, Granted, GroupConfig,
-        Pick, Pop, PopFifo, PutGroup,
+    use crate::{
+        command::{
+            Backoff, GroupConfig, Pick, Pop, PutGroup, Redelivery,
+            ordered::{FifoFresh, FifoPick, FifoRedelivery, PopFifo},
+            outcome::{AckOutcome, Granted},
+        },
+        state::{
+            script::{Script, ack, group, handle, pick, pop, topic},
+            table::Command,
+        },
     };
-    use crate::state::script::{Script, ack, group, handle, pick, pop, topic};
 
-    fn returned(granted: &Granted, attempt: u32) -> Returned {
-        Returned { handle: handle(granted), since: granted.since, attempt }
+    fn returned(granted: &Granted, attempt: u32) -> RequeuedDelivery {
+        RequeuedDelivery { handle: handle(granted), since: granted.since, attempt }
     }
 
-    fn keeps_order(script: &mut Script, max_attempts: u32) {
+    fn set_fifo(script: &mut Script, max_attempts: u32) {
         let config = GroupConfig { fifo: true, max_attempts, backoff: Backoff::default() };
-        script.does(Command::PutGroup(PutGroup { group: group(), config }));
+        script.execute(Command::PutGroup(PutGroup { group: group(), config }));
     }
 
     /// A pick of `count` new messages of one block, starting at `from`.
@@ -90,7 +101,7 @@ mod tests {
     /// Like `fresh`, preceded by all unacknowledged messages of the block.
     fn whole(script: &Script, from: u64, count: u64) -> FifoPick {
         let held = script.state.block_of(&group(), &topic(), QueueId(0), 1, usize::MAX);
-        let again = |held: &crate::state::DueDelivery| FifoAgain {
+        let again = |held: &crate::state::view::DueDelivery| FifoRedelivery {
             offset: held.offset,
             delivery: held.delivery,
             block: 1,
@@ -113,21 +124,21 @@ mod tests {
             attempt_id,
             picks: vec![pick],
         };
-        match script.does(Command::PopFifo(pop)) {
+        match script.execute(Command::PopFifo(pop)) {
             Outcome::Popped { granted } => granted,
             other => panic!("{other:?}"),
         }
     }
 
-    fn gives_back(script: &mut Script, deliveries: Vec<Returned>) -> Outcome {
-        script.does(Command::GiveBack(GiveBack { group: group(), topic: topic(), deliveries }))
+    fn requeues(script: &mut Script, deliveries: Vec<RequeuedDelivery>) -> Outcome {
+        script.execute(Command::GiveBack(Requeue { group: group(), topic: topic(), deliveries }))
     }
 
     const ONE: Outcome = Outcome::GivenBack { count: 1 };
     const NONE: Outcome = Outcome::GivenBack { count: 0 };
 
     fn again(of: &Granted) -> Pop {
-        let again = vec![Again { offset: of.offset, delivery: of.delivery }];
+        let again = vec![Redelivery { offset: of.offset, delivery: of.delivery }];
         pop("other", vec![Pick { again, ..pick(0, 0..0, &[]) }])
     }
 
@@ -136,14 +147,14 @@ mod tests {
         let mut script = Script::with_messages(2);
         let both = pop("worker", vec![pick(0, 0..2, &[0, 1])]);
         let first = script.at(5).pops(Pop { auto_renew: true, ..both });
-        assert_eq!(gives_back(script.at(9), vec![returned(&first[0], 0)]), ONE);
+        assert_eq!(requeues(script.at(9), vec![returned(&first[0], 0)]), ONE);
         let visible =
             Effect::Visible { group: group(), topic: topic(), queue: QueueId(0), at: Timestamp(9) };
         assert_eq!(script.effects, [visible]);
         assert_eq!(script.due(), [0], "the other one is held");
         let progress = script.state.progress(&group(), &topic(), QueueId(0)).unwrap();
         assert_eq!((progress.in_flight, progress.waiting), (1, 1));
-        assert_eq!(script.does(ack(&[handle(&first[0])])), acked(AckOutcome::InvalidHandle));
+        assert_eq!(script.execute(ack(&[handle(&first[0])])), acked(AckOutcome::InvalidHandle));
         let mut script = script.restarted();
         let second = script.pops(again(&first[0]));
         assert_eq!((second[0].attempt, second[0].before), (1, 0));
@@ -158,10 +169,10 @@ mod tests {
     fn what_may_have_been_seen_counts() {
         let mut script = Script::with_messages(1);
         let first = script.pops_range(0..1)[0];
-        assert_eq!(gives_back(&mut script, vec![returned(&first, first.attempt)]), ONE);
+        assert_eq!(requeues(&mut script, vec![returned(&first, first.attempt)]), ONE);
         let second = script.pops(again(&first))[0];
         assert_eq!((second.attempt, second.before), (2, 1));
-        assert_eq!(gives_back(&mut script, vec![returned(&second, second.before)]), ONE);
+        assert_eq!(requeues(&mut script, vec![returned(&second, second.before)]), ONE);
         assert_eq!(script.pops(again(&second))[0].attempt, 2, "as if there had been no second");
     }
 
@@ -170,31 +181,31 @@ mod tests {
         let mut script = Script::with_messages(2);
         let first = script.pops_range(0..2);
         script.acks(&[handle(&first[0])]);
-        assert_eq!(gives_back(&mut script, vec![returned(&first[0], 0)]), NONE);
+        assert_eq!(requeues(&mut script, vec![returned(&first[0], 0)]), NONE);
         script.changes_invisible(handle(&first[1]), 0);
         let second = script.pops(again(&first[1]));
-        assert_eq!(gives_back(&mut script, vec![returned(&first[1], 0)]), NONE);
+        assert_eq!(requeues(&mut script, vec![returned(&first[1], 0)]), NONE);
         assert_eq!(script.acks(&[handle(&second[0])]), [AckOutcome::Acked]);
-        let elsewhere = GiveBack {
+        let elsewhere = Requeue {
             group: "nobody".parse().unwrap(),
             topic: topic(),
             deliveries: vec![returned(&first[1], 0)],
         };
-        let outcome = script.does(Command::GiveBack(elsewhere));
+        let outcome = script.execute(Command::GiveBack(elsewhere));
         assert_eq!(outcome, Outcome::Rejected(Rejection::GroupNotFound));
     }
 
     #[test]
     fn a_repeated_call_keeps_what_the_first_one_lost() {
         let mut script = Script::with_messages(2);
-        keeps_order(&mut script, 9);
+        set_fifo(&mut script, 9);
         let first = pops_in_order(&mut script, "a", Some(7), fresh(0, 2));
         let repeated = pops_in_order(&mut script, "a", Some(7), fresh(2, 0));
         assert_eq!(handle(&first[0]), handle(&repeated[0]), "the same delivery, in the same ms");
         let lost = first.iter().map(|granted| returned(granted, 0)).collect();
-        assert_eq!(gives_back(&mut script, lost), NONE);
+        assert_eq!(requeues(&mut script, lost), NONE);
         let lost = repeated.iter().map(|granted| returned(granted, granted.before)).collect();
-        assert_eq!(gives_back(&mut script, lost), Outcome::GivenBack { count: 2 });
+        assert_eq!(requeues(&mut script, lost), Outcome::GivenBack { count: 2 });
         // The same attempt id no longer replays anything.
         assert_eq!(pops_in_order(&mut script, "a", Some(7), fresh(2, 0)), []);
     }
@@ -202,11 +213,11 @@ mod tests {
     #[test]
     fn order_is_kept() {
         let mut script = Script::with_messages(4);
-        keeps_order(&mut script, 9);
+        set_fifo(&mut script, 9);
         let got = pops_in_order(&mut script, "a", None, fresh(0, 3));
         // The client has the first one.
         let rest = got[1..].iter().map(|granted| returned(granted, granted.before)).collect();
-        assert_eq!(gives_back(&mut script, rest), Outcome::GivenBack { count: 2 });
+        assert_eq!(requeues(&mut script, rest), Outcome::GivenBack { count: 2 });
         let mut script = script.restarted();
         assert!(script.due().is_empty(), "the first of the block is held");
         assert_eq!(pops_in_order(&mut script, "b", None, fresh(3, 1)), []);
@@ -221,13 +232,13 @@ mod tests {
     #[test]
     fn what_was_seen_too_often_is_a_dead_letter_all_the_same() {
         let mut script = Script::with_messages(1);
-        keeps_order(&mut script, 1);
+        set_fifo(&mut script, 1);
         let got = pops_in_order(&mut script, "a", None, fresh(0, 1));
-        gives_back(&mut script, vec![returned(&got[0], 0)]);
+        requeues(&mut script, vec![returned(&got[0], 0)]);
         let block = whole(&script, 1, 0);
         let got = pops_in_order(&mut script, "a", None, block);
         assert_eq!(got[0].attempt, 1, "nobody had seen it");
-        gives_back(&mut script, vec![returned(&got[0], 1)]);
+        requeues(&mut script, vec![returned(&got[0], 1)]);
         let block = whole(&script, 1, 0);
         assert_eq!(pops_in_order(&mut script, "a", None, block), []);
         assert_eq!(script.progress(), (1, 1, 0));

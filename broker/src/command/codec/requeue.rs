@@ -1,12 +1,12 @@
-//! Binary encoding of [`GiveBack`].
+//! Binary encoding of [`Requeue`].
 
 use bytes::{BufMut, BytesMut};
 use proto::Timestamp;
 
 use super::{DecodeError, Encoding, Input, count_u16, handle, text};
-use crate::command::{GiveBack, Returned};
+use crate::command::requeue::{Requeue, RequeuedDelivery};
 
-impl Encoding for GiveBack {
+impl Encoding for Requeue {
     fn encode(&self, out: &mut BytesMut) {
         text(out, self.group.as_str());
         text(out, self.topic.as_str());
@@ -24,7 +24,7 @@ impl Encoding for GiveBack {
             topic: input.name("topic")?,
             deliveries: input.list(32, |input| {
                 let (handle, since) = (input.handle()?, Timestamp(input.u64()?));
-                Ok(Returned { handle, since, attempt: input.u32()? })
+                Ok(RequeuedDelivery { handle, since, attempt: input.u32()? })
             })?,
         })
     }

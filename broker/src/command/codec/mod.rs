@@ -4,25 +4,21 @@
 //! its input, and arbitrary bytes yield an error, never a panic. Message bytes come last and are
 //! copied neither when encoding nor when decoding.
 
-mod administration;
+pub(crate) mod administration;
 mod classic;
-mod give_back;
-mod lite;
+pub(crate) mod lite;
 mod offsets;
+mod requeue;
 mod retention;
 mod timers;
-mod transactions;
+pub(crate) mod transactions;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use proto::{InvalidName, QueueId, QueueOffset, Timestamp, v2};
 
-pub(crate) use administration::{decode_limited, encode_limited};
-pub(crate) use lite::{decode_attributes, encode_attributes};
-pub(crate) use transactions::{verdict_byte, verdict_of};
-
 use super::{
-    Ack, Again, Append, Backoff, ChangeInvisible, GroupConfig, Handle, NewMessage, Pick, Pop,
-    PutGroup, PutTopic, Release, Renew, TopicConfig,
+    Ack, Append, Backoff, ChangeInvisible, GroupConfig, Handle, NewMessage, Pick, Pop, PutGroup,
+    PutTopic, Redelivery, Release, Renew, TopicConfig,
 };
 
 /// Kinds of retry policy. Persisted.
@@ -403,7 +399,7 @@ impl Input {
         Ok(self.text(field)?.parse()?)
     }
 
-    pub(super) fn text(&mut self, field: &'static str) -> Result<String, DecodeError> {
+    fn text(&mut self, field: &'static str) -> Result<String, DecodeError> {
         let len = usize::from(self.0.try_get_u16()?);
         let bytes = self.take(len)?;
         let text = str::from_utf8(&bytes).map_err(|_| DecodeError::NotText { field })?;
@@ -493,7 +489,7 @@ impl Input {
             from: self.offset()?,
             to: self.offset()?,
             fresh: self.list(8, Self::offset)?,
-            again: self.list(16, |i| Ok(Again { offset: i.offset()?, delivery: i.u64()? }))?,
+            again: self.list(16, |i| Ok(Redelivery { offset: i.offset()?, delivery: i.u64()? }))?,
         })
     }
 

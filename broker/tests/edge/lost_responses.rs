@@ -11,7 +11,7 @@ use proto::{Timestamp, v2, v2::ReceiveMessageRequest};
 
 use crate::{
     client::{Client, MESSAGE_NOT_FOUND, OK, message, poll},
-    harness::{Node, SOON, eventually, within},
+    harness::{Node, TIMEOUT, eventually, within},
 };
 
 /// Larger than the data buffered for a client that reads slowly.
@@ -50,20 +50,20 @@ fn system(message: &v2::Message) -> &v2::SystemProperties {
 }
 
 /// Starts to read a response, and abandons it after the first message.
-async fn give_up_in_the_middle(client: &Client, poll: ReceiveMessageRequest) {
-    let mut answer = client.begin(poll).await;
-    let status = within("the status", answer.next()).await.unwrap().unwrap();
+async fn abandon_response(client: &Client, poll: ReceiveMessageRequest) {
+    let mut response = client.begin(poll).await;
+    let status = within("the status", response.next()).await.unwrap().unwrap();
     assert!(matches!(
         status.content,
         Some(v2::receive_message_response::Content::Status(status)) if status.code == OK
     ));
-    within("a message", answer.next()).await.unwrap().unwrap();
+    within("a message", response.next()).await.unwrap().unwrap();
 }
 
 /// Waits until no response is unconfirmed.
-async fn nothing_is_on_its_way(node: &Node) {
+async fn wait_until_confirmed(node: &Node) {
     eventually("no answer is on its way", || async {
-        (node.server().broker().answers_on_their_way() == 0).then_some(())
+        (node.server().broker().unconfirmed_responses() == 0).then_some(())
     })
     .await;
 }
@@ -73,13 +73,13 @@ async fn an_answer_that_is_given_up_in_the_middle_is_there_again_at_once() {
     let node = Node::start().await;
     let (gone, stays) = (node.slow_client("gone").await, node.client("stays").await);
     send_large(&stays, 0, MANY).await;
-    give_up_in_the_middle(&gone, renewed("g")).await;
+    abandon_response(&gone, renewed("g")).await;
     let again = within("all of it comes again", stays.receive_all("g", "t", MANY)).await;
     let attempts: Vec<_> = again.iter().map(|m| system(m).delivery_attempt.unwrap()).collect();
     // Messages that were written may have been seen; the rest do not count as attempted.
     assert!(attempts.iter().all(|attempt| [1, 2].contains(attempt)), "{attempts:?}");
     assert!(attempts.contains(&1) && attempts.contains(&2), "{attempts:?}");
-    nothing_is_on_its_way(&node).await;
+    wait_until_confirmed(&node).await;
     node.stop().await;
 }
 
@@ -89,7 +89,7 @@ async fn what_was_read_to_its_end_stays_where_it_is() {
     let (client, other) = (node.client("c").await, node.client("d").await);
     send_large(&client, 0, MANY).await;
     client.receive_all("g", "t", MANY).await;
-    nothing_is_on_its_way(&node).await;
+    wait_until_confirmed(&node).await;
     let nothing = other.receive(poll("g", "t")).await;
     assert_eq!(nothing.status.code, MESSAGE_NOT_FOUND);
     node.stop().await;
@@ -107,14 +107,14 @@ async fn a_long_worker_beside_polls_that_it_gives_up_keeps_its_message() {
         drop(client.begin(renewed("g")).await);
     }
     send_large(&client, 1, MANY).await;
-    give_up_in_the_middle(&client, renewed("g")).await;
+    abandon_response(&client, renewed("g")).await;
     let broker = node.server().broker();
     let far = Timestamp(u64::MAX);
-    let held = || broker.view().holdings(far, 9, |client| broker.trusted_since(client));
+    let held = || broker.view().renewal_candidates(far, 9, |client| broker.trusted_since(client));
     let other = node.client("other").await;
     let rest = within("the rest comes again", other.receive_all("g", "t", MANY)).await;
     assert!(rest.iter().all(|m| system(m).message_id != "id-0"), "only what was given up");
-    nothing_is_on_its_way(&node).await;
+    wait_until_confirmed(&node).await;
     assert_eq!(held().len(), 1, "the first message is renewed");
     let before = held()[0].due;
     tokio::time::sleep(Duration::from_millis(5)).await;
@@ -131,8 +131,8 @@ async fn order_is_kept_over_answers_that_are_given_up() {
     let (gone, stays) = (node.slow_client("gone").await, node.client("stays").await);
     send_large_in_order(&stays).await;
     for _ in 0..3 {
-        give_up_in_the_middle(&gone, poll("g", "t")).await;
-        nothing_is_on_its_way(&node).await;
+        abandon_response(&gone, poll("g", "t")).await;
+        wait_until_confirmed(&node).await;
     }
     let all = within("all of it comes again", stays.receive_all("g", "t", MANY)).await;
     let ids: Vec<_> = all.iter().map(|m| system(m).message_id.clone()).collect();
@@ -151,8 +151,8 @@ async fn a_late_call_takes_nothing_from_the_client_that_asked_again() {
     send_large_in_order(&client).await;
     let attempt = ReceiveMessageRequest { attempt_id: Some("once".into()), ..poll("g", "t") };
     let held = client.receive(attempt.clone()).await.messages;
-    give_up_in_the_middle(&late, attempt.clone()).await;
-    nothing_is_on_its_way(&node).await;
+    abandon_response(&late, attempt.clone()).await;
+    wait_until_confirmed(&node).await;
     let other = node.client("other").await;
     assert_eq!(other.receive(poll("g", "t")).await.status.code, MESSAGE_NOT_FOUND);
     let again = client.receive(attempt).await.messages;
@@ -176,9 +176,9 @@ async fn many_polls_that_are_given_up_lose_nothing_and_repeat_nothing() {
         .map(|n| {
             let nervous = nervous.clone();
             async move {
-                let answer = nervous.receive(poll("g", "t"));
+                let response = nervous.receive(poll("g", "t"));
                 let patience = Duration::from_millis(3 * n as u64);
-                let kept = tokio::time::timeout(patience, answer).await;
+                let kept = tokio::time::timeout(patience, response).await;
                 let kept = kept.map_or(vec![], |received| received.messages);
                 nervous.ack("g", "t", &kept).await;
                 kept
@@ -192,11 +192,11 @@ async fn many_polls_that_are_given_up_lose_nothing_and_repeat_nothing() {
         }
     });
     let kept: Vec<v2::Message> = kept.into_iter().flatten().collect();
-    nothing_is_on_its_way(&node).await;
+    wait_until_confirmed(&node).await;
     // A response that was fully written before the cancellation waits out its invisible duration.
     let start = Instant::now();
     let mut rest = Vec::new();
-    while kept.len() + rest.len() < MESSAGES && start.elapsed() < 2 * SOON {
+    while kept.len() + rest.len() < MESSAGES && start.elapsed() < 2 * TIMEOUT {
         let received = producer.receive(poll("g", "t")).await.messages;
         producer.ack("g", "t", &received).await;
         rest.extend(received);

@@ -1,15 +1,24 @@
-//! Applies `Carry`: points references at relocated messages, so that their old segment can be
+//! Applies `Relocate`: points references at relocated messages, so that their old segment can be
 //! deleted. Clients cannot observe it.
 
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset};
 
-use super::{At, QueueEntry, State};
-use crate::command::{Carry, Outcome, Reference};
-use crate::kv::{self, TopicId, consume_queue};
+use super::{ApplyContext, State, entries::QueueEntry};
+use crate::{
+    command::{
+        outcome::Outcome,
+        retention::{Reference, Relocate},
+    },
+    kv::{self, consume_queue, half, ids::TopicId},
+};
 
 impl State {
-    pub(super) fn carry(&mut self, at: At, c: &Carry) -> Result<Outcome, kv::Error> {
+    pub(super) fn relocate(
+        &mut self,
+        at: ApplyContext,
+        c: &Relocate,
+    ) -> Result<Outcome, kv::Error> {
         let bytes: u64 = c.messages.iter().map(|m| m.bytes.len() as u64).sum();
         let mut to = LogOffset(at.end.0 - bytes);
         let (mut references, mut carried) = (0, 0);
@@ -48,7 +57,7 @@ impl State {
                 self.move_entry((topic, *queue, *offset), from, to)
             }
             Reference::Timer(id) => {
-                let of = self.timers.carry(&*self.kv, &mut self.change.batch, *id, from, to)?;
+                let of = self.timers.relocate(&*self.kv, &mut self.change.batch, *id, from, to)?;
                 // A timer can outlive its topic, and then no longer counts as a reference.
                 Ok(of.filter(|topic| self.topics.find_id(*topic).is_some()))
             }
@@ -59,7 +68,7 @@ impl State {
                     return Ok(None);
                 }
                 let half = self.transactions.update(*number, |half| half.position = to);
-                kv::half::put(&mut self.change.batch, *number, &half);
+                half::put(&mut self.change.batch, *number, &half);
                 Ok(Some(half.topic))
             }
         }
@@ -79,13 +88,13 @@ impl State {
         if (entry.position, entry.len) != from {
             return Ok(None);
         }
-        self.tails.carry(topic, queue, head.max.0 - offset.0 - 1, to);
+        self.tails.relocate(topic, queue, head.max.0 - offset.0 - 1, to);
         self.change.moved.insert((topic, queue, offset), to);
         Ok(Some(topic))
     }
 
     /// Updates entries read from the store with the relocations that are not written yet.
-    pub(super) fn follow_carried(
+    pub(super) fn apply_relocations(
         &self,
         topic: TopicId,
         queue: QueueId,
@@ -118,7 +127,7 @@ impl State {
             let offsets: Vec<_> = of_queue.iter().map(|(_, moved)| *moved).collect();
             let mut left = &offsets[..];
             while !left.is_empty() {
-                let done = consume_queue::carry(&*self.kv, &mut self.change.batch, place, left)?;
+                let done = consume_queue::relocate(&*self.kv, &mut self.change.batch, place, left)?;
                 left = &left[done..];
             }
         }
@@ -131,23 +140,32 @@ mod tests {
     use bytes::Bytes;
     use proto::Timestamp;
 
-    use super::super::script::{Script, delayed, group, handle, message, topic};
     use super::*;
-    use crate::command::{
-        CarriedMessage, Command, DeadLetter, DeleteTopic, Expire, NewMessage, Verdict,
+    use crate::{
+        command::{
+            NewMessage,
+            administration::{DeleteTopic, Expire},
+            ordered::DeadLetter,
+            retention::RelocatedMessage,
+            transactions::Verdict,
+        },
+        state::{
+            script::{Script, delayed, group, handle, message, topic},
+            table::Command,
+        },
     };
 
     fn entry(offset: u64) -> Reference {
         Reference::Entry { topic: topic(), queue: QueueId(0), offset: QueueOffset(offset) }
     }
 
-    fn carried(from: u64, references: Vec<Reference>, body: &'static str) -> CarriedMessage {
+    fn carried(from: u64, references: Vec<Reference>, body: &'static str) -> RelocatedMessage {
         let bytes = Bytes::from_static(body.as_bytes());
-        CarriedMessage { from: LogOffset(from), references, bytes }
+        RelocatedMessage { from: LogOffset(from), references, bytes }
     }
 
-    fn carries(script: &mut Script, messages: Vec<CarriedMessage>) -> (u32, u64) {
-        match script.does(Command::Carry(Carry { messages })) {
+    fn relocates(script: &mut Script, messages: Vec<RelocatedMessage>) -> (u32, u64) {
+        match script.execute(Command::Carry(Relocate { messages })) {
             Outcome::Carried { references, bytes } => (references, bytes),
             other => panic!("{other:?}"),
         }
@@ -165,8 +183,8 @@ mod tests {
         let before = entries(&script);
         assert_eq!(script.state.floor(), LogOffset(1000));
         let plan = vec![carried(before[0].position.0, vec![entry(0)], "hello")];
-        assert_eq!(carries(script.at(9), plan.clone()), (1, 5));
-        assert_eq!(carries(&mut script, plan), (0, 0), "it lies there no more");
+        assert_eq!(relocates(script.at(9), plan.clone()), (1, 5));
+        assert_eq!(relocates(&mut script, plan), (0, 0), "it lies there no more");
         let after = entries(&script);
         assert_eq!(after[1], before[1]);
         assert_eq!(after[0].position.0 / 1000, 2);
@@ -176,11 +194,11 @@ mod tests {
         let mut script = script.restarted();
         assert_eq!(entries(&script), after);
         let plan = vec![carried(before[1].position.0, vec![entry(1)], "world")];
-        assert_eq!(carries(&mut script, plan), (1, 5));
+        assert_eq!(relocates(&mut script, plan), (1, 5));
         assert_eq!(script.state.floor(), LogOffset(2000));
         let found = script.state.find_by_key(&topic(), 7, 9).unwrap();
         assert_eq!(found, [(QueueId(0), QueueOffset(0))]);
-        assert_eq!(script.restarted().state.kept().carried_bytes, 10);
+        assert_eq!(script.restarted().state.retention_stats().carried_bytes, 10);
     }
 
     #[test]
@@ -188,23 +206,23 @@ mod tests {
         let mut script = Script::with_messages(1);
         let held = script.pops_range(0..1);
         let dead = DeadLetter { group: group(), topic: topic(), handle: handle(&held[0]) };
-        script.does(Command::DeadLetter(dead));
+        script.execute(Command::DeadLetter(dead));
         let from = entries(&script)[0].position;
-        let graves: proto::Topic = "%DLQ%audit".parse().unwrap();
-        let grave =
-            Reference::Entry { topic: graves.clone(), queue: QueueId(0), offset: QueueOffset(0) };
-        let plan = vec![carried(from.0, vec![entry(0), grave], "hello")];
-        assert_eq!(carries(&mut script, plan), (2, 5));
+        let dlq: proto::Topic = "%DLQ%audit".parse().unwrap();
+        let dlq_entry =
+            Reference::Entry { topic: dlq.clone(), queue: QueueId(0), offset: QueueOffset(0) };
+        let plan = vec![carried(from.0, vec![entry(0), dlq_entry], "hello")];
+        assert_eq!(relocates(&mut script, plan), (2, 5));
         let script = script.restarted();
-        let dead = script.state.entry(&graves, QueueId(0), QueueOffset(0)).unwrap().unwrap();
+        let dead = script.state.entry(&dlq, QueueId(0), QueueOffset(0)).unwrap().unwrap();
         assert_eq!(dead.position, entries(&script)[0].position);
         assert_ne!(dead.position, from);
         let expire = Expire { topic: topic(), queue: QueueId(0), to: QueueOffset(1) };
         let mut script = script;
-        script.does(Command::Expire(expire));
+        script.execute(Command::Expire(expire));
         assert_eq!(script.state.floor(), LogOffset(dead.position.0 / 1000 * 1000));
-        script.does(Command::Expire(Expire {
-            topic: graves,
+        script.execute(Command::Expire(Expire {
+            topic: dlq,
             queue: QueueId(0),
             to: QueueOffset(1),
         }));
@@ -218,7 +236,7 @@ mod tests {
         let number = script.appends_half(message("half"));
         let page = script.state.timer_page(
             &topic(),
-            crate::command::TimerId { due: Timestamp(0), number: 0 },
+            crate::command::timers::TimerId { due: Timestamp(0), number: 0 },
             9,
             9,
         );
@@ -228,7 +246,7 @@ mod tests {
             carried(timer.position.0, vec![Reference::Timer(timer.timer)], "later"),
             carried(half.0, vec![Reference::Half(number)], "half"),
         ];
-        assert_eq!(carries(&mut script, plan), (2, 9));
+        assert_eq!(relocates(&mut script, plan), (2, 9));
         let digest = script.state.digest();
         let mut script = script.restarted();
         assert_eq!(script.state.digest(), digest);
@@ -238,8 +256,8 @@ mod tests {
         let places: Vec<_> =
             entries(&script).iter().map(|e| (e.position.0 / 1000, e.len)).collect();
         assert_eq!(places, [(3, 5), (3, 4)]);
-        script.does(Command::DeleteTopic(DeleteTopic { topic: topic() }));
-        assert_eq!(script.restarted().state.kept().segments, 0);
+        script.execute(Command::DeleteTopic(DeleteTopic { topic: topic() }));
+        assert_eq!(script.restarted().state.retention_stats().segments, 0);
     }
 
     #[test]
@@ -247,7 +265,7 @@ mod tests {
         let mut script = Script::with_messages(3);
         let at: Vec<_> = entries(&script).iter().map(|e| e.position.0).collect();
         let expire = Expire { topic: topic(), queue: QueueId(0), to: QueueOffset(1) };
-        script.does(Command::Expire(expire));
+        script.execute(Command::Expire(expire));
         let unknown = Reference::Entry {
             topic: "unknown".parse().unwrap(),
             queue: QueueId(0),
@@ -261,6 +279,6 @@ mod tests {
             carried(at[1], vec![entry(1)], "hell"),
             carried(at[1], vec![Reference::Half(9), Reference::Half(0)], "hello"),
         ];
-        assert_eq!(carries(&mut script, plan), (1, 5));
+        assert_eq!(relocates(&mut script, plan), (1, 5));
     }
 }

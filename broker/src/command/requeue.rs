@@ -5,26 +5,26 @@ use proto::{ConsumerGroup, Timestamp, Topic};
 use super::Handle;
 
 /// Requeues the messages of a response that did not reach its client, making them visible
-/// immediately. Returns [`super::Outcome::GivenBack`].
+/// immediately. Returns `Outcome::GivenBack`.
 ///
 /// Messages redelivered in the meantime are unaffected, including those delivered by a retry of the
 /// same receive call.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GiveBack {
+pub struct Requeue {
     pub group: ConsumerGroup,
     pub topic: Topic,
-    /// At most [`GiveBack::MAX_DELIVERIES`].
-    pub deliveries: Vec<Returned>,
+    /// At most [`Requeue::MAX_DELIVERIES`].
+    pub deliveries: Vec<RequeuedDelivery>,
 }
 
-impl GiveBack {
+impl Requeue {
     /// Maximum number of deliveries in one command.
     pub const MAX_DELIVERIES: usize = u16::MAX as usize;
 }
 
 /// A delivery to requeue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Returned {
+pub struct RequeuedDelivery {
     pub handle: Handle,
     /// The delivery time, as granted. A retry of the receive call gets the same delivery with a
     /// different time.

@@ -1,0 +1,51 @@
+//! The commands of the replicated log, their outcomes and their effects.
+
+pub use crate::{
+    command::{
+        Ack, Append, Backoff, ChangeInvisible, GroupConfig, Handle, NewMessage, Pick, Pop,
+        PutGroup, PutTopic, Redelivery, Release, Renew, TopicConfig,
+        administration::{
+            CloseQueues, DeleteGroup, DeleteTopic, Expire, PutQuota, PutRetention, Quota,
+            QuotaTarget, Retention, RetireTopic, SwitchGroup,
+        },
+        classic::{AppendDeadLetter, QueueLocks, Retry, SendBack},
+        codec::DecodeError,
+        level::RaiseLevel,
+        lite::{Attributes, LiteAction, LiteCommand, LiteRejection, LiteStart, SyncLite},
+        mark::Mark,
+        offsets::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
+        ordered::{
+            DEAD_LETTER_PREFIX, DeadLetter, DeadLetterExpired, FifoFresh, FifoPick, FifoRedelivery,
+            PopFifo, Redrive, RedriveToGroup, dead_letter_topic, is_dead_letter_topic,
+        },
+        outcome::{
+            AckOutcome, AppendResult, Effect, Granted, Outcome, QueueReset, RecallOutcome,
+            Rejection, ScheduleResult,
+        },
+        requeue::{Requeue, RequeuedDelivery},
+        retention::{ExpireTransactions, Reference, Relocate, RelocatedMessage},
+        setting::{PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind},
+        timers::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
+        transactions::{
+            AppendHalf, CheckTransactions, EndTransaction, Orphan, ParkTransactions, Resolver,
+            Verdict,
+        },
+        users::PutUser,
+    },
+    state::table::Command,
+};
+
+#[doc(hidden)]
+pub use self::{
+    AppendResult as Placed, FifoRedelivery as FifoAgain, QuotaTarget as Limited,
+    Redelivery as Again, Relocate as Carry, RelocatedMessage as CarriedMessage,
+    Requeue as GiveBack, RequeuedDelivery as Returned, ScheduleResult as Accepted,
+    SettingKey as SettingOf,
+};
+
+pub mod level {
+    pub use crate::command::level::{LEVEL, RaiseLevel, override_supported_level, supported_level};
+
+    #[doc(hidden)]
+    pub use self::{override_supported_level as pretend, supported_level as understood};
+}

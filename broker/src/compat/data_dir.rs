@@ -1,0 +1,3 @@
+//! The data directory and its lock.
+
+pub use crate::data_dir::{DataDir, DataDirError};

@@ -1,0 +1,3 @@
+//! Fault hooks for tests.
+
+pub use crate::fault::{Fault, Hold};

@@ -1,0 +1,3 @@
+//! `broker inspect`: checks a data directory offline.
+
+pub use crate::inspect::Inspect;

@@ -1,0 +1,158 @@
+//! The key-value store and its records.
+
+pub use crate::kv::{
+    Batch, CheckpointVisitor, Durable, Error, Family, Hex, Kv, ScanVisitor,
+    frontier::Frontier,
+    ids::{ConsumerGroupId, TopicId},
+    memory::Memory,
+    prefix::kind,
+    rocks::{Rocks, RocksConfig},
+};
+
+#[doc(hidden)]
+pub use self::{CheckpointVisitor as Look, ScanVisitor as Visit};
+
+pub mod consume_queue {
+    pub use crate::kv::consume_queue::{Entry, RUN_MAX, Run, put, relocate, scan};
+
+    #[doc(hidden)]
+    pub use self::relocate as carry;
+}
+
+pub mod consumer_group {
+    pub use crate::kv::consumer_group::{load, put};
+}
+
+pub mod dead_letter {
+    pub use crate::kv::dead_letter::{EntryKey, Origin, get, put};
+
+    #[doc(hidden)]
+    pub use self::EntryKey as Place;
+}
+
+pub mod dedupe {
+    pub use crate::kv::dedupe::{DedupEntry, load, put, trim};
+
+    #[doc(hidden)]
+    pub use self::DedupEntry as Seen;
+}
+
+pub mod forget {
+    pub use crate::kv::forget::{entries, group, origins, subscription, topic};
+}
+
+pub mod frontier {
+    pub use crate::kv::frontier::Frontier;
+}
+
+pub mod group_standing {
+    pub use crate::kv::group_standing::{GroupMetadata, load, put};
+
+    #[doc(hidden)]
+    pub use self::GroupMetadata as GroupStanding;
+}
+
+pub mod half {
+    pub use crate::kv::half::{Half, delete, load, put};
+}
+
+pub mod in_flight {
+    pub use crate::kv::in_flight::{Delivery, InFlightKey, Order, delete, load, put};
+
+    #[doc(hidden)]
+    pub use self::InFlightKey as Place;
+}
+
+pub mod key_log {
+    pub use crate::kv::key_log::{KeyIndexEntry, load, put, trim};
+
+    #[doc(hidden)]
+    pub use self::KeyIndexEntry as Keyed;
+}
+
+pub mod level {
+    pub use crate::kv::level::{load, put};
+}
+
+pub mod live_setting {
+    pub use crate::kv::live_setting::{LiveSetting, load, put};
+}
+
+pub mod membership {
+    pub use crate::kv::membership::{load, put};
+}
+
+pub mod message_key {
+    pub use crate::kv::message_key::{CHUNK_MAX, blocks, delete, find, load, put};
+}
+
+pub mod next_ids {
+    pub use crate::kv::next_ids::{NextIds, load, put};
+}
+
+pub mod progress {
+    pub use crate::kv::progress::{ProgressKey, load, put};
+
+    #[doc(hidden)]
+    pub use self::ProgressKey as Place;
+}
+
+pub mod queue_head {
+    pub use crate::kv::queue_head::{QueueHead, load, put};
+}
+
+pub mod quota {
+    pub use crate::kv::quota::{delete, load, put};
+}
+
+pub mod recalled {
+    pub use crate::kv::recalled::{delete, due_before, get, put};
+}
+
+pub mod redrive {
+    pub use crate::kv::redrive::{load, put};
+}
+
+pub mod reset {
+    pub use crate::kv::reset::{Reset, load, put};
+}
+
+pub mod resolution {
+    pub use crate::kv::resolution::{Resolution, delete, load, put};
+}
+
+pub mod retained {
+    pub use crate::kv::retained::{
+        LiveRefs, RetentionCounters, delete_start, load, load_counters, load_starts, put,
+        put_counters, put_start,
+    };
+
+    #[doc(hidden)]
+    pub use self::{
+        LiveRefs as Live, RetentionCounters as Mark, load_counters as mark,
+        put_counters as put_mark,
+    };
+}
+
+pub mod setting {
+    pub use crate::kv::setting::{delete, load, put};
+}
+
+pub mod timer {
+    pub use crate::kv::timer::{Timer, delete, get, put, scan};
+}
+
+pub mod timer_counts {
+    pub use crate::kv::timer_counts::{Counters, load, load_pending, put, put_pending};
+}
+
+pub mod topic {
+    pub use crate::kv::topic::{load, put};
+}
+
+pub mod topic_standing {
+    pub use crate::kv::topic_standing::{TopicMetadata, load, put};
+
+    #[doc(hidden)]
+    pub use self::TopicMetadata as TopicStanding;
+}

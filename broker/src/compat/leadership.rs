@@ -1,0 +1,3 @@
+//! Starts and stops the leader's tasks.
+
+pub use crate::leadership::follow;

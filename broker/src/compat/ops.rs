@@ -1,0 +1,32 @@
+//! The operations of a broker, with their requests and results.
+
+pub use crate::ops::{
+    Broker, LOOKUP_TIMEOUT, ReadConsistency, RetentionSettings, Settings, TransactionSettings,
+    Tunables,
+    admin::{GroupSpec, QueueRange, TopicSpec},
+    alarm::Alarm,
+    assemble::Packed,
+    consume::{
+        ack::Acknowledged,
+        pull::{InvalidPullOffset, Pull, Pulled, pulling_time},
+        receive::{
+            Delivered, Delivery, PendingPop, ReceiveRequest, invisible_duration, polling_time,
+        },
+    },
+    disk::{Disk, DiskSettings, ReplicaDisk, Space},
+    offsets::OffsetSpec,
+    orphans::{CheckFailure, CheckResult},
+    queries::{Found, MessageQuery, Query, QueryResult, Track},
+    send::Sent,
+    timers::{ListedTimer, ListedTimers, TimerSpan},
+    transactions::ListedTransaction,
+    view::{Signals, View, retention::Head},
+};
+
+#[doc(hidden)]
+pub use self::{
+    CheckFailure as Unheard, CheckResult as Asked, InvalidPullOffset as Misplaced,
+    LOOKUP_TIMEOUT as LONGEST_LOOK_UP, MessageQuery as Question, OffsetSpec as Spot,
+    PendingPop as Taking, QueryResult as Answer, ReadConsistency as Reading,
+    ReceiveRequest as Poll,
+};

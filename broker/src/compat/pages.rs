@@ -1,0 +1,6 @@
+//! The HTTP endpoints.
+
+pub use crate::pages::NodeEndpoints;
+
+#[doc(hidden)]
+pub use self::NodeEndpoints as NodePages;

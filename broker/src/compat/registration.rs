@@ -1,0 +1,3 @@
+//! Registration with NameServers.
+
+pub use crate::registration::Registration;

@@ -1,0 +1,3 @@
+//! `broker restore`: creates a replica from a backup.
+
+pub use crate::restore::Restore;

@@ -1,0 +1,3 @@
+//! Starts and stops a broker.
+
+pub use crate::server::{Server, error::ServerError};

@@ -1,0 +1,13 @@
+//! The registry of connected clients.
+
+pub use crate::sessions::{
+    clients::{CLIENT_TIMEOUT, Client, Clients, Conflict, Departed},
+    couriers::{ClientChannels, DownSender, SessionId},
+    handed_out::{DeliveryBatch, Outgoing, ResponseOutcome, UnconfirmedDeliveries},
+};
+
+#[doc(hidden)]
+pub use self::{
+    CLIENT_TIMEOUT as SILENCE, ClientChannels as Couriers, DeliveryBatch as Parcel,
+    ResponseOutcome as End, UnconfirmedDeliveries as HandedOut,
+};

@@ -1,0 +1,35 @@
+//! The deterministic state machine.
+
+pub use crate::state::{
+    Applied, Error, State,
+    delivery::{
+        in_flight_view::InFlightAt,
+        offsets::{Backlog, Consumption},
+    },
+    digest::Digest,
+    entries::QueueEntry,
+    machine::{Machine, SharedState},
+    pending::{PendingTimer, TimerPage},
+    retained_view::{MessageLocation, ReferenceCursor, RetentionStats},
+    topics::TopicState,
+    transactions_view::{Transaction, Unresolved},
+    view::{DueDelivery, QueueProgress, RenewalCandidate},
+};
+
+#[doc(hidden)]
+pub use self::{
+    MessageLocation as Lying, ReferenceCursor as Walk, RenewalCandidate as Holding,
+    RetentionStats as Kept,
+};
+
+pub mod limits {
+    pub use crate::state::limits::{
+        CONSUMER_GROUPS, DEDUPE_SENDS, DEDUPE_WINDOW, IN_FLIGHT, IN_FLIGHT_PER_GROUP,
+        IN_FLIGHT_PER_QUEUE, IN_FLIGHT_RESERVE, LITE_SUBSCRIPTIONS, LITE_SUBSCRIPTIONS_PER_GROUP,
+        LITE_TOPICS, LIVE_SETTINGS, QUEUE_LOCK, QUEUE_LOCKS, QUEUES, QUOTAS, RECALL_WINDOW,
+        RESOLUTION_WINDOW, RESOLUTIONS, TIMERS, TOPICS, TRANSACTIONS,
+    };
+
+    #[doc(hidden)]
+    pub use self::RECALL_WINDOW as RECALL_KNOWN;
+}

@@ -1,0 +1,3 @@
+//! The leader's background tasks.
+
+pub use crate::tasks::{renew_until, start};
