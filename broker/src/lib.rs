@@ -46,6 +46,7 @@ pub mod server;
 pub mod sessions;
 pub mod state;
 pub mod tasks;
+mod timers;
 
 pub use error::{Error, ErrorOutcome};
 pub use raft::connections;

@@ -20,13 +20,15 @@ use super::{
     requeue::{Requeue, RequeuedDelivery},
     retention::{ExpireTransactions, Reference, Relocate, RelocatedMessage},
     setting::{PutLiveSetting, PutSetting, Setting},
-    timers::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
     transactions::{
         AppendHalf, CheckTransactions, EndTransaction, Orphan, ParkTransactions, Resolver, Verdict,
     },
     users::PutUser,
 };
-use crate::state::table::{self, Command};
+use crate::{
+    state::table::{self, Command},
+    timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
+};
 
 fn joined(command: &Command) -> Bytes {
     let mut bytes = BytesMut::new();

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Topic};
 
-use super::timers::TimerId;
+use crate::timers::commands::TimerId;
 
 /// Rewrites messages at the end of the log, so that their old segments can be deleted. Returns
 /// `Outcome::Carried`.

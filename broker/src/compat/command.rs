@@ -25,7 +25,6 @@ pub use crate::{
         requeue::{Requeue, RequeuedDelivery},
         retention::{ExpireTransactions, Reference, Relocate, RelocatedMessage},
         setting::{PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind},
-        timers::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
         transactions::{
             AppendHalf, CheckTransactions, EndTransaction, Orphan, ParkTransactions, Resolver,
             Verdict,
@@ -33,6 +32,7 @@ pub use crate::{
         users::PutUser,
     },
     state::table::Command,
+    timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
 };
 
 #[doc(hidden)]

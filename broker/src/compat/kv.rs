@@ -106,7 +106,7 @@ pub mod quota {
 }
 
 pub mod recalled {
-    pub use crate::kv::recalled::{delete, due_before, get, put};
+    pub use crate::timers::keys::recalled::{delete, due_before, get, put};
 }
 
 pub mod redrive {
@@ -139,11 +139,11 @@ pub mod setting {
 }
 
 pub mod timer {
-    pub use crate::kv::timer::{Timer, delete, get, put, scan};
+    pub use crate::timers::keys::timer::{Timer, delete, get, put, scan};
 }
 
 pub mod timer_counts {
-    pub use crate::kv::timer_counts::{Counters, load, load_pending, put, put_pending};
+    pub use crate::timers::keys::timer_counts::{Counters, load, load_pending, put, put_pending};
 }
 
 pub mod topic {

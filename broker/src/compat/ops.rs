@@ -1,26 +1,28 @@
 //! The operations of a broker, with their requests and results.
 
-pub use crate::ops::{
-    Broker, LOOKUP_TIMEOUT, ReadConsistency, RetentionSettings, Settings, TransactionSettings,
-    Tunables,
-    admin::{GroupSpec, QueueRange, TopicSpec},
-    alarm::Alarm,
-    assemble::Packed,
-    consume::{
-        ack::Acknowledged,
-        pull::{InvalidPullOffset, Pull, Pulled, pulling_time},
-        receive::{
-            Delivered, Delivery, PendingPop, ReceiveRequest, invisible_duration, polling_time,
+pub use crate::{
+    ops::{
+        Broker, LOOKUP_TIMEOUT, ReadConsistency, RetentionSettings, Settings, TransactionSettings,
+        Tunables,
+        admin::{GroupSpec, QueueRange, TopicSpec},
+        alarm::Alarm,
+        assemble::Packed,
+        consume::{
+            ack::Acknowledged,
+            pull::{InvalidPullOffset, Pull, Pulled, pulling_time},
+            receive::{
+                Delivered, Delivery, PendingPop, ReceiveRequest, invisible_duration, polling_time,
+            },
         },
+        disk::{Disk, DiskSettings, ReplicaDisk, Space},
+        offsets::OffsetSpec,
+        orphans::{CheckFailure, CheckResult},
+        queries::{Found, MessageQuery, Query, QueryResult, Track},
+        send::Sent,
+        transactions::ListedTransaction,
+        view::{Signals, View, retention::Head},
     },
-    disk::{Disk, DiskSettings, ReplicaDisk, Space},
-    offsets::OffsetSpec,
-    orphans::{CheckFailure, CheckResult},
-    queries::{Found, MessageQuery, Query, QueryResult, Track},
-    send::Sent,
-    timers::{ListedTimer, ListedTimers, TimerSpan},
-    transactions::ListedTransaction,
-    view::{Signals, View, retention::Head},
+    timers::ops::list::{ListedTimer, ListedTimers, TimerSpan},
 };
 
 #[doc(hidden)]

@@ -1,19 +1,21 @@
 //! The deterministic state machine.
 
-pub use crate::state::{
-    Applied, Error, State,
-    delivery::{
-        in_flight_view::InFlightAt,
-        offsets::{Backlog, Consumption},
+pub use crate::{
+    state::{
+        Applied, Error, State,
+        delivery::{
+            in_flight_view::InFlightAt,
+            offsets::{Backlog, Consumption},
+        },
+        digest::Digest,
+        entries::QueueEntry,
+        machine::{Machine, SharedState},
+        retained_view::{MessageLocation, ReferenceCursor, RetentionStats},
+        topics::TopicState,
+        transactions_view::{Transaction, Unresolved},
+        view::{DueDelivery, QueueProgress, RenewalCandidate},
     },
-    digest::Digest,
-    entries::QueueEntry,
-    machine::{Machine, SharedState},
-    pending::{PendingTimer, TimerPage},
-    retained_view::{MessageLocation, ReferenceCursor, RetentionStats},
-    topics::TopicState,
-    transactions_view::{Transaction, Unresolved},
-    view::{DueDelivery, QueueProgress, RenewalCandidate},
+    timers::state::view::{PendingTimer, TimerPage},
 };
 
 #[doc(hidden)]

@@ -15,14 +15,17 @@ use proto::{
 use super::admin::{LocalAdmin, deadline};
 use crate::{
     Error,
-    command::{outcome, timers::TimerId},
+    command::outcome,
     ops::{
         ReadConsistency,
         offsets::OffsetSpec,
         queries::{Found, MessageQuery, Query, Track},
-        timers::{ListedTimer, TimerSpan},
     },
     state::delivery::offsets::{Backlog, Consumption},
+    timers::{
+        commands::TimerId,
+        ops::list::{ListedTimer, TimerSpan},
+    },
 };
 
 impl LocalAdmin {

@@ -46,7 +46,6 @@ pub(crate) mod queue_config;
 pub mod queue_head;
 pub(crate) mod queue_lock;
 pub mod quota;
-pub mod recalled;
 pub mod redrive;
 pub mod reset;
 pub mod resolution;
@@ -57,8 +56,6 @@ pub(crate) mod rocks;
 pub mod setting;
 pub(crate) mod subscription;
 mod text;
-pub mod timer;
-pub mod timer_counts;
 pub mod topic;
 pub mod topic_standing;
 pub(crate) mod user;
@@ -262,7 +259,7 @@ impl fmt::Display for Hex {
     }
 }
 
-fn corrupt(record: &'static str, problem: &'static str, key: &[u8]) -> Error {
+pub(crate) fn corrupt(record: &'static str, problem: &'static str, key: &[u8]) -> Error {
     Error::Corrupt { record, problem, key: Hex(key.to_vec()) }
 }
 
@@ -292,7 +289,7 @@ enum Op {
 
 /// One of the changes of a batch.
 #[derive(Debug, Clone, Copy)]
-enum Edit<'a> {
+pub(crate) enum Edit<'a> {
     Put { key: &'a [u8], value: &'a [u8] },
     Delete { key: &'a [u8] },
     DeleteRange { from: &'a [u8], below: &'a [u8] },
@@ -343,7 +340,7 @@ impl Batch {
     }
 
     /// Each change with its column family.
-    fn changes(&self) -> impl Iterator<Item = (Family, Edit<'_>)> {
+    pub(crate) fn changes(&self) -> impl Iterator<Item = (Family, Edit<'_>)> {
         self.changes.iter().map(|c| {
             let (key, rest) = self.bytes[c.start..].split_at(c.key_len);
             let edit = match c.op {

@@ -36,12 +36,12 @@ pub(super) fn key(place: EntryKey) -> [u8; 17] {
     key
 }
 
-pub(super) fn put_value(out: &mut Vec<u8>, retry: &Retry) {
+pub(crate) fn put_value(out: &mut Vec<u8>, retry: &Retry) {
     out.put_u32(retry.reconsume_times);
     text::put(out, retry.origin_id.as_str());
 }
 
-pub(super) fn take_value(input: &mut &[u8]) -> Option<Retry> {
+pub(crate) fn take_value(input: &mut &[u8]) -> Option<Retry> {
     Some(Retry { reconsume_times: input.try_get_u32().ok()?, origin_id: text::name(input).ok()? })
 }
 

@@ -26,9 +26,9 @@ pub(super) static SEARCHES: Semaphore = Semaphore::const_new(1);
 /// The message and the consumer groups to search for.
 #[derive(Debug)]
 pub(super) struct SearchTarget {
-    pub(super) topic: Topic,
+    pub(crate) topic: Topic,
     pub(super) queue: QueueId,
-    pub(super) offset: QueueOffset,
+    pub(crate) offset: QueueOffset,
     /// When it entered its queue.
     pub(super) visible: Timestamp,
     pub(super) groups: BTreeSet<ConsumerGroup>,

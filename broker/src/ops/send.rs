@@ -326,7 +326,7 @@ fn dedupe_key(
     u128::from_be_bytes(hash.finalize().into())
 }
 
-pub(super) fn id_of(message: v2::Message) -> String {
+pub(crate) fn id_of(message: v2::Message) -> String {
     message.system_properties.map(|system| system.message_id).unwrap_or_default()
 }
 

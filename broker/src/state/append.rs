@@ -3,15 +3,14 @@
 use commitlog::{Bug, position::LogOffset};
 use proto::{QueueId, QueueOffset, Timestamp, Topic, v2};
 
-use super::{
-    ApplyContext, State, append_delayed::DELAYED, append_half::HALF, digest::DigestHasher,
-};
+use super::{ApplyContext, State, append_half::HALF, digest::DigestHasher};
 use crate::{
     command::{
         Append, NewMessage,
         outcome::{AppendResult, Effect, Outcome, Rejection},
     },
     kv::{consume_queue::Entry, dedupe::DedupEntry, ids::TopicId, key_log::KeyIndexEntry},
+    timers::state::append::DELAYED,
 };
 
 impl State {
@@ -50,7 +49,7 @@ impl State {
     }
 
     /// Checks that the queue is writable. Returns the topic id and the queue's end offset.
-    pub(super) fn writable(
+    pub(crate) fn writable(
         &self,
         topic: &Topic,
         queue: QueueId,
@@ -70,7 +69,7 @@ impl State {
     }
 
     /// Appends a message, unless an earlier attempt of the same send did.
-    pub(super) fn append_once(
+    pub(crate) fn append_once(
         &mut self,
         stamp: Timestamp,
         topic: TopicId,
@@ -98,7 +97,7 @@ impl State {
     }
 
     /// Adds an entry at the end of a queue.
-    pub(super) fn enqueue(&mut self, topic: TopicId, queue: QueueId, entry: Entry) -> QueueOffset {
+    pub(crate) fn enqueue(&mut self, topic: TopicId, queue: QueueId, entry: Entry) -> QueueOffset {
         let known = self.topics.get_mut(topic);
         if let Some(lite) = known.lite_mut(queue) {
             lite.first = if lite.messages() == 0 { entry.visible } else { lite.first };

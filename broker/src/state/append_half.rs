@@ -20,7 +20,7 @@ use crate::{
 
 /// Sentinel queue id in the dedup entry of a half message; the offset is then the transaction's
 /// number. No real queue has this id.
-pub(super) const HALF: QueueId = QueueId(u32::MAX - 40);
+pub(crate) const HALF: QueueId = QueueId(u32::MAX - 40);
 
 impl State {
     pub(super) fn append_half(&mut self, at: ApplyContext, c: &AppendHalf) -> Outcome {

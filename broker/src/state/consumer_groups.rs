@@ -31,7 +31,7 @@ pub(super) struct ConsumerGroups {
 
 impl ConsumerGroups {
     /// `next` is the id that the next group gets.
-    pub(super) fn load(kv: &dyn Kv, next: ConsumerGroupId) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv, next: ConsumerGroupId) -> Result<Self, kv::Error> {
         let mut groups = Self { ids: HashMap::new(), by_id: BTreeMap::new(), next };
         for (id, name, config) in consumer_group::load(kv)? {
             assert!(id < next, "the next consumer group id is higher than any that was given out");
@@ -44,7 +44,7 @@ impl ConsumerGroups {
         Ok(groups)
     }
 
-    pub(super) fn id(&self, name: &ConsumerGroup) -> Option<ConsumerGroupId> {
+    pub(crate) fn id(&self, name: &ConsumerGroup) -> Option<ConsumerGroupId> {
         self.ids.get(name).copied()
     }
 
@@ -52,7 +52,7 @@ impl ConsumerGroups {
         &self.get(id).config
     }
 
-    pub(super) fn name(&self, id: ConsumerGroupId) -> &ConsumerGroup {
+    pub(crate) fn name(&self, id: ConsumerGroupId) -> &ConsumerGroup {
         &self.get(id).name
     }
 
@@ -61,13 +61,13 @@ impl ConsumerGroups {
     }
 
     /// In creation order.
-    pub(super) fn iter(
+    pub(crate) fn iter(
         &self,
     ) -> impl Iterator<Item = (ConsumerGroupId, &ConsumerGroup, &GroupConfig)> {
         self.by_id.iter().map(|(id, group)| (*id, &group.name, &group.config))
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.by_id.len()
     }
 
@@ -77,7 +77,7 @@ impl ConsumerGroups {
     }
 
     /// Adds a group. `born` is the id of the command that creates it.
-    pub(super) fn add(
+    pub(crate) fn add(
         &mut self,
         name: ConsumerGroup,
         config: GroupConfig,
@@ -90,7 +90,7 @@ impl ConsumerGroups {
         id
     }
 
-    pub(super) fn replace(&mut self, id: ConsumerGroupId, config: GroupConfig) {
+    pub(crate) fn replace(&mut self, id: ConsumerGroupId, config: GroupConfig) {
         self.get_mut(id).config = config;
     }
 
@@ -98,7 +98,7 @@ impl ConsumerGroups {
         self.get_mut(id).metadata.enabled = enabled;
     }
 
-    pub(super) fn remove(&mut self, id: ConsumerGroupId) {
+    pub(crate) fn remove(&mut self, id: ConsumerGroupId) {
         let group = self.by_id.remove(&id).expect("it was found");
         self.ids.remove(&group.name);
     }

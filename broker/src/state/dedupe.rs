@@ -28,7 +28,7 @@ const SLACK: usize = 16_384;
 const SHARDS: usize = 64;
 
 #[derive(Debug)]
-pub(super) struct Dedupe {
+pub(crate) struct Dedupe {
     /// Number of `sends[0]`.
     first: u64,
     sends: VecDeque<DedupEntry>,
@@ -43,7 +43,7 @@ pub(super) struct Dedupe {
 }
 
 impl Dedupe {
-    pub(super) fn load(kv: &dyn Kv, frontier: &Frontier) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv, frontier: &Frontier) -> Result<Self, kv::Error> {
         let oldest = frontier.dedupe_next.saturating_sub(limits::DEDUPE_SENDS);
         let mut all = Self {
             first: oldest,
@@ -75,7 +75,7 @@ impl Dedupe {
     }
 
     /// The queue and offset of an earlier attempt's message.
-    pub(super) fn find(
+    pub(crate) fn find(
         &self,
         id: u128,
         topic: TopicId,
@@ -91,14 +91,14 @@ impl Dedupe {
         (recent && young && seen.topic == topic).then_some((seen.queue, seen.offset))
     }
 
-    pub(super) fn remember(&mut self, seen: DedupEntry, stamp: Timestamp) {
+    pub(crate) fn remember(&mut self, seen: DedupEntry, stamp: Timestamp) {
         let fold = DigestHasher(self.digest).bytes(&seen.id.to_be_bytes());
         self.digest = fold.word(seen.queue.0.into()).word(seen.offset.0).0;
         self.keep(seen, stamp);
     }
 
     /// Adds the sends recorded since the last call to the batch. All of them have this stamp.
-    pub(super) fn write(&mut self, batch: &mut Batch, stamp: Timestamp) {
+    pub(crate) fn write(&mut self, batch: &mut Batch, stamp: Timestamp) {
         let from = usize::try_from(self.unwritten - self.first).expect("sends are in memory");
         if from == self.sends.len() {
             return;

@@ -14,11 +14,11 @@ use crate::{
 /// A non-cryptographic hasher over 64-bit words: it detects accidents, not tampering. Its output is
 /// persisted in queue heads and the frontier, so the algorithm must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct DigestHasher(pub(super) u64);
+pub(crate) struct DigestHasher(pub(crate) u64);
 
 impl DigestHasher {
     #[must_use]
-    pub(super) fn word(self, word: u64) -> Self {
+    pub(crate) fn word(self, word: u64) -> Self {
         let mixed = (self.0.rotate_left(23) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         Self(mixed ^ (mixed >> 29))
     }

@@ -31,23 +31,23 @@ impl Default for LiteQueues {
 }
 
 impl LiteQueues {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.queues.len()
     }
 
-    pub(super) fn id(&self, name: &LiteTopic) -> Option<QueueId> {
+    pub(crate) fn id(&self, name: &LiteTopic) -> Option<QueueId> {
         self.ids.get(name).copied()
     }
 
-    pub(super) fn get(&self, queue: QueueId) -> Option<&LiteQueue> {
+    pub(crate) fn get(&self, queue: QueueId) -> Option<&LiteQueue> {
         self.queues.get(&queue)
     }
 
-    pub(super) fn get_mut(&mut self, queue: QueueId) -> Option<&mut LiteQueue> {
+    pub(crate) fn get_mut(&mut self, queue: QueueId) -> Option<&mut LiteQueue> {
         self.queues.get_mut(&queue)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (QueueId, &LiteQueue)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (QueueId, &LiteQueue)> {
         self.from(FIRST_QUEUE)
     }
 
@@ -64,7 +64,7 @@ impl LiteQueues {
         ids.map(|(_, queue)| (*queue, &self.queues[queue]))
     }
 
-    pub(super) fn next(&self) -> QueueId {
+    pub(crate) fn next(&self) -> QueueId {
         self.next
     }
 
@@ -83,12 +83,12 @@ impl LiteQueues {
         }
     }
 
-    pub(super) fn insert(&mut self, queue: QueueId, lite: LiteQueue) {
+    pub(crate) fn insert(&mut self, queue: QueueId, lite: LiteQueue) {
         self.ids.insert(lite.name.clone(), queue);
         self.queues.insert(queue, lite);
     }
 
-    pub(super) fn remove(&mut self, queue: QueueId) {
+    pub(crate) fn remove(&mut self, queue: QueueId) {
         let lite = self.queues.remove(&queue).expect("it was found");
         self.ids.remove(&lite.name);
     }

@@ -19,7 +19,7 @@ use crate::{
 pub(super) struct LiveSettings(pub(super) BTreeMap<String, LiveSetting>);
 
 impl LiveSettings {
-    pub(super) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
         let mut all = BTreeMap::new();
         live_setting::load(kv, |key, setting| {
             all.insert(key, setting);
@@ -27,7 +27,7 @@ impl LiveSettings {
         Ok(Self(all))
     }
 
-    pub(super) fn fold(&self, mut fold: DigestHasher) -> DigestHasher {
+    pub(crate) fn fold(&self, mut fold: DigestHasher) -> DigestHasher {
         for (key, LiveSetting { version, value }) in &self.0 {
             fold = fold.bytes(key.as_bytes()).word(*version).word(value.is_some().into());
             fold = fold.bytes(value.as_deref().unwrap_or_default().as_bytes());

@@ -28,7 +28,7 @@ const MIN_BLOCK_COST: usize = 256;
 const MERGED_MAX: usize = OPEN_MAX / 2;
 
 #[derive(Debug)]
-pub(super) struct MessageKeys {
+pub(crate) struct MessageKeys {
     /// Unsealed keys, in arrival order.
     open: Vec<KeyIndexEntry>,
     /// How many of the unsealed keys are in the key log.
@@ -58,14 +58,14 @@ struct CompactedBlock {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct KeyCounters {
     /// Keys so far.
-    pub(super) next: u64,
+    pub(crate) next: u64,
     /// Keys in blocks.
     pub(super) sealed: u64,
     pub(super) blocks: u64,
 }
 
 impl MessageKeys {
-    pub(super) fn load(kv: &dyn Kv, frontier: &Frontier) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv, frontier: &Frontier) -> Result<Self, kv::Error> {
         let open = key_log::load(kv, frontier.keys_sealed)?;
         let counters = KeyCounters {
             next: frontier.keys_next,
@@ -83,7 +83,7 @@ impl MessageKeys {
         self.counters
     }
 
-    pub(super) fn add(&mut self, keyed: KeyIndexEntry) {
+    pub(crate) fn add(&mut self, keyed: KeyIndexEntry) {
         self.open.push(keyed);
         self.counters.next += 1;
     }
@@ -92,7 +92,7 @@ impl MessageKeys {
     /// many unsealed keys or `seal` is set; then all unsealed keys are written as a block. Set
     /// `seal` before a flush, so that keys reach the disk once instead of twice. Returns whether a
     /// block was sealed, in which case the key log can be trimmed.
-    pub(super) fn write(&mut self, batch: &mut Batch, seal: bool) -> bool {
+    pub(crate) fn write(&mut self, batch: &mut Batch, seal: bool) -> bool {
         if self.open.len() >= OPEN_MAX || (seal && !self.open.is_empty()) {
             self.open.sort_unstable();
             message_key::put(batch, self.counters.blocks, &self.open);
@@ -203,7 +203,7 @@ impl MessageKeys {
     }
 
     /// Up to `limit` messages that have this key hash and pass `wanted`, newest block first.
-    pub(super) fn find(
+    pub(crate) fn find(
         &self,
         kv: &dyn Kv,
         topic: TopicId,

@@ -8,8 +8,7 @@
 //! memory. Everything is written to the store, in one batch per call of `apply`.
 
 mod append;
-mod append_delayed;
-mod append_half;
+pub(crate) mod append_half;
 mod check_transactions;
 mod close_queues;
 mod consumer_groups;
@@ -22,7 +21,6 @@ mod end_transaction;
 pub(crate) mod entries;
 mod expire;
 mod expire_transactions;
-mod fire;
 pub mod limits;
 pub(crate) mod lite;
 mod lite_queues;
@@ -30,7 +28,6 @@ mod live_settings;
 pub(crate) mod machine;
 mod mark;
 mod message_keys;
-pub(crate) mod pending;
 mod put_group;
 mod put_setting;
 mod put_topic;
@@ -38,19 +35,17 @@ mod queue_locks;
 pub(crate) mod queues;
 mod quotas;
 mod raise_level;
-mod recall;
 mod relocate;
 mod restore;
 mod retained;
 pub(crate) mod retained_view;
 mod retire_topic;
 #[cfg(test)]
-mod script;
+pub(crate) mod script;
 mod send_back;
 pub(crate) mod table;
 mod tails;
 mod tickets;
-mod timers;
 pub(crate) mod topics;
 mod transactions;
 pub(crate) mod transactions_view;
@@ -80,6 +75,7 @@ use crate::{
         self, Batch, Durable, Kv, consume_queue, dead_letter, exclusive, frontier::Frontier,
         ids::TopicId, key_log, level, membership, next_ids, queue_head, redrive, restore_point,
     },
+    timers::state::timers::Timers,
 };
 use consumer_groups::ConsumerGroups;
 use dedupe::Dedupe;
@@ -93,7 +89,6 @@ use quotas::Quotas;
 use retained::Retained;
 use table::Logged;
 use tails::Tails;
-use timers::Timers;
 use topics::Topics;
 use transactions::Transactions;
 use users::Users;
@@ -115,18 +110,18 @@ mod flush_after {
 /// The state of one broker group as of [`State::applied`].
 #[derive(Debug)]
 pub struct State {
-    kv: Arc<dyn Kv>,
+    pub(crate) kv: Arc<dyn Kv>,
     applied: Option<LogId>,
     membership: Option<Bytes>,
     /// Log time.
-    stamp: Timestamp,
+    pub(crate) stamp: Timestamp,
     topics_version: u64,
-    topics: Topics,
+    pub(crate) topics: Topics,
     groups: ConsumerGroups,
     tails: Tails,
     subscriptions: Subscriptions,
-    dedupe: Dedupe,
-    keys: MessageKeys,
+    pub(crate) dedupe: Dedupe,
+    pub(crate) keys: MessageKeys,
     /// The next offset to redrive in each dead-letter queue.
     redriven: BTreeMap<(TopicId, QueueId), QueueOffset>,
     /// Dead letters that were redriven to one consumer group.
@@ -141,23 +136,23 @@ pub struct State {
     users: Users,
     /// The feature level, see `command::level`.
     level: u32,
-    timers: Timers,
-    retained: Retained,
+    pub(crate) timers: Timers,
+    pub(crate) retained: Retained,
     /// The changes of the current call of `apply` so far.
-    change: Change,
+    pub(crate) change: Change,
     /// The amount written since the last flush.
     unflushed: Unflushed,
     marks: Marks,
 }
 
 #[derive(Debug, Default)]
-struct Change {
-    batch: Batch,
-    effects: Vec<Effect>,
+pub(crate) struct Change {
+    pub(crate) batch: Batch,
+    pub(crate) effects: Vec<Effect>,
     /// The id of the command that is being applied.
     command: u64,
     /// Queues that grew, with their previous end offsets.
-    grown: BTreeMap<(TopicId, QueueId), QueueOffset>,
+    pub(crate) grown: BTreeMap<(TopicId, QueueId), QueueOffset>,
     /// Origins of new dead letters, which the store does not have yet.
     origins: BTreeMap<dead_letter::EntryKey, dead_letter::Origin>,
     /// Retry records of new entries, which the store does not have yet.
@@ -191,11 +186,11 @@ pub(crate) struct ApplyContext {
     /// The entry that contains the command.
     index: LogIndex,
     /// Log time.
-    stamp: Timestamp,
+    pub(crate) stamp: Timestamp,
     /// Unique to the command, and the id of the deliveries that it makes.
     delivery: u64,
     /// Where its bytes end in the log. Its messages come last.
-    end: LogOffset,
+    pub(crate) end: LogOffset,
 }
 
 /// Why committed entries cannot be applied.
@@ -391,7 +386,7 @@ impl State {
     }
 
     /// Writes the changes of this call of `apply` atomically, and flushes if requested or due.
-    fn write(&mut self, flush: Option<Durable>) -> Result<(), kv::Error> {
+    pub(crate) fn write(&mut self, flush: Option<Durable>) -> Result<(), kv::Error> {
         self.write_moved_entries()?;
         self.write_grown_queues();
         self.subscriptions.write(&mut self.change.batch);

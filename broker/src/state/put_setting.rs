@@ -18,7 +18,7 @@ use crate::{
 pub(super) struct SettingVersions(pub(super) BTreeMap<SettingKey, u64>);
 
 impl SettingVersions {
-    pub(super) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
         let mut versions = BTreeMap::new();
         setting::load(kv, |of, version| {
             versions.insert(of, version);
@@ -26,7 +26,7 @@ impl SettingVersions {
         Ok(Self(versions))
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&SettingKey, u64)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&SettingKey, u64)> {
         self.0.iter().map(|(of, version)| (of, *version))
     }
 }

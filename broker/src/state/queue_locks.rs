@@ -21,13 +21,13 @@ pub(super) struct Locks {
 }
 
 impl Locks {
-    pub(super) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
         let mut locks = Self::default();
         queue_lock::load(kv, |locked, lock| locks.insert(locked, lock))?;
         Ok(locks)
     }
 
-    pub(super) fn fold(&self, fold: DigestHasher) -> DigestHasher {
+    pub(crate) fn fold(&self, fold: DigestHasher) -> DigestHasher {
         self.held.iter().fold(fold, |fold, ((group, queue), lock)| {
             let names = [group.as_str(), queue.topic.as_str(), lock.client.as_str()];
             let fold = names.iter().fold(fold, |fold, name| fold.bytes(name.as_bytes()));

@@ -17,7 +17,7 @@ use crate::{
 pub(super) struct Quotas(pub(super) BTreeMap<QuotaTarget, Quota>);
 
 impl Quotas {
-    pub(super) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
         let mut quotas = BTreeMap::new();
         quota::load(kv, |of, quota| {
             quotas.insert(of, quota);
@@ -25,7 +25,7 @@ impl Quotas {
         Ok(Self(quotas))
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&QuotaTarget, &Quota)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&QuotaTarget, &Quota)> {
         self.0.iter()
     }
 }

@@ -236,7 +236,7 @@ mod tests {
         let number = script.appends_half(message("half"));
         let page = script.state.timer_page(
             &topic(),
-            crate::command::timers::TimerId { due: Timestamp(0), number: 0 },
+            crate::timers::commands::TimerId { due: Timestamp(0), number: 0 },
             9,
             9,
         );

@@ -21,17 +21,16 @@ use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::{State, digest::DigestHasher, entries::QueueEntry, topics::Topics};
 use crate::{
-    command::timers::TimerId,
     kv::{
         self, Batch, Kv, consume_queue, half,
         ids::TopicId,
         retained::{self, LiveRefs, RetentionCounters},
-        timer,
     },
+    timers::{self, commands::TimerId},
 };
 
 #[derive(Debug)]
-pub(super) struct Retained {
+pub(crate) struct Retained {
     mark: RetentionCounters,
     rows: BTreeMap<(TopicId, LogOffset), LiveRefs>,
     segments: BTreeMap<LogOffset, LiveRefs>,
@@ -45,7 +44,7 @@ pub(super) struct Retained {
 impl Retained {
     /// # Panics
     /// If `segment` is 0.
-    pub(super) fn load(kv: &dyn Kv, topics: &Topics, segment: u64) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv, topics: &Topics, segment: u64) -> Result<Self, kv::Error> {
         assert!(segment > 0, "a segment has bytes");
         let found = retained::load_counters(kv)?.filter(|mark| mark.segment == segment);
         let empty = RetentionCounters { segment, ..RetentionCounters::default() };
@@ -90,7 +89,7 @@ impl Retained {
             }
         }
         let first = TimerId { due: Timestamp(0), number: 0 };
-        timer::scan(kv, first, |_, timer| {
+        timers::keys::timer::scan(kv, first, |_, timer| {
             if topics.find_id(timer.topic).is_some() {
                 self.add(timer.topic, timer.position, 1, timer.len.into());
             }
@@ -115,7 +114,7 @@ impl Retained {
     }
 
     /// Adds references of a topic to messages that start in the segment at `position`.
-    pub(super) fn add(&mut self, topic: TopicId, position: LogOffset, references: u64, bytes: u64) {
+    pub(crate) fn add(&mut self, topic: TopicId, position: LogOffset, references: u64, bytes: u64) {
         let base = self.base(position);
         let row = self.rows.entry((topic, base)).or_default();
         row.references += references;
@@ -128,7 +127,7 @@ impl Retained {
     }
 
     /// Releases one reference of a topic.
-    pub(super) fn release(&mut self, topic: TopicId, position: LogOffset, bytes: u64) {
+    pub(crate) fn release(&mut self, topic: TopicId, position: LogOffset, bytes: u64) {
         self.release_all(topic, position, LiveRefs { references: 1, bytes });
     }
 
@@ -219,7 +218,7 @@ impl Retained {
     }
 
     /// Adds the pending changes to the batch.
-    pub(super) fn write(&mut self, batch: &mut Batch) {
+    pub(crate) fn write(&mut self, batch: &mut Batch) {
         for (topic, base) in std::mem::take(&mut self.touched) {
             let live = self.rows.get(&(topic, base)).copied().unwrap_or_default();
             retained::put(batch, topic, base, live);
@@ -249,7 +248,7 @@ impl Retained {
 
     /// Hashes the reference counts. The log's end position is left out of the digest, like the last
     /// index.
-    pub(super) fn fold(&self, fold: DigestHasher) -> DigestHasher {
+    pub(crate) fn fold(&self, fold: DigestHasher) -> DigestHasher {
         let fold = fold.word(self.mark.carried);
         self.rows.iter().fold(fold, |fold, ((topic, base), live)| {
             fold.word(topic.0.into()).word(base.0).word(live.references).word(live.bytes)

@@ -10,8 +10,9 @@ use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use super::State;
 use crate::{
-    command::{retention::Reference, timers::TimerId},
-    kv::{self, ids::TopicId, retained::LiveRefs, timer},
+    command::retention::Reference,
+    kv::{self, ids::TopicId, retained::LiveRefs},
+    timers::{self, commands::TimerId},
 };
 
 /// Statistics on the retained part of the log.
@@ -304,7 +305,7 @@ impl State {
         found: &mut Vec<MessageLocation>,
     ) -> Result<ReferenceCursor, kv::Error> {
         let (mut left, mut next) = (most, ReferenceCursor::Done);
-        timer::scan(&*self.kv, from, |id, timer| {
+        timers::keys::timer::scan(&*self.kv, from, |id, timer| {
             if left == 0 {
                 next = ReferenceCursor::Timer(id);
                 return ControlFlow::Break(());

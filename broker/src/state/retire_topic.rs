@@ -40,11 +40,11 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::timers::{AppendDelayed, Fire},
         state::{
             script::{Script, config, delayed, handle, message, put_topic, topic},
             table::Command,
         },
+        timers::commands::{AppendDelayed, Fire},
     };
 
     fn retire() -> Command {

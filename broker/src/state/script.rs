@@ -20,25 +20,25 @@ use crate::{
         TopicConfig,
         offsets::{CommitOffset, ResetOffsets, ResetTo},
         outcome::{AckOutcome, Effect, Granted, Outcome, RecallOutcome, ScheduleResult},
-        timers::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
         transactions::{AppendHalf, CheckTransactions, EndTransaction, Orphan, Resolver, Verdict},
     },
     kv::memory::Memory,
+    timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
 };
 
 /// The distance between entries, so that each has its own segment.
 const SEGMENT: u64 = 1000;
 
-pub(super) struct Script {
-    pub(super) state: State,
+pub(crate) struct Script {
+    pub(crate) state: State,
     kv: Arc<Memory>,
     index: u64,
     now: u64,
     /// The effects of the last command.
-    pub(super) effects: Vec<Effect>,
+    pub(crate) effects: Vec<Effect>,
 }
 
-pub(super) fn topic() -> Topic {
+pub(crate) fn topic() -> Topic {
     "orders".parse().unwrap()
 }
 
@@ -46,7 +46,7 @@ pub(super) fn group() -> ConsumerGroup {
     "audit".parse().unwrap()
 }
 
-pub(super) fn config(queues: u32, version: u64) -> TopicConfig {
+pub(crate) fn config(queues: u32, version: u64) -> TopicConfig {
     TopicConfig {
         queues,
         permission: v2::Permission::ReadWrite,
@@ -57,17 +57,17 @@ pub(super) fn config(queues: u32, version: u64) -> TopicConfig {
 }
 
 /// A message without tag, keys and dedup id.
-pub(super) fn message(body: &'static str) -> NewMessage {
+pub(crate) fn message(body: &'static str) -> NewMessage {
     let bytes = Bytes::from_static(body.as_bytes());
     NewMessage { tag_hash: 0, key_hashes: vec![], dedupe: None, bytes }
 }
 
-pub(super) fn delayed(due: u64, message: NewMessage) -> DelayedMessage {
+pub(crate) fn delayed(due: u64, message: NewMessage) -> DelayedMessage {
     DelayedMessage { due: Timestamp(due), message }
 }
 
 /// The result for a message that has just been given a timer.
-pub(super) fn waits(due: u64, number: u64) -> ScheduleResult {
+pub(crate) fn waits(due: u64, number: u64) -> ScheduleResult {
     ScheduleResult::Waits { timer: TimerId { due: Timestamp(due), number }, repeated: false }
 }
 
@@ -124,7 +124,7 @@ pub(super) fn renew(client: &str, queue: u32, invisible_ms: u64) -> Command {
 
 impl Script {
     /// An empty broker group at time 0.
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::over(Arc::new(Memory::new()))
     }
 
@@ -136,7 +136,7 @@ impl Script {
     }
 
     /// A broker group with the default topic.
-    pub(super) fn with_queues(queues: u32) -> Self {
+    pub(crate) fn with_queues(queues: u32) -> Self {
         let mut script = Self::new();
         script.execute(put_topic("orders", config(queues, 1)));
         script
@@ -150,13 +150,13 @@ impl Script {
     }
 
     /// The same broker group after a planned restart.
-    pub(super) fn restarted(mut self) -> Self {
+    pub(crate) fn restarted(mut self) -> Self {
         self.state.flush().unwrap();
         Self::over(Arc::new(self.kv.crashed()))
     }
 
     /// Sets log time.
-    pub(super) fn at(&mut self, now: u64) -> &mut Self {
+    pub(crate) fn at(&mut self, now: u64) -> &mut Self {
         self.now = now;
         self
     }
@@ -166,7 +166,7 @@ impl Script {
     }
 
     /// Applies one command in an entry of its own; the entry's commands start at 1000 * index.
-    pub(super) fn execute(&mut self, command: Command) -> Outcome {
+    pub(crate) fn execute(&mut self, command: Command) -> Outcome {
         self.execute_all(vec![command]).remove(0)
     }
 
@@ -197,21 +197,21 @@ impl Script {
         applied.outcomes.remove(0)
     }
 
-    pub(super) fn appends(&mut self, queue: u32, messages: &[NewMessage]) -> Outcome {
+    pub(crate) fn appends(&mut self, queue: u32, messages: &[NewMessage]) -> Outcome {
         self.execute(append(queue, messages))
     }
 
-    pub(super) fn kv(&self) -> Arc<Memory> {
+    pub(crate) fn kv(&self) -> Arc<Memory> {
         Arc::clone(&self.kv)
     }
 
     /// Appends delayed messages for the first queue.
-    pub(super) fn delays(&mut self, messages: &[DelayedMessage]) -> Outcome {
+    pub(crate) fn delays(&mut self, messages: &[DelayedMessage]) -> Outcome {
         let (topic, queue, messages) = (topic(), QueueId(0), messages.to_vec());
         self.execute(Command::AppendDelayed(AppendDelayed { topic, queue, messages }))
     }
 
-    pub(super) fn delayed(&mut self, messages: &[DelayedMessage]) -> Vec<ScheduleResult> {
+    pub(crate) fn delayed(&mut self, messages: &[DelayedMessage]) -> Vec<ScheduleResult> {
         match self.delays(messages) {
             Outcome::Delayed { messages, .. } => messages,
             other => panic!("{other:?}"),
@@ -219,7 +219,7 @@ impl Script {
     }
 
     /// Fires timers, and returns their due times.
-    pub(super) fn fires(&mut self, most: u32) -> Vec<u64> {
+    pub(crate) fn fires(&mut self, most: u32) -> Vec<u64> {
         match self.execute(Command::Fire(Fire { most })) {
             Outcome::Fired { due, stamp, dropped } => {
                 assert_eq!((stamp, dropped), (self.now(), 0));
@@ -229,7 +229,7 @@ impl Script {
         }
     }
 
-    pub(super) fn recalls(&mut self, due: u64, number: u64) -> RecallOutcome {
+    pub(crate) fn recalls(&mut self, due: u64, number: u64) -> RecallOutcome {
         let timer = TimerId { due: Timestamp(due), number };
         match self.execute(Command::Recall(Recall { topic: topic(), timer })) {
             Outcome::Recalled(outcome) => outcome,
@@ -320,6 +320,6 @@ pub(super) fn half(message: NewMessage) -> AppendHalf {
     }
 }
 
-pub(super) fn put_topic(name: &str, config: TopicConfig) -> Command {
+pub(crate) fn put_topic(name: &str, config: TopicConfig) -> Command {
     Command::PutTopic(PutTopic { topic: name.parse().unwrap(), config, create_only: false })
 }

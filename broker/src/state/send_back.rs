@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use proto::{QueueId, QueueOffset, Topic, remoting};
 
-use super::{
-    ApplyContext, State, append_delayed::DELAYED, digest::DigestHasher, entries::QueueEntry, limits,
-};
+use super::{ApplyContext, State, digest::DigestHasher, entries::QueueEntry, limits};
 use crate::{
     command::{
         classic::{Retry, SendBack},
@@ -20,8 +18,8 @@ use crate::{
         dedupe::DedupEntry,
         ids::TopicId,
         retry,
-        timer::Timer,
     },
+    timers::{keys::timer::Timer, state::append::DELAYED},
 };
 
 impl State {
@@ -118,7 +116,7 @@ impl State {
     }
 
     /// Stores the retry record of the entry that was just added at `place`.
-    pub(super) fn put_retry(&mut self, place: EntryKey, retry: Retry) {
+    pub(crate) fn put_retry(&mut self, place: EntryKey, retry: Retry) {
         let head = self.topics.get_mut(place.0).head_mut(place.1).expect("it has the entry");
         head.digest = DigestHasher(head.digest).retry(&retry).0;
         retry::put(&mut self.change.batch, place, &retry);
@@ -162,7 +160,7 @@ impl State {
 
 impl DigestHasher {
     #[must_use]
-    pub(super) fn retry(self, retry: &Retry) -> Self {
+    pub(crate) fn retry(self, retry: &Retry) -> Self {
         self.word(retry.reconsume_times.into()).bytes(retry.origin_id.as_str().as_bytes())
     }
 }

@@ -28,11 +28,11 @@ use crate::{
         requeue::Requeue,
         retention::{ExpireTransactions, Relocate},
         setting::{PutLiveSetting, PutSetting},
-        timers::{AppendDelayed, Fire, Recall},
         transactions::{AppendHalf, CheckTransactions, EndTransaction, ParkTransactions},
         users::PutUser,
     },
     kv,
+    timers::commands::{AppendDelayed, Fire, Recall},
 };
 
 /// Defines an enum of commands with its codec and its dispatch.

@@ -24,7 +24,7 @@ pub(super) struct Tails {
 
 impl Tails {
     /// Adds the next entry of a queue.
-    pub(super) fn push(&mut self, topic: TopicId, queue: QueueId, entry: Entry) {
+    pub(crate) fn push(&mut self, topic: TopicId, queue: QueueId, entry: Entry) {
         self.queues.entry((topic, queue)).or_default().push_back(entry);
         self.len += 1;
         match self.order.back_mut() {

@@ -105,7 +105,7 @@ impl TopicState {
 
     /// The queue for a message that was accepted earlier: its own, or another one if the write
     /// count has fallen below it.
-    pub(super) fn target_queue(&self, queue: QueueId) -> QueueId {
+    pub(crate) fn target_queue(&self, queue: QueueId) -> QueueId {
         let queues = match &self.queue_config {
             Some(config) if self.config.queues == 0 => config.last_write.min(config.counts.read),
             Some(_) | None => self.config.queues,
@@ -123,7 +123,7 @@ impl TopicState {
     }
 
     /// The head of a readable queue or a lite topic.
-    pub(super) fn head(&self, queue: QueueId) -> Option<&QueueHead> {
+    pub(crate) fn head(&self, queue: QueueId) -> Option<&QueueHead> {
         match is_lite(queue) {
             true => self.lite.get(queue).map(|lite| &lite.head),
             false => self.heads[..self.metadata.readable as usize].get(queue.0 as usize),
@@ -164,7 +164,7 @@ impl TopicState {
 
 /// All topics, by name and by id.
 #[derive(Debug)]
-pub(super) struct Topics {
+pub(crate) struct Topics {
     ids: HashMap<Topic, TopicId>,
     by_id: BTreeMap<TopicId, TopicState>,
     /// The id of the next new topic.
@@ -177,7 +177,7 @@ pub(super) struct Topics {
 
 impl Topics {
     /// `next` is the id that the next topic gets.
-    pub(super) fn load(kv: &dyn Kv, next: TopicId) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv, next: TopicId) -> Result<Self, kv::Error> {
         let mut topics =
             Self { ids: HashMap::new(), by_id: BTreeMap::new(), next, queues: 0, lite_topics: 0 };
         for (id, name, config) in topic::load(kv)? {
@@ -218,27 +218,27 @@ impl Topics {
         Ok(topics)
     }
 
-    pub(super) fn id(&self, name: &Topic) -> Option<TopicId> {
+    pub(crate) fn id(&self, name: &Topic) -> Option<TopicId> {
         self.ids.get(name).copied()
     }
 
-    pub(super) fn find(&self, name: &Topic) -> Option<(TopicId, &TopicState)> {
+    pub(crate) fn find(&self, name: &Topic) -> Option<(TopicId, &TopicState)> {
         let id = self.id(name)?;
         Some((id, self.get(id)))
     }
 
     /// The topic with this id, unless it was deleted.
-    pub(super) fn find_id(&self, id: TopicId) -> Option<&TopicState> {
+    pub(crate) fn find_id(&self, id: TopicId) -> Option<&TopicState> {
         self.by_id.get(&id)
     }
 
     /// The topic with this id, which must exist. References to a topic are deleted with it, so any
     /// id found in the state is valid; use [`Topics::find_id`] for ids kept elsewhere.
-    pub(super) fn get(&self, id: TopicId) -> &TopicState {
+    pub(crate) fn get(&self, id: TopicId) -> &TopicState {
         self.find_id(id).expect("what refers to a topic goes with it")
     }
 
-    pub(super) fn get_mut(&mut self, id: TopicId) -> &mut TopicState {
+    pub(crate) fn get_mut(&mut self, id: TopicId) -> &mut TopicState {
         self.by_id.get_mut(&id).expect("what refers to a topic goes with it")
     }
 
@@ -249,7 +249,7 @@ impl Topics {
     }
 
     /// In creation order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &TopicState> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &TopicState> {
         self.by_id.values()
     }
 
@@ -258,7 +258,7 @@ impl Topics {
         self.by_id.keys().copied()
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.by_id.len()
     }
 
@@ -273,7 +273,7 @@ impl Topics {
     }
 
     /// Adds a topic. `born` is the id of the command that creates it.
-    pub(super) fn add(&mut self, name: Topic, config: TopicConfig, born: u64) -> TopicId {
+    pub(crate) fn add(&mut self, name: Topic, config: TopicConfig, born: u64) -> TopicId {
         let id = self.next;
         self.next = TopicId(id.0.checked_add(1).expect("4 billion topics are not created"));
         let readable = config.queues.max(1);
@@ -302,7 +302,7 @@ impl Topics {
     }
 
     /// Replaces the settings of a topic. Queues beyond the new count stay readable.
-    pub(super) fn replace(&mut self, id: TopicId, config: TopicConfig) {
+    pub(crate) fn replace(&mut self, id: TopicId, config: TopicConfig) {
         self.grow(id, config.queues);
         self.get_mut(id).config = config;
     }
@@ -352,7 +352,7 @@ impl Topics {
         self.get_mut(id).metadata.retention = retention;
     }
 
-    pub(super) fn remove(&mut self, id: TopicId) {
+    pub(crate) fn remove(&mut self, id: TopicId) {
         let topic = self.by_id.remove(&id).expect("it was found");
         self.ids.remove(&topic.name);
         self.queues -= count(&topic);

@@ -27,7 +27,7 @@ pub(super) struct Transactions {
 }
 
 impl Transactions {
-    pub(super) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
         let mut all = Self::default();
         half::load(kv, |number, half| {
             all.insert(number, half);
@@ -40,11 +40,11 @@ impl Transactions {
         Ok(all)
     }
 
-    pub(super) fn get(&self, number: u64) -> Option<&Half> {
+    pub(crate) fn get(&self, number: u64) -> Option<&Half> {
         self.unresolved.get(&number)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, &Half)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &Half)> {
         self.unresolved.iter().map(|(number, half)| (*number, half))
     }
 
@@ -55,7 +55,7 @@ impl Transactions {
     }
 
     /// Number of unresolved transactions.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.unresolved.len()
     }
 
@@ -71,7 +71,7 @@ impl Transactions {
         self.checks.iter().map(|(topic, checks)| (*topic, checks.iter().copied()))
     }
 
-    pub(super) fn insert(&mut self, number: u64, half: Half) {
+    pub(crate) fn insert(&mut self, number: u64, half: Half) {
         self.index(number, &half);
         let before = self.unresolved.insert(number, half);
         assert!(before.is_none(), "transaction {number} is not stored twice");
@@ -91,7 +91,7 @@ impl Transactions {
         found.map(|(number, _)| *number).collect()
     }
 
-    pub(super) fn take(&mut self, number: u64) -> Option<Half> {
+    pub(crate) fn take(&mut self, number: u64) -> Option<Half> {
         let half = self.unresolved.remove(&number)?;
         if half.parked {
             self.parked -= 1;
@@ -119,7 +119,7 @@ impl Transactions {
         self.resolved.get(&number).filter(|resolution| is_recent(resolution.at, now))
     }
 
-    pub(super) fn remember(&mut self, number: u64, resolution: Resolution) {
+    pub(crate) fn remember(&mut self, number: u64, resolution: Resolution) {
         self.by_end.insert((resolution.at, number));
         self.resolved.insert(number, resolution);
     }
@@ -141,7 +141,7 @@ impl Transactions {
         gone
     }
 
-    pub(super) fn fold(&self, mut fold: DigestHasher) -> DigestHasher {
+    pub(crate) fn fold(&self, mut fold: DigestHasher) -> DigestHasher {
         fold = fold.word(self.unresolved.len() as u64).word(self.resolved.len() as u64);
         for (number, half) in self.iter() {
             fold = fold.word(number).word(half.topic.0.into()).word(half.queue.0.into());

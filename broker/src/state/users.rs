@@ -22,7 +22,7 @@ pub(super) struct Users {
 }
 
 impl Users {
-    pub(super) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
         let records = user::load(kv)?;
         let bytes = records.iter().map(Message::encoded_len).sum();
         let by_name = records.into_iter().map(|record| (record.name.clone(), Arc::new(record)));
@@ -30,7 +30,7 @@ impl Users {
     }
 
     /// Omits the secret keys, because a digest is visible to more users than a key is.
-    pub(super) fn fold(&self, fold: DigestHasher) -> DigestHasher {
+    pub(crate) fn fold(&self, fold: DigestHasher) -> DigestHasher {
         self.by_name.values().fold(fold, |fold, record| {
             let mut record = Record::clone(record);
             if let Some(account) = &mut record.account {

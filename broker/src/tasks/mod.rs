@@ -11,7 +11,6 @@ mod lite_clients;
 mod orphans;
 mod retention;
 pub(crate) mod subscriptions;
-mod timers;
 
 pub use crate::compat::tasks::*;
 
@@ -20,7 +19,7 @@ use std::sync::Arc;
 use proto::Timestamp;
 use tokio::task::JoinSet;
 
-use crate::ops::Broker;
+use crate::{ops::Broker, timers};
 
 /// Starts all leader tasks. They end when `leader_tasks` is shut down.
 pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
@@ -33,7 +32,7 @@ pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
     leader_tasks.spawn(level::run(Arc::clone(broker)));
     leader_tasks.spawn(lite_clients::run(Arc::clone(broker)));
     leader_tasks.spawn(orphans::run(Arc::clone(broker)));
-    leader_tasks.spawn(timers::run(Arc::clone(broker)));
+    leader_tasks.spawn(timers::task::run(Arc::clone(broker)));
     leader_tasks.spawn(retention::run(Arc::clone(broker)));
     let (waiting, view) = (Arc::clone(&broker.waiting), broker.view().clone());
     leader_tasks.spawn(async move { waiting.watch_due_times(|| view.now()).await });

@@ -10,7 +10,6 @@ pub(crate) mod lite;
 mod offsets;
 mod requeue;
 mod retention;
-mod timers;
 pub(crate) mod transactions;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
@@ -170,7 +169,7 @@ impl Encoding for Append {
 }
 
 /// Encodes a message's metadata, without its bytes.
-fn put_message_header(out: &mut BytesMut, message: &NewMessage) {
+pub(crate) fn put_message_header(out: &mut BytesMut, message: &NewMessage) {
     out.put_u32(u32::try_from(message.bytes.len()).expect("a message is below 4 GiB"));
     out.put_u64(message.tag_hash);
     put_dedupe_and_keys(out, message.dedupe, &message.key_hashes);
@@ -312,7 +311,7 @@ pub(super) fn handle(out: &mut BytesMut, h: &Handle) {
     out.put_u64(h.delivery);
 }
 
-pub(super) fn text(out: &mut BytesMut, text: &str) {
+pub(crate) fn text(out: &mut BytesMut, text: &str) {
     out.put_u16(count_u16(text.len()));
     out.put_slice(text.as_bytes());
 }
@@ -325,7 +324,7 @@ fn count_u8(n: usize) -> u8 {
     u8::try_from(n).expect("list was bounded where the request came in")
 }
 
-pub(super) fn count_u16(n: usize) -> u16 {
+pub(crate) fn count_u16(n: usize) -> u16 {
     u16::try_from(n).expect("list was bounded where the request came in")
 }
 
@@ -367,11 +366,11 @@ impl Input {
         Ok(self.0.try_get_u8()?)
     }
 
-    pub(super) fn u32(&mut self) -> Result<u32, DecodeError> {
+    pub(crate) fn u32(&mut self) -> Result<u32, DecodeError> {
         Ok(self.0.try_get_u32()?)
     }
 
-    pub(super) fn u64(&mut self) -> Result<u64, DecodeError> {
+    pub(crate) fn u64(&mut self) -> Result<u64, DecodeError> {
         Ok(self.0.try_get_u64()?)
     }
 
@@ -383,7 +382,7 @@ impl Input {
         }
     }
 
-    pub(super) fn queue(&mut self) -> Result<QueueId, DecodeError> {
+    pub(crate) fn queue(&mut self) -> Result<QueueId, DecodeError> {
         Ok(QueueId(self.u32()?))
     }
 
@@ -392,7 +391,7 @@ impl Input {
     }
 
     /// Decodes and revalidates a name: the log must not introduce names that the API layer rejects.
-    pub(super) fn name<T>(&mut self, field: &'static str) -> Result<T, DecodeError>
+    pub(crate) fn name<T>(&mut self, field: &'static str) -> Result<T, DecodeError>
     where
         T: std::str::FromStr<Err = InvalidName>,
     {
@@ -406,7 +405,7 @@ impl Input {
         Ok(text.to_owned())
     }
 
-    fn take(&mut self, len: usize) -> Result<Bytes, DecodeError> {
+    pub(crate) fn take(&mut self, len: usize) -> Result<Bytes, DecodeError> {
         if self.0.len() < len {
             return Err(DecodeError::Short);
         }
@@ -415,7 +414,7 @@ impl Input {
 
     /// Decodes a list with a `u16` count prefix. The capacity is capped by the remaining input, so
     /// a corrupt count cannot cause a large allocation.
-    pub(super) fn list<T>(
+    pub(crate) fn list<T>(
         &mut self,
         item_size: usize,
         mut item: impl FnMut(&mut Self) -> Result<T, DecodeError>,
@@ -468,7 +467,7 @@ impl Input {
         }
     }
 
-    fn message_header(&mut self) -> Result<NewMessage, DecodeError> {
+    pub(crate) fn message_header(&mut self) -> Result<NewMessage, DecodeError> {
         let tag_hash = self.u64()?;
         let (dedupe, key_hashes) = self.dedupe_and_keys()?;
         Ok(NewMessage { tag_hash, key_hashes, dedupe, bytes: Bytes::new() })

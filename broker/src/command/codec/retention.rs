@@ -5,9 +5,9 @@ use commitlog::position::LogOffset;
 use proto::Timestamp;
 
 use super::{DecodeError, Encoding, Input, count_u16, text};
-use crate::command::{
-    retention::{ExpireTransactions, Reference, Relocate, RelocatedMessage},
-    timers::TimerId,
+use crate::{
+    command::retention::{ExpireTransactions, Reference, Relocate, RelocatedMessage},
+    timers::commands::TimerId,
 };
 
 /// Tags of the [`Reference`] variants. Persisted.

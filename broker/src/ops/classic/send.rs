@@ -6,8 +6,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use prost::Message as _;
 use proto::{
-    ClientId, InvalidMessage, Queue, QueueId, RecallHandle, SendMessageRequest, Topic, classic,
-    message,
+    ClientId, InvalidMessage, Queue, QueueId, SendMessageRequest, Topic, classic, message,
     remoting::{self, Ticket, properties},
     v2::{self, MessageType},
 };
@@ -139,17 +138,6 @@ impl Broker {
             tickets: sent.iter().map(ticket).collect(),
             recall_handle: sent[0].recall.as_ref().map(ToString::to_string).unwrap_or_default(),
         }
-    }
-
-    /// Recalls a delayed message, whatever types its topic accepts from gRPC clients.
-    pub(crate) async fn classic_recall(
-        &self,
-        topic: &Topic,
-        handle: &str,
-        deadline: Instant,
-    ) -> Result<(), Error> {
-        let handle: RecallHandle = self.own_recall_handle(topic, handle)?;
-        self.recall_timer(&handle, deadline).await.map(drop)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Read access to this node's replicated state for operations, and notifications of its changes.
 
 pub(crate) mod retention;
-mod timers;
 mod users;
 
 use std::{
@@ -65,7 +64,7 @@ pub struct Signals {
     users: watch::Sender<u64>,
     on_users: OnceLock<UsersHook>,
     checks: Alarm,
-    timers: Alarm,
+    pub(crate) timers: Alarm,
 }
 
 impl Signals {
@@ -141,9 +140,9 @@ impl Signals {
 /// The state of this node and the log that it points into.
 #[derive(Debug, Clone)]
 pub struct View {
-    state: SharedState,
+    pub(crate) state: SharedState,
     log: Reader,
-    signals: Arc<Signals>,
+    pub(crate) signals: Arc<Signals>,
     clock: Arc<LogClock>,
 }
 

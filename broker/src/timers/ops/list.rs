@@ -4,8 +4,11 @@ use std::time::Instant;
 
 use proto::{RecallHandle, Timestamp, Topic};
 
-use super::{Broker, send::id_of};
-use crate::{Error, command::timers::TimerId, state::pending::PendingTimer};
+use crate::{
+    Error,
+    ops::{Broker, send::id_of},
+    timers::{commands::TimerId, state::view::PendingTimer},
+};
 
 /// Maximum delayed messages per response.
 const MAX_LISTED: usize = 1000;

@@ -5,17 +5,15 @@ use std::collections::BTreeSet;
 use commitlog::Bug;
 use proto::{QueueId, Topic};
 
-use super::{ApplyContext, State};
 use crate::{
-    command::{
-        outcome::{Effect, Outcome},
-        timers::Fire,
-    },
-    kv::{self, consume_queue::Entry, key_log::KeyIndexEntry, timer::Timer},
+    command::outcome::{Effect, Outcome},
+    kv::{self, consume_queue::Entry, key_log::KeyIndexEntry},
+    state::{ApplyContext, State},
+    timers::{commands::Fire, keys::timer::Timer},
 };
 
 impl State {
-    pub(super) fn fire(&mut self, at: ApplyContext, c: Fire) -> Result<Outcome, kv::Error> {
+    pub(crate) fn fire(&mut self, at: ApplyContext, c: Fire) -> Result<Outcome, kv::Error> {
         let (mut due, mut dropped) = (Vec::new(), 0);
         let mut reached = BTreeSet::new();
         let now = if Bug::B12.is_injected() { proto::clock::wall_now() } else { at.stamp };
@@ -64,14 +62,13 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::{
-            NewMessage, administration::DeleteTopic, outcome::RecallOutcome, timers::AppendDelayed,
-        },
+        command::{NewMessage, administration::DeleteTopic, outcome::RecallOutcome},
         state::{
             entries::QueueEntry,
             script::{Script, config, delayed, message, put_topic, topic},
             table::Command,
         },
+        timers::commands::AppendDelayed,
     };
 
     fn queue(script: &Script) -> Vec<QueueEntry> {

@@ -9,11 +9,9 @@
 //! Rewritten with every batch that changes them; a topic without pending timers has no record. The
 //! digest covers all pending timers and is order-independent.
 
-pub use crate::compat::kv::timer_counts::*;
-
 use std::ops::ControlFlow;
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
 
 const COUNTERS: [u8; 1] = [prefix::TIMER_COUNTERS];
 

@@ -11,15 +11,12 @@ use std::{
 use commitlog::{Bug, position::LogOffset};
 use proto::Timestamp;
 
-use super::digest::DigestHasher;
 use crate::{
-    command::timers::TimerId,
-    kv::{
-        self, Batch, Kv,
-        ids::TopicId,
-        recalled,
-        timer::{self, Timer},
-        timer_counts::{self, Counters},
+    kv::{self, Batch, Kv, ids::TopicId},
+    state::digest::DigestHasher,
+    timers::{
+        commands::TimerId,
+        keys::{self, timer::Timer, timer_counts::Counters},
     },
 };
 
@@ -31,7 +28,7 @@ const NEAR_MAX: usize = 65_536;
 const NEAR_TARGET: usize = 32_768;
 
 #[derive(Debug)]
-pub(super) struct Timers {
+pub(crate) struct Timers {
     near: BTreeMap<TimerId, Timer>,
     /// `near` holds exactly the pending timers before this id. `None` if all timers are in memory.
     horizon: Option<TimerId>,
@@ -50,7 +47,7 @@ pub(super) struct Timers {
 
 /// The result of looking up a timer to recall.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum RecallLookup {
+pub(crate) enum RecallLookup {
     /// The timer was pending, and is now removed.
     Recalled(Timer),
     /// The timer is pending, but belongs to another topic.
@@ -60,18 +57,18 @@ pub(super) enum RecallLookup {
 }
 
 impl Timers {
-    pub(super) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
         let mut all = Self {
             near: BTreeMap::new(),
             horizon: Some(TimerId { due: Timestamp(0), number: 0 }),
             unwritten: BTreeMap::new(),
             recalled: BTreeMap::new(),
-            counters: timer_counts::load(kv)?,
+            counters: keys::timer_counts::load(kv)?,
             pending: BTreeMap::new(),
             total: 0,
             touched: BTreeSet::new(),
         };
-        timer_counts::load_pending(kv, |topic, pending| {
+        keys::timer_counts::load_pending(kv, |topic, pending| {
             all.pending.insert(topic, pending);
             all.total += pending;
         })?;
@@ -80,17 +77,17 @@ impl Timers {
     }
 
     /// Number of pending timers.
-    pub(super) fn total(&self) -> u64 {
+    pub(crate) fn total(&self) -> u64 {
         self.total
     }
 
     /// Number of pending timers of a topic.
-    pub(super) fn pending(&self, topic: TopicId) -> u64 {
+    pub(crate) fn pending(&self, topic: TopicId) -> u64 {
         self.pending.get(&topic).copied().unwrap_or_default()
     }
 
     /// The earliest due time. Valid only between calls of `apply`.
-    pub(super) fn next_due(&self) -> Option<Timestamp> {
+    pub(crate) fn next_due(&self) -> Option<Timestamp> {
         self.near.keys().next().map(|id| id.due)
     }
 
@@ -99,11 +96,11 @@ impl Timers {
         number < self.counters.next
     }
 
-    pub(super) fn set(&mut self, batch: &mut Batch, due: Timestamp, timer: Timer) -> TimerId {
+    pub(crate) fn set(&mut self, batch: &mut Batch, due: Timestamp, timer: Timer) -> TimerId {
         let id = TimerId { due, number: self.counters.next };
         self.counters.next += 1;
         self.counters.digest = self.counters.digest.wrapping_add(digest(id, &timer));
-        timer::put(batch, id, &timer);
+        keys::timer::put(batch, id, &timer);
         *self.pending.entry(timer.topic).or_default() += 1;
         self.total += 1;
         self.touched.insert(timer.topic);
@@ -134,7 +131,7 @@ impl Timers {
     }
 
     /// Removes a timer of a topic, and records that it was recalled.
-    pub(super) fn recall(
+    pub(crate) fn recall(
         &mut self,
         kv: &dyn Kv,
         batch: &mut Batch,
@@ -159,13 +156,13 @@ impl Timers {
         Ok(match (self.is_near(id), self.unwritten.get(&id)) {
             (true, _) => self.near.get(&id).cloned(),
             (false, Some(unwritten)) => unwritten.clone(),
-            (false, None) => timer::get(kv, id)?,
+            (false, None) => keys::timer::get(kv, id)?,
         })
     }
 
     /// Points a pending timer at its relocated message, if it still points to `from`. Returns the
     /// timer's topic, or `None` if there is no such timer.
-    pub(super) fn relocate(
+    pub(crate) fn relocate(
         &mut self,
         kv: &dyn Kv,
         batch: &mut Batch,
@@ -178,7 +175,7 @@ impl Timers {
         self.counters.digest = self.counters.digest.wrapping_sub(digest(id, &timer));
         timer.position = to;
         self.counters.digest = self.counters.digest.wrapping_add(digest(id, &timer));
-        timer::put(batch, id, &timer);
+        keys::timer::put(batch, id, &timer);
         let topic = timer.topic;
         self.touched.insert(topic);
         if self.is_near(id) {
@@ -190,8 +187,8 @@ impl Timers {
     }
 
     /// Records that a message of a topic was not delivered and never will be.
-    pub(super) fn remember(&mut self, batch: &mut Batch, id: TimerId, topic: TopicId) {
-        recalled::put(batch, id, topic);
+    pub(crate) fn remember(&mut self, batch: &mut Batch, id: TimerId, topic: TopicId) {
+        keys::recalled::put(batch, id, topic);
         self.recalled.insert(id, topic);
     }
 
@@ -199,23 +196,23 @@ impl Timers {
     pub(super) fn recalled(&self, kv: &dyn Kv, id: TimerId) -> Result<Option<TopicId>, kv::Error> {
         match self.recalled.get(&id) {
             Some(topic) => Ok(Some(*topic)),
-            None => recalled::get(kv, id),
+            None => keys::recalled::get(kv, id),
         }
     }
 
     /// Adds the counters to the batch, where they changed.
-    pub(super) fn write(&mut self, batch: &mut Batch) {
+    pub(crate) fn write(&mut self, batch: &mut Batch) {
         if self.touched.is_empty() {
             return;
         }
         for topic in std::mem::take(&mut self.touched) {
-            timer_counts::put_pending(batch, topic, self.pending(topic));
+            keys::timer_counts::put_pending(batch, topic, self.pending(topic));
         }
-        timer_counts::put(batch, self.counters);
+        keys::timer_counts::put(batch, self.counters);
     }
 
     /// Called after the batch is written: evicts or loads timers as needed.
-    pub(super) fn written(&mut self, kv: &dyn Kv) -> Result<(), kv::Error> {
+    pub(crate) fn written(&mut self, kv: &dyn Kv) -> Result<(), kv::Error> {
         self.unwritten.clear();
         self.recalled.clear();
         if self.near.len() > NEAR_MAX {
@@ -226,7 +223,7 @@ impl Timers {
         self.fetch_if_none(kv)
     }
 
-    pub(super) fn fold(&self, fold: DigestHasher) -> DigestHasher {
+    pub(crate) fn fold(&self, fold: DigestHasher) -> DigestHasher {
         let fold = fold.word(self.counters.next).word(self.counters.digest);
         self.pending
             .iter()
@@ -241,7 +238,7 @@ impl Timers {
         if Bug::B14.is_injected() {
             return;
         }
-        timer::delete(batch, id);
+        keys::timer::delete(batch, id);
         self.counters.digest = self.counters.digest.wrapping_sub(digest(id, timer));
         let pending = self.pending.get_mut(&timer.topic).expect("it was counted");
         *pending -= 1;
@@ -262,7 +259,7 @@ impl Timers {
             return Ok(());
         };
         let mut left = NEAR_TARGET;
-        timer::scan(kv, from, |id, timer| {
+        keys::timer::scan(kv, from, |id, timer| {
             if left == 0 {
                 self.horizon = Some(id);
                 return ControlFlow::Break(());

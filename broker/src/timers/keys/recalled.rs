@@ -6,19 +6,15 @@
 //! ```
 //! Written by Recall. Deleted some time after the message would have been due.
 
-pub use crate::compat::kv::recalled::*;
-
 use std::ops::ControlFlow;
 
 use proto::Timestamp;
 
-use super::{
-    Batch, Error, Family, Kv, corrupt,
-    ids::TopicId,
-    prefix,
-    timer::{id_bytes, parse_key},
+use super::timer::{id_bytes, parse_key};
+use crate::{
+    kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix},
+    timers::commands::TimerId,
 };
-use crate::command::timers::TimerId;
 
 const RECORD: &str = "recalled timer";
 

@@ -3,23 +3,24 @@
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::{ApplyContext, State, append_half::HALF, limits};
 use crate::{
-    command::{
-        outcome::{Effect, Outcome, Rejection, ScheduleResult},
-        timers::{AppendDelayed, DelayedMessage, TimerId},
+    command::outcome::{Effect, Outcome, Rejection, ScheduleResult},
+    kv::{dedupe::DedupEntry, ids::TopicId},
+    state::{ApplyContext, State, append_half::HALF, limits},
+    timers::{
+        commands::{AppendDelayed, DelayedMessage, TimerId},
+        keys::timer::Timer,
     },
-    kv::{dedupe::DedupEntry, ids::TopicId, timer::Timer},
 };
 
 /// Sentinel queue id in a dedup entry whose message got a timer; the offset is then the timer's
 /// number. No real queue has this id; see `limits::QUEUES`. Persisted in dedup records.
-pub(super) const DELAYED: QueueId = QueueId(u32::MAX - 30);
+pub(crate) const DELAYED: QueueId = QueueId(u32::MAX - 30);
 
 const _: () = assert!(DELAYED.0 >= limits::QUEUES);
 
 impl State {
-    pub(super) fn append_delayed(&mut self, at: ApplyContext, c: &AppendDelayed) -> Outcome {
+    pub(crate) fn append_delayed(&mut self, at: ApplyContext, c: &AppendDelayed) -> Outcome {
         let (topic, head) = match self.writable(&c.topic, c.queue) {
             Ok(found) => found,
             Err(rejection) => return Outcome::Rejected(rejection),

@@ -2,9 +2,11 @@
 
 use proto::{Timestamp, Topic};
 
-use super::View;
 use crate::{
-    Error, command::timers::TimerId, error::store, ops::alarm::Alarm, state::pending::TimerPage,
+    Error,
+    error::store,
+    ops::{alarm::Alarm, view::View},
+    timers::{commands::TimerId, state::view::TimerPage},
 };
 
 impl View {

@@ -5,10 +5,10 @@ use std::ops::ControlFlow;
 use commitlog::position::LogOffset;
 use proto::{QueueId, Timestamp, Topic};
 
-use super::State;
 use crate::{
-    command::timers::TimerId,
-    kv::{self, timer},
+    kv,
+    state::State,
+    timers::{commands::TimerId, keys},
 };
 
 /// A pending delayed message.
@@ -68,14 +68,14 @@ impl State {
             return Ok(TimerPage::default());
         };
         let (mut page, mut left) = (TimerPage::default(), scanned);
-        timer::scan(&*self.kv, from, |id, timer| {
+        keys::timer::scan(&*self.kv, from, |id, timer| {
             if left == 0 || page.timers.len() == most {
                 page.next = Some(id);
                 return ControlFlow::Break(());
             }
             left -= 1;
             if timer.topic == wanted {
-                let timer::Timer { queue, position, len, sent, .. } = timer;
+                let keys::timer::Timer { queue, position, len, sent, .. } = timer;
                 page.timers.push(PendingTimer { timer: id, queue, position, len, sent });
             }
             ControlFlow::Continue(())

@@ -7,25 +7,25 @@ use proto::{
     v2::{self, MessageType},
 };
 
-use super::{
-    Broker,
-    send::{Sent, id_of},
-    unexpected,
-};
 use crate::{
     Error,
     command::{
         NewMessage,
         outcome::{Outcome, RecallOutcome, ScheduleResult},
-        timers::{AppendDelayed, DelayedMessage, Recall, TimerId},
+    },
+    ops::{
+        Broker,
+        send::{Sent, id_of},
+        unexpected,
     },
     state::table::Command,
+    timers::commands::{AppendDelayed, DelayedMessage, Recall, TimerId},
 };
 
 impl Broker {
     /// Atomically stores messages of which at least one is delayed. Returns one result each, in
     /// order.
-    pub(super) async fn send_delayed(
+    pub(crate) async fn send_delayed(
         &self,
         (topic, queue): (Topic, QueueId),
         messages: Vec<v2::Message>,
@@ -95,11 +95,7 @@ impl Broker {
         self.recall_timer(&handle, deadline).await
     }
 
-    pub(super) fn own_recall_handle(
-        &self,
-        topic: &Topic,
-        handle: &str,
-    ) -> Result<RecallHandle, Error> {
+    fn own_recall_handle(&self, topic: &Topic, handle: &str) -> Result<RecallHandle, Error> {
         let handle: RecallHandle = handle.parse()?;
         if handle.broker != self.settings.name {
             return Err(Error::ForeignRecallHandle("broker"));
@@ -110,7 +106,7 @@ impl Broker {
         Ok(handle)
     }
 
-    pub(super) async fn recall_timer(
+    async fn recall_timer(
         &self,
         handle: &RecallHandle,
         deadline: Instant,
@@ -127,5 +123,16 @@ impl Broker {
             RecallOutcome::Delivered => Err(Error::AlreadyDelivered),
             RecallOutcome::Unknown => Err(Error::NothingToRecall),
         }
+    }
+
+    /// Recalls a delayed message, whatever types its topic accepts from gRPC clients.
+    pub(crate) async fn classic_recall(
+        &self,
+        topic: &Topic,
+        handle: &str,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let handle: RecallHandle = self.own_recall_handle(topic, handle)?;
+        self.recall_timer(&handle, deadline).await.map(drop)
     }
 }

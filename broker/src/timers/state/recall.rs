@@ -1,25 +1,24 @@
 //! Applies `Recall`: cancels a delayed message.
 
-use super::{ApplyContext, State, limits, timers::RecallLookup};
+use super::timers::RecallLookup;
 use crate::{
-    command::{
-        outcome::{Outcome, RecallOutcome, Rejection},
-        timers::Recall,
-    },
-    kv::{self, recalled},
+    command::outcome::{Outcome, RecallOutcome, Rejection},
+    kv,
+    state::{ApplyContext, State, limits},
+    timers::{commands::Recall, keys},
 };
 
 /// Expired recall records deleted per recall. More than one, so that they never accumulate.
 const PURGED_PER_RECALL: usize = 2;
 
 impl State {
-    pub(super) fn recall(&mut self, at: ApplyContext, c: &Recall) -> Result<Outcome, kv::Error> {
+    pub(crate) fn recall(&mut self, at: ApplyContext, c: &Recall) -> Result<Outcome, kv::Error> {
         let Some(topic) = self.topics.id(&c.topic) else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
         let known_from = at.stamp.minus(limits::RECALL_WINDOW);
-        for old in recalled::due_before(&*self.kv, known_from, PURGED_PER_RECALL)? {
-            recalled::delete(&mut self.change.batch, old);
+        for old in keys::recalled::due_before(&*self.kv, known_from, PURGED_PER_RECALL)? {
+            keys::recalled::delete(&mut self.change.batch, old);
         }
         let timer = c.timer;
         let outcome = match self.timers.recall(&*self.kv, &mut self.change.batch, timer, topic)? {
@@ -49,12 +48,12 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::timers::TimerId,
         kv::{Family, Kv as _},
         state::{
             script::{Script, config, delayed, message, put_topic, topic},
             table::Command,
         },
+        timers::commands::TimerId,
     };
 
     const DAY: u64 = 24 * 60 * 60 * 1000;
@@ -115,7 +114,7 @@ mod tests {
         // Expired records are deleted from the store.
         let id = TimerId { due: Timestamp(500), number: 0 };
         let kv = script.kv();
-        assert_eq!(recalled::get(&*kv, id).unwrap(), None);
+        assert_eq!(keys::recalled::get(&*kv, id).unwrap(), None);
         assert!(kv.get(Family::State, &[0x19]).unwrap().is_some());
     }
 }

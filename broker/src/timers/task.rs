@@ -11,8 +11,9 @@ use std::{
 use commitlog::Bug;
 use tracing::{debug, warn};
 
+use super::commands::Fire;
 use crate::{
-    command::{outcome::Outcome, timers::Fire},
+    command::outcome::Outcome,
     ops::{Broker, unexpected},
     state::table::Command,
 };
@@ -32,7 +33,7 @@ const LATE: Duration = Duration::from_secs(1);
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Fires until dropped.
-pub(super) async fn run(broker: Arc<Broker>) {
+pub(crate) async fn run(broker: Arc<Broker>) {
     if Bug::B13.is_injected() && broker.view().next_timer().is_some() {
         return;
     }

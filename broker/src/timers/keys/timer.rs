@@ -8,16 +8,17 @@
 //! Written by AppendDelayed and SendBack, deleted by Fire and Recall. Keys sort in firing order.
 //! The highest bit of the queue field indicates that the value of a retry record follows.
 
-pub use crate::compat::kv::timer::*;
-
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut};
 use commitlog::position::LogOffset;
 use proto::{QueueId, Timestamp};
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix, retry};
-use crate::command::{classic::Retry, timers::TimerId};
+use crate::{
+    command::classic::Retry,
+    kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix, retry},
+    timers::commands::TimerId,
+};
 
 /// A delayed message that has not entered its queue yet.
 #[derive(Debug, Clone, PartialEq, Eq)]

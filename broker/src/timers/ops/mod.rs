@@ -1,0 +1,5 @@
+//! The leader's operations on delayed messages.
+
+pub(crate) mod list;
+mod send;
+mod view;
