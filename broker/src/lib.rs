@@ -47,6 +47,7 @@ pub mod sessions;
 pub mod state;
 pub mod tasks;
 mod timers;
+mod transactions;
 
 pub use error::{Error, ErrorOutcome};
 pub use raft::connections;

@@ -18,16 +18,17 @@ use super::{
     offsets::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
     ordered::{DeadLetterExpired, Redrive, RedriveToGroup},
     requeue::{Requeue, RequeuedDelivery},
-    retention::{ExpireTransactions, Reference, Relocate, RelocatedMessage},
+    retention::{Reference, Relocate, RelocatedMessage},
     setting::{PutLiveSetting, PutSetting, Setting},
-    transactions::{
-        AppendHalf, CheckTransactions, EndTransaction, Orphan, ParkTransactions, Resolver, Verdict,
-    },
     users::PutUser,
 };
 use crate::{
     state::table::{self, Command},
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
+    transactions::commands::{
+        AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, Orphan,
+        ParkTransactions, Resolver, Verdict,
+    },
 };
 
 fn joined(command: &Command) -> Bytes {

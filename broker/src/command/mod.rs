@@ -22,7 +22,6 @@ pub(crate) mod queues;
 pub(crate) mod requeue;
 pub(crate) mod retention;
 pub(crate) mod setting;
-pub(crate) mod transactions;
 pub(crate) mod users;
 
 pub use crate::compat::command::*;

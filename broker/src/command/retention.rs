@@ -48,11 +48,3 @@ pub enum Reference {
     /// A half message, by the number of its transaction.
     Half(u64),
 }
-
-/// Deletes parked transactions and their half messages; other transactions are ignored. Returns
-/// `Outcome::TransactionsExpired`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ExpireTransactions {
-    /// At most `CheckTransactions::MAX_ORPHANS`.
-    pub transactions: Vec<u64>,
-}

@@ -23,16 +23,16 @@ pub use crate::{
             Rejection, ScheduleResult,
         },
         requeue::{Requeue, RequeuedDelivery},
-        retention::{ExpireTransactions, Reference, Relocate, RelocatedMessage},
+        retention::{Reference, Relocate, RelocatedMessage},
         setting::{PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind},
-        transactions::{
-            AppendHalf, CheckTransactions, EndTransaction, Orphan, ParkTransactions, Resolver,
-            Verdict,
-        },
         users::PutUser,
     },
     state::table::Command,
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
+    transactions::commands::{
+        AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, Orphan,
+        ParkTransactions, Resolver, Verdict,
+    },
 };
 
 #[doc(hidden)]

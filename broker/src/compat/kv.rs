@@ -53,7 +53,7 @@ pub mod group_standing {
 }
 
 pub mod half {
-    pub use crate::kv::half::{Half, delete, load, put};
+    pub use crate::transactions::keys::half::{Half, delete, load, put};
 }
 
 pub mod in_flight {
@@ -118,7 +118,7 @@ pub mod reset {
 }
 
 pub mod resolution {
-    pub use crate::kv::resolution::{Resolution, delete, load, put};
+    pub use crate::transactions::keys::resolution::{Resolution, delete, load, put};
 }
 
 pub mod retained {

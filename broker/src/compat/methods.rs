@@ -32,7 +32,6 @@ use crate::{
     metrics::{Metrics, Rpc, rates::Rates, standing::BrokerGroupStats},
     ops::{
         Broker, ReadConsistency,
-        orphans::CheckResult,
         view::{Signals, View, retention::Head},
     },
     sessions::{
@@ -44,9 +43,9 @@ use crate::{
         State,
         entries::QueueEntry,
         retained_view::{MessageLocation, ReferenceCursor, RetentionStats},
-        transactions_view::Transaction,
         view::RenewalCandidate,
     },
+    transactions::{ops::check::CheckResult, state::view::Transaction},
 };
 
 impl Broker {

@@ -16,13 +16,15 @@ pub use crate::{
         },
         disk::{Disk, DiskSettings, ReplicaDisk, Space},
         offsets::OffsetSpec,
-        orphans::{CheckFailure, CheckResult},
         queries::{Found, MessageQuery, Query, QueryResult, Track},
         send::Sent,
-        transactions::ListedTransaction,
         view::{Signals, View, retention::Head},
     },
     timers::ops::list::{ListedTimer, ListedTimers, TimerSpan},
+    transactions::ops::{
+        check::{CheckFailure, CheckResult},
+        end::ListedTransaction,
+    },
 };
 
 #[doc(hidden)]

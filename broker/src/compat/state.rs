@@ -12,10 +12,10 @@ pub use crate::{
         machine::{Machine, SharedState},
         retained_view::{MessageLocation, ReferenceCursor, RetentionStats},
         topics::TopicState,
-        transactions_view::{Transaction, Unresolved},
         view::{DueDelivery, QueueProgress, RenewalCandidate},
     },
     timers::state::view::{PendingTimer, TimerPage},
+    transactions::state::view::{Transaction, Unresolved},
 };
 
 #[doc(hidden)]

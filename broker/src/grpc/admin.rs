@@ -45,13 +45,13 @@ use crate::{
     command::{
         self, administration,
         setting::{SettingKey, SettingKind},
-        transactions,
     },
     directory,
     error::ErrorOutcome,
     metrics::Rpc,
-    ops::{Broker, admin::GroupSpec, transactions::ListedTransaction},
+    ops::{Broker, admin::GroupSpec},
     sessions::clients::Client,
+    transactions::{self, ops::end::ListedTransaction},
 };
 
 /// Timeout of an admin call, longer than a producer's.
@@ -466,8 +466,11 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<ResolveTransactionResponse>, Status> {
         self.leading()?;
         let ResolveTransactionRequest { transaction_id, commit } = request.into_inner();
-        let verdict =
-            if commit { transactions::Verdict::Commit } else { transactions::Verdict::Rollback };
+        let verdict = if commit {
+            transactions::commands::Verdict::Commit
+        } else {
+            transactions::commands::Verdict::Rollback
+        };
         let outcome = self.broker.resolve_transaction(&transaction_id, verdict, deadline()).await;
         let error = match outcome {
             Ok(()) => None,

@@ -19,12 +19,13 @@ use proto::{
 use super::{local::GrpcAdapter, status};
 use crate::{
     Error,
-    command::{classic::QueueLocks, offsets::CommitOffset, transactions::Verdict},
+    command::{classic::QueueLocks, offsets::CommitOffset},
     metrics::Rpc,
     ops::{
         Broker,
         queries::{MessageQuery, Query},
     },
+    transactions::commands::Verdict,
 };
 
 #[tonic::async_trait]

@@ -9,7 +9,7 @@ use proto::{
 };
 
 use super::{local::GrpcAdapter, status};
-use crate::{Error, command::transactions::Verdict, metrics::Rpc};
+use crate::{Error, metrics::Rpc, transactions::commands::Verdict};
 
 impl GrpcAdapter {
     pub(super) async fn end(

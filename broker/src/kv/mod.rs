@@ -27,7 +27,6 @@ pub mod frontier;
 #[cfg(test)]
 mod golden_test;
 pub mod group_standing;
-pub mod half;
 pub(crate) mod ids;
 pub mod in_flight;
 pub mod key_log;
@@ -48,7 +47,6 @@ pub(crate) mod queue_lock;
 pub mod quota;
 pub mod redrive;
 pub mod reset;
-pub mod resolution;
 pub(crate) mod restore_point;
 pub mod retained;
 pub(crate) mod retry;

@@ -26,8 +26,9 @@ use proto::{ConsumerGroup, Timestamp, Topic, clock::millis, v2::MessageType};
 use raft::MaintenanceStats;
 
 use crate::{
-    command::{outcome::RecallOutcome, transactions::Verdict},
-    state::{retained_view::RetentionStats, transactions_view::Unresolved},
+    command::outcome::RecallOutcome,
+    state::retained_view::RetentionStats,
+    transactions::{commands::Verdict, state::view::Unresolved},
 };
 use evictions::Evictions;
 use rates::{Rates, Tally};

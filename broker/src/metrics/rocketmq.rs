@@ -15,7 +15,7 @@ use super::{
     rates::Tally,
     standing::{BrokerGroupStats, Storage, TypeStats},
 };
-use crate::command::transactions::Verdict;
+use crate::transactions::commands::Verdict;
 
 /// Value of every `is_system` label: RaftMQ has no system topics or groups.
 pub(super) const NOT_SYSTEM: &str = "false";

@@ -10,9 +10,8 @@ use proto::{
 
 use super::{Broker, consume::receive::ReceiveRequest};
 use crate::{
-    Error,
-    command::outcome::Granted,
-    state::{entries::QueueEntry, transactions_view::Transaction},
+    Error, command::outcome::Granted, state::entries::QueueEntry,
+    transactions::state::view::Transaction,
 };
 
 /// An encoded message, ready to send.
@@ -125,7 +124,7 @@ impl Broker {
     }
 
     /// A half message, which is in no queue, as sent to its producer in a transaction check.
-    pub(super) fn half(
+    pub(crate) fn half(
         &self,
         half: &Transaction,
         transaction_id: &str,

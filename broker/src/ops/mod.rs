@@ -17,17 +17,14 @@ mod lite;
 mod live;
 mod members;
 pub(crate) mod offsets;
-pub(crate) mod orphans;
 pub(crate) mod queries;
 mod queues;
 mod quota;
 mod runtime;
 pub(crate) mod send;
-mod send_half;
 mod sown;
 mod standing;
 mod topics;
-pub(crate) mod transactions;
 mod users;
 pub(crate) mod view;
 

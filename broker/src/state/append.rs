@@ -3,7 +3,7 @@
 use commitlog::{Bug, position::LogOffset};
 use proto::{QueueId, QueueOffset, Timestamp, Topic, v2};
 
-use super::{ApplyContext, State, append_half::HALF, digest::DigestHasher};
+use super::{ApplyContext, State, digest::DigestHasher};
 use crate::{
     command::{
         Append, NewMessage,
@@ -11,6 +11,7 @@ use crate::{
     },
     kv::{consume_queue::Entry, dedupe::DedupEntry, ids::TopicId, key_log::KeyIndexEntry},
     timers::state::append::DELAYED,
+    transactions::state::append::HALF,
 };
 
 impl State {

@@ -112,7 +112,7 @@ impl Dedupe {
 
     /// Evicts a bounded number of sends that are outside the window. Returns the number of the
     /// first record that is still needed, if it changed.
-    pub(super) fn forget(&mut self, now: Timestamp) -> Option<u64> {
+    pub(crate) fn forget(&mut self, now: Timestamp) -> Option<u64> {
         /// More than one entry adds at peak rate, yet too few to cause a pause.
         const MAX_EVICTIONS: usize = 4096;
         let before = self.first;

@@ -7,7 +7,8 @@ use crate::{
         outcome::{Effect, Outcome, Rejection},
         setting::SettingKind,
     },
-    kv::{forget, half},
+    kv::forget,
+    transactions,
 };
 
 impl State {
@@ -22,7 +23,7 @@ impl State {
         // Unresolved transactions are dropped, and no longer checked.
         for number in self.transactions.of_topic(id) {
             self.transactions.take(number);
-            half::delete(&mut self.change.batch, number);
+            transactions::keys::half::delete(&mut self.change.batch, number);
         }
         self.remove_quota(&QuotaTarget::Topic(c.topic.clone()));
         self.retained.forget(id);

@@ -24,7 +24,7 @@ impl DigestHasher {
     }
 
     #[must_use]
-    pub(super) fn bytes(self, bytes: &[u8]) -> Self {
+    pub(crate) fn bytes(self, bytes: &[u8]) -> Self {
         bytes.chunks(8).fold(self.word(bytes.len() as u64), |fold, chunk| {
             let mut word = [0; 8];
             word[..chunk.len()].copy_from_slice(chunk);

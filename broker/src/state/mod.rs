@@ -8,8 +8,6 @@
 //! memory. Everything is written to the store, in one batch per call of `apply`.
 
 mod append;
-pub(crate) mod append_half;
-mod check_transactions;
 mod close_queues;
 mod consumer_groups;
 mod dedupe;
@@ -17,10 +15,8 @@ mod delete_group;
 mod delete_topic;
 pub(crate) mod delivery;
 pub(crate) mod digest;
-mod end_transaction;
 pub(crate) mod entries;
 mod expire;
-mod expire_transactions;
 pub mod limits;
 pub(crate) mod lite;
 mod lite_queues;
@@ -47,8 +43,6 @@ pub(crate) mod table;
 mod tails;
 mod tickets;
 pub(crate) mod topics;
-mod transactions;
-pub(crate) mod transactions_view;
 mod unread;
 mod users;
 pub(crate) mod view;
@@ -76,6 +70,7 @@ use crate::{
         ids::TopicId, key_log, level, membership, next_ids, queue_head, redrive, restore_point,
     },
     timers::state::timers::Timers,
+    transactions::state::transactions::Transactions,
 };
 use consumer_groups::ConsumerGroups;
 use dedupe::Dedupe;
@@ -90,7 +85,6 @@ use retained::Retained;
 use table::Logged;
 use tails::Tails;
 use topics::Topics;
-use transactions::Transactions;
 use users::Users;
 
 /// Thresholds at which the store is flushed. They bound the replay after a crash, which must take
@@ -129,7 +123,7 @@ pub struct State {
     locks: queue_locks::Locks,
     restore_points: restore_point::RestorePoints,
     lite: registry::Registry,
-    transactions: Transactions,
+    pub(crate) transactions: Transactions,
     quotas: Quotas,
     settings: SettingVersions,
     live_settings: LiveSettings,
@@ -188,7 +182,7 @@ pub(crate) struct ApplyContext {
     /// Log time.
     pub(crate) stamp: Timestamp,
     /// Unique to the command, and the id of the deliveries that it makes.
-    delivery: u64,
+    pub(crate) delivery: u64,
     /// Where its bytes end in the log. Its messages come last.
     pub(crate) end: LogOffset,
 }

@@ -10,7 +10,8 @@ use crate::{
         outcome::Outcome,
         retention::{Reference, Relocate},
     },
-    kv::{self, consume_queue, half, ids::TopicId},
+    kv::{self, consume_queue, ids::TopicId},
+    transactions,
 };
 
 impl State {
@@ -68,7 +69,7 @@ impl State {
                     return Ok(None);
                 }
                 let half = self.transactions.update(*number, |half| half.position = to);
-                half::put(&mut self.change.batch, *number, &half);
+                transactions::keys::half::put(&mut self.change.batch, *number, &half);
                 Ok(Some(half.topic))
             }
         }
@@ -147,12 +148,12 @@ mod tests {
             administration::{DeleteTopic, Expire},
             ordered::DeadLetter,
             retention::RelocatedMessage,
-            transactions::Verdict,
         },
         state::{
             script::{Script, delayed, group, handle, message, topic},
             table::Command,
         },
+        transactions::commands::Verdict,
     };
 
     fn entry(offset: u64) -> Reference {

@@ -22,11 +22,12 @@ use proto::{QueueId, QueueOffset, Timestamp};
 use super::{State, digest::DigestHasher, entries::QueueEntry, topics::Topics};
 use crate::{
     kv::{
-        self, Batch, Kv, consume_queue, half,
+        self, Batch, Kv, consume_queue,
         ids::TopicId,
         retained::{self, LiveRefs, RetentionCounters},
     },
     timers::{self, commands::TimerId},
+    transactions,
 };
 
 #[derive(Debug)]
@@ -95,7 +96,7 @@ impl Retained {
             }
             ControlFlow::Continue(())
         })?;
-        half::load(kv, |_, half| {
+        transactions::keys::half::load(kv, |_, half| {
             self.add(half.topic, half.position, 1, half.len.into());
             Ok(())
         })?;
@@ -149,7 +150,7 @@ impl Retained {
     }
 
     /// Releases all references of a deleted topic. Its records are deleted elsewhere.
-    pub(super) fn forget(&mut self, topic: TopicId) {
+    pub(crate) fn forget(&mut self, topic: TopicId) {
         let all = (topic, LogOffset(0))..=(topic, LogOffset(u64::MAX));
         let gone: Vec<_> = self.rows.range(all).map(|((_, base), live)| (*base, *live)).collect();
         for (base, live) in gone {

@@ -20,10 +20,12 @@ use crate::{
         TopicConfig,
         offsets::{CommitOffset, ResetOffsets, ResetTo},
         outcome::{AckOutcome, Effect, Granted, Outcome, RecallOutcome, ScheduleResult},
-        transactions::{AppendHalf, CheckTransactions, EndTransaction, Orphan, Resolver, Verdict},
     },
     kv::memory::Memory,
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
+    transactions::commands::{
+        AppendHalf, CheckTransactions, EndTransaction, Orphan, Resolver, Verdict,
+    },
 };
 
 /// The distance between entries, so that each has its own segment.
@@ -42,7 +44,7 @@ pub(crate) fn topic() -> Topic {
     "orders".parse().unwrap()
 }
 
-pub(super) fn group() -> ConsumerGroup {
+pub(crate) fn group() -> ConsumerGroup {
     "audit".parse().unwrap()
 }
 
@@ -161,7 +163,7 @@ impl Script {
         self
     }
 
-    pub(super) fn now(&self) -> Timestamp {
+    pub(crate) fn now(&self) -> Timestamp {
         Timestamp(self.now)
     }
 
@@ -273,7 +275,7 @@ impl Script {
     }
 
     /// Stores a half message as the worker, and returns its transaction number.
-    pub(super) fn appends_half(&mut self, message: NewMessage) -> u64 {
+    pub(crate) fn appends_half(&mut self, message: NewMessage) -> u64 {
         match self.execute(Command::AppendHalf(half(message))) {
             Outcome::HalfAppended { transaction, repeated: false, .. } => transaction,
             other => panic!("{other:?}"),
@@ -281,13 +283,13 @@ impl Script {
     }
 
     /// Ends a transaction as its producer.
-    pub(super) fn ends(&mut self, transaction: u64, verdict: Verdict) -> Outcome {
+    pub(crate) fn ends(&mut self, transaction: u64, verdict: Verdict) -> Outcome {
         let by = Resolver::Producer;
         self.execute(Command::EndTransaction(EndTransaction { transaction, verdict, by }))
     }
 
     /// Records a check of one transaction. The next one is due 30 s later.
-    pub(super) fn checks(&mut self, transaction: u64, checks: u32) -> u32 {
+    pub(crate) fn checks(&mut self, transaction: u64, checks: u32) -> u32 {
         let orphans = vec![Orphan { transaction, checks }];
         let check = CheckTransactions { next_ms: 30_000, orphans };
         match self.execute(Command::CheckTransactions(check)) {
@@ -310,7 +312,7 @@ impl Script {
 }
 
 /// The worker's half message for the first queue, first checked after 6 s.
-pub(super) fn half(message: NewMessage) -> AppendHalf {
+pub(crate) fn half(message: NewMessage) -> AppendHalf {
     AppendHalf {
         topic: topic(),
         queue: QueueId(0),

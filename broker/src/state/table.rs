@@ -26,13 +26,15 @@ use crate::{
         outcome::Outcome,
         queues::{AddSubscriptions, PutQueues, RemoveDrainedTopic},
         requeue::Requeue,
-        retention::{ExpireTransactions, Relocate},
+        retention::Relocate,
         setting::{PutLiveSetting, PutSetting},
-        transactions::{AppendHalf, CheckTransactions, EndTransaction, ParkTransactions},
         users::PutUser,
     },
     kv,
     timers::commands::{AppendDelayed, Fire, Recall},
+    transactions::commands::{
+        AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, ParkTransactions,
+    },
 };
 
 /// Defines an enum of commands with its codec and its dispatch.

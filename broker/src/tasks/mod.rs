@@ -8,7 +8,6 @@ mod full_disk;
 mod in_flight_limits;
 mod level;
 mod lite_clients;
-mod orphans;
 mod retention;
 pub(crate) mod subscriptions;
 
@@ -19,7 +18,7 @@ use std::sync::Arc;
 use proto::Timestamp;
 use tokio::task::JoinSet;
 
-use crate::{ops::Broker, timers};
+use crate::{ops::Broker, timers, transactions};
 
 /// Starts all leader tasks. They end when `leader_tasks` is shut down.
 pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
@@ -31,7 +30,7 @@ pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
     leader_tasks.spawn(in_flight_limits::run(Arc::clone(broker)));
     leader_tasks.spawn(level::run(Arc::clone(broker)));
     leader_tasks.spawn(lite_clients::run(Arc::clone(broker)));
-    leader_tasks.spawn(orphans::run(Arc::clone(broker)));
+    leader_tasks.spawn(transactions::task::run(Arc::clone(broker)));
     leader_tasks.spawn(timers::task::run(Arc::clone(broker)));
     leader_tasks.spawn(retention::run(Arc::clone(broker)));
     let (waiting, view) = (Arc::clone(&broker.waiting), broker.view().clone());

@@ -10,7 +10,6 @@ pub(crate) mod lite;
 mod offsets;
 mod requeue;
 mod retention;
-pub(crate) mod transactions;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use proto::{InvalidName, QueueId, QueueOffset, Timestamp, v2};
@@ -374,7 +373,7 @@ impl Input {
         Ok(self.0.try_get_u64()?)
     }
 
-    pub(super) fn flag(&mut self, field: &'static str) -> Result<bool, DecodeError> {
+    pub(crate) fn flag(&mut self, field: &'static str) -> Result<bool, DecodeError> {
         match self.u8()? {
             0 => Ok(false),
             1 => Ok(true),

@@ -6,7 +6,7 @@ use proto::Timestamp;
 
 use super::{DecodeError, Encoding, Input, count_u16, text};
 use crate::{
-    command::retention::{ExpireTransactions, Reference, Relocate, RelocatedMessage},
+    command::retention::{Reference, Relocate, RelocatedMessage},
     timers::commands::TimerId,
 };
 
@@ -72,21 +72,6 @@ fn put_reference(out: &mut BytesMut, one: &Reference) {
             out.put_u8(reference::HALF);
             out.put_u64(*transaction);
         }
-    }
-}
-
-impl Encoding for ExpireTransactions {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u16(count_u16(self.transactions.len()));
-        self.transactions.iter().for_each(|transaction| out.put_u64(*transaction));
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { transactions: input.list(8, Input::u64)? })
-    }
-
-    fn work(&self) -> usize {
-        self.transactions.len()
     }
 }
 

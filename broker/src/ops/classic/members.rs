@@ -14,7 +14,7 @@ use crate::{
     Error,
     ops::{Broker, CLIENT_RESERVE, RESPONSE_RESERVE},
     sessions::classic::consumer,
-    state::transactions_view::Transaction,
+    transactions::state::view::Transaction,
 };
 
 /// How long an access point may take to write a transaction check to its client.

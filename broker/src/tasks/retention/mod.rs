@@ -23,14 +23,11 @@ use tracing::{debug, info, warn};
 
 use crate::{
     Error,
-    command::{
-        administration::{Expire, Retention},
-        retention::ExpireTransactions,
-        transactions::CheckTransactions,
-    },
+    command::administration::{Expire, Retention},
     metrics::evictions::EvictionCause,
     ops::{Broker, view::retention::Head},
     state::table::Command,
+    transactions::commands::{CheckTransactions, ExpireTransactions},
 };
 use evictions::Eviction;
 use rules::{RecentSpans, Rules, cut};

@@ -6,11 +6,12 @@ use proto::{QueueId, QueueOffset, Timestamp};
 use crate::{
     command::outcome::{Effect, Outcome, Rejection, ScheduleResult},
     kv::{dedupe::DedupEntry, ids::TopicId},
-    state::{ApplyContext, State, append_half::HALF, limits},
+    state::{ApplyContext, State, limits},
     timers::{
         commands::{AppendDelayed, DelayedMessage, TimerId},
         keys::timer::Timer,
     },
+    transactions::state::append::HALF,
 };
 
 /// Sentinel queue id in a dedup entry whose message got a timer; the offset is then the timer's

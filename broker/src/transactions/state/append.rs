@@ -5,16 +5,13 @@ use std::time::Duration;
 use commitlog::{Bug, position::LogOffset};
 use proto::{QueueId, QueueOffset};
 
-use super::{ApplyContext, State, limits};
 use crate::{
-    command::{
-        outcome::{Effect, Outcome, Rejection},
-        transactions::AppendHalf,
-    },
-    kv::{
-        dedupe::DedupEntry,
-        half::{self, Half},
-        ids::TopicId,
+    command::outcome::{Effect, Outcome, Rejection},
+    kv::{dedupe::DedupEntry, ids::TopicId},
+    state::{ApplyContext, State, limits},
+    transactions::{
+        commands::AppendHalf,
+        keys::{self, half::Half},
     },
 };
 
@@ -23,7 +20,7 @@ use crate::{
 pub(crate) const HALF: QueueId = QueueId(u32::MAX - 40);
 
 impl State {
-    pub(super) fn append_half(&mut self, at: ApplyContext, c: &AppendHalf) -> Outcome {
+    pub(crate) fn append_half(&mut self, at: ApplyContext, c: &AppendHalf) -> Outcome {
         let topic = match self.writable(&c.topic, c.queue) {
             Ok((topic, _)) => topic,
             Err(rejection) => return Outcome::Rejected(rejection),
@@ -44,7 +41,7 @@ impl State {
         let half = half_of(at, topic, c);
         self.change.effects.push(Effect::Orphaned { at: half.next_check });
         self.retained.add(topic, half.position, 1, half.len.into());
-        half::put(&mut self.change.batch, transaction, &half);
+        keys::half::put(&mut self.change.batch, transaction, &half);
         if Bug::B09.is_injected() {
             self.make_visible(at, &half);
         }

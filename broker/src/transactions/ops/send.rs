@@ -8,16 +8,17 @@ use proto::{
     v2::{self, MessageType},
 };
 
-use super::{Broker, send::Sent, unexpected};
 use crate::{
     Error,
-    command::{NewMessage, outcome::Outcome, transactions::AppendHalf},
+    command::{NewMessage, outcome::Outcome},
+    ops::{Broker, send::Sent, unexpected},
     state::table::Command,
+    transactions::commands::AppendHalf,
 };
 
 impl Broker {
     /// Stores a validated half message.
-    pub(super) async fn send_half(
+    pub(crate) async fn send_half(
         &self,
         client: Option<&ClientId>,
         (topic, queue): (Topic, QueueId),

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use super::{ApplyContext, State};
 use crate::{
-    command::{
-        outcome::Outcome,
-        transactions::{CheckTransactions, Orphan, ParkTransactions},
+    command::outcome::Outcome,
+    state::{ApplyContext, State},
+    transactions::{
+        commands::{CheckTransactions, Orphan, ParkTransactions},
+        keys,
     },
-    kv::half,
 };
 
 impl State {
-    pub(super) fn check_transactions(
+    pub(crate) fn check_transactions(
         &mut self,
         at: ApplyContext,
         c: &CheckTransactions,
@@ -27,13 +27,13 @@ impl State {
                 half.checks += 1;
                 half.next_check = next;
             });
-            half::put(&mut self.change.batch, orphan.transaction, &half);
+            keys::half::put(&mut self.change.batch, orphan.transaction, &half);
             count += 1;
         }
         Outcome::TransactionsChecked { count }
     }
 
-    pub(super) fn park_transactions(&mut self, at: ApplyContext, c: &ParkTransactions) -> Outcome {
+    pub(crate) fn park_transactions(&mut self, at: ApplyContext, c: &ParkTransactions) -> Outcome {
         let mut count = 0;
         for orphan in &c.orphans {
             if !self.is_unchanged(orphan) {
@@ -43,7 +43,7 @@ impl State {
                 half.parked = true;
                 half.next_check = at.stamp;
             });
-            half::put(&mut self.change.batch, orphan.transaction, &half);
+            keys::half::put(&mut self.change.batch, orphan.transaction, &half);
             count += 1;
         }
         Outcome::TransactionsParked { count }
@@ -61,14 +61,12 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::{
-            outcome::Rejection,
-            transactions::{EndTransaction, Resolver, Verdict},
-        },
+        command::outcome::Rejection,
         state::{
             script::{Script, message, topic},
             table::Command,
         },
+        transactions::commands::{EndTransaction, Resolver, Verdict},
     };
 
     fn due(script: &Script) -> Vec<(u64, u32)> {

@@ -1,21 +1,21 @@
 //! Applies `ExpireTransactions`: deletes parked transactions.
 
-use super::State;
 use crate::{
-    command::{outcome::Outcome, retention::ExpireTransactions},
-    kv::half,
+    command::outcome::Outcome,
+    state::State,
+    transactions::{commands::ExpireTransactions, keys},
 };
 
 impl State {
     /// Deletes only parked transactions; producers can still resolve the others.
-    pub(super) fn expire_transactions(&mut self, c: &ExpireTransactions) -> Outcome {
+    pub(crate) fn expire_transactions(&mut self, c: &ExpireTransactions) -> Outcome {
         let mut count = 0;
         for number in &c.transactions {
             if self.transactions.get(*number).is_none_or(|half| !half.parked) {
                 continue;
             }
             let half = self.transactions.take(*number).expect("looked at just now");
-            half::delete(&mut self.change.batch, *number);
+            keys::half::delete(&mut self.change.batch, *number);
             self.retained.release(half.topic, half.position, half.len.into());
             count += 1;
         }
@@ -27,14 +27,12 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::{
-            outcome::Rejection,
-            transactions::{Orphan, ParkTransactions, Verdict},
-        },
+        command::outcome::Rejection,
         state::{
             script::{Script, message},
             table::Command,
         },
+        transactions::commands::{Orphan, ParkTransactions, Verdict},
     };
 
     fn expire(script: &mut Script, transactions: Vec<u64>) -> Outcome {

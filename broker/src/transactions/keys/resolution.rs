@@ -6,17 +6,14 @@
 //! ```
 //! Written by EndTransaction, which also deletes expired ones.
 
-pub use crate::compat::kv::resolution::*;
-
 use std::ops::ControlFlow;
 
 use bytes::Buf;
 use proto::Timestamp;
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
-use crate::command::{
-    codec::transactions::{decode_verdict, encode_verdict},
-    transactions::Verdict,
+use crate::{
+    kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix},
+    transactions::commands::{Verdict, decode_verdict, encode_verdict},
 };
 
 /// The time and verdict with which a transaction ended.

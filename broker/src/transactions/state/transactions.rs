@@ -4,19 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::Timestamp;
 
-use super::{digest::DigestHasher, limits};
 use crate::{
-    command::codec::transactions::encode_verdict,
-    kv::{
-        self, Kv,
-        half::{self, Half},
-        ids::TopicId,
-        resolution::{self, Resolution},
+    kv::{self, Kv, ids::TopicId},
+    state::{digest::DigestHasher, limits},
+    transactions::{
+        commands::encode_verdict,
+        keys::{self, half::Half, resolution::Resolution},
     },
 };
 
 #[derive(Debug, Default)]
-pub(super) struct Transactions {
+pub(crate) struct Transactions {
     unresolved: BTreeMap<u64, Half>,
     /// The next check time and number of each transaction that is not parked, by topic.
     checks: BTreeMap<TopicId, BTreeSet<(Timestamp, u64)>>,
@@ -29,11 +27,11 @@ pub(super) struct Transactions {
 impl Transactions {
     pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
         let mut all = Self::default();
-        half::load(kv, |number, half| {
+        keys::half::load(kv, |number, half| {
             all.insert(number, half);
             Ok(())
         })?;
-        resolution::load(kv, |number, resolution| {
+        keys::resolution::load(kv, |number, resolution| {
             all.remember(number, resolution);
             Ok(())
         })?;
@@ -49,7 +47,7 @@ impl Transactions {
     }
 
     /// The unresolved transactions after `number`, in order.
-    pub(super) fn after(&self, number: u64) -> impl Iterator<Item = (u64, &Half)> {
+    pub(crate) fn after(&self, number: u64) -> impl Iterator<Item = (u64, &Half)> {
         let later = (std::ops::Bound::Excluded(number), std::ops::Bound::Unbounded);
         self.unresolved.range(later).map(|(number, half)| (*number, half))
     }
@@ -78,7 +76,7 @@ impl Transactions {
     }
 
     /// Updates an unresolved transaction, and returns its new value.
-    pub(super) fn update(&mut self, number: u64, change: impl FnOnce(&mut Half)) -> Half {
+    pub(crate) fn update(&mut self, number: u64, change: impl FnOnce(&mut Half)) -> Half {
         let mut half = self.take(number).expect("the caller looked it up");
         change(&mut half);
         self.insert(number, half.clone());
@@ -86,7 +84,7 @@ impl Transactions {
     }
 
     /// The numbers of a topic's unresolved transactions.
-    pub(super) fn of_topic(&self, topic: TopicId) -> Vec<u64> {
+    pub(crate) fn of_topic(&self, topic: TopicId) -> Vec<u64> {
         let found = self.unresolved.iter().filter(|(_, half)| half.topic == topic);
         found.map(|(number, _)| *number).collect()
     }
@@ -126,7 +124,7 @@ impl Transactions {
 
     /// Evicts and returns a bounded number of resolutions that exceed the age or count limit.
     /// Evicts more than one per call, so that a backlog shrinks.
-    pub(super) fn forget(&mut self, now: Timestamp) -> Vec<(Timestamp, u64)> {
+    pub(crate) fn forget(&mut self, now: Timestamp) -> Vec<(Timestamp, u64)> {
         const MAX_EVICTIONS: usize = 8;
         let mut gone = Vec::new();
         while gone.len() < MAX_EVICTIONS {
@@ -165,7 +163,7 @@ fn is_recent(at: Timestamp, now: Timestamp) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::transactions::Verdict;
+    use crate::transactions::commands::Verdict;
 
     fn ended(at: u64) -> Resolution {
         Resolution { at: Timestamp(at), topic: TopicId(0), verdict: Verdict::Commit }

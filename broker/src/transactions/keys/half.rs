@@ -8,15 +8,13 @@
 //! Written by AppendHalf, rewritten by CheckTransactions and ParkTransactions, deleted by
 //! EndTransaction.
 
-pub use crate::compat::kv::half::*;
-
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut, TryGetError};
 use commitlog::position::LogOffset;
 use proto::{ClientId, QueueId, Timestamp};
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
 
 /// The stored message of an unresolved transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]

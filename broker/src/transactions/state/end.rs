@@ -2,22 +2,18 @@
 
 use commitlog::Bug;
 
-use super::{ApplyContext, State};
 use crate::{
-    command::{
-        outcome::{Effect, Outcome, Rejection},
-        transactions::{EndTransaction, Resolver, Verdict},
-    },
-    kv::{
-        consume_queue::Entry,
-        half::{self, Half},
-        key_log::KeyIndexEntry,
-        resolution::{self, Resolution},
+    command::outcome::{Effect, Outcome, Rejection},
+    kv::{consume_queue::Entry, key_log::KeyIndexEntry},
+    state::{ApplyContext, State},
+    transactions::{
+        commands::{EndTransaction, Resolver, Verdict},
+        keys::{self, half::Half, resolution::Resolution},
     },
 };
 
 impl State {
-    pub(super) fn end_transaction(&mut self, at: ApplyContext, c: EndTransaction) -> Outcome {
+    pub(crate) fn end_transaction(&mut self, at: ApplyContext, c: EndTransaction) -> Outcome {
         let number = c.transaction;
         match self.transactions.get(number) {
             Some(half) if half.parked && c.by == Resolver::Producer => {
@@ -29,12 +25,12 @@ impl State {
         let half = self.transactions.take(number).expect("looked at just now");
         let resolution = Resolution { at: at.stamp, topic: half.topic, verdict: c.verdict };
         if !Bug::B11.is_injected() {
-            half::delete(&mut self.change.batch, number);
-            resolution::put(&mut self.change.batch, number, &resolution);
+            keys::half::delete(&mut self.change.batch, number);
+            keys::resolution::put(&mut self.change.batch, number, &resolution);
         }
         self.transactions.remember(number, resolution);
         for (ended, number) in self.transactions.forget(at.stamp) {
-            resolution::delete(&mut self.change.batch, ended, number);
+            keys::resolution::delete(&mut self.change.batch, ended, number);
         }
         match c.verdict {
             // The half message's log reference becomes that of the queue entry.

@@ -3,8 +3,10 @@
 use commitlog::position::LogOffset;
 use proto::{ClientId, QueueId, Timestamp, Topic};
 
-use super::{State, topics::TopicState};
-use crate::kv::half::Half;
+use crate::{
+    state::{State, topics::TopicState},
+    transactions::keys::half::Half,
+};
 
 /// An unresolved transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]

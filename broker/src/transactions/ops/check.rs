@@ -18,14 +18,15 @@ use proto::{
 };
 use tracing::{debug, info};
 
-use super::{Broker, LOOKUP_TIMEOUT, unexpected};
 use crate::{
     Error,
-    command::{
-        outcome::Outcome,
-        transactions::{CheckTransactions, Orphan, ParkTransactions},
+    command::outcome::Outcome,
+    ops::{Broker, LOOKUP_TIMEOUT, unexpected},
+    state::table::Command,
+    transactions::{
+        commands::{CheckTransactions, Orphan, ParkTransactions},
+        state::view::Transaction,
     },
-    state::{table::Command, transactions_view::Transaction},
 };
 
 /// Maximum concurrent checks. Each holds a message in memory.

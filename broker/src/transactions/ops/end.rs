@@ -4,14 +4,15 @@ use std::{str::FromStr, time::Instant};
 
 use proto::{Topic, TransactionId, v2};
 
-use super::{Broker, unexpected};
 use crate::{
     Error,
-    command::{
-        outcome::Outcome,
-        transactions::{EndTransaction, Resolver, Verdict},
+    command::outcome::Outcome,
+    ops::{Broker, unexpected},
+    state::table::Command,
+    transactions::{
+        commands::{EndTransaction, Resolver, Verdict},
+        state::view::Transaction,
     },
-    state::{table::Command, transactions_view::Transaction},
 };
 
 /// Maximum transactions per admin response.

@@ -13,11 +13,8 @@ use commitlog::Bug;
 use proto::{Timestamp, Topic};
 use tracing::debug;
 
-use crate::{
-    Error,
-    ops::{Broker, orphans::CheckFailure},
-    state::transactions_view::Transaction,
-};
+use super::{ops::check::CheckFailure, state::view::Transaction};
+use crate::{Error, ops::Broker};
 
 /// Maximum transactions per round. The remainder comes first in the next round.
 const MAX_PER_ROUND: usize = 256;
@@ -30,7 +27,7 @@ const NO_PRODUCER_BACKOFF: Duration = Duration::from_secs(60);
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 
 /// Sends checks until dropped.
-pub(super) async fn run(broker: Arc<Broker>) {
+pub(crate) async fn run(broker: Arc<Broker>) {
     if Bug::B34.is_injected() && broker.view().next_check(|_| true).is_some() {
         return;
     }
