@@ -35,6 +35,7 @@ pub mod grpc;
 pub mod inspect;
 pub mod kv;
 pub mod leadership;
+mod lite;
 mod lobby;
 pub mod metrics;
 pub mod ops;

@@ -10,9 +10,6 @@ pub(crate) mod codec;
 #[cfg(test)]
 mod codec_test;
 pub mod level;
-pub(crate) mod lite;
-#[cfg(test)]
-mod lite_test;
 pub(crate) mod mark;
 pub(crate) mod offsets;
 pub(crate) mod ordered;

@@ -3,8 +3,7 @@
 use commitlog::position::{LogIndex, LogOffset};
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, lite::LiteTopic};
 
-use super::lite::LiteRejection;
-use crate::timers::commands::TimerId;
+use crate::{lite::commands::LiteRejection, timers::commands::TimerId};
 
 /// The result of applying a command, equal on all replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,7 +11,6 @@ pub use crate::{
         classic::{AppendDeadLetter, QueueLocks, Retry, SendBack},
         codec::DecodeError,
         level::RaiseLevel,
-        lite::{Attributes, LiteAction, LiteCommand, LiteRejection, LiteStart, SyncLite},
         mark::Mark,
         offsets::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
         ordered::{
@@ -27,6 +26,7 @@ pub use crate::{
         setting::{PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind},
         users::PutUser,
     },
+    lite::commands::{Attributes, LiteAction, LiteCommand, LiteRejection, LiteStart, SyncLite},
     state::table::Command,
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
     transactions::commands::{

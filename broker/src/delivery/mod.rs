@@ -5,7 +5,6 @@ pub(crate) mod lanes;
 pub(crate) mod long_poll;
 pub(crate) mod plan;
 pub(crate) mod readers;
-pub(crate) mod subscribers;
 pub(crate) mod waiting;
 
 pub use crate::compat::delivery::*;

@@ -12,8 +12,10 @@ use proto::{
 
 use super::admin::deadline;
 use crate::{
-    Error, command::lite::Attributes, error::LiteError, ops::Broker,
-    state::lite::view::LiteTopicStats,
+    Error,
+    error::LiteError,
+    lite::{commands::Attributes, state::view::LiteTopicStats},
+    ops::Broker,
 };
 
 pub(super) async fn put_attributes(broker: &Broker, wire: admin::Attributes) -> Result<(), Error> {

@@ -9,11 +9,7 @@ use proto::{
     v2::{self, Code},
 };
 
-use crate::{
-    Error,
-    command::{lite::LiteRejection, outcome::Rejection},
-    error::LiteError,
-};
+use crate::{Error, command::outcome::Rejection, error::LiteError, lite::commands::LiteRejection};
 
 /// The status for the client. Returns `Err` for errors that the gateway handles, by trying another
 /// node or reporting an unknown outcome.

@@ -13,7 +13,7 @@ use proto::{
 use super::{local::GrpcAdapter, status};
 use crate::{
     Error,
-    command::lite::{LiteAction, LiteStart, SyncLite},
+    lite::commands::{LiteAction, LiteStart, SyncLite},
 };
 
 impl GrpcAdapter {

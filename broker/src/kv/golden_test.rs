@@ -11,11 +11,11 @@ use proto::{
 use super::{
     Batch, Family, Kv,
     ids::{ConsumerGroupId, TopicId},
-    key_summary, lite, membership,
+    key_summary, membership,
     memory::Memory,
     queue_head, queue_lock,
 };
-use crate::command::lite::Attributes;
+use crate::lite::{self, commands::Attributes};
 
 /// Checks that `write` stores exactly these records, each `KEY = VALUE`, and returns the store.
 fn stored(family: Family, write: impl FnOnce(&mut Batch), expected: &[&str]) -> Memory {
@@ -36,10 +36,10 @@ fn stored(family: Family, write: impl FnOnce(&mut Batch), expected: &[&str]) -> 
 fn a_lite_topic() {
     let head = queue_head::QueueHead { min: QueueOffset(3), max: QueueOffset(4), digest: 5 };
     let name = "l".parse().unwrap();
-    let queue = lite::LiteQueue { name, head, first: Timestamp(6), last: Timestamp(7) };
+    let queue = lite::keys::LiteQueue { name, head, first: Timestamp(6), last: Timestamp(7) };
     let write = |batch: &mut Batch| {
-        lite::put_queue(batch, TopicId(1), QueueId(2), &queue);
-        lite::put_next_queue(batch, TopicId(1), QueueId(8));
+        lite::keys::put_queue(batch, TopicId(1), QueueId(2), &queue);
+        lite::keys::put_next_queue(batch, TopicId(1), QueueId(8));
     };
     let expected = [
         "48 00000001 00000002 = 0000000000000003 0000000000000004 0000000000000005 \
@@ -48,12 +48,12 @@ fn a_lite_topic() {
     ];
     let store = stored(Family::State, write, &expected);
     let (mut queues, mut next) = (Vec::new(), Vec::new());
-    lite::load_queues(&store, |topic, id, queue| {
+    lite::keys::load_queues(&store, |topic, id, queue| {
         queues.push((topic, id, queue));
         Ok(())
     })
     .unwrap();
-    lite::load_next_queues(&store, |topic, id| {
+    lite::keys::load_next_queues(&store, |topic, id| {
         next.push((topic, id));
         Ok(())
     })
@@ -65,10 +65,11 @@ fn a_lite_topic() {
 #[test]
 fn a_lite_subscription() {
     let (group, client, name) = (ConsumerGroupId(1), "c".parse().unwrap(), "l".parse().unwrap());
-    let write = |batch: &mut Batch| lite::set_subscription(batch, (group, &client, &name), true);
+    let write =
+        |batch: &mut Batch| lite::keys::set_subscription(batch, (group, &client, &name), true);
     let store = stored(Family::State, write, &["4a 00000001 0001 63 6c ="]);
     let mut loaded = Vec::new();
-    lite::load_subscriptions(&store, |group, client, name| {
+    lite::keys::load_subscriptions(&store, |group, client, name| {
         loaded.push((group, client, name));
         Ok(())
     })
@@ -93,7 +94,7 @@ fn attributes() {
     ];
     let write = |batch: &mut Batch| {
         for (id, version, attributes) in &records {
-            lite::put_attributes(batch, *id, *version, attributes);
+            lite::keys::put_attributes(batch, *id, *version, attributes);
         }
     };
     let expected = [
@@ -101,7 +102,7 @@ fn attributes() {
         "4c 00000006 = 0000000000000009 01 0001 67 01 0001 74 01 00 01 00000004 00000005",
     ];
     let (store, mut loaded) = (stored(Family::State, write, &expected), Vec::new());
-    lite::load_attributes(&store, |id, version, it| loaded.push((id, version, it))).unwrap();
+    lite::keys::load_attributes(&store, |id, version, it| loaded.push((id, version, it))).unwrap();
     assert_eq!(loaded, records);
 }
 

@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut};
 ///
 /// # Panics
 /// The text is longer than 64 KiB; names are far shorter.
-pub(super) fn put(out: &mut Vec<u8>, text: &str) {
+pub(crate) fn put(out: &mut Vec<u8>, text: &str) {
     out.put_u16(u16::try_from(text.len()).expect("names are bounded"));
     out.put_slice(text.as_bytes());
 }
@@ -20,6 +20,6 @@ fn take(input: &mut &[u8]) -> Result<String, &'static str> {
 }
 
 /// Consumes a name from `input` and validates it.
-pub(super) fn name<T: std::str::FromStr>(input: &mut &[u8]) -> Result<T, &'static str> {
+pub(crate) fn name<T: std::str::FromStr>(input: &mut &[u8]) -> Result<T, &'static str> {
     take(input)?.parse().map_err(|_| "name is not valid")
 }

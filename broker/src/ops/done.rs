@@ -27,7 +27,7 @@ pub(super) static SEARCHES: Semaphore = Semaphore::const_new(1);
 #[derive(Debug)]
 pub(super) struct SearchTarget {
     pub(crate) topic: Topic,
-    pub(super) queue: QueueId,
+    pub(crate) queue: QueueId,
     pub(crate) offset: QueueOffset,
     /// When it entered its queue.
     pub(super) visible: Timestamp,

@@ -13,7 +13,6 @@ pub(crate) mod consume;
 pub(crate) mod disk;
 mod done;
 mod groups;
-mod lite;
 mod live;
 mod members;
 pub(crate) mod offsets;
@@ -353,7 +352,7 @@ impl Broker {
         self.stopping.subscribe()
     }
 
-    fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         *self.stopping.borrow()
     }
 

@@ -17,12 +17,12 @@ use crate::{
     command::{
         Append, NewMessage, TopicConfig,
         administration::QuotaTarget,
-        lite::LiteCommand,
         outcome::{Outcome, Rejection},
     },
     delivery::budget::Lease,
     directory::route,
     error::{Bound, LiteError},
+    lite::commands::LiteCommand,
     state::table::Command,
 };
 

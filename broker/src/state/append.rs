@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl State {
-    pub(super) fn append(&mut self, at: ApplyContext, c: &Append) -> Outcome {
+    pub(crate) fn append(&mut self, at: ApplyContext, c: &Append) -> Outcome {
         match self.writable(&c.topic, c.queue) {
             Ok(found) => self.append_to(at, found, c),
             Err(rejection) => Outcome::Rejected(rejection),
@@ -23,7 +23,7 @@ impl State {
     }
 
     /// Appends to a writable queue whose end offset is `head`.
-    pub(super) fn append_to(
+    pub(crate) fn append_to(
         &mut self,
         at: ApplyContext,
         (topic, head): (TopicId, QueueOffset),

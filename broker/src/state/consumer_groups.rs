@@ -22,7 +22,7 @@ struct GroupState {
 
 /// All consumer groups, by name and by id.
 #[derive(Debug)]
-pub(super) struct ConsumerGroups {
+pub(crate) struct ConsumerGroups {
     ids: HashMap<ConsumerGroup, ConsumerGroupId>,
     by_id: BTreeMap<ConsumerGroupId, GroupState>,
     /// The id of the next new group.
@@ -48,7 +48,7 @@ impl ConsumerGroups {
         self.ids.get(name).copied()
     }
 
-    pub(super) fn config(&self, id: ConsumerGroupId) -> &GroupConfig {
+    pub(crate) fn config(&self, id: ConsumerGroupId) -> &GroupConfig {
         &self.get(id).config
     }
 

@@ -6,9 +6,9 @@ use super::State;
 use crate::{
     command::codec::{
         administration::encode_quota_target, encode_group_config, encode_topic_config,
-        lite::encode_attributes,
     },
     kv::queue_config,
+    lite::commands::encode_attributes,
 };
 
 /// A non-cryptographic hasher over 64-bit words: it detects accidents, not tampering. Its output is

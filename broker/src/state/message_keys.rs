@@ -61,7 +61,7 @@ pub(super) struct KeyCounters {
     pub(crate) next: u64,
     /// Keys in blocks.
     pub(super) sealed: u64,
-    pub(super) blocks: u64,
+    pub(crate) blocks: u64,
 }
 
 impl MessageKeys {

@@ -18,8 +18,6 @@ pub(crate) mod digest;
 pub(crate) mod entries;
 mod expire;
 pub mod limits;
-pub(crate) mod lite;
-mod lite_queues;
 mod live_settings;
 pub(crate) mod machine;
 mod mark;
@@ -69,13 +67,13 @@ use crate::{
         self, Batch, Durable, Kv, consume_queue, dead_letter, exclusive, frontier::Frontier,
         ids::TopicId, key_log, level, membership, next_ids, queue_head, redrive, restore_point,
     },
+    lite::{self, state::registry},
     timers::state::timers::Timers,
     transactions::state::transactions::Transactions,
 };
 use consumer_groups::ConsumerGroups;
 use dedupe::Dedupe;
 use delivery::subscriptions::Subscriptions;
-use lite::registry;
 use live_settings::LiveSettings;
 use mark::Marks;
 use message_keys::{KeyCounters, MessageKeys};
@@ -111,18 +109,18 @@ pub struct State {
     pub(crate) stamp: Timestamp,
     topics_version: u64,
     pub(crate) topics: Topics,
-    groups: ConsumerGroups,
+    pub(crate) groups: ConsumerGroups,
     tails: Tails,
-    subscriptions: Subscriptions,
+    pub(crate) subscriptions: Subscriptions,
     pub(crate) dedupe: Dedupe,
     pub(crate) keys: MessageKeys,
     /// The next offset to redrive in each dead-letter queue.
     redriven: BTreeMap<(TopicId, QueueId), QueueOffset>,
     /// Dead letters that were redriven to one consumer group.
-    exclusive: exclusive::Ranges,
+    pub(crate) exclusive: exclusive::Ranges,
     locks: queue_locks::Locks,
     restore_points: restore_point::RestorePoints,
-    lite: registry::Registry,
+    pub(crate) lite: registry::Registry,
     pub(crate) transactions: Transactions,
     quotas: Quotas,
     settings: SettingVersions,
@@ -135,7 +133,7 @@ pub struct State {
     /// The changes of the current call of `apply` so far.
     pub(crate) change: Change,
     /// The amount written since the last flush.
-    unflushed: Unflushed,
+    pub(crate) unflushed: Unflushed,
     marks: Marks,
 }
 
@@ -152,12 +150,12 @@ pub(crate) struct Change {
     /// Retry records of new entries, which the store does not have yet.
     retries: BTreeMap<dead_letter::EntryKey, Retry>,
     /// New positions of relocated entries, which the store does not have yet.
-    moved: BTreeMap<(TopicId, QueueId, QueueOffset), LogOffset>,
+    pub(crate) moved: BTreeMap<(TopicId, QueueId, QueueOffset), LogOffset>,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
-struct Unflushed {
-    work: usize,
+pub(crate) struct Unflushed {
+    pub(crate) work: usize,
     log_bytes: usize,
     store_bytes: usize,
 }
@@ -446,10 +444,10 @@ impl State {
     }
 
     /// Writes a queue's head record.
-    fn put_head(&mut self, topic: TopicId, queue: QueueId) {
+    pub(crate) fn put_head(&mut self, topic: TopicId, queue: QueueId) {
         let (batch, known) = (&mut self.change.batch, self.topics.get(topic));
         match known.lite().get(queue) {
-            Some(lite) => kv::lite::put_queue(batch, topic, queue, lite),
+            Some(lite) => lite::keys::put_queue(batch, topic, queue, lite),
             None => queue_head::put(batch, topic, queue, known.any_head(queue)),
         }
     }

@@ -28,7 +28,7 @@ impl State {
     }
 
     /// The consumer group's id. Creates the group if needed.
-    pub(super) fn ensure_group(
+    pub(crate) fn ensure_group(
         &mut self,
         group: &ConsumerGroup,
     ) -> Result<ConsumerGroupId, Rejection> {

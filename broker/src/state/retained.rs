@@ -260,7 +260,7 @@ impl Retained {
 impl State {
     /// Releases the references of a queue's entries in `from..to`. Must be called while the queue's
     /// head still covers them.
-    pub(super) fn release_entries(
+    pub(crate) fn release_entries(
         &mut self,
         topic: TopicId,
         queue: QueueId,

@@ -73,7 +73,7 @@ pub(crate) fn waits(due: u64, number: u64) -> ScheduleResult {
     ScheduleResult::Waits { timer: TimerId { due: Timestamp(due), number }, repeated: false }
 }
 
-pub(super) fn handle(granted: &Granted) -> Handle {
+pub(crate) fn handle(granted: &Granted) -> Handle {
     Handle { queue: granted.queue, offset: granted.offset, delivery: granted.delivery }
 }
 
@@ -305,7 +305,7 @@ impl Script {
     }
 
     /// Next and committed offset of the group in the first queue, and deliveries in flight.
-    pub(super) fn progress(&self) -> (u64, u64, u32) {
+    pub(crate) fn progress(&self) -> (u64, u64, u32) {
         let progress = self.state.progress(&group(), &topic(), QueueId(0)).unwrap();
         (progress.next.0, progress.committed.0, progress.in_flight)
     }

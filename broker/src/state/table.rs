@@ -19,7 +19,6 @@ use crate::{
         classic::{AppendDeadLetter, QueueLocks, SendBack},
         codec::{DecodeError, Encoding, Input},
         level::{LEVEL, RaiseLevel},
-        lite::LiteCommand,
         mark::Mark,
         offsets::{CommitOffset, FollowReset, ResetOffsets},
         ordered::{DeadLetter, DeadLetterExpired, PopFifo, Redrive, RedriveToGroup},
@@ -31,6 +30,7 @@ use crate::{
         users::PutUser,
     },
     kv,
+    lite::commands::LiteCommand,
     timers::commands::{AppendDelayed, Fire, Recall},
     transactions::commands::{
         AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, ParkTransactions,

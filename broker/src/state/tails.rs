@@ -34,7 +34,7 @@ impl Tails {
     }
 
     /// The last entries of a queue, oldest first. They end where the queue ends.
-    pub(super) fn of(&self, topic: TopicId, queue: QueueId) -> Option<&VecDeque<Entry>> {
+    pub(crate) fn of(&self, topic: TopicId, queue: QueueId) -> Option<&VecDeque<Entry>> {
         self.queues.get(&(topic, queue))
     }
 

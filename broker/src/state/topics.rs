@@ -11,18 +11,17 @@ use proto::{
     queues::{STALE_ROUTE, can_read},
 };
 
-use super::lite_queues::LiteQueues;
 use crate::{
     command::{TopicConfig, administration::Retention, queues::QueueCounts},
     kv::{
         self, Kv,
         ids::TopicId,
-        lite::{self, LiteQueue},
         queue_config::{self, QueueConfig},
         queue_head::{self, QueueHead},
         topic,
         topic_standing::{self, TopicMetadata},
     },
+    lite::{self, keys::LiteQueue, state::lite_queues::LiteQueues},
 };
 
 /// A topic of this broker group.
@@ -148,7 +147,7 @@ impl TopicState {
         (first.0..self.readable()).map(QueueId).chain(lite)
     }
 
-    pub(super) fn lite(&self) -> &LiteQueues {
+    pub(crate) fn lite(&self) -> &LiteQueues {
         &self.lite
     }
 
@@ -201,11 +200,11 @@ impl Topics {
             topic.heads[place] = head;
             Ok(())
         })?;
-        lite::load_queues(kv, |id, queue, lite| {
+        lite::keys::load_queues(kv, |id, queue, lite| {
             topics.by_id.get_mut(&id).ok_or("there is no such topic")?.lite.insert(queue, lite);
             Ok(())
         })?;
-        lite::load_next_queues(kv, |id, next| {
+        lite::keys::load_next_queues(kv, |id, next| {
             topics.by_id.get_mut(&id).ok_or("there is no such topic")?.lite.set_next(next);
             Ok(())
         })?;
@@ -331,11 +330,11 @@ impl Topics {
         (last, *head)
     }
 
-    pub(super) fn lite_topics(&self) -> usize {
+    pub(crate) fn lite_topics(&self) -> usize {
         self.lite_topics
     }
 
-    pub(super) fn add_lite(&mut self, id: TopicId, name: LiteTopic, now: Timestamp) -> QueueId {
+    pub(crate) fn add_lite(&mut self, id: TopicId, name: LiteTopic, now: Timestamp) -> QueueId {
         self.lite_topics += 1;
         let lite = &mut self.get_mut(id).lite;
         let queue = lite.allocate();
@@ -343,7 +342,7 @@ impl Topics {
         queue
     }
 
-    pub(super) fn remove_lite(&mut self, id: TopicId, queue: QueueId) {
+    pub(crate) fn remove_lite(&mut self, id: TopicId, queue: QueueId) {
         self.lite_topics -= 1;
         self.get_mut(id).lite.remove(queue);
     }

@@ -7,8 +7,7 @@ mod dead_letters;
 mod full_disk;
 mod in_flight_limits;
 mod level;
-mod lite_clients;
-mod retention;
+pub(crate) mod retention;
 pub(crate) mod subscriptions;
 
 pub use crate::compat::tasks::*;
@@ -29,7 +28,7 @@ pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
     leader_tasks.spawn(dead_letters::run(Arc::clone(broker)));
     leader_tasks.spawn(in_flight_limits::run(Arc::clone(broker)));
     leader_tasks.spawn(level::run(Arc::clone(broker)));
-    leader_tasks.spawn(lite_clients::run(Arc::clone(broker)));
+    leader_tasks.spawn(crate::lite::tasks::clients::run(Arc::clone(broker)));
     leader_tasks.spawn(transactions::task::run(Arc::clone(broker)));
     leader_tasks.spawn(timers::task::run(Arc::clone(broker)));
     leader_tasks.spawn(retention::run(Arc::clone(broker)));

@@ -6,7 +6,6 @@
 
 pub(crate) mod administration;
 mod classic;
-pub(crate) mod lite;
 mod offsets;
 mod requeue;
 mod retention;
@@ -397,7 +396,7 @@ impl Input {
         Ok(self.text(field)?.parse()?)
     }
 
-    fn text(&mut self, field: &'static str) -> Result<String, DecodeError> {
+    pub(crate) fn text(&mut self, field: &'static str) -> Result<String, DecodeError> {
         let len = usize::from(self.0.try_get_u16()?);
         let bytes = self.take(len)?;
         let text = str::from_utf8(&bytes).map_err(|_| DecodeError::NotText { field })?;

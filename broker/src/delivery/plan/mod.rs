@@ -1,7 +1,6 @@
 //! Chooses the messages to propose for a receive call. The state machine decides what is granted.
 
 pub(crate) mod fifo;
-pub(crate) mod lite;
 pub(crate) mod message_groups;
 #[cfg(test)]
 mod priority_test;

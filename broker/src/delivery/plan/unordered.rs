@@ -244,7 +244,7 @@ impl Plan {
     }
 
     /// Counts a message, or returns false and ends the batch if it does not fit.
-    pub(super) fn add(
+    pub(crate) fn add(
         &mut self,
         queue: QueueId,
         entry: &Entry,

@@ -6,7 +6,8 @@ use proto::{ConsumerGroup, Topic, clock::millis, limits, lite::is_lite};
 
 use crate::{
     Error,
-    command::{ChangeInvisible, Handle, lite::LiteCommand, outcome::Outcome},
+    command::{ChangeInvisible, Handle, outcome::Outcome},
+    lite::commands::LiteCommand,
     ops::{Broker, unexpected},
     state::table::Command,
 };

@@ -29,11 +29,11 @@ use crate::{
         long_poll::SubscriptionKey,
         plan::{queues::QueueView, skipped::Skipped},
         readers::PullWaiters,
-        subscribers::Subscribers,
         waiting::ReceiveWaiters,
     },
     error::store,
     kv::{self, reset::Reset},
+    lite::ops::subscribers::Subscribers,
     state::{
         State,
         delivery::{
@@ -56,7 +56,7 @@ const GROUP_CHANGES_CAPACITY: usize = 256;
 pub struct Signals {
     waiting: Arc<ReceiveWaiters>,
     readers: Arc<PullWaiters>,
-    subscribers: Subscribers,
+    pub(crate) subscribers: Subscribers,
     topics: watch::Sender<u64>,
     groups: broadcast::Sender<ConsumerGroup>,
     live_settings: watch::Sender<u64>,
@@ -355,7 +355,7 @@ impl View {
 
     /// Runs a planner on a group's view of a topic's queues; `None` if the topic does not exist. It
     /// blocks applying, so it must be short.
-    pub(super) fn plan<T>(
+    pub(crate) fn plan<T>(
         &self,
         group: &ConsumerGroup,
         topic: &Topic,
@@ -386,11 +386,6 @@ impl View {
     /// The digest as of the mark in this entry.
     pub fn digest_at(&self, index: LogIndex) -> Option<String> {
         Some(self.state.read().digest_at(index)?.to_string())
-    }
-
-    /// The lite consumers that poll this leader.
-    pub(crate) fn subscribers(&self) -> &Subscribers {
-        &self.signals.subscribers
     }
 
     /// The pulls waiting at the ends of queues.

@@ -9,14 +9,14 @@ use crate::{metrics::evictions::EvictionCause, ops::Broker};
 
 /// The messages that an eviction deletes from one topic.
 #[derive(Debug, Default)]
-pub(super) struct Eviction {
+pub(crate) struct Eviction {
     messages: u64,
     unread: BTreeMap<ConsumerGroup, u64>,
 }
 
 impl Eviction {
     /// Counts the messages below an offset in each queue. Call it before they are deleted.
-    pub(super) fn of(broker: &Broker, topic: &Topic, ends: &[(QueueId, QueueOffset)]) -> Self {
+    pub(crate) fn of(broker: &Broker, topic: &Topic, ends: &[(QueueId, QueueOffset)]) -> Self {
         broker.view().read(|state| {
             let messages = ends.iter().filter_map(|(queue, end)| {
                 let held = state.topic(topic)?.offsets(*queue)?;
@@ -33,7 +33,7 @@ impl Eviction {
         }
     }
 
-    pub(super) fn report(self, broker: &Broker, topic: &Topic, cause: EvictionCause) {
+    pub(crate) fn report(self, broker: &Broker, topic: &Topic, cause: EvictionCause) {
         if self.messages > 0 {
             broker.metrics.evictions.evicted(topic, cause, self.messages);
         }

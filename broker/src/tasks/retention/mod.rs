@@ -6,8 +6,7 @@
 //! replica deletes its own files once nothing refers to them.
 
 mod carry;
-mod evictions;
-mod lite;
+pub(crate) mod evictions;
 mod rules;
 
 use std::{
@@ -24,6 +23,7 @@ use tracing::{debug, info, warn};
 use crate::{
     Error,
     command::administration::{Expire, Retention},
+    lite::tasks::retention,
     metrics::evictions::EvictionCause,
     ops::{Broker, view::retention::Head},
     state::table::Command,
@@ -39,13 +39,13 @@ const AFTER_CHANGE: Duration = Duration::from_millis(500);
 /// Interval after a round that left work undone.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum messages expired per command, which takes about a millisecond to apply.
-const MAX_MESSAGES_PER_COMMAND: u64 = 16_384;
+pub(crate) const MAX_MESSAGES_PER_COMMAND: u64 = 16_384;
 /// Queues scanned per lock of the state, which blocks applying.
 const QUEUES_AT_A_TIME: u32 = 256;
 /// Proposals in flight.
 const MAX_CONCURRENT: usize = 32;
 const MAX_TRANSACTIONS_PER_COMMAND: usize = 4096;
-const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 const _: () = assert!(MAX_TRANSACTIONS_PER_COMMAND <= CheckTransactions::MAX_ORPHANS);
 
@@ -123,11 +123,11 @@ impl Task {
         for (topic, retention, queues) in topics {
             let bounds = rules.bounds(&topic, retention.ms);
             more |= self.expire_old(&topic, queues, bounds, None).await?;
-            more |= lite::expire_all(&self.broker, &topic, rules.now, bounds, None).await?;
+            more |= retention::expire_all(&self.broker, &topic, rules.now, bounds, None).await?;
             if let Some(before) = before {
                 let (bounds, cause) = (Some((before, before)), Some(cause));
                 more |= self.expire_old(&topic, queues, bounds, cause).await?;
-                more |= lite::expire_all(&self.broker, &topic, before, bounds, cause).await?;
+                more |= retention::expire_all(&self.broker, &topic, before, bounds, cause).await?;
             }
             more |= self.evict_excess(&topic, retention).await?;
         }
@@ -191,7 +191,7 @@ impl Task {
 }
 
 /// With a `cause`, the messages are counted as evicted.
-async fn expire(
+pub(crate) async fn expire(
     broker: &Broker,
     topic: &Topic,
     ended: Vec<(QueueId, QueueOffset)>,

@@ -5,16 +5,19 @@ use std::time::Duration;
 
 use proto::{ClientId, QueueId, QueueOffset, Timestamp};
 
-use super::{
-    fifo::OrderedQueues,
-    queues::QueueView,
-    unordered::{PickRequest, Plan, Queues},
-};
+use super::subscribers::Pending;
 use crate::{
     Error,
     command::ordered::{FifoFresh, FifoPick, FifoRedelivery},
-    delivery::{lanes::ReservedOffsets, subscribers::Pending},
-    state::lite::{BLOCK, view::LiteAvailability},
+    delivery::{
+        lanes::ReservedOffsets,
+        plan::{
+            fifo::OrderedQueues,
+            queues::QueueView,
+            unordered::{PickRequest, Plan, Queues},
+        },
+    },
+    lite::state::{apply::BLOCK, view::LiteAvailability},
 };
 
 /// Delay before rechecking a lite topic for which another poll has a proposal in flight.

@@ -8,12 +8,11 @@ use proto::{
 };
 
 use crate::{
-    command::lite::Attributes,
     kv::{
         self, Batch, Kv, forget,
         ids::{ConsumerGroupId, TopicId},
-        lite,
     },
+    lite::{commands::Attributes, keys},
     state::digest::DigestHasher,
 };
 
@@ -52,8 +51,8 @@ pub(crate) struct Registry {
 impl Registry {
     pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
         let mut all = Self::default();
-        lite::load_attributes(kv, |id, version, new| all.set_attributes(id, version, new))?;
-        lite::load_subscriptions(kv, |group, client, name| {
+        keys::load_attributes(kv, |id, version, new| all.set_attributes(id, version, new))?;
+        keys::load_subscriptions(kv, |group, client, name| {
             all.groups.get(&group).ok_or("the consumer group has no attributes")?;
             all.insert(group, &client, &name);
             Ok(())
@@ -106,7 +105,7 @@ impl Registry {
         (id, client, name): (ConsumerGroupId, &ClientId, &LiteTopic),
     ) {
         self.insert(id, client, name);
-        lite::set_subscription(batch, (id, client, name), true);
+        keys::set_subscription(batch, (id, client, name), true);
     }
 
     fn insert(&mut self, id: ConsumerGroupId, client: &ClientId, name: &LiteTopic) {
@@ -144,7 +143,7 @@ impl Registry {
         }
         group.subscriptions -= 1;
         self.subscriptions -= 1;
-        lite::set_subscription(batch, (id, client, name), false);
+        keys::set_subscription(batch, (id, client, name), false);
         true
     }
 

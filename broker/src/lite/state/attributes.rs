@@ -6,11 +6,8 @@ use proto::{
 };
 
 use crate::{
-    command::{
-        lite::Attributes,
-        outcome::{Effect, Outcome, Rejection},
-    },
-    kv::lite,
+    command::outcome::{Effect, Outcome, Rejection},
+    lite::{commands::Attributes, keys},
     state::State,
 };
 
@@ -35,7 +32,7 @@ impl State {
                 group.0
             }
         };
-        lite::put_attributes(&mut self.change.batch, id, version, &attributes);
+        keys::put_attributes(&mut self.change.batch, id, version, &attributes);
         self.lite.set_attributes(id, version, attributes);
         Ok(Outcome::Done)
     }

@@ -6,14 +6,12 @@ use proto::{ClientId, QueueOffset, lite::LiteTopic, v2::MessageType};
 
 use super::registry::Group;
 use crate::{
-    command::{
-        lite::{LiteAction, LiteRejection, LiteStart, SyncLite},
-        outcome::{Effect, Outcome, Rejection},
-    },
+    command::outcome::{Effect, Outcome, Rejection},
     kv::{
         self,
         ids::{ConsumerGroupId, TopicId},
     },
+    lite::commands::{LiteAction, LiteRejection, LiteStart, SyncLite},
     state::{ApplyContext, State, limits},
 };
 

@@ -4,15 +4,19 @@ use std::time::Instant;
 
 use proto::{QueueOffset, Timestamp, Topic, lite::FIRST_QUEUE};
 
-use super::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, evictions::Eviction, expire};
 use crate::{
-    Error, command::lite::LiteCommand, error::store, metrics::evictions::EvictionCause,
-    ops::Broker, state::table::Command,
+    Error,
+    error::store,
+    lite::commands::LiteCommand,
+    metrics::evictions::EvictionCause,
+    ops::Broker,
+    state::table::Command,
+    tasks::retention::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, evictions::Eviction, expire},
 };
 
 /// `bounds` are those of the parent's retention, or of an eviction with a `cause`. Returns whether
 /// messages may be left to delete.
-pub(super) async fn expire_all(
+pub(crate) async fn expire_all(
     broker: &Broker,
     topic: &Topic,
     now: Timestamp,

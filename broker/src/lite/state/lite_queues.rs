@@ -10,13 +10,13 @@ use proto::{
     lite::{FIRST_QUEUE, LiteTopic},
 };
 
-use crate::kv::lite::LiteQueue;
+use crate::lite::keys::LiteQueue;
 
 /// Queue ids are signed on the wire.
 const LAST_QUEUE: QueueId = QueueId(i32::MAX.unsigned_abs());
 
 #[derive(Debug)]
-pub(super) struct LiteQueues {
+pub(crate) struct LiteQueues {
     queues: BTreeMap<QueueId, LiteQueue>,
     ids: BTreeMap<LiteTopic, QueueId>,
     /// Ids are reused only after a billion others, so no reference to the former lite topic
@@ -51,7 +51,7 @@ impl LiteQueues {
         self.from(FIRST_QUEUE)
     }
 
-    pub(super) fn from(&self, first: QueueId) -> impl Iterator<Item = (QueueId, &LiteQueue)> {
+    pub(crate) fn from(&self, first: QueueId) -> impl Iterator<Item = (QueueId, &LiteQueue)> {
         self.queues.range(first..).map(|(queue, lite)| (*queue, lite))
     }
 
@@ -68,12 +68,12 @@ impl LiteQueues {
         self.next
     }
 
-    pub(super) fn set_next(&mut self, next: QueueId) {
+    pub(crate) fn set_next(&mut self, next: QueueId) {
         self.next = next;
     }
 
     /// An id that is not in use.
-    pub(super) fn allocate(&mut self) -> QueueId {
+    pub(crate) fn allocate(&mut self) -> QueueId {
         loop {
             let queue = self.next;
             self.next = if queue == LAST_QUEUE { FIRST_QUEUE } else { QueueId(queue.0 + 1) };

@@ -15,11 +15,9 @@ use tracing::debug;
 
 use crate::{
     Error,
-    command::{
-        lite::{LiteAction, LiteCommand, LiteRejection, SyncLite},
-        outcome::{Outcome, Rejection},
-    },
+    command::outcome::{Outcome, Rejection},
     directory::route,
+    lite::commands::{LiteAction, LiteCommand, LiteRejection, SyncLite},
     ops::{Broker, unexpected},
     state::table::Command,
 };

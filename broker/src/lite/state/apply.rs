@@ -1,23 +1,10 @@
-//! Lite topics, their subscriptions, and the attributes of topics and consumer groups.
-//!
-//! A lite topic is a queue of its parent with an id from [`proto::lite::FIRST_QUEUE`] on. The queue
-//! is one message group, so FIFO delivery keeps its order.
+//! Applies a `LiteCommand`.
 
-mod attributes;
-mod queues;
-pub(crate) mod registry;
-mod sync;
-#[cfg(test)]
-mod tests;
-pub(crate) mod view;
-
-use super::{ApplyContext, State};
 use crate::{
-    command::{
-        lite::{LiteCommand, LiteRejection},
-        outcome::{Outcome, Rejection},
-    },
+    command::outcome::{Outcome, Rejection},
     kv,
+    lite::commands::{LiteCommand, LiteRejection},
+    state::{ApplyContext, State},
 };
 
 /// The block of every message of a lite topic.
@@ -30,7 +17,7 @@ impl From<LiteRejection> for Rejection {
 }
 
 impl State {
-    pub(super) fn apply_lite(
+    pub(crate) fn apply_lite(
         &mut self,
         at: ApplyContext,
         command: LiteCommand,

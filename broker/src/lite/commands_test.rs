@@ -6,12 +6,11 @@ use proto::{
     lite::{GroupAttributes, TopicAttributes},
 };
 
-use super::{
-    Append, ChangeInvisible, Handle, NewMessage,
-    codec::DecodeError,
-    lite::{Attributes, LiteAction, LiteCommand, LiteStart, SyncLite},
+use super::commands::{Attributes, LiteAction, LiteCommand, LiteStart, SyncLite};
+use crate::{
+    command::{Append, ChangeInvisible, Handle, NewMessage, codec::DecodeError},
+    state::table::{self, Command},
 };
-use crate::state::table::{self, Command};
 
 fn check(command: LiteCommand, expected: &str) {
     let command = Command::Lite(command);

@@ -6,8 +6,8 @@ use proto::{ConsumerGroup, Topic, clock::wall_now, lite::is_lite};
 
 use crate::{
     Error,
-    command::lite::{Attributes, LiteCommand},
     error::store,
+    lite::commands::{Attributes, LiteCommand},
     ops::{Broker, view::View},
     state::{delivery::offsets::Backlog, table::Command},
 };

@@ -13,16 +13,13 @@ use std::ops::ControlFlow;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use proto::{ClientId, QueueId, QueueOffset, Timestamp, lite::LiteTopic};
 
-use super::{
+use super::commands::{Attributes, decode_attributes, encode_attributes};
+use crate::kv::{
     Batch, Error, Family, Kv, corrupt,
     ids::{ConsumerGroupId, TopicId},
     prefix,
     queue_head::QueueHead,
     text,
-};
-use crate::command::{
-    codec::lite::{decode_attributes, encode_attributes},
-    lite::Attributes,
 };
 
 /// A lite topic.
@@ -147,7 +144,9 @@ fn load(
         let mut rest = &key[1..];
         let id = rest.try_get_u32().map_err(|_| SHORT);
         let parsed = id.and_then(|id| visit(id, rest, value));
-        parsed.map_err(|problem| corrupt(super::prefix::kind(Family::State, key), problem, key))?;
+        parsed.map_err(|problem| {
+            corrupt(crate::kv::prefix::kind(Family::State, key), problem, key)
+        })?;
         Ok(ControlFlow::Continue(()))
     })
 }

@@ -11,7 +11,7 @@ use crate::{ops::Broker, sessions::clients::CLIENT_TIMEOUT};
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until dropped.
-pub(super) async fn run(broker: Arc<Broker>) {
+pub(crate) async fn run(broker: Arc<Broker>) {
     let elected = Instant::now();
     // A poll that raced with the last step-down may have left an entry, which a snapshot outdates.
     broker.view().subscribers().prune(|_| false);

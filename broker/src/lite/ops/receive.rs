@@ -7,20 +7,25 @@ use proto::{
     v2::{ClientType, MessageType},
 };
 
+use super::{
+    plan::plan_lite,
+    subscribers::{Subscriber, Subscribers},
+};
 use crate::{
     Error,
-    command::{TopicConfig, lite::LiteRejection, outcome::Rejection},
+    command::{TopicConfig, outcome::Rejection},
     delivery::{
         lanes::QueueReservation,
         long_poll::SubscriptionKey,
-        plan::{lite::plan_lite, skipped::Skipped, unordered::Plan},
-        subscribers::Subscriber,
+        plan::{skipped::Skipped, unordered::Plan},
     },
     error::{Bound, LiteError},
     filter::sieve::FilterState,
+    lite::commands::LiteRejection,
     ops::{
         Broker,
         consume::receive::{PendingPop, ReceiveRequest},
+        view::View,
     },
 };
 
@@ -152,5 +157,12 @@ impl Broker {
             Poll::Ready(Ok(ScanResult::PendingPop(pending_pop(plan))))
         })
         .await
+    }
+}
+
+impl View {
+    /// The lite consumers that poll this leader.
+    pub(crate) fn subscribers(&self) -> &Subscribers {
+        &self.signals.subscribers
     }
 }

@@ -10,10 +10,11 @@ use proto::{
     lite::{LiteTopic, is_lite},
 };
 
-use super::{BLOCK, registry::Group};
+use super::{apply::BLOCK, registry::Group};
 use crate::{
     command::outcome::Effect,
-    kv::{ids::ConsumerGroupId, lite::LiteQueue},
+    kv::ids::ConsumerGroupId,
+    lite::keys::LiteQueue,
     state::{State, view::QueueProgress},
 };
 

@@ -5,14 +5,13 @@ use proto::{QueueId, QueueOffset, Timestamp, Topic, lite::LiteTopic, v2::Message
 use crate::{
     command::{
         Append,
-        lite::LiteRejection,
         outcome::{Outcome, Rejection},
     },
     kv::{
         self, consume_queue,
         ids::{ConsumerGroupId, TopicId},
-        lite,
     },
+    lite::{commands::LiteRejection, keys},
     state::{ApplyContext, State, limits},
 };
 
@@ -52,7 +51,7 @@ impl State {
             return Err(LiteRejection::TooManyTopics { max: limits::LITE_TOPICS });
         }
         let queue = self.topics.add_lite(topic, name, now);
-        lite::put_next_queue(&mut self.change.batch, topic, self.topics.get(topic).lite().next());
+        keys::put_next_queue(&mut self.change.batch, topic, self.topics.get(topic).lite().next());
         self.put_head(topic, queue);
         Ok(queue)
     }
@@ -95,7 +94,7 @@ impl State {
         self.change.grown.remove(&(topic, queue));
         self.change.moved.retain(|(of, at, _), _| (*of, *at) != (topic, queue));
         consume_queue::delete_all(&*self.kv, &mut self.change.batch, topic, queue)?;
-        lite::delete_queue(&mut self.change.batch, topic, queue);
+        keys::delete_queue(&mut self.change.batch, topic, queue);
         self.topics.remove_lite(topic, queue);
         Ok(())
     }

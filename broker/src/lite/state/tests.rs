@@ -11,11 +11,11 @@ use crate::{
     command::{
         Append, TopicConfig,
         administration::{DeleteGroup, DeleteTopic, Expire},
-        lite::{Attributes, LiteAction, LiteCommand, SyncLite},
         ordered::{DeadLetter, FifoFresh, FifoPick, PopFifo, Redrive, dead_letter_topic},
         outcome::Outcome,
     },
     kv::{Family, Kv},
+    lite::commands::{Attributes, LiteAction, LiteCommand, SyncLite},
     state::{
         script::{Script, config, group, handle, message, put_topic, topic},
         table::Command,

@@ -1,5 +1,0 @@
-//! Operations on lite topics.
-
-mod admin;
-mod receive;
-mod subscribe;
