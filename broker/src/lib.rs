@@ -42,6 +42,7 @@ pub mod ops;
 pub mod pages;
 pub mod registration;
 pub mod restore;
+mod retention;
 mod security;
 pub mod server;
 pub mod sessions;

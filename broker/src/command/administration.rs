@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
+use proto::{ClientId, ConsumerGroup, Topic};
 
 /// Deletes a topic, its queues and all consumer group state for it. Returns
 /// `Outcome::Done`.
@@ -70,38 +70,6 @@ impl fmt::Display for QuotaTarget {
 pub struct Quota {
     pub messages_per_second: u64,
     pub bytes_per_second: u64,
-}
-
-/// Sets a topic's retention time and size, in addition to the limits of the whole log. Returns
-/// `Outcome::Done`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PutRetention {
-    pub topic: Topic,
-    pub retention: Retention,
-}
-
-/// The retention limits of a topic.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Retention {
-    /// Maximum age in milliseconds, counted from when the message entered its queue. 0 uses the
-    /// broker's settings; [`Retention::FOREVER`] is unlimited.
-    pub ms: u64,
-    /// Maximum message bytes across the topic's queues in this broker group; 0 means unlimited.
-    pub bytes: u64,
-}
-
-impl Retention {
-    /// Messages are retained regardless of age.
-    pub const FOREVER: u64 = u64::MAX;
-}
-
-/// Expires the messages of a queue below `to`. They are never delivered afterwards, whether or not
-/// they were delivered before. Returns `Outcome::Done`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Expire {
-    pub topic: Topic,
-    pub queue: QueueId,
-    pub to: QueueOffset,
 }
 
 /// Removes drained queues beyond a topic's queue count, highest id first. Does nothing if there are

@@ -9,8 +9,8 @@ use super::{
     Ack, Append, Backoff, ChangeInvisible, GroupConfig, Handle, NewMessage, Pick, Pop, PutGroup,
     PutTopic, Redelivery, Release, Renew, TopicConfig,
     administration::{
-        CloseQueues, DeleteGroup, DeleteTopic, Expire, PutQuota, PutRetention, Quota, QuotaTarget,
-        Retention, RetireTopic, SwitchGroup,
+        CloseQueues, DeleteGroup, DeleteTopic, PutQuota, Quota, QuotaTarget, RetireTopic,
+        SwitchGroup,
     },
     codec::DecodeError,
     level::RaiseLevel,
@@ -18,11 +18,11 @@ use super::{
     offsets::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
     ordered::{DeadLetterExpired, Redrive, RedriveToGroup},
     requeue::{Requeue, RequeuedDelivery},
-    retention::{Reference, Relocate, RelocatedMessage},
     setting::{PutLiveSetting, PutSetting, Setting},
     users::PutUser,
 };
 use crate::{
+    retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},
     state::table::{self, Command},
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
     transactions::commands::{

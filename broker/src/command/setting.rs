@@ -2,8 +2,9 @@
 
 use super::{
     PutGroup,
-    administration::{PutQuota, PutRetention, QuotaTarget, SwitchGroup},
+    administration::{PutQuota, QuotaTarget, SwitchGroup},
 };
+use crate::retention::commands::PutRetention;
 
 /// Changes a versioned setting. Returns `Outcome::Done`.
 ///

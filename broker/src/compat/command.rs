@@ -5,8 +5,8 @@ pub use crate::{
         Ack, Append, Backoff, ChangeInvisible, GroupConfig, Handle, NewMessage, Pick, Pop,
         PutGroup, PutTopic, Redelivery, Release, Renew, TopicConfig,
         administration::{
-            CloseQueues, DeleteGroup, DeleteTopic, Expire, PutQuota, PutRetention, Quota,
-            QuotaTarget, Retention, RetireTopic, SwitchGroup,
+            CloseQueues, DeleteGroup, DeleteTopic, PutQuota, Quota, QuotaTarget, RetireTopic,
+            SwitchGroup,
         },
         classic::{AppendDeadLetter, QueueLocks, Retry, SendBack},
         codec::DecodeError,
@@ -22,11 +22,11 @@ pub use crate::{
             Rejection, ScheduleResult,
         },
         requeue::{Requeue, RequeuedDelivery},
-        retention::{Reference, Relocate, RelocatedMessage},
         setting::{PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind},
         users::PutUser,
     },
     lite::commands::{Attributes, LiteAction, LiteCommand, LiteRejection, LiteStart, SyncLite},
+    retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},
     state::table::Command,
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
     transactions::commands::{

@@ -122,7 +122,7 @@ pub mod resolution {
 }
 
 pub mod retained {
-    pub use crate::kv::retained::{
+    pub use crate::retention::keys::{
         LiveRefs, RetentionCounters, delete_start, load, load_counters, load_starts, put,
         put_counters, put_start,
     };

@@ -17,9 +17,7 @@ use tokio::sync::watch;
 
 use crate::{
     Error,
-    command::{
-        administration::Retention, outcome::Effect, requeue::RequeuedDelivery, setting::SettingKind,
-    },
+    command::{outcome::Effect, requeue::RequeuedDelivery, setting::SettingKind},
     data_dir::DataDir,
     delivery::{
         lanes::ReservedOffsets,
@@ -28,23 +26,24 @@ use crate::{
         waiting::{ReceiveWaiter, ReceiveWaiters},
     },
     error::ErrorOutcome,
-    kv::{self, in_flight::Delivery, retained::LiveRefs, rocks::Rocks},
+    kv::{self, in_flight::Delivery, rocks::Rocks},
     metrics::{Metrics, Rpc, rates::Rates, standing::BrokerGroupStats},
     ops::{
         Broker, ReadConsistency,
-        view::{Signals, View, retention::Head},
+        view::{Signals, View},
+    },
+    retention::{
+        commands::Retention,
+        keys::LiveRefs,
+        ops::Head,
+        state::view::{MessageLocation, ReferenceCursor, RetentionStats},
     },
     sessions::{
         clients::Clients,
         couriers::{ClientChannels, SessionId},
         handed_out::{DeliveryBatch, ResponseOutcome},
     },
-    state::{
-        State,
-        entries::QueueEntry,
-        retained_view::{MessageLocation, ReferenceCursor, RetentionStats},
-        view::RenewalCandidate,
-    },
+    state::{State, entries::QueueEntry, view::RenewalCandidate},
     transactions::{ops::check::CheckResult, state::view::Transaction},
 };
 

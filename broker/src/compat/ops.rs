@@ -18,8 +18,9 @@ pub use crate::{
         offsets::OffsetSpec,
         queries::{Found, MessageQuery, Query, QueryResult, Track},
         send::Sent,
-        view::{Signals, View, retention::Head},
+        view::{Signals, View},
     },
+    retention::ops::Head,
     timers::ops::list::{ListedTimer, ListedTimers, TimerSpan},
     transactions::ops::{
         check::{CheckFailure, CheckResult},

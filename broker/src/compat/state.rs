@@ -1,6 +1,7 @@
 //! The deterministic state machine.
 
 pub use crate::{
+    retention::state::view::{MessageLocation, ReferenceCursor, RetentionStats},
     state::{
         Applied, Error, State,
         delivery::{
@@ -10,7 +11,6 @@ pub use crate::{
         digest::Digest,
         entries::QueueEntry,
         machine::{Machine, SharedState},
-        retained_view::{MessageLocation, ReferenceCursor, RetentionStats},
         topics::TopicState,
         view::{DueDelivery, QueueProgress, RenewalCandidate},
     },

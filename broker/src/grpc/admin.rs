@@ -37,19 +37,21 @@ use tonic::{Request, Response, Status};
 use super::{
     admin_lite, admin_node, admin_queues,
     admin_topics::{placement_to, spec_of, topic_info},
+    administration,
     local::miss,
     membership, status,
 };
 use crate::{
     Error,
     command::{
-        self, administration,
+        self,
         setting::{SettingKey, SettingKind},
     },
     directory,
     error::ErrorOutcome,
     metrics::Rpc,
     ops::{Broker, admin::GroupSpec},
+    retention,
     sessions::clients::Client,
     transactions::{self, ops::end::ListedTransaction},
 };
@@ -77,7 +79,7 @@ impl LocalAdmin {
     }
 
     /// A topic's retention setting and its version.
-    fn retention(&self, topic: &Topic) -> (administration::Retention, u64) {
+    fn retention(&self, topic: &Topic) -> (retention::commands::Retention, u64) {
         let version = self.version(SettingKind::Retention, topic.as_str());
         (self.broker.view().retention(topic), version)
     }
@@ -387,7 +389,7 @@ impl Admin for LocalAdmin {
         request: Request<ChangeRequest>,
     ) -> Result<Response<ChangeResponse>, Status> {
         self.leading()?;
-        let changed = super::administration::change(&self.broker, request.into_inner(), deadline());
+        let changed = administration::change(&self.broker, request.into_inner(), deadline());
         Ok(Response::new(match changed.await {
             Ok(changed) => ChangeResponse { error: None, absent: !changed },
             Err(failure) => {
@@ -406,7 +408,7 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<ListQuotasResponse>, Status> {
         let versioned = |(of, quota)| {
             let version = self.broker.view().setting_version(&SettingKey::quota(&of));
-            super::administration::quota((of, quota), version)
+            administration::quota((of, quota), version)
         };
         Ok(Response::new(match self.broker.list_quotas(deadline()).await {
             Ok(quotas) => ListQuotasResponse {

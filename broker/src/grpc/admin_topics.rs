@@ -6,11 +6,7 @@ use proto::{
     v2::{MessageType, Permission},
 };
 
-use crate::{
-    Error,
-    command::{self, administration},
-    ops::admin::TopicSpec,
-};
+use crate::{Error, command, ops::admin::TopicSpec, retention};
 
 fn placement_of(wire: &[Placement]) -> Result<Vec<(BrokerName, u32)>, Error> {
     wire.iter().map(|part| Ok((part.broker_name.parse()?, part.queues))).collect()
@@ -45,7 +41,7 @@ pub(super) fn spec_of(request: PutTopicRequest) -> Result<TopicSpec, Error> {
 pub(super) fn topic_info(
     topic: &Topic,
     config: &command::TopicConfig,
-    (retention, retention_version): (administration::Retention, u64),
+    (retention, retention_version): (retention::commands::Retention, u64),
 ) -> TopicInfo {
     TopicInfo {
         config: Some(TopicConfig {

@@ -7,12 +7,13 @@ use proto::admin::{self, ChangeRequest, LimitedKind, change_request::Change};
 use crate::{
     Error,
     command::{
-        administration::{Quota, QuotaTarget, Retention},
+        administration::{Quota, QuotaTarget},
         outcome::Rejection,
         setting::PutLiveSetting,
     },
     error::Failure,
     ops::Broker,
+    retention::commands::Retention,
 };
 
 /// Performs one change. Returns false if there was nothing to delete. That is not an error, because

@@ -47,7 +47,6 @@ pub mod quota;
 pub mod redrive;
 pub mod reset;
 pub(crate) mod restore_point;
-pub mod retained;
 pub(crate) mod retry;
 pub(crate) mod rocks;
 pub mod setting;
@@ -263,7 +262,7 @@ pub(crate) fn corrupt(record: &'static str, problem: &'static str, key: &[u8]) -
 /// An ordered list of changes that are applied atomically.
 #[derive(Debug, Default, Clone)]
 pub struct Batch {
-    bytes: Vec<u8>,
+    pub(crate) bytes: Vec<u8>,
     changes: Vec<Change>,
 }
 

@@ -15,7 +15,7 @@ use std::ops::ControlFlow;
 use bytes::Buf;
 
 use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
-use crate::command::administration::Retention;
+use crate::retention::commands::Retention;
 
 /// Topic metadata that is not part of its settings.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

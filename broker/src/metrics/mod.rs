@@ -27,7 +27,7 @@ use raft::MaintenanceStats;
 
 use crate::{
     command::outcome::RecallOutcome,
-    state::retained_view::RetentionStats,
+    retention::state::view::RetentionStats,
     transactions::{commands::Verdict, state::view::Unresolved},
 };
 use evictions::Evictions;

@@ -9,10 +9,7 @@ use super::{Broker, unexpected};
 use crate::{
     Error,
     command::{
-        administration::{
-            DeleteGroup, DeleteTopic, PutQuota, PutRetention, Quota, QuotaTarget, Retention,
-            SwitchGroup,
-        },
+        administration::{DeleteGroup, DeleteTopic, PutQuota, Quota, QuotaTarget, SwitchGroup},
         outcome::Outcome,
         setting::{PutSetting, Setting},
     },
@@ -80,21 +77,7 @@ impl Broker {
         Ok(self.view.quotas())
     }
 
-    /// Sets the topic's retention.
-    pub async fn put_retention(
-        &self,
-        topic: Topic,
-        retention: Retention,
-        version: u64,
-        deadline: Instant,
-    ) -> Result<(), Error> {
-        let put = PutRetention { topic: topic.clone(), retention };
-        self.set(version, Setting::Retention(put), deadline).await?;
-        tracing::info!(%topic, ms = retention.ms, bytes = retention.bytes, "retention set");
-        Ok(())
-    }
-
-    pub(super) async fn set(
+    pub(crate) async fn set(
         &self,
         version: u64,
         setting: Setting,

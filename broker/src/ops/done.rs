@@ -30,7 +30,7 @@ pub(super) struct SearchTarget {
     pub(crate) queue: QueueId,
     pub(crate) offset: QueueOffset,
     /// When it entered its queue.
-    pub(super) visible: Timestamp,
+    pub(crate) visible: Timestamp,
     pub(super) groups: BTreeSet<ConsumerGroup>,
 }
 

@@ -56,7 +56,7 @@ impl ConsumerGroups {
         &self.get(id).name
     }
 
-    pub(super) fn metadata(&self, id: ConsumerGroupId) -> GroupMetadata {
+    pub(crate) fn metadata(&self, id: ConsumerGroupId) -> GroupMetadata {
         self.get(id).metadata
     }
 

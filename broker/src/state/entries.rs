@@ -34,7 +34,7 @@ impl QueueEntry {
 
 impl State {
     /// Entries of a queue from `from` on, at most `limit`.
-    pub(super) fn entries(
+    pub(crate) fn entries(
         &self,
         topic: TopicId,
         queue: QueueId,
@@ -89,7 +89,7 @@ impl State {
 
     /// The entries at `offsets`, in that order. The queue must contain them. Fast if the offsets
     /// ascend and are close together.
-    pub(super) fn entries_at(
+    pub(crate) fn entries_at(
         &self,
         topic: TopicId,
         queue: QueueId,

@@ -19,7 +19,7 @@ pub(super) struct Marks {
 }
 
 impl State {
-    pub(super) fn mark(&mut self, at: ApplyContext, _: Mark) -> Outcome {
+    pub(crate) fn mark(&mut self, at: ApplyContext, _: Mark) -> Outcome {
         self.marks.due = true;
         Outcome::Marked { index: at.index }
     }

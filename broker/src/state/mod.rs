@@ -16,7 +16,6 @@ mod delete_topic;
 pub(crate) mod delivery;
 pub(crate) mod digest;
 pub(crate) mod entries;
-mod expire;
 pub mod limits;
 mod live_settings;
 pub(crate) mod machine;
@@ -29,10 +28,7 @@ mod queue_locks;
 pub(crate) mod queues;
 mod quotas;
 mod raise_level;
-mod relocate;
 mod restore;
-mod retained;
-pub(crate) mod retained_view;
 mod retire_topic;
 #[cfg(test)]
 pub(crate) mod script;
@@ -41,7 +37,6 @@ pub(crate) mod table;
 mod tails;
 mod tickets;
 pub(crate) mod topics;
-mod unread;
 mod users;
 pub(crate) mod view;
 
@@ -68,6 +63,7 @@ use crate::{
         ids::TopicId, key_log, level, membership, next_ids, queue_head, redrive, restore_point,
     },
     lite::{self, state::registry},
+    retention::state::retained::Retained,
     timers::state::timers::Timers,
     transactions::state::transactions::Transactions,
 };
@@ -79,7 +75,6 @@ use mark::Marks;
 use message_keys::{KeyCounters, MessageKeys};
 use put_setting::SettingVersions;
 use quotas::Quotas;
-use retained::Retained;
 use table::Logged;
 use tails::Tails;
 use topics::Topics;
@@ -110,7 +105,7 @@ pub struct State {
     topics_version: u64,
     pub(crate) topics: Topics,
     pub(crate) groups: ConsumerGroups,
-    tails: Tails,
+    pub(crate) tails: Tails,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) dedupe: Dedupe,
     pub(crate) keys: MessageKeys,
@@ -146,7 +141,7 @@ pub(crate) struct Change {
     /// Queues that grew, with their previous end offsets.
     pub(crate) grown: BTreeMap<(TopicId, QueueId), QueueOffset>,
     /// Origins of new dead letters, which the store does not have yet.
-    origins: BTreeMap<dead_letter::EntryKey, dead_letter::Origin>,
+    pub(crate) origins: BTreeMap<dead_letter::EntryKey, dead_letter::Origin>,
     /// Retry records of new entries, which the store does not have yet.
     retries: BTreeMap<dead_letter::EntryKey, Retry>,
     /// New positions of relocated entries, which the store does not have yet.
@@ -256,7 +251,7 @@ impl State {
     }
 
     /// The log's segment size in bytes.
-    fn segment(&self) -> u64 {
+    pub(crate) fn segment(&self) -> u64 {
         self.retained.segment()
     }
 

@@ -74,11 +74,9 @@ mod tests {
     use crate::{
         command::{
             GroupConfig, PutGroup,
-            administration::{
-                DeleteGroup, DeleteTopic, PutQuota, PutRetention, QuotaTarget, Retention,
-                SwitchGroup,
-            },
+            administration::{DeleteGroup, DeleteTopic, PutQuota, QuotaTarget, SwitchGroup},
         },
+        retention::commands::{PutRetention, Retention},
         state::{
             script::{Script, group, topic},
             table::Command,

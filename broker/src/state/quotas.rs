@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use super::{State, limits};
 use crate::{
     command::{
-        administration::{PutQuota, PutRetention, Quota, QuotaTarget},
-        outcome::{Effect, Outcome, Rejection},
+        administration::{PutQuota, Quota, QuotaTarget},
+        outcome::{Outcome, Rejection},
         setting::SettingKey,
     },
-    kv::{self, Kv, quota, topic_standing},
+    kv::{self, Kv, quota},
 };
 
 /// All quotas that set a limit.
@@ -63,23 +63,13 @@ impl State {
         let SettingKey { kind, name } = SettingKey::quota(of);
         self.remove_setting_version(kind, name);
     }
-
-    pub(super) fn put_retention(&mut self, c: &PutRetention) -> Outcome {
-        let Some(id) = self.topics.id(&c.topic) else {
-            return Outcome::Rejected(Rejection::TopicNotFound);
-        };
-        self.topics.set_retention(id, c.retention);
-        self.change.effects.push(Effect::TopicChanged { topic: c.topic.clone() });
-        topic_standing::put(&mut self.change.batch, id, self.topics.get(id).metadata());
-        Outcome::Done
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{
-        command::administration::Retention,
+        retention::commands::{PutRetention, Retention},
         state::{
             script::{Script, topic},
             table::Command,

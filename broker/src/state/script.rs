@@ -145,7 +145,7 @@ impl Script {
     }
 
     /// A broker group whose topic has one queue of `count` messages.
-    pub(super) fn with_messages(count: usize) -> Self {
+    pub(crate) fn with_messages(count: usize) -> Self {
         let mut script = Self::with_queues(1);
         script.appends(0, &vec![message("hello"); count]);
         script
@@ -247,12 +247,12 @@ impl Script {
     }
 
     /// Pops every message in a range of the first queue, as the worker.
-    pub(super) fn pops_range(&mut self, range: std::ops::Range<u64>) -> Vec<Granted> {
+    pub(crate) fn pops_range(&mut self, range: std::ops::Range<u64>) -> Vec<Granted> {
         let fresh: Vec<_> = range.clone().collect();
         self.pops(pop("worker", vec![pick(0, range, &fresh)]))
     }
 
-    pub(super) fn acks(&mut self, handles: &[Handle]) -> Vec<AckOutcome> {
+    pub(crate) fn acks(&mut self, handles: &[Handle]) -> Vec<AckOutcome> {
         match self.execute(ack(handles)) {
             Outcome::Acked(outcomes) => outcomes,
             other => panic!("{other:?}"),

@@ -13,8 +13,7 @@ use crate::{
     command::{
         Ack, Append, ChangeInvisible, Pop, PutGroup, PutTopic, Release, Renew,
         administration::{
-            CloseQueues, DeleteGroup, DeleteTopic, Expire, PutQuota, PutRetention, RetireTopic,
-            SwitchGroup,
+            CloseQueues, DeleteGroup, DeleteTopic, PutQuota, RetireTopic, SwitchGroup,
         },
         classic::{AppendDeadLetter, QueueLocks, SendBack},
         codec::{DecodeError, Encoding, Input},
@@ -25,12 +24,12 @@ use crate::{
         outcome::Outcome,
         queues::{AddSubscriptions, PutQueues, RemoveDrainedTopic},
         requeue::Requeue,
-        retention::Relocate,
         setting::{PutLiveSetting, PutSetting},
         users::PutUser,
     },
     kv,
     lite::commands::LiteCommand,
+    retention::commands::{Expire, PutRetention, Relocate},
     timers::commands::{AppendDelayed, Fire, Recall},
     transactions::commands::{
         AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, ParkTransactions,

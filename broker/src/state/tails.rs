@@ -15,7 +15,7 @@ use crate::kv::{consume_queue::Entry, ids::TopicId};
 const MAX_ENTRIES: usize = 32_768;
 
 #[derive(Debug, Default)]
-pub(super) struct Tails {
+pub(crate) struct Tails {
     queues: HashMap<(TopicId, QueueId), VecDeque<Entry>>,
     /// The queues in append order, oldest first, each with its number of consecutive entries.
     order: VecDeque<(TopicId, QueueId, usize)>,
@@ -39,7 +39,7 @@ impl Tails {
     }
 
     /// Sets the position of the entry that `after` entries follow, if it is cached.
-    pub(super) fn relocate(
+    pub(crate) fn relocate(
         &mut self,
         topic: TopicId,
         queue: QueueId,

@@ -12,7 +12,7 @@ use proto::{
 };
 
 use crate::{
-    command::{TopicConfig, administration::Retention, queues::QueueCounts},
+    command::{TopicConfig, queues::QueueCounts},
     kv::{
         self, Kv,
         ids::TopicId,
@@ -22,6 +22,7 @@ use crate::{
         topic_standing::{self, TopicMetadata},
     },
     lite::{self, keys::LiteQueue, state::lite_queues::LiteQueues},
+    retention::commands::Retention,
 };
 
 /// A topic of this broker group.
@@ -117,7 +118,7 @@ impl TopicState {
         self.metadata.born
     }
 
-    pub(super) fn metadata(&self) -> &TopicMetadata {
+    pub(crate) fn metadata(&self) -> &TopicMetadata {
         &self.metadata
     }
 
@@ -129,7 +130,7 @@ impl TopicState {
         }
     }
 
-    pub(super) fn head_mut(&mut self, queue: QueueId) -> Option<&mut QueueHead> {
+    pub(crate) fn head_mut(&mut self, queue: QueueId) -> Option<&mut QueueHead> {
         match is_lite(queue) {
             true => self.lite.get_mut(queue).map(|lite| &mut lite.head),
             false => self.heads[..self.metadata.readable as usize].get_mut(queue.0 as usize),
@@ -142,7 +143,7 @@ impl TopicState {
     }
 
     /// The readable queues and then the lite topics, from a queue on.
-    pub(super) fn queues_from(&self, first: QueueId) -> impl Iterator<Item = QueueId> {
+    pub(crate) fn queues_from(&self, first: QueueId) -> impl Iterator<Item = QueueId> {
         let lite = self.lite.from(first).map(|(queue, _)| queue);
         (first.0..self.readable()).map(QueueId).chain(lite)
     }
@@ -151,12 +152,12 @@ impl TopicState {
         &self.lite
     }
 
-    pub(super) fn lite_mut(&mut self, queue: QueueId) -> Option<&mut LiteQueue> {
+    pub(crate) fn lite_mut(&mut self, queue: QueueId) -> Option<&mut LiteQueue> {
         self.lite.get_mut(queue)
     }
 
     /// The heads of all queues that the topic ever had.
-    pub(super) fn heads(&self) -> &[QueueHead] {
+    pub(crate) fn heads(&self) -> &[QueueHead] {
         &self.heads
     }
 }
@@ -253,7 +254,7 @@ impl Topics {
     }
 
     /// The ids of all topics, ascending.
-    pub(super) fn ids(&self) -> impl Iterator<Item = TopicId> {
+    pub(crate) fn ids(&self) -> impl Iterator<Item = TopicId> {
         self.by_id.keys().copied()
     }
 
@@ -347,7 +348,7 @@ impl Topics {
         self.get_mut(id).lite.remove(queue);
     }
 
-    pub(super) fn set_retention(&mut self, id: TopicId, retention: Retention) {
+    pub(crate) fn set_retention(&mut self, id: TopicId, retention: Retention) {
         self.get_mut(id).metadata.retention = retention;
     }
 

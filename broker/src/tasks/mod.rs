@@ -7,7 +7,6 @@ mod dead_letters;
 mod full_disk;
 mod in_flight_limits;
 mod level;
-pub(crate) mod retention;
 pub(crate) mod subscriptions;
 
 pub use crate::compat::tasks::*;
@@ -17,7 +16,7 @@ use std::sync::Arc;
 use proto::Timestamp;
 use tokio::task::JoinSet;
 
-use crate::{ops::Broker, timers, transactions};
+use crate::{ops::Broker, retention, timers, transactions};
 
 /// Starts all leader tasks. They end when `leader_tasks` is shut down.
 pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
@@ -31,7 +30,7 @@ pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
     leader_tasks.spawn(crate::lite::tasks::clients::run(Arc::clone(broker)));
     leader_tasks.spawn(transactions::task::run(Arc::clone(broker)));
     leader_tasks.spawn(timers::task::run(Arc::clone(broker)));
-    leader_tasks.spawn(retention::run(Arc::clone(broker)));
+    leader_tasks.spawn(retention::task::run(Arc::clone(broker)));
     let (waiting, view) = (Arc::clone(&broker.waiting), broker.view().clone());
     leader_tasks.spawn(async move { waiting.watch_due_times(|| view.now()).await });
 }

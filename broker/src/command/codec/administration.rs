@@ -3,13 +3,16 @@
 use bytes::{BufMut, BytesMut};
 
 use super::{DecodeError, Encoding, Input, text};
-use crate::command::{
-    PutGroup,
-    administration::{
-        CloseQueues, DeleteGroup, DeleteTopic, Expire, PutQuota, PutRetention, Quota, QuotaTarget,
-        Retention, RetireTopic, SwitchGroup,
+use crate::{
+    command::{
+        PutGroup,
+        administration::{
+            CloseQueues, DeleteGroup, DeleteTopic, PutQuota, Quota, QuotaTarget, RetireTopic,
+            SwitchGroup,
+        },
+        setting::{PutLiveSetting, PutSetting, Setting},
     },
-    setting::{PutLiveSetting, PutSetting, Setting},
+    retention::commands::PutRetention,
 };
 
 /// First byte of a [`Setting`]: the tag that it has as a command of its own. Persisted.
@@ -88,32 +91,6 @@ pub(crate) fn decode_quota_target(bytes: bytes::Bytes) -> Result<QuotaTarget, De
     let mut input = Input(bytes);
     let of = input.quota_target()?;
     input.end(of)
-}
-
-impl Encoding for PutRetention {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-        out.put_u64(self.retention.ms);
-        out.put_u64(self.retention.bytes);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let topic = input.name("topic")?;
-        let retention = Retention { ms: input.u64()?, bytes: input.u64()? };
-        Ok(Self { topic, retention })
-    }
-}
-
-impl Encoding for Expire {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        out.put_u64(self.to.0);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { topic: input.name("topic")?, queue: input.queue()?, to: input.offset()? })
-    }
 }
 
 impl Encoding for CloseQueues {

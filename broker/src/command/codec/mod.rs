@@ -8,7 +8,6 @@ pub(crate) mod administration;
 mod classic;
 mod offsets;
 mod requeue;
-mod retention;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use proto::{InvalidName, QueueId, QueueOffset, Timestamp, v2};
@@ -384,7 +383,7 @@ impl Input {
         Ok(QueueId(self.u32()?))
     }
 
-    pub(super) fn offset(&mut self) -> Result<QueueOffset, DecodeError> {
+    pub(crate) fn offset(&mut self) -> Result<QueueOffset, DecodeError> {
         Ok(QueueOffset(self.u64()?))
     }
 

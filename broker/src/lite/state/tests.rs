@@ -10,12 +10,13 @@ use super::view::Expiry;
 use crate::{
     command::{
         Append, TopicConfig,
-        administration::{DeleteGroup, DeleteTopic, Expire},
+        administration::{DeleteGroup, DeleteTopic},
         ordered::{DeadLetter, FifoFresh, FifoPick, PopFifo, Redrive, dead_letter_topic},
         outcome::Outcome,
     },
     kv::{Family, Kv},
     lite::commands::{Attributes, LiteAction, LiteCommand, SyncLite},
+    retention::commands::Expire,
     state::{
         script::{Script, config, group, handle, message, put_topic, topic},
         table::Command,

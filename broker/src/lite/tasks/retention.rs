@@ -10,8 +10,11 @@ use crate::{
     lite::commands::LiteCommand,
     metrics::evictions::EvictionCause,
     ops::Broker,
+    retention::task::{
+        evictions::Eviction,
+        expire::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, expire},
+    },
     state::table::Command,
-    tasks::retention::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, evictions::Eviction, expire},
 };
 
 /// `bounds` are those of the parent's retention, or of an eviction with a `cause`. Returns whether

@@ -1,6 +1,5 @@
 //! Read access to this node's replicated state for operations, and notifications of its changes.
 
-pub(crate) mod retention;
 mod users;
 
 use std::{
@@ -9,6 +8,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use bytes::Bytes;
 use prost::Message as _;
 use proto::{
     ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, lite::is_lite, remoting, v2,
@@ -562,4 +562,42 @@ fn queue_in(state: &State, topic: &Topic, queue: QueueId) -> Result<Range<QueueO
     let known = state.topic(topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
     let queues = known.readable();
     known.offsets(queue).ok_or(Error::Rejected(Rejection::QueueNotFound { queues }))
+}
+
+impl View {
+    /// The feature level of the group.
+    pub fn level(&self) -> u32 {
+        self.state.read().level()
+    }
+
+    /// Reads the encoded message of an entry last seen at `position`, following it if it was
+    /// relocated since. `None` if it is no longer retained.
+    pub fn message_of(
+        &self,
+        (topic, queue, offset): (&Topic, QueueId, QueueOffset),
+        (position, len): (LogOffset, u32),
+    ) -> Result<Option<Bytes>, Error> {
+        let failed = match self.stored_at(position, len) {
+            Ok(message) => return Ok(Some(message)),
+            Err(error) => error,
+        };
+        match self.entry(topic, queue, offset)? {
+            None => Ok(None),
+            Some(now) if now.position != position => {
+                self.stored_at(now.position, now.len).map(Some)
+            }
+            Some(_) => Err(failed),
+        }
+    }
+
+    /// Whether `position` is below the floor. Nothing refers to it any more, so the caller must
+    /// look the message up again.
+    pub fn is_gone(&self, position: LogOffset) -> bool {
+        position < self.state.read().floor()
+    }
+
+    /// Reads bytes from the log.
+    pub fn stored_at(&self, position: LogOffset, len: u32) -> Result<Bytes, Error> {
+        self.log.bytes(position, len).map_err(|error| Error::unreadable(position, len, &error))
+    }
 }

@@ -5,8 +5,9 @@
 //! only proposes: the state machine decides what expires, identically on all replicas, and each
 //! replica deletes its own files once nothing refers to them.
 
-mod carry;
 pub(crate) mod evictions;
+pub(crate) mod expire;
+mod relocate;
 mod rules;
 
 use std::{
@@ -15,21 +16,21 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::{StreamExt as _, stream};
-use proto::{QueueId, QueueOffset, Timestamp, Topic};
+use futures::StreamExt as _;
+use proto::{Timestamp, Topic};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
+use super::{commands::Retention, ops::Head};
 use crate::{
     Error,
-    command::administration::{Expire, Retention},
     lite::tasks::retention,
     metrics::evictions::EvictionCause,
-    ops::{Broker, view::retention::Head},
+    ops::Broker,
     state::table::Command,
     transactions::commands::{CheckTransactions, ExpireTransactions},
 };
-use evictions::Eviction;
+use expire::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, QUEUES_AT_A_TIME, expire};
 use rules::{RecentSpans, Rules, cut};
 
 /// Interval between rounds.
@@ -38,19 +39,13 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const AFTER_CHANGE: Duration = Duration::from_millis(500);
 /// Interval after a round that left work undone.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
-/// Maximum messages expired per command, which takes about a millisecond to apply.
-pub(crate) const MAX_MESSAGES_PER_COMMAND: u64 = 16_384;
-/// Queues scanned per lock of the state, which blocks applying.
-const QUEUES_AT_A_TIME: u32 = 256;
-/// Proposals in flight.
-const MAX_CONCURRENT: usize = 32;
+
 const MAX_TRANSACTIONS_PER_COMMAND: usize = 4096;
-pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 const _: () = assert!(MAX_TRANSACTIONS_PER_COMMAND <= CheckTransactions::MAX_ORPHANS);
 
 /// Runs until dropped.
-pub(super) async fn run(broker: Arc<Broker>) {
+pub(crate) async fn run(broker: Arc<Broker>) {
     let mut changed = broker.view().topics_changed();
     let mut task =
         Task { broker, heads: HashMap::new(), spans: RecentSpans::default(), over_limit: false };
@@ -97,7 +92,7 @@ impl Task {
         let cause = if cut > by_size { EvictionCause::Disk } else { EvictionCause::Size };
         // Relocation frees the disk without a loss. If it fails, eviction is still tried.
         if cause == EvictionCause::Disk
-            && carry::relocate_oldest(&self.broker, true).await.is_ok()
+            && relocate::relocate_oldest(&self.broker, true).await.is_ok()
             && self.broker.view().retention_stats().floor > kept.floor
         {
             return Ok(true);
@@ -132,7 +127,7 @@ impl Task {
             more |= self.evict_excess(&topic, retention).await?;
         }
         more |= self.expire_parked(&rules).await?;
-        more |= carry::relocate_oldest(&self.broker, self.over_limit).await?;
+        more |= relocate::relocate_oldest(&self.broker, self.over_limit).await?;
         Ok(more)
     }
 
@@ -188,34 +183,4 @@ impl Task {
         self.broker.propose(&command, Instant::now() + PROPOSAL_TIMEOUT).await?;
         Ok(true)
     }
-}
-
-/// With a `cause`, the messages are counted as evicted.
-pub(crate) async fn expire(
-    broker: &Broker,
-    topic: &Topic,
-    ended: Vec<(QueueId, QueueOffset)>,
-    cause: Option<EvictionCause>,
-) -> Result<(), Error> {
-    let mut evicted = Eviction::default();
-    let proposals = stream::iter(ended.into_iter().map(|(queue, to)| async move {
-        let eviction = cause.map(|_| Eviction::of(broker, topic, &[(queue, to)]));
-        let expire = Command::Expire(Expire { topic: topic.clone(), queue, to });
-        broker.propose(&expire, Instant::now() + PROPOSAL_TIMEOUT).await.map(|_| eviction)
-    }));
-    let (mut proposals, mut result) = (proposals.buffer_unordered(MAX_CONCURRENT), Ok(()));
-    while result.is_ok()
-        && let Some(outcome) = proposals.next().await
-    {
-        match outcome {
-            Ok(eviction) => evicted.add(eviction.unwrap_or_default()),
-            // The topic or the queue was deleted meanwhile.
-            Err(error @ Error::Rejected(_)) => debug!(%topic, %error, "nothing to end"),
-            Err(error) => result = Err(error),
-        }
-    }
-    if let Some(cause) = cause {
-        evicted.report(broker, topic, cause);
-    }
-    result
 }

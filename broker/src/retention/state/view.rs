@@ -8,10 +8,10 @@ use std::{
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
-use super::State;
 use crate::{
-    command::retention::Reference,
-    kv::{self, ids::TopicId, retained::LiveRefs},
+    kv::{self, ids::TopicId},
+    retention::{commands::Reference, keys::LiveRefs},
+    state::State,
     timers::{self, commands::TimerId},
 };
 

@@ -9,18 +9,16 @@ use std::{
 use raft::LogOffset;
 use tracing::info;
 
-use super::PROPOSAL_TIMEOUT;
+use super::expire::PROPOSAL_TIMEOUT;
 use crate::{
     Error,
-    command::{
-        outcome::Outcome,
-        retention::{Relocate, RelocatedMessage},
-    },
+    command::outcome::Outcome,
     ops::{Broker, unexpected},
-    state::{
-        retained_view::{MessageLocation, ReferenceCursor},
-        table::Command,
+    retention::{
+        commands::{Relocate, RelocatedMessage},
+        state::view::{MessageLocation, ReferenceCursor},
     },
+    state::table::Command,
 };
 
 /// A segment is relocated when less than `1 / SHARE` of it is retained.
@@ -125,7 +123,7 @@ impl RelocationBatch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::retention::Reference;
+    use crate::retention::commands::Reference;
 
     fn lying(position: u64, len: u32) -> MessageLocation {
         MessageLocation { position: LogOffset(position), len, reference: Reference::Half(position) }

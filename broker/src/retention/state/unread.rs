@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic, lite::is_lite};
 
-use super::State;
+use crate::state::State;
 
 impl State {
     /// For each consumer group of a topic, how many messages below an offset in each queue it has

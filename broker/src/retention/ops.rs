@@ -1,21 +1,21 @@
 //! Read access to the retention state: retained messages, and those that have expired.
 
-use std::ops::Range;
+use std::{ops::Range, time::Instant};
 
-use bytes::Bytes;
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 use raft::LogOffset;
 
-use super::View;
+use super::{
+    commands::{PutRetention, Retention},
+    keys::LiveRefs,
+    state::view::{MessageLocation, ReferenceCursor, RetentionStats},
+};
 use crate::{
     Error,
-    command::administration::Retention,
+    command::setting::Setting,
     error::store,
-    kv::retained::LiveRefs,
-    state::{
-        retained_view::{MessageLocation, ReferenceCursor, RetentionStats},
-        topics::TopicState,
-    },
+    ops::{Broker, view::View},
+    state::topics::TopicState,
 };
 
 /// The cached first message of a queue: its offset, and when it entered the queue.
@@ -25,11 +25,6 @@ impl View {
     /// A topic's retention setting.
     pub fn retention(&self, topic: &Topic) -> Retention {
         self.state.read().topic(topic).map(TopicState::retention).unwrap_or_default()
-    }
-
-    /// The feature level of the group.
-    pub fn level(&self) -> u32 {
-        self.state.read().level()
     }
 
     /// Every topic with its retention setting and number of queues.
@@ -121,35 +116,20 @@ impl View {
     ) -> Result<(Vec<MessageLocation>, ReferenceCursor), Error> {
         self.state.read().references_in(base, from, most).map_err(|error| store(&error))
     }
+}
 
-    /// Reads the encoded message of an entry last seen at `position`, following it if it was
-    /// relocated since. `None` if it is no longer retained.
-    pub fn message_of(
+impl Broker {
+    /// Sets the topic's retention.
+    pub async fn put_retention(
         &self,
-        (topic, queue, offset): (&Topic, QueueId, QueueOffset),
-        (position, len): (LogOffset, u32),
-    ) -> Result<Option<Bytes>, Error> {
-        let failed = match self.stored_at(position, len) {
-            Ok(message) => return Ok(Some(message)),
-            Err(error) => error,
-        };
-        match self.entry(topic, queue, offset)? {
-            None => Ok(None),
-            Some(now) if now.position != position => {
-                self.stored_at(now.position, now.len).map(Some)
-            }
-            Some(_) => Err(failed),
-        }
-    }
-
-    /// Whether `position` is below the floor. Nothing refers to it any more, so the caller must
-    /// look the message up again.
-    pub fn is_gone(&self, position: LogOffset) -> bool {
-        position < self.state.read().floor()
-    }
-
-    /// Reads bytes from the log.
-    pub fn stored_at(&self, position: LogOffset, len: u32) -> Result<Bytes, Error> {
-        self.log.bytes(position, len).map_err(|error| Error::unreadable(position, len, &error))
+        topic: Topic,
+        retention: Retention,
+        version: u64,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let put = PutRetention { topic: topic.clone(), retention };
+        self.set(version, Setting::Retention(put), deadline).await?;
+        tracing::info!(%topic, ms = retention.ms, bytes = retention.bytes, "retention set");
+        Ok(())
     }
 }

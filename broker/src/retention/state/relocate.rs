@@ -4,18 +4,16 @@
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset};
 
-use super::{ApplyContext, State, entries::QueueEntry};
 use crate::{
-    command::{
-        outcome::Outcome,
-        retention::{Reference, Relocate},
-    },
+    command::outcome::Outcome,
     kv::{self, consume_queue, ids::TopicId},
+    retention::commands::{Reference, Relocate},
+    state::{ApplyContext, State, entries::QueueEntry},
     transactions,
 };
 
 impl State {
-    pub(super) fn relocate(
+    pub(crate) fn relocate(
         &mut self,
         at: ApplyContext,
         c: &Relocate,
@@ -95,7 +93,7 @@ impl State {
     }
 
     /// Updates entries read from the store with the relocations that are not written yet.
-    pub(super) fn apply_relocations(
+    pub(crate) fn apply_relocations(
         &self,
         topic: TopicId,
         queue: QueueId,
@@ -113,7 +111,7 @@ impl State {
 
     /// Rewrites relocated entries that are already in the store. The others are written with their
     /// queue's new entries.
-    pub(super) fn write_moved_entries(&mut self) -> Result<(), kv::Error> {
+    pub(crate) fn write_moved_entries(&mut self) -> Result<(), kv::Error> {
         let mut moved: Vec<_> = Vec::with_capacity(self.change.moved.len());
         for ((topic, queue, offset), to) in &self.change.moved {
             // The topic exists, but the queue may have been closed and the entry may have expired.
@@ -143,12 +141,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::{
-            NewMessage,
-            administration::{DeleteTopic, Expire},
-            ordered::DeadLetter,
-            retention::RelocatedMessage,
-        },
+        command::{NewMessage, administration::DeleteTopic, ordered::DeadLetter},
+        retention::commands::{Expire, RelocatedMessage},
         state::{
             script::{Script, delayed, group, handle, message, topic},
             table::Command,

@@ -17,15 +17,12 @@ use std::{
 };
 
 use commitlog::position::LogOffset;
-use proto::{QueueId, QueueOffset, Timestamp};
+use proto::{QueueId, Timestamp};
 
-use super::{State, digest::DigestHasher, entries::QueueEntry, topics::Topics};
 use crate::{
-    kv::{
-        self, Batch, Kv, consume_queue,
-        ids::TopicId,
-        retained::{self, LiveRefs, RetentionCounters},
-    },
+    kv::{self, Batch, Kv, consume_queue, ids::TopicId},
+    retention::keys::{self, LiveRefs, RetentionCounters},
+    state::{digest::DigestHasher, topics::Topics},
     timers::{self, commands::TimerId},
     transactions,
 };
@@ -47,7 +44,7 @@ impl Retained {
     /// If `segment` is 0.
     pub(crate) fn load(kv: &dyn Kv, topics: &Topics, segment: u64) -> Result<Self, kv::Error> {
         assert!(segment > 0, "a segment has bytes");
-        let found = retained::load_counters(kv)?.filter(|mark| mark.segment == segment);
+        let found = keys::load_counters(kv)?.filter(|mark| mark.segment == segment);
         let empty = RetentionCounters { segment, ..RetentionCounters::default() };
         let mut all = Self {
             mark: found.unwrap_or(empty),
@@ -61,14 +58,14 @@ impl Retained {
             all.count(kv, topics)?;
             return Ok(all);
         }
-        retained::load(kv, |topic, base, live| {
+        keys::load(kv, |topic, base, live| {
             all.rows.insert((topic, base), live);
             all.sum(base, |sum| {
                 sum.references += live.references;
                 sum.bytes += live.bytes;
             });
         })?;
-        retained::load_starts(kv, |base, stamp| {
+        keys::load_starts(kv, |base, stamp| {
             all.starts.insert(base, stamp);
         })?;
         Ok(all)
@@ -105,12 +102,12 @@ impl Retained {
         Ok(())
     }
 
-    fn base(&self, position: LogOffset) -> LogOffset {
+    pub(super) fn base(&self, position: LogOffset) -> LogOffset {
         LogOffset(position.0 - position.0 % self.mark.segment)
     }
 
     /// The segment size in bytes.
-    pub(super) fn segment(&self) -> u64 {
+    pub(crate) fn segment(&self) -> u64 {
         self.mark.segment
     }
 
@@ -133,7 +130,7 @@ impl Retained {
     }
 
     /// Releases references of a topic to messages in the segment at `position`.
-    fn release_all(&mut self, topic: TopicId, position: LogOffset, gone: LiveRefs) {
+    pub(super) fn release_all(&mut self, topic: TopicId, position: LogOffset, gone: LiveRefs) {
         let base = self.base(position);
         let row = self.rows.get_mut(&(topic, base)).expect("what is released was counted");
         row.references -= gone.references;
@@ -163,7 +160,7 @@ impl Retained {
         self.touched.retain(|(of, _)| *of != topic);
     }
 
-    fn sum(&mut self, base: LogOffset, change: impl FnOnce(&mut LiveRefs)) {
+    pub(super) fn sum(&mut self, base: LogOffset, change: impl FnOnce(&mut LiveRefs)) {
         let sum = self.segments.entry(base).or_default();
         change(sum);
         if sum.references == 0 {
@@ -172,7 +169,7 @@ impl Retained {
     }
 
     /// Records the end position of an applied command.
-    pub(super) fn reached(&mut self, end: LogOffset, stamp: Timestamp) {
+    pub(crate) fn reached(&mut self, end: LogOffset, stamp: Timestamp) {
         let base = self.base(end);
         if base > self.mark.end || self.starts.is_empty() {
             self.mark.end = self.mark.end.max(base);
@@ -185,11 +182,11 @@ impl Retained {
     }
 
     /// The segment base below which nothing is retained.
-    pub(super) fn floor(&self) -> LogOffset {
+    pub(crate) fn floor(&self) -> LogOffset {
         self.segments.keys().next().copied().unwrap_or(self.mark.end).min(self.mark.end)
     }
 
-    pub(super) fn mark(&self) -> RetentionCounters {
+    pub(crate) fn mark(&self) -> RetentionCounters {
         self.mark
     }
 
@@ -205,7 +202,7 @@ impl Retained {
     }
 
     /// The total references and bytes of a topic.
-    pub(super) fn of_topic(&self, topic: TopicId) -> LiveRefs {
+    pub(crate) fn of_topic(&self, topic: TopicId) -> LiveRefs {
         let all = (topic, LogOffset(0))..=(topic, LogOffset(u64::MAX));
         self.rows.range(all).fold(LiveRefs::default(), |sum, (_, live)| LiveRefs {
             references: sum.references + live.references,
@@ -222,14 +219,14 @@ impl Retained {
     pub(crate) fn write(&mut self, batch: &mut Batch) {
         for (topic, base) in std::mem::take(&mut self.touched) {
             let live = self.rows.get(&(topic, base)).copied().unwrap_or_default();
-            retained::put(batch, topic, base, live);
+            keys::put(batch, topic, base, live);
         }
         let floor = self.floor();
         while let Some((&base, _)) = self.starts.first_key_value()
             && base < floor
         {
             self.starts.remove(&base);
-            retained::delete_start(batch, base);
+            keys::delete_start(batch, base);
         }
         if self.mark == self.written {
             return;
@@ -237,13 +234,13 @@ impl Retained {
         if self.written.segment != self.mark.segment {
             // After a recount, write every row.
             for ((topic, base), live) in &self.rows {
-                retained::put(batch, *topic, *base, *live);
+                keys::put(batch, *topic, *base, *live);
             }
         }
         if let Some(stamp) = self.starts.get(&self.mark.end) {
-            retained::put_start(batch, self.mark.end, *stamp);
+            keys::put_start(batch, self.mark.end, *stamp);
         }
-        retained::put_counters(batch, &self.mark);
+        keys::put_counters(batch, &self.mark);
         self.written = self.mark;
     }
 
@@ -254,36 +251,5 @@ impl Retained {
         self.rows.iter().fold(fold, |fold, ((topic, base), live)| {
             fold.word(topic.0.into()).word(base.0).word(live.references).word(live.bytes)
         })
-    }
-}
-
-impl State {
-    /// Releases the references of a queue's entries in `from..to`. Must be called while the queue's
-    /// head still covers them.
-    pub(crate) fn release_entries(
-        &mut self,
-        topic: TopicId,
-        queue: QueueId,
-        from: QueueOffset,
-        to: QueueOffset,
-    ) -> Result<(), kv::Error> {
-        /// Maximum entries loaded at a time.
-        const PAGE: u64 = 4096;
-        let mut next = from;
-        while next < to {
-            let page = usize::try_from((to.0 - next.0).min(PAGE)).expect("a page is small");
-            let entries = self.entries(topic, queue, next, page)?;
-            let base = |entry: &QueueEntry| self.retained.base(entry.position);
-            let runs = entries.chunk_by(|a, b| base(a) == base(b));
-            let runs = runs.map(|run| {
-                let bytes = run.iter().map(|entry| u64::from(entry.len)).sum();
-                (run[0].position, LiveRefs { references: run.len() as u64, bytes })
-            });
-            for (position, gone) in runs.collect::<Vec<_>>() {
-                self.retained.release_all(topic, position, gone);
-            }
-            next = QueueOffset(next.0 + page as u64);
-        }
-        Ok(())
     }
 }

@@ -2,21 +2,24 @@
 
 use proto::{QueueId, QueueOffset, lite::is_lite};
 
-use super::{ApplyContext, State};
 use crate::{
     command::{
-        administration::Expire,
         classic::Retry,
         ordered::is_dead_letter_topic,
         outcome::{Effect, Outcome, Rejection},
     },
-    kv::{self, forget, ids::TopicId, progress},
+    kv::{self, forget, ids::TopicId, progress, topic_standing},
+    retention::{
+        commands::{Expire, PutRetention},
+        keys::LiveRefs,
+    },
+    state::{ApplyContext, State, entries::QueueEntry},
 };
 
 impl State {
     /// Deliveries below the new minimum offset count as acknowledged, and groups that are below it
     /// continue at the first retained message.
-    pub(super) fn expire(&mut self, at: ApplyContext, c: &Expire) -> Result<Outcome, kv::Error> {
+    pub(crate) fn expire(&mut self, at: ApplyContext, c: &Expire) -> Result<Outcome, kv::Error> {
         let Some((topic, state)) = self.topics.find(&c.topic) else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
@@ -59,7 +62,7 @@ impl State {
     }
 
     /// Deletes the origins of the dead letters and retries below `to`.
-    pub(super) fn delete_origins(&mut self, topic: TopicId, queue: QueueId, to: QueueOffset) {
+    pub(crate) fn delete_origins(&mut self, topic: TopicId, queue: QueueId, to: QueueOffset) {
         if Retry::may_be_in(self.topics.get(topic).name()) {
             forget::retries(&mut self.change.batch, topic, queue, to);
         }
@@ -69,6 +72,45 @@ impl State {
                 .origins
                 .retain(|(of, at, offset), _| (*of, *at) != (topic, queue) || to <= *offset);
         }
+    }
+
+    /// Releases the references of a queue's entries in `from..to`. Must be called while the queue's
+    /// head still covers them.
+    pub(crate) fn release_entries(
+        &mut self,
+        topic: TopicId,
+        queue: QueueId,
+        from: QueueOffset,
+        to: QueueOffset,
+    ) -> Result<(), kv::Error> {
+        /// Maximum entries loaded at a time.
+        const PAGE: u64 = 4096;
+        let mut next = from;
+        while next < to {
+            let page = usize::try_from((to.0 - next.0).min(PAGE)).expect("a page is small");
+            let entries = self.entries(topic, queue, next, page)?;
+            let base = |entry: &QueueEntry| self.retained.base(entry.position);
+            let runs = entries.chunk_by(|a, b| base(a) == base(b));
+            let runs = runs.map(|run| {
+                let bytes = run.iter().map(|entry| u64::from(entry.len)).sum();
+                (run[0].position, LiveRefs { references: run.len() as u64, bytes })
+            });
+            for (position, gone) in runs.collect::<Vec<_>>() {
+                self.retained.release_all(topic, position, gone);
+            }
+            next = QueueOffset(next.0 + page as u64);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn put_retention(&mut self, c: &PutRetention) -> Outcome {
+        let Some(id) = self.topics.id(&c.topic) else {
+            return Outcome::Rejected(Rejection::TopicNotFound);
+        };
+        self.topics.set_retention(id, c.retention);
+        self.change.effects.push(Effect::TopicChanged { topic: c.topic.clone() });
+        topic_standing::put(&mut self.change.batch, id, self.topics.get(id).metadata());
+        Outcome::Done
     }
 }
 

@@ -10,15 +10,13 @@
 //! started. `end` is the base of the segment in which the last command ended. `carried bytes` is
 //! the total of relocated bytes.
 
-pub use crate::compat::kv::retained::*;
-
 use std::ops::ControlFlow;
 
 use bytes::Buf;
 use commitlog::position::LogOffset;
 use proto::Timestamp;
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
 
 /// The live references into a segment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -167,7 +165,7 @@ mod tests {
             load_starts(&kv, |base, stamp| starts.push((base, stamp))).unwrap();
             prop_assert_eq!(rows, [row]);
             prop_assert_eq!(starts, [(LogOffset(base), Timestamp(bytes))]);
-            prop_assert_eq!(crate::kv::retained::load_counters(&kv).unwrap(), Some(mark));
+            prop_assert_eq!(crate::retention::keys::load_counters(&kv).unwrap(), Some(mark));
         }
 
         #[test]

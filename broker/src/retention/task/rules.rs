@@ -10,9 +10,9 @@ use proto::{Timestamp, Topic, clock::millis};
 use raft::LogOffset;
 
 use crate::{
-    command::{administration::Retention, ordered::is_dead_letter_topic},
+    command::ordered::is_dead_letter_topic,
     ops::RetentionSettings,
-    state::retained_view::RetentionStats,
+    retention::{commands::Retention, state::view::RetentionStats},
 };
 
 /// Messages expire in steps of `1 / STEP` of their retention time, at most `MAX_STEP`, so that
