@@ -50,6 +50,7 @@ pub mod state;
 pub mod tasks;
 mod timers;
 mod transactions;
+mod users;
 
 pub use error::{Error, ErrorOutcome};
 pub use raft::connections;

@@ -19,7 +19,6 @@ use super::{
     ordered::{DeadLetterExpired, Redrive, RedriveToGroup},
     requeue::{Requeue, RequeuedDelivery},
     setting::{PutLiveSetting, PutSetting, Setting},
-    users::PutUser,
 };
 use crate::{
     retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},
@@ -29,6 +28,7 @@ use crate::{
         AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, Orphan,
         ParkTransactions, Resolver, Verdict,
     },
+    users::commands::PutUser,
 };
 
 fn joined(command: &Command) -> Bytes {

@@ -18,7 +18,6 @@ pub(crate) mod outcome;
 pub(crate) mod queues;
 pub(crate) mod requeue;
 pub(crate) mod setting;
-pub(crate) mod users;
 
 pub use crate::compat::command::*;
 

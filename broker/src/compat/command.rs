@@ -23,7 +23,6 @@ pub use crate::{
         },
         requeue::{Requeue, RequeuedDelivery},
         setting::{PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind},
-        users::PutUser,
     },
     lite::commands::{Attributes, LiteAction, LiteCommand, LiteRejection, LiteStart, SyncLite},
     retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},
@@ -33,6 +32,7 @@ pub use crate::{
         AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, Orphan,
         ParkTransactions, Resolver, Verdict,
     },
+    users::commands::PutUser,
 };
 
 #[doc(hidden)]

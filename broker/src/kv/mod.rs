@@ -54,7 +54,6 @@ pub(crate) mod subscription;
 pub(crate) mod text;
 pub mod topic;
 pub mod topic_standing;
-pub(crate) mod user;
 
 pub use crate::compat::kv::*;
 

@@ -24,7 +24,6 @@ pub(crate) mod send;
 mod sown;
 mod standing;
 mod topics;
-mod users;
 pub(crate) mod view;
 
 pub use crate::compat::ops::*;

@@ -64,9 +64,10 @@ use crate::{
     },
     pages::NodeEndpoints,
     registration::Registration,
-    security::{self, peers::SecuredPlatform, users::UserSync},
+    security::peers::SecuredPlatform,
     state::machine::Machine,
     tasks::subscriptions,
+    users::{ops::publish, task::UserSync},
 };
 use error::ServerError;
 use listeners::{Listeners, bind, bind_console, local_addr};
@@ -170,7 +171,7 @@ impl Server {
             let lobby = Arc::clone(&lobby) as Arc<dyn Pages>;
             tasks.spawn(pages::serve_over(transport.clone(), listener, lobby));
         }
-        let initial_user = security::initial_user(&config).map_err(SecurityError::from)?;
+        let initial_user = publish::initial_user(&config).map_err(SecurityError::from)?;
         if security.authorizer().is_some() {
             data_dir::make_private(&config.data_dir)?;
         }
@@ -195,7 +196,7 @@ impl Server {
             node_id: config.broker_name.clone(),
         }));
         metrics.add_security(&security);
-        security::publish_users(&view, &security, &config);
+        publish::publish_users(&view, &security, &config);
         let settings =
             Settings { book: effective.clone(), ..Settings::new(loaded, advertised.clone()) };
         let broker = Broker::new(settings, group, view, waiting, metrics);

@@ -37,7 +37,6 @@ pub(crate) mod table;
 mod tails;
 mod tickets;
 pub(crate) mod topics;
-mod users;
 pub(crate) mod view;
 
 pub use crate::compat::state::*;
@@ -66,6 +65,7 @@ use crate::{
     retention::state::retained::Retained,
     timers::state::timers::Timers,
     transactions::state::transactions::Transactions,
+    users::state::records::Users,
 };
 use consumer_groups::ConsumerGroups;
 use dedupe::Dedupe;
@@ -78,7 +78,6 @@ use quotas::Quotas;
 use table::Logged;
 use tails::Tails;
 use topics::Topics;
-use users::Users;
 
 /// Thresholds at which the store is flushed. They bound the replay after a crash, which must take
 /// well under 0.6 s even if the last flush did not complete.
@@ -120,7 +119,7 @@ pub struct State {
     quotas: Quotas,
     settings: SettingVersions,
     live_settings: LiveSettings,
-    users: Users,
+    pub(crate) users: Users,
     /// The feature level, see `command::level`.
     level: u32,
     pub(crate) timers: Timers,

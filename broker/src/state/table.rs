@@ -25,7 +25,6 @@ use crate::{
         queues::{AddSubscriptions, PutQueues, RemoveDrainedTopic},
         requeue::Requeue,
         setting::{PutLiveSetting, PutSetting},
-        users::PutUser,
     },
     kv,
     lite::commands::LiteCommand,
@@ -34,6 +33,7 @@ use crate::{
     transactions::commands::{
         AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, ParkTransactions,
     },
+    users::commands::PutUser,
 };
 
 /// Defines an enum of commands with its codec and its dispatch.

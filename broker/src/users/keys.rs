@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use prost::Message;
 use proto::users::Record;
 
-use super::{Batch, Error, Family, Kv, corrupt, prefix};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, prefix};
 
 pub(crate) fn put(batch: &mut Batch, record: &Record) {
     let key = [&[prefix::USER], record.name.as_bytes()].concat();

@@ -1,7 +1,5 @@
 //! Read access to this node's replicated state for operations, and notifications of its changes.
 
-mod users;
-
 use std::{
     collections::BTreeMap,
     ops::Range,
@@ -45,8 +43,8 @@ use crate::{
         topics::TopicState,
         view::{QueueProgress, RenewalCandidate},
     },
+    users::ops::view::UsersHook,
 };
-use users::UsersHook;
 
 /// Maximum consumer group changes by which an access point may lag.
 const GROUP_CHANGES_CAPACITY: usize = 256;
@@ -60,8 +58,8 @@ pub struct Signals {
     topics: watch::Sender<u64>,
     groups: broadcast::Sender<ConsumerGroup>,
     live_settings: watch::Sender<u64>,
-    users: watch::Sender<u64>,
-    on_users: OnceLock<UsersHook>,
+    pub(crate) users: watch::Sender<u64>,
+    pub(crate) on_users: OnceLock<UsersHook>,
     pub(crate) checks: Alarm,
     pub(crate) timers: Alarm,
 }

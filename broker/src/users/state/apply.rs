@@ -1,45 +1,15 @@
-//! The replicated users and their policies. The state stores them; the gateway evaluates them.
+//! Applies `PutUser`.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use prost::Message;
 use proto::{limits::ALL_USERS_BYTES, users::Record};
 
-use super::{State, digest::DigestHasher};
 use crate::{
-    command::{
-        outcome::{Effect, Outcome, Rejection},
-        users::PutUser,
-    },
-    kv::{self, Kv, user},
+    command::outcome::{Effect, Outcome, Rejection},
+    state::State,
+    users::{commands::PutUser, keys},
 };
-
-#[derive(Debug, Default)]
-pub(super) struct Users {
-    by_name: BTreeMap<String, Arc<Record>>,
-    /// Total encoded size of all records.
-    bytes: usize,
-}
-
-impl Users {
-    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
-        let records = user::load(kv)?;
-        let bytes = records.iter().map(Message::encoded_len).sum();
-        let by_name = records.into_iter().map(|record| (record.name.clone(), Arc::new(record)));
-        Ok(Self { by_name: by_name.collect(), bytes })
-    }
-
-    /// Omits the secret keys, because a digest is visible to more users than a key is.
-    pub(crate) fn fold(&self, fold: DigestHasher) -> DigestHasher {
-        self.by_name.values().fold(fold, |fold, record| {
-            let mut record = Record::clone(record);
-            if let Some(account) = &mut record.account {
-                account.secret = None;
-            }
-            fold.bytes(&record.encode_to_vec())
-        })
-    }
-}
 
 impl State {
     /// The records of all users by name, deleted ones included.
@@ -48,7 +18,7 @@ impl State {
         &self.users.by_name
     }
 
-    pub(super) fn put_user(&mut self, PutUser { record, base_version }: PutUser) -> Outcome {
+    pub(crate) fn put_user(&mut self, PutUser { record, base_version }: PutUser) -> Outcome {
         let stored = self.users.by_name.get(&record.name);
         let (current, freed) = stored.map_or((0, 0), |it| (it.version, it.encoded_len()));
         if current > base_version && stored.is_some_and(|stored| **stored != record) {
@@ -63,7 +33,7 @@ impl State {
         if is_enabled && bytes > ALL_USERS_BYTES.max(self.users.bytes) {
             return Outcome::Rejected(Rejection::TooManyUsers { max_bytes: ALL_USERS_BYTES });
         }
-        user::put(&mut self.change.batch, &record);
+        keys::put(&mut self.change.batch, &record);
         self.users.bytes = bytes;
         self.users.by_name.insert(record.name.clone(), Arc::new(record));
         self.change.effects.push(Effect::UsersChanged);

@@ -5,14 +5,13 @@ use std::{fmt, sync::Arc};
 use proto::users::Record;
 use tokio::sync::watch;
 
-use super::View;
-use crate::state::State;
+use crate::{ops::view::View, state::State};
 
 /// See [`View::on_users`].
-pub(super) struct UsersHook(pub(super) Box<dyn Fn() + Send + Sync>);
+pub(crate) struct UsersHook(pub(crate) Box<dyn Fn() + Send + Sync>);
 
 impl UsersHook {
-    pub(super) fn run(&self) {
+    pub(crate) fn run(&self) {
         self.0();
     }
 }

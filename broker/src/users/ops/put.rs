@@ -4,11 +4,12 @@ use std::{sync::Arc, time::Instant};
 
 use proto::users::Record;
 
-use super::{Broker, unexpected};
 use crate::{
     Error,
-    command::{outcome::Outcome, users::PutUser},
+    command::outcome::Outcome,
+    ops::{Broker, unexpected},
     state::table::Command,
+    users::commands::PutUser,
 };
 
 impl Broker {

@@ -1,0 +1,5 @@
+//! Reads and changes users, and passes them to the gateway.
+
+pub(crate) mod publish;
+mod put;
+pub(crate) mod view;

@@ -1,0 +1,4 @@
+//! The replicated user records.
+
+mod apply;
+pub(crate) mod records;
