@@ -12,7 +12,7 @@ use proto::{
 };
 use raft::{LogOffset, ProposeError};
 
-use crate::command::{administration::QuotaTarget, outcome::Rejection};
+use crate::{command::outcome::Rejection, quotas::commands::QuotaTarget};
 
 /// The outcome of a failed operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

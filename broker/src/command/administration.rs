@@ -1,8 +1,6 @@
 //! Admin commands: deletions, group switches, quotas, retention and expiry.
 
-use std::fmt;
-
-use proto::{ClientId, ConsumerGroup, Topic};
+use proto::{ConsumerGroup, Topic};
 
 /// Deletes a topic, its queues and all consumer group state for it. Returns
 /// `Outcome::Done`.
@@ -35,41 +33,6 @@ pub struct DeleteGroup {
 pub struct SwitchGroup {
     pub group: ConsumerGroup,
     pub enabled: bool,
-}
-
-/// Sets a rate limit. Returns `Outcome::Done`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PutQuota {
-    pub of: QuotaTarget,
-    pub quota: Quota,
-}
-
-/// The target of a quota.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum QuotaTarget {
-    /// Limits sends to the topic. The topic need not exist yet; deleting it deletes the quota.
-    Topic(Topic),
-    /// Limits deliveries to the group. The group need not exist yet; deleting it deletes the quota.
-    Group(ConsumerGroup),
-    /// Limits the client's sends and the deliveries to it.
-    Client(ClientId),
-}
-
-impl fmt::Display for QuotaTarget {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Topic(topic) => write!(f, "topic {topic}"),
-            Self::Group(group) => write!(f, "consumer group {group}"),
-            Self::Client(client) => write!(f, "client {client}"),
-        }
-    }
-}
-
-/// Rate limits; 0 means unlimited. The default is unlimited, which equals having no quota.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Quota {
-    pub messages_per_second: u64,
-    pub bytes_per_second: u64,
 }
 
 /// Removes drained queues beyond a topic's queue count, highest id first. Does nothing if there are

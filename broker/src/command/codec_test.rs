@@ -8,10 +8,7 @@ use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp
 use super::{
     Ack, Append, Backoff, ChangeInvisible, GroupConfig, Handle, NewMessage, Pick, Pop, PutGroup,
     PutTopic, Redelivery, Release, Renew, TopicConfig,
-    administration::{
-        CloseQueues, DeleteGroup, DeleteTopic, PutQuota, Quota, QuotaTarget, RetireTopic,
-        SwitchGroup,
-    },
+    administration::{CloseQueues, DeleteGroup, DeleteTopic, RetireTopic, SwitchGroup},
     codec::DecodeError,
     level::RaiseLevel,
     mark::Mark,
@@ -21,6 +18,7 @@ use super::{
     setting::{PutLiveSetting, PutSetting, Setting},
 };
 use crate::{
+    quotas::commands::{PutQuota, Quota, QuotaTarget},
     retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},
     state::table::{self, Command},
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},

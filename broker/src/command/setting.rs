@@ -1,10 +1,10 @@
 //! Commands for versioned settings that several broker groups share.
 
-use super::{
-    PutGroup,
-    administration::{PutQuota, QuotaTarget, SwitchGroup},
+use super::{PutGroup, administration::SwitchGroup};
+use crate::{
+    quotas::commands::{PutQuota, QuotaTarget},
+    retention::commands::PutRetention,
 };
-use crate::retention::commands::PutRetention;
 
 /// Changes a versioned setting. Returns `Outcome::Done`.
 ///

@@ -4,10 +4,7 @@ pub use crate::{
     command::{
         Ack, Append, Backoff, ChangeInvisible, GroupConfig, Handle, NewMessage, Pick, Pop,
         PutGroup, PutTopic, Redelivery, Release, Renew, TopicConfig,
-        administration::{
-            CloseQueues, DeleteGroup, DeleteTopic, PutQuota, Quota, QuotaTarget, RetireTopic,
-            SwitchGroup,
-        },
+        administration::{CloseQueues, DeleteGroup, DeleteTopic, RetireTopic, SwitchGroup},
         classic::{AppendDeadLetter, QueueLocks, Retry, SendBack},
         codec::DecodeError,
         level::RaiseLevel,
@@ -25,6 +22,7 @@ pub use crate::{
         setting::{PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind},
     },
     lite::commands::{Attributes, LiteAction, LiteCommand, LiteRejection, LiteStart, SyncLite},
+    quotas::commands::{PutQuota, Quota, QuotaTarget},
     retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},
     state::table::Command,
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},

@@ -102,7 +102,7 @@ pub mod queue_head {
 }
 
 pub mod quota {
-    pub use crate::kv::quota::{delete, load, put};
+    pub use crate::quotas::keys::{delete, load, put};
 }
 
 pub mod recalled {

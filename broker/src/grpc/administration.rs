@@ -6,13 +6,10 @@ use proto::admin::{self, ChangeRequest, LimitedKind, change_request::Change};
 
 use crate::{
     Error,
-    command::{
-        administration::{Quota, QuotaTarget},
-        outcome::Rejection,
-        setting::PutLiveSetting,
-    },
+    command::{outcome::Rejection, setting::PutLiveSetting},
     error::Failure,
     ops::Broker,
+    quotas::commands::{Quota, QuotaTarget},
     retention::commands::Retention,
 };
 

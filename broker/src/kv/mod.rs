@@ -43,7 +43,6 @@ pub mod progress;
 pub(crate) mod queue_config;
 pub mod queue_head;
 pub(crate) mod queue_lock;
-pub mod quota;
 pub mod redrive;
 pub mod reset;
 pub(crate) mod restore_point;

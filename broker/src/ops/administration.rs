@@ -9,7 +9,7 @@ use super::{Broker, unexpected};
 use crate::{
     Error,
     command::{
-        administration::{DeleteGroup, DeleteTopic, PutQuota, Quota, QuotaTarget, SwitchGroup},
+        administration::{DeleteGroup, DeleteTopic, SwitchGroup},
         outcome::Outcome,
         setting::{PutSetting, Setting},
     },
@@ -53,28 +53,6 @@ impl Broker {
         self.set(version, Setting::Switch(switch), deadline).await?;
         tracing::info!(%group, enabled, "consumer group switched");
         Ok(())
-    }
-
-    /// Sets a per-second quota in this broker group.
-    pub async fn put_quota(
-        &self,
-        of: QuotaTarget,
-        quota: Quota,
-        version: u64,
-        deadline: Instant,
-    ) -> Result<(), Error> {
-        let put = Setting::Quota(PutQuota { of: of.clone(), quota });
-        self.set(version, put, deadline).await?;
-        let Quota { messages_per_second, bytes_per_second } = quota;
-        tracing::info!(%of, messages_per_second, bytes_per_second, "quota set");
-        Ok(())
-    }
-
-    /// All quotas that set a limit.
-    pub async fn list_quotas(&self, deadline: Instant) -> Result<Vec<(QuotaTarget, Quota)>, Error> {
-        self.leading()?;
-        self.catch_up(deadline).await?;
-        Ok(self.view.quotas())
     }
 
     pub(crate) async fn set(

@@ -18,7 +18,6 @@ mod members;
 pub(crate) mod offsets;
 pub(crate) mod queries;
 mod queues;
-mod quota;
 mod runtime;
 pub(crate) mod send;
 mod sown;
@@ -53,6 +52,7 @@ use crate::{
     fault::Fault,
     filter::cache::FilterCache,
     metrics::Metrics,
+    quotas::ops::buckets,
     sessions::{
         classic::ClassicClients, clients::Clients, couriers::ClientChannels,
         handed_out::UnconfirmedDeliveries,
@@ -206,7 +206,7 @@ pub struct Broker {
     pub(crate) receive_budget: Arc<Budget>,
     cold_reads: Arc<Semaphore>,
     pub(crate) filters: FilterCache,
-    pub(crate) buckets: quota::Buckets,
+    pub(crate) buckets: buckets::Buckets,
     pub(crate) client_channels: ClientChannels,
     pub(crate) classic: ClassicClients,
     classic_traffic: traffic::ClassicTraffic,
@@ -245,7 +245,7 @@ impl Broker {
             readers: view.readers(),
             reservations: Reservations::default(),
             filters: FilterCache::default(),
-            buckets: quota::Buckets::default(),
+            buckets: buckets::Buckets::default(),
             client_channels: ClientChannels::default(),
             classic: ClassicClients::default(),
             classic_traffic: traffic::ClassicTraffic::default(),

@@ -11,12 +11,11 @@ use proto::{
     v2::{self, MessageType, Permission},
 };
 
-use super::{Broker, quota::Load, sown, unexpected};
+use super::{Broker, sown, unexpected};
 use crate::{
     Error,
     command::{
         Append, NewMessage, TopicConfig,
-        administration::QuotaTarget,
         outcome::{Outcome, Rejection},
     },
     delivery::budget::Lease,
@@ -175,23 +174,6 @@ impl Broker {
             return Err(Error::PlacedElsewhere(broker.clone()));
         }
         Ok(queue)
-    }
-
-    /// Charges the messages to the quotas of the topic and the client.
-    pub(super) fn charge_send(
-        &self,
-        client: Option<&ClientId>,
-        topic: &Topic,
-        messages: &[v2::Message],
-    ) -> Result<(), Error> {
-        let topic = QuotaTarget::Topic(topic.clone());
-        let quotas = match client {
-            Some(client) => self.view.quotas_of([topic, QuotaTarget::Client(client.clone())]),
-            None => self.view.quotas_of([topic]),
-        };
-        let bytes = messages.iter().map(|message| message.body.len() as u64).sum();
-        let load = Load { messages: messages.len() as u64, bytes };
-        self.buckets.take(&quotas, load, Instant::now()).map_err(Error::QuotaExceeded)
     }
 
     /// The queue that the client chose, if the topic has it here; otherwise round-robin.

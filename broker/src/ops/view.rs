@@ -19,7 +19,6 @@ use crate::{
     Error,
     command::{
         GroupConfig, TopicConfig,
-        administration::{Quota, QuotaTarget},
         outcome::{Effect, Rejection},
         setting::SettingKey,
     },
@@ -196,21 +195,6 @@ impl View {
     /// Whether any topic has queues that are to be removed.
     pub fn is_shrinking(&self) -> bool {
         self.state.read().is_shrinking()
-    }
-
-    /// All quotas that set a limit.
-    pub fn quotas(&self) -> Vec<(QuotaTarget, Quota)> {
-        self.state.read().quotas().map(|(of, quota)| (of.clone(), *quota)).collect()
-    }
-
-    /// The quotas of those targets in `of` that have one.
-    pub fn quotas_of(
-        &self,
-        of: impl IntoIterator<Item = QuotaTarget>,
-    ) -> Vec<(QuotaTarget, Quota)> {
-        let state = self.state.read();
-        let found = of.into_iter().map(|of| (state.quota(&of), of));
-        found.filter(|(quota, _)| *quota != Quota::default()).map(|(q, of)| (of, q)).collect()
     }
 
     /// Whether a consumer group may consume. One that does not exist may.

@@ -3,11 +3,12 @@
 use super::State;
 use crate::{
     command::{
-        administration::{DeleteGroup, QuotaTarget, SwitchGroup},
+        administration::{DeleteGroup, SwitchGroup},
         outcome::{Effect, Outcome, Rejection},
         setting::SettingKind,
     },
     kv::{forget, group_standing},
+    quotas::commands::QuotaTarget,
 };
 
 impl State {

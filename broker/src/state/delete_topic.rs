@@ -3,11 +3,12 @@
 use super::State;
 use crate::{
     command::{
-        administration::{DeleteTopic, QuotaTarget},
+        administration::DeleteTopic,
         outcome::{Effect, Outcome, Rejection},
         setting::SettingKind,
     },
     kv::forget,
+    quotas::commands::QuotaTarget,
     transactions,
 };
 
@@ -49,11 +50,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::{
-            NewMessage, TopicConfig,
-            administration::{PutQuota, Quota},
-            outcome::AckOutcome,
-        },
+        command::{NewMessage, TopicConfig, outcome::AckOutcome},
+        quotas::commands::{PutQuota, Quota},
         state::{
             limits,
             script::{Script, ack, config, group, handle, message, pick, pop, put_topic, topic},

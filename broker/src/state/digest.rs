@@ -4,11 +4,10 @@ use std::fmt;
 
 use super::State;
 use crate::{
-    command::codec::{
-        administration::encode_quota_target, encode_group_config, encode_topic_config,
-    },
+    command::codec::{encode_group_config, encode_topic_config},
     kv::queue_config,
     lite::commands::encode_attributes,
+    quotas::commands::encode_quota_target,
 };
 
 /// A non-cryptographic hasher over 64-bit words: it detects accidents, not tampering. Its output is

@@ -26,7 +26,6 @@ mod put_setting;
 mod put_topic;
 mod queue_locks;
 pub(crate) mod queues;
-mod quotas;
 mod raise_level;
 mod restore;
 mod retire_topic;
@@ -62,6 +61,7 @@ use crate::{
         ids::TopicId, key_log, level, membership, next_ids, queue_head, redrive, restore_point,
     },
     lite::{self, state::registry},
+    quotas::state::quotas::Quotas,
     retention::state::retained::Retained,
     timers::state::timers::Timers,
     transactions::state::transactions::Transactions,
@@ -74,7 +74,6 @@ use live_settings::LiveSettings;
 use mark::Marks;
 use message_keys::{KeyCounters, MessageKeys};
 use put_setting::SettingVersions;
-use quotas::Quotas;
 use table::Logged;
 use tails::Tails;
 use topics::Topics;
@@ -116,7 +115,7 @@ pub struct State {
     restore_points: restore_point::RestorePoints,
     pub(crate) lite: registry::Registry,
     pub(crate) transactions: Transactions,
-    quotas: Quotas,
+    pub(crate) quotas: Quotas,
     settings: SettingVersions,
     live_settings: LiveSettings,
     pub(crate) users: Users,

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use super::State;
 use crate::{
     command::{
-        administration::Quota,
         outcome::{Outcome, Rejection},
         setting::{PutSetting, Setting, SettingKey, SettingKind},
     },
     kv::{self, Kv, setting},
+    quotas::commands::Quota,
 };
 
 /// The version of every versioned setting. Bounded by the number of consumer groups, topics and
@@ -60,7 +60,7 @@ impl State {
     }
 
     /// Deletes a setting's version when its subject is deleted.
-    pub(super) fn remove_setting_version(&mut self, kind: SettingKind, name: String) {
+    pub(crate) fn remove_setting_version(&mut self, kind: SettingKind, name: String) {
         let of = SettingKey { kind, name };
         if self.settings.0.remove(&of).is_some() {
             setting::delete(&mut self.change.batch, &of);
@@ -74,8 +74,9 @@ mod tests {
     use crate::{
         command::{
             GroupConfig, PutGroup,
-            administration::{DeleteGroup, DeleteTopic, PutQuota, QuotaTarget, SwitchGroup},
+            administration::{DeleteGroup, DeleteTopic, SwitchGroup},
         },
+        quotas::commands::{PutQuota, QuotaTarget},
         retention::commands::{PutRetention, Retention},
         state::{
             script::{Script, group, topic},

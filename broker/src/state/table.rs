@@ -12,9 +12,7 @@ use super::{ApplyContext, State};
 use crate::{
     command::{
         Ack, Append, ChangeInvisible, Pop, PutGroup, PutTopic, Release, Renew,
-        administration::{
-            CloseQueues, DeleteGroup, DeleteTopic, PutQuota, RetireTopic, SwitchGroup,
-        },
+        administration::{CloseQueues, DeleteGroup, DeleteTopic, RetireTopic, SwitchGroup},
         classic::{AppendDeadLetter, QueueLocks, SendBack},
         codec::{DecodeError, Encoding, Input},
         level::{LEVEL, RaiseLevel},
@@ -28,6 +26,7 @@ use crate::{
     },
     kv,
     lite::commands::LiteCommand,
+    quotas::commands::PutQuota,
     retention::commands::{Expire, PutRetention, Relocate},
     timers::commands::{AppendDelayed, Fire, Recall},
     transactions::commands::{

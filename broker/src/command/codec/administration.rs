@@ -6,12 +6,10 @@ use super::{DecodeError, Encoding, Input, text};
 use crate::{
     command::{
         PutGroup,
-        administration::{
-            CloseQueues, DeleteGroup, DeleteTopic, PutQuota, Quota, QuotaTarget, RetireTopic,
-            SwitchGroup,
-        },
+        administration::{CloseQueues, DeleteGroup, DeleteTopic, RetireTopic, SwitchGroup},
         setting::{PutLiveSetting, PutSetting, Setting},
     },
+    quotas::commands::PutQuota,
     retention::commands::PutRetention,
 };
 
@@ -21,13 +19,6 @@ mod setting {
     pub(super) const SWITCH: u8 = 62;
     pub(super) const QUOTA: u8 = 63;
     pub(super) const RETENTION: u8 = 64;
-}
-
-/// Tags of the [`QuotaTarget`] variants. Persisted.
-mod quota_target {
-    pub(super) const TOPIC: u8 = 0;
-    pub(super) const GROUP: u8 = 1;
-    pub(super) const CLIENT: u8 = 2;
 }
 
 impl Encoding for DeleteTopic {
@@ -59,38 +50,6 @@ impl Encoding for SwitchGroup {
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
         Ok(Self { group: input.name("consumer group")?, enabled: input.flag("enabled")? })
     }
-}
-
-impl Encoding for PutQuota {
-    fn encode(&self, out: &mut BytesMut) {
-        encode_quota_target(out, &self.of);
-        out.put_u64(self.quota.messages_per_second);
-        out.put_u64(self.quota.bytes_per_second);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let of = input.quota_target()?;
-        let quota = Quota { messages_per_second: input.u64()?, bytes_per_second: input.u64()? };
-        Ok(Self { of, quota })
-    }
-}
-
-/// Encodes a quota target. Commands and the key-value store share this encoding.
-pub(crate) fn encode_quota_target(out: &mut BytesMut, of: &QuotaTarget) {
-    let (kind, name) = match of {
-        QuotaTarget::Topic(topic) => (quota_target::TOPIC, topic.as_str()),
-        QuotaTarget::Group(group) => (quota_target::GROUP, group.as_str()),
-        QuotaTarget::Client(client) => (quota_target::CLIENT, client.as_str()),
-    };
-    out.put_u8(kind);
-    text(out, name);
-}
-
-/// Decodes the output of [`encode_quota_target`].
-pub(crate) fn decode_quota_target(bytes: bytes::Bytes) -> Result<QuotaTarget, DecodeError> {
-    let mut input = Input(bytes);
-    let of = input.quota_target()?;
-    input.end(of)
 }
 
 impl Encoding for CloseQueues {
@@ -163,16 +122,5 @@ impl Encoding for RetireTopic {
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
         Ok(Self { topic: input.name("topic")? })
-    }
-}
-
-impl Input {
-    fn quota_target(&mut self) -> Result<QuotaTarget, DecodeError> {
-        Ok(match self.u8()? {
-            quota_target::TOPIC => QuotaTarget::Topic(self.name("topic")?),
-            quota_target::GROUP => QuotaTarget::Group(self.name("consumer group")?),
-            quota_target::CLIENT => QuotaTarget::Client(self.name("client id")?),
-            value => return Err(DecodeError::UnknownValue { field: "limited", value }),
-        })
     }
 }

@@ -4,7 +4,7 @@
 //! its input, and arbitrary bytes yield an error, never a panic. Message bytes come last and are
 //! copied neither when encoding nor when decoding.
 
-pub(crate) mod administration;
+mod administration;
 mod classic;
 mod offsets;
 mod requeue;

@@ -20,8 +20,8 @@ use crate::{
     ops::{
         Broker, CLIENT_RESERVE, RESPONSE_BYTES, RESPONSE_RESERVE, ReadConsistency,
         assemble::{Body, Packed},
-        quota::quota_targets,
     },
+    quotas::ops::buckets::quota_targets,
     state::{entries::QueueEntry, table::Command, topics::TopicState},
 };
 

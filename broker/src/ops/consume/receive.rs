@@ -38,9 +38,9 @@ use crate::{
     ops::{
         Broker, CLIENT_RESERVE, RESPONSE_BYTES, RESPONSE_RESERVE,
         assemble::{Body, Packed, assemble},
-        quota::quota_targets,
         unexpected,
     },
+    quotas::ops::buckets::quota_targets,
     sessions::handed_out::Outgoing,
     state::table::Command,
 };

@@ -12,11 +12,7 @@ use std::{
 
 use proto::{ClientId, ConsumerGroup};
 
-use super::Broker;
-use crate::{
-    Error,
-    command::administration::{Quota, QuotaTarget},
-};
+use crate::quotas::commands::{Quota, QuotaTarget};
 
 /// Maximum number of buckets. At the limit all are dropped, which is equivalent to refilling them.
 const BUCKETS: usize = 100_000;
@@ -42,35 +38,12 @@ pub(crate) struct Load {
 }
 
 /// The quota targets that are charged for a delivery.
-pub(super) fn quota_targets(
+pub(crate) fn quota_targets(
     group: &ConsumerGroup,
     client: Option<&ClientId>,
 ) -> impl IntoIterator<Item = QuotaTarget> {
     let client = client.map(|client| QuotaTarget::Client(client.clone()));
     std::iter::once(QuotaTarget::Group(group.clone())).chain(client)
-}
-
-impl Broker {
-    /// Fails if a target's bucket is in debt. Deliveries are charged only afterwards.
-    pub(super) fn check_quotas(
-        &self,
-        targets: impl IntoIterator<Item = QuotaTarget>,
-    ) -> Result<(), Error> {
-        let quotas = self.view.quotas_of(targets);
-        self.buckets.take(&quotas, Load::default(), Instant::now()).map_err(Error::QuotaExceeded)
-    }
-
-    /// Charges for delivered messages with bodies of these lengths.
-    pub(super) fn charge(
-        &self,
-        targets: impl IntoIterator<Item = QuotaTarget>,
-        bodies: impl ExactSizeIterator<Item = usize>,
-    ) {
-        let quotas = self.view.quotas_of(targets);
-        let messages = bodies.len() as u64;
-        let load = Load { messages, bytes: bodies.map(|bytes| bytes as u64).sum() };
-        self.buckets.charge(&quotas, load, Instant::now());
-    }
 }
 
 impl Buckets {

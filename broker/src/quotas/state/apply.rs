@@ -1,34 +1,16 @@
-//! Applies `PutQuota` and `PutRetention`. The state stores quotas; the leader enforces them.
+//! Applies `PutQuota`, and answers queries about quotas.
 
-use std::collections::BTreeMap;
-
-use super::{State, limits};
 use crate::{
     command::{
-        administration::{PutQuota, Quota, QuotaTarget},
         outcome::{Outcome, Rejection},
         setting::SettingKey,
     },
-    kv::{self, Kv, quota},
+    quotas::{
+        commands::{PutQuota, Quota, QuotaTarget},
+        keys,
+    },
+    state::{State, limits},
 };
-
-/// All quotas that set a limit.
-#[derive(Debug, Default)]
-pub(super) struct Quotas(pub(super) BTreeMap<QuotaTarget, Quota>);
-
-impl Quotas {
-    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
-        let mut quotas = BTreeMap::new();
-        quota::load(kv, |of, quota| {
-            quotas.insert(of, quota);
-        })?;
-        Ok(Self(quotas))
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&QuotaTarget, &Quota)> {
-        self.0.iter()
-    }
-}
 
 impl State {
     /// The quota of a target; unlimited if it has none.
@@ -42,7 +24,7 @@ impl State {
         self.quotas.iter()
     }
 
-    pub(super) fn put_quota(&mut self, c: PutQuota) -> Outcome {
+    pub(crate) fn put_quota(&mut self, c: PutQuota) -> Outcome {
         if c.quota == Quota::default() {
             self.remove_quota(&c.of);
             return Outcome::Done;
@@ -51,14 +33,14 @@ impl State {
         if !known && self.quotas.0.len() >= limits::QUOTAS as usize {
             return Outcome::Rejected(Rejection::TooManyQuotas { max: limits::QUOTAS });
         }
-        quota::put(&mut self.change.batch, &c.of, &c.quota);
+        keys::put(&mut self.change.batch, &c.of, &c.quota);
         self.quotas.0.insert(c.of, c.quota);
         Outcome::Done
     }
 
-    pub(super) fn remove_quota(&mut self, of: &QuotaTarget) {
+    pub(crate) fn remove_quota(&mut self, of: &QuotaTarget) {
         if self.quotas.0.remove(of).is_some() {
-            quota::delete(&mut self.change.batch, of);
+            keys::delete(&mut self.change.batch, of);
         }
         let SettingKey { kind, name } = SettingKey::quota(of);
         self.remove_setting_version(kind, name);

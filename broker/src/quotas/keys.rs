@@ -6,17 +6,12 @@
 //! ```
 //! Kind and name are encoded as in the PutQuota command. Only quotas that set a limit are stored.
 
-pub use crate::compat::kv::quota::*;
-
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::{Batch, Error, Family, Kv, corrupt, prefix};
-use crate::command::{
-    administration::{Quota, QuotaTarget},
-    codec::administration::{decode_quota_target, encode_quota_target},
-};
+use super::commands::{Quota, QuotaTarget, decode_quota_target, encode_quota_target};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, prefix};
 
 pub fn put(batch: &mut Batch, of: &QuotaTarget, quota: &Quota) {
     batch.put(Family::State, &key(of), &value(quota));

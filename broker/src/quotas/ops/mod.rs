@@ -1,0 +1,5 @@
+//! Sets and enforces quotas on the leader.
+
+mod admin;
+pub(crate) mod buckets;
+mod enforce;

@@ -1,0 +1,4 @@
+//! The replicated quotas.
+
+mod apply;
+pub(crate) mod quotas;
