@@ -47,6 +47,7 @@ mod retention;
 mod security;
 pub mod server;
 pub mod sessions;
+mod settings;
 pub mod state;
 pub mod tasks;
 mod timers;

@@ -15,11 +15,11 @@ use super::{
     offsets::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
     ordered::{DeadLetterExpired, Redrive, RedriveToGroup},
     requeue::{Requeue, RequeuedDelivery},
-    setting::{PutLiveSetting, PutSetting, Setting},
 };
 use crate::{
     quotas::commands::{PutQuota, Quota, QuotaTarget},
     retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},
+    settings::commands::{PutLiveSetting, PutSetting, Setting},
     state::table::{self, Command},
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
     transactions::commands::{

@@ -17,7 +17,6 @@ mod ordered_codec;
 pub(crate) mod outcome;
 pub(crate) mod queues;
 pub(crate) mod requeue;
-pub(crate) mod setting;
 
 pub use crate::compat::command::*;
 

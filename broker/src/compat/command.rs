@@ -19,11 +19,11 @@ pub use crate::{
             Rejection, ScheduleResult,
         },
         requeue::{Requeue, RequeuedDelivery},
-        setting::{PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind},
     },
     lite::commands::{Attributes, LiteAction, LiteCommand, LiteRejection, LiteStart, SyncLite},
     quotas::commands::{PutQuota, Quota, QuotaTarget},
     retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},
+    settings::commands::{PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind},
     state::table::Command,
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
     transactions::commands::{

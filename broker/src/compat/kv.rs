@@ -75,7 +75,7 @@ pub mod level {
 }
 
 pub mod live_setting {
-    pub use crate::kv::live_setting::{LiveSetting, load, put};
+    pub use crate::settings::keys::live_setting::{LiveSetting, load, put};
 }
 
 pub mod membership {
@@ -135,7 +135,7 @@ pub mod retained {
 }
 
 pub mod setting {
-    pub use crate::kv::setting::{delete, load, put};
+    pub use crate::settings::keys::setting::{delete, load, put};
 }
 
 pub mod timer {

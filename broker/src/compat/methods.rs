@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use crate::{
     Error,
-    command::{outcome::Effect, requeue::RequeuedDelivery, setting::SettingKind},
+    command::{outcome::Effect, requeue::RequeuedDelivery},
     data_dir::DataDir,
     delivery::{
         lanes::ReservedOffsets,
@@ -43,6 +43,7 @@ use crate::{
         couriers::{ClientChannels, SessionId},
         handed_out::{DeliveryBatch, ResponseOutcome},
     },
+    settings::commands::SettingKind,
     state::{State, entries::QueueEntry, view::RenewalCandidate},
     transactions::{ops::check::CheckResult, state::view::Transaction},
 };

@@ -2,8 +2,7 @@
 
 pub use crate::{
     ops::{
-        Broker, LOOKUP_TIMEOUT, ReadConsistency, RetentionSettings, Settings, TransactionSettings,
-        Tunables,
+        Broker, LOOKUP_TIMEOUT, ReadConsistency, Settings,
         admin::{GroupSpec, QueueRange, TopicSpec},
         alarm::Alarm,
         assemble::Packed,
@@ -21,6 +20,7 @@ pub use crate::{
         view::{Signals, View},
     },
     retention::ops::Head,
+    settings::ops::tunables::{RetentionSettings, TransactionSettings, Tunables},
     timers::ops::list::{ListedTimer, ListedTimers, TimerSpan},
     transactions::ops::{
         check::{CheckFailure, CheckResult},

@@ -6,11 +6,12 @@ use proto::admin::{self, ChangeRequest, LimitedKind, change_request::Change};
 
 use crate::{
     Error,
-    command::{outcome::Rejection, setting::PutLiveSetting},
+    command::outcome::Rejection,
     error::Failure,
     ops::Broker,
     quotas::commands::{Quota, QuotaTarget},
     retention::commands::Retention,
+    settings::commands::PutLiveSetting,
 };
 
 /// Performs one change. Returns false if there was nothing to delete. That is not an error, because

@@ -11,7 +11,8 @@ use proto::{
 use super::Broker;
 use crate::{
     Error,
-    command::{Backoff, GroupConfig, PutGroup, TopicConfig, setting::Setting},
+    command::{Backoff, GroupConfig, PutGroup, TopicConfig},
+    settings::commands::Setting,
 };
 
 /// Upper limit of a consumer group's `max_attempts`.

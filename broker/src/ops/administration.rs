@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use proto::{ConsumerGroup, Topic, clock::wall_now};
+use proto::{ConsumerGroup, Topic};
 
 use super::{Broker, unexpected};
 use crate::{
@@ -11,8 +11,8 @@ use crate::{
     command::{
         administration::{DeleteGroup, DeleteTopic, SwitchGroup},
         outcome::Outcome,
-        setting::{PutSetting, Setting},
     },
+    settings::commands::Setting,
     state::table::Command,
 };
 
@@ -55,18 +55,11 @@ impl Broker {
         Ok(())
     }
 
-    pub(crate) async fn set(
+    pub(crate) async fn administer(
         &self,
-        version: u64,
-        setting: Setting,
+        command: &Command,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let current = self.view.setting_version(&setting.of());
-        let version = if version > 0 { version } else { wall_now().0.max(current + 1) };
-        self.administer(&Command::PutSetting(PutSetting { version, setting }), deadline).await
-    }
-
-    async fn administer(&self, command: &Command, deadline: Instant) -> Result<(), Error> {
         self.leading()?;
         match self.propose(command, deadline).await? {
             Outcome::Done => Ok(()),

@@ -13,7 +13,6 @@ pub(crate) mod consume;
 pub(crate) mod disk;
 mod done;
 mod groups;
-mod live;
 mod members;
 pub(crate) mod offsets;
 pub(crate) mod queries;
@@ -37,7 +36,7 @@ use std::{
 
 use bytes::Bytes;
 use commitlog::Bug;
-use proto::{BrokerName, Topic, message::Rules};
+use proto::{BrokerName, Topic};
 use raft::{Group, LogOffset, Role};
 use tokio::sync::{Semaphore, watch};
 
@@ -57,6 +56,7 @@ use crate::{
         classic::ClassicClients, clients::Clients, couriers::ClientChannels,
         handed_out::UnconfirmedDeliveries,
     },
+    settings::ops::tunables::{self, Tunables},
     state::table::{Command, level_of},
 };
 use consume::{doubt, restored};
@@ -146,51 +146,6 @@ pub enum ReadConsistency {
     Applied,
 }
 
-/// Default retention, for topics without their own.
-#[derive(Debug, Clone, Copy)]
-pub struct RetentionSettings {
-    /// Retention time of messages; `None` is unlimited.
-    pub time: Option<Duration>,
-    /// Retention time of dead letters; `None` is unlimited.
-    pub dead_letter_time: Option<Duration>,
-    /// Maximum size of the log, enforced in whole segments; 0 is unlimited.
-    pub bytes: u64,
-}
-
-/// The schedule of transaction checks.
-#[derive(Debug, Clone, Copy)]
-pub struct TransactionSettings {
-    /// Delay before the first check, unless the message sets its own.
-    pub timeout: Duration,
-    /// Interval between checks.
-    pub check_interval: Duration,
-    /// Maximum number of checks, after which the transaction is parked.
-    pub check_max: u32,
-    /// An older transaction is parked, regardless of its number of checks.
-    pub max_age: Duration,
-}
-
-/// Settings of the operations that can be changed at run time.
-#[derive(Debug, Clone)]
-pub struct Tunables {
-    /// Create a topic when it is first used.
-    pub auto_create_topics: bool,
-    /// Number of queues of an auto-created topic.
-    pub auto_create_queues: u32,
-    /// Whether followers serve pulls.
-    pub follower_reads: bool,
-    /// Validation rules for messages.
-    pub rules: Rules,
-    /// The schedule of transaction checks.
-    pub transactions: TransactionSettings,
-    /// Default retention, for topics without their own.
-    pub retention: RetentionSettings,
-    /// Maximum delayed messages delivered per second. Not 0.
-    pub timers_per_second: u32,
-    /// The shortest invisible duration that a receive may ask for.
-    pub invisible_min: Duration,
-}
-
 /// One replica of a broker group: the entry point for all operations.
 #[derive(Debug)]
 pub struct Broker {
@@ -219,7 +174,7 @@ pub struct Broker {
     /// Cached message groups of FIFO messages that await delivery.
     pub(crate) blocks: MessageGroupCache,
     turns: Box<[AtomicU32]>,
-    tunables: RwLock<Arc<Tunables>>,
+    pub(crate) tunables: RwLock<Arc<Tunables>>,
     stopping: watch::Sender<bool>,
 }
 
@@ -252,7 +207,7 @@ impl Broker {
             resumed: restored::Resumed::default(),
             blocks: MessageGroupCache::default(),
             turns: (0..TURN_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
-            tunables: RwLock::new(Arc::new(live::tunables(
+            tunables: RwLock::new(Arc::new(tunables::tunables(
                 &settings.book.merge(&view.live_settings()).config,
             ))),
             stopping: watch::Sender::new(false),

@@ -1,7 +1,6 @@
 //! Read access to this node's replicated state for operations, and notifications of its changes.
 
 use std::{
-    collections::BTreeMap,
     ops::Range,
     sync::{Arc, OnceLock},
 };
@@ -20,7 +19,6 @@ use crate::{
     command::{
         GroupConfig, TopicConfig,
         outcome::{Effect, Rejection},
-        setting::SettingKey,
     },
     delivery::{
         long_poll::SubscriptionKey,
@@ -56,7 +54,7 @@ pub struct Signals {
     pub(crate) subscribers: Subscribers,
     topics: watch::Sender<u64>,
     groups: broadcast::Sender<ConsumerGroup>,
-    live_settings: watch::Sender<u64>,
+    pub(crate) live_settings: watch::Sender<u64>,
     pub(crate) users: watch::Sender<u64>,
     pub(crate) on_users: OnceLock<UsersHook>,
     pub(crate) checks: Alarm,
@@ -205,28 +203,6 @@ impl View {
     /// The settings of a consumer group, if it exists.
     pub fn consumer_group(&self, group: &ConsumerGroup) -> Option<GroupConfig> {
         self.state.read().group(group).cloned()
-    }
-
-    /// The version of a setting; 0 if it was never set.
-    pub fn setting_version(&self, of: &SettingKey) -> u64 {
-        self.state.read().setting_version(of)
-    }
-
-    /// The live settings that are currently set.
-    pub fn live_settings(&self) -> BTreeMap<String, String> {
-        let state = self.state.read();
-        let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
-        state.live_settings().map(owned).collect()
-    }
-
-    /// The version at which a live setting was last set or cleared; 0 if it never was.
-    pub fn live_setting_version(&self, key: &str) -> u64 {
-        self.state.read().live_setting_version(key)
-    }
-
-    /// Changes whenever a live setting does, except when it arrives in a snapshot.
-    pub fn live_settings_changed(&self) -> watch::Receiver<u64> {
-        self.signals.live_settings.subscribe()
     }
 
     /// A group's unacknowledged deliveries, up to one more than `most`; `None` if the group does

@@ -12,9 +12,9 @@ use super::{
 };
 use crate::{
     Error,
-    command::setting::Setting,
     error::store,
     ops::{Broker, view::View},
+    settings::commands::Setting,
     state::topics::TopicState,
 };
 

@@ -5,10 +5,10 @@ use crate::{
     command::{
         administration::{DeleteGroup, SwitchGroup},
         outcome::{Effect, Outcome, Rejection},
-        setting::SettingKind,
     },
     kv::{forget, group_standing},
     quotas::commands::QuotaTarget,
+    settings::commands::SettingKind,
 };
 
 impl State {
@@ -31,7 +31,7 @@ impl State {
         Outcome::Done
     }
 
-    pub(super) fn switch_group(&mut self, c: SwitchGroup) -> Outcome {
+    pub(crate) fn switch_group(&mut self, c: SwitchGroup) -> Outcome {
         let id = match self.ensure_group(&c.group) {
             Ok(id) => id,
             Err(rejection) => return Outcome::Rejected(rejection),

@@ -5,10 +5,10 @@ use crate::{
     command::{
         administration::DeleteTopic,
         outcome::{Effect, Outcome, Rejection},
-        setting::SettingKind,
     },
     kv::forget,
     quotas::commands::QuotaTarget,
+    settings::commands::SettingKind,
     transactions,
 };
 

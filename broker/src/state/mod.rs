@@ -17,12 +17,10 @@ pub(crate) mod delivery;
 pub(crate) mod digest;
 pub(crate) mod entries;
 pub mod limits;
-mod live_settings;
 pub(crate) mod machine;
 mod mark;
 mod message_keys;
 mod put_group;
-mod put_setting;
 mod put_topic;
 mod queue_locks;
 pub(crate) mod queues;
@@ -63,6 +61,7 @@ use crate::{
     lite::{self, state::registry},
     quotas::state::quotas::Quotas,
     retention::state::retained::Retained,
+    settings::state::{live::LiveSettings, versions::SettingVersions},
     timers::state::timers::Timers,
     transactions::state::transactions::Transactions,
     users::state::records::Users,
@@ -70,10 +69,8 @@ use crate::{
 use consumer_groups::ConsumerGroups;
 use dedupe::Dedupe;
 use delivery::subscriptions::Subscriptions;
-use live_settings::LiveSettings;
 use mark::Marks;
 use message_keys::{KeyCounters, MessageKeys};
-use put_setting::SettingVersions;
 use table::Logged;
 use tails::Tails;
 use topics::Topics;
@@ -116,8 +113,8 @@ pub struct State {
     pub(crate) lite: registry::Registry,
     pub(crate) transactions: Transactions,
     pub(crate) quotas: Quotas,
-    settings: SettingVersions,
-    live_settings: LiveSettings,
+    pub(crate) settings: SettingVersions,
+    pub(crate) live_settings: LiveSettings,
     pub(crate) users: Users,
     /// The feature level, see `command::level`.
     level: u32,

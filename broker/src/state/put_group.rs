@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl State {
-    pub(super) fn put_group(&mut self, c: PutGroup) -> Outcome {
+    pub(crate) fn put_group(&mut self, c: PutGroup) -> Outcome {
         let Some(id) = self.groups.id(&c.group) else {
             return match self.create_group(c.group, c.config) {
                 Ok(_) => Outcome::Done,

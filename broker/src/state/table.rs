@@ -22,12 +22,12 @@ use crate::{
         outcome::Outcome,
         queues::{AddSubscriptions, PutQueues, RemoveDrainedTopic},
         requeue::Requeue,
-        setting::{PutLiveSetting, PutSetting},
     },
     kv,
     lite::commands::LiteCommand,
     quotas::commands::PutQuota,
     retention::commands::{Expire, PutRetention, Relocate},
+    settings::commands::{PutLiveSetting, PutSetting},
     timers::commands::{AppendDelayed, Fire, Recall},
     transactions::commands::{
         AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, ParkTransactions,

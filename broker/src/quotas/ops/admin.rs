@@ -4,9 +4,9 @@ use std::time::Instant;
 
 use crate::{
     Error,
-    command::setting::Setting,
     ops::{Broker, view::View},
     quotas::commands::{PutQuota, Quota, QuotaTarget},
+    settings::commands::Setting,
 };
 
 impl Broker {

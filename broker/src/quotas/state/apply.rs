@@ -1,14 +1,12 @@
 //! Applies `PutQuota`, and answers queries about quotas.
 
 use crate::{
-    command::{
-        outcome::{Outcome, Rejection},
-        setting::SettingKey,
-    },
+    command::outcome::{Outcome, Rejection},
     quotas::{
         commands::{PutQuota, Quota, QuotaTarget},
         keys,
     },
+    settings::commands::SettingKey,
     state::{State, limits},
 };
 

@@ -11,8 +11,8 @@ use raft::LogOffset;
 
 use crate::{
     command::ordered::is_dead_letter_topic,
-    ops::RetentionSettings,
     retention::{commands::Retention, state::view::RetentionStats},
+    settings::ops::tunables::RetentionSettings,
 };
 
 /// Messages expire in steps of `1 / STEP` of their retention time, at most `MAX_STEP`, so that

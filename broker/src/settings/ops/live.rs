@@ -2,18 +2,22 @@
 //! settings that each node was started with.
 
 use std::{
+    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use proto::{clock::wall_now, message::Rules};
+use proto::clock::wall_now;
+use tokio::sync::watch;
 use tracing::{info, warn};
 
-use super::{Broker, RetentionSettings, TransactionSettings, Tunables, unexpected};
+use super::tunables::{Tunables, tunables};
 use crate::{
     Error,
-    command::{outcome::Outcome, setting::PutLiveSetting},
-    config::{Config, Entry, ReadMode},
+    command::outcome::Outcome,
+    config::Entry,
+    ops::{Broker, unexpected, view::View},
+    settings::commands::PutLiveSetting,
     state::table::Command,
 };
 
@@ -85,30 +89,21 @@ impl Broker {
     }
 }
 
-/// Extracts the settings that operations read.
-pub(super) fn tunables(config: &Config) -> Tunables {
-    Tunables {
-        auto_create_topics: config.auto_create_topics,
-        auto_create_queues: config.auto_create_queues,
-        follower_reads: config.read.mode == ReadMode::Follower,
-        rules: Rules { max_delay: config.max_delay, ..Rules::default() },
-        timers_per_second: config.limits.timers_per_second,
-        invisible_min: config.limits.invisible_min,
-        retention: RetentionSettings {
-            time: unless_zero(config.log.retention_time),
-            dead_letter_time: unless_zero(config.log.dead_letter_retention_time),
-            bytes: config.log.retention_bytes.0,
-        },
-        transactions: TransactionSettings {
-            timeout: config.transaction.timeout,
-            check_interval: config.transaction.check_interval,
-            check_max: config.transaction.check_max,
-            max_age: config.transaction.max_age,
-        },
+impl View {
+    /// The live settings that are currently set.
+    pub fn live_settings(&self) -> BTreeMap<String, String> {
+        let state = self.state.read();
+        let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
+        state.live_settings().map(owned).collect()
     }
-}
 
-/// Zero means unlimited.
-fn unless_zero(time: Duration) -> Option<Duration> {
-    (!time.is_zero()).then_some(time)
+    /// The version at which a live setting was last set or cleared; 0 if it never was.
+    pub fn live_setting_version(&self, key: &str) -> u64 {
+        self.state.read().live_setting_version(key)
+    }
+
+    /// Changes whenever a live setting does, except when it arrives in a snapshot.
+    pub fn live_settings_changed(&self) -> watch::Receiver<u64> {
+        self.signals.live_settings.subscribe()
+    }
 }

@@ -1,35 +1,14 @@
 //! Applies `PutSetting`: versioned settings, of which the higher version wins.
 
-use std::collections::BTreeMap;
-
-use super::State;
 use crate::{
-    command::{
-        outcome::{Outcome, Rejection},
-        setting::{PutSetting, Setting, SettingKey, SettingKind},
-    },
-    kv::{self, Kv, setting},
+    command::outcome::{Outcome, Rejection},
     quotas::commands::Quota,
+    settings::{
+        commands::{PutSetting, Setting, SettingKey, SettingKind},
+        keys,
+    },
+    state::State,
 };
-
-/// The version of every versioned setting. Bounded by the number of consumer groups, topics and
-/// quotas, with at most two each.
-#[derive(Debug, Default)]
-pub(super) struct SettingVersions(pub(super) BTreeMap<SettingKey, u64>);
-
-impl SettingVersions {
-    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
-        let mut versions = BTreeMap::new();
-        setting::load(kv, |of, version| {
-            versions.insert(of, version);
-        })?;
-        Ok(Self(versions))
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&SettingKey, u64)> {
-        self.0.iter().map(|(of, version)| (of, *version))
-    }
-}
 
 impl State {
     /// The version of a setting; 0 if it was never set.
@@ -38,7 +17,7 @@ impl State {
         self.settings.0.get(of).copied().unwrap_or(0)
     }
 
-    pub(super) fn put_setting(&mut self, c: PutSetting) -> Outcome {
+    pub(crate) fn put_setting(&mut self, c: PutSetting) -> Outcome {
         let of = c.setting.of();
         let current = self.setting_version(&of);
         if c.version < current {
@@ -53,7 +32,7 @@ impl State {
             Setting::Retention(c) => self.put_retention(&c),
         };
         if outcome == Outcome::Done && !lifted && c.version > current {
-            setting::put(&mut self.change.batch, &of, c.version);
+            keys::setting::put(&mut self.change.batch, &of, c.version);
             self.settings.0.insert(of, c.version);
         }
         outcome
@@ -63,7 +42,7 @@ impl State {
     pub(crate) fn remove_setting_version(&mut self, kind: SettingKind, name: String) {
         let of = SettingKey { kind, name };
         if self.settings.0.remove(&of).is_some() {
-            setting::delete(&mut self.change.batch, &of);
+            keys::setting::delete(&mut self.change.batch, &of);
         }
     }
 }

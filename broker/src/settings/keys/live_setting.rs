@@ -7,11 +7,9 @@
 //! `set` is 0 if the override was removed. The version is kept, so that a delayed call cannot
 //! restore the value. Written by PutLiveSetting.
 
-pub use crate::compat::kv::live_setting::*;
-
 use std::ops::ControlFlow;
 
-use super::{Batch, Error, Family, Kv, corrupt, prefix};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, prefix};
 
 /// A value and its version.
 #[derive(Debug, Clone, PartialEq, Eq)]

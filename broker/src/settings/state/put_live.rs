@@ -1,40 +1,13 @@
-//! The replicated live settings: broker settings changed at run time. The state only stores them.
+//! Applies `PutLiveSetting`, and answers queries about live settings.
 
-use std::collections::BTreeMap;
-
-use super::{State, digest::DigestHasher, limits};
 use crate::{
-    command::{
-        outcome::{Effect, Outcome, Rejection},
-        setting::PutLiveSetting,
+    command::outcome::{Effect, Outcome, Rejection},
+    settings::{
+        commands::PutLiveSetting,
+        keys::{self, live_setting::LiveSetting},
     },
-    kv::{
-        self, Kv,
-        live_setting::{self, LiveSetting},
-    },
+    state::{State, limits},
 };
-
-/// Live settings by key.
-#[derive(Debug, Default)]
-pub(super) struct LiveSettings(pub(super) BTreeMap<String, LiveSetting>);
-
-impl LiveSettings {
-    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
-        let mut all = BTreeMap::new();
-        live_setting::load(kv, |key, setting| {
-            all.insert(key, setting);
-        })?;
-        Ok(Self(all))
-    }
-
-    pub(crate) fn fold(&self, mut fold: DigestHasher) -> DigestHasher {
-        for (key, LiveSetting { version, value }) in &self.0 {
-            fold = fold.bytes(key.as_bytes()).word(*version).word(value.is_some().into());
-            fold = fold.bytes(value.as_deref().unwrap_or_default().as_bytes());
-        }
-        fold
-    }
-}
 
 impl State {
     /// The active run-time overrides, by key.
@@ -50,7 +23,7 @@ impl State {
         self.live_settings.0.get(key).map_or(0, |setting| setting.version)
     }
 
-    pub(super) fn put_live_setting(&mut self, c: PutLiveSetting) -> Outcome {
+    pub(crate) fn put_live_setting(&mut self, c: PutLiveSetting) -> Outcome {
         let current = self.live_setting_version(&c.key);
         if c.version < current {
             return Outcome::Rejected(Rejection::StaleVersion { current });
@@ -62,7 +35,7 @@ impl State {
             });
         }
         let setting = LiveSetting { version: c.version, value: c.value };
-        live_setting::put(&mut self.change.batch, &c.key, &setting);
+        keys::live_setting::put(&mut self.change.batch, &c.key, &setting);
         all.insert(c.key, setting);
         self.change.effects.push(Effect::LiveSettingChanged);
         Outcome::Done

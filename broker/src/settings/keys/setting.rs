@@ -8,12 +8,12 @@
 //! consumer group and a client; 5 a topic's retention. Written by PutSetting, and deleted with the
 //! setting's subject.
 
-pub use crate::compat::kv::setting::*;
-
 use std::ops::ControlFlow;
 
-use super::{Batch, Error, Family, Kv, corrupt, prefix};
-use crate::command::setting::{SettingKey, SettingKind};
+use crate::{
+    kv::{Batch, Error, Family, Kv, corrupt, prefix},
+    settings::commands::{SettingKey, SettingKind},
+};
 
 pub fn put(batch: &mut Batch, of: &SettingKey, version: u64) {
     batch.put(Family::State, &key(of), &version.to_be_bytes());

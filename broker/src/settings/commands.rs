@@ -1,7 +1,13 @@
 //! Commands for versioned settings that several broker groups share.
 
-use super::{PutGroup, administration::SwitchGroup};
+use bytes::{BufMut, BytesMut};
+
 use crate::{
+    command::{
+        PutGroup,
+        administration::SwitchGroup,
+        codec::{DecodeError, Encoding, Input, text},
+    },
     quotas::commands::{PutQuota, QuotaTarget},
     retention::commands::PutRetention,
 };
@@ -110,5 +116,66 @@ impl SettingKind {
     #[must_use]
     pub fn from_number(number: u8) -> Option<Self> {
         Self::ALL.get(usize::from(number)).copied()
+    }
+}
+
+/// First byte of a [`Setting`]: the tag that it has as a command of its own. Persisted.
+mod setting {
+    pub(super) const GROUP: u8 = 2;
+    pub(super) const SWITCH: u8 = 62;
+    pub(super) const QUOTA: u8 = 63;
+    pub(super) const RETENTION: u8 = 64;
+}
+
+impl Encoding for PutSetting {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u64(self.version);
+        match &self.setting {
+            Setting::Group(command) => {
+                out.put_u8(setting::GROUP);
+                command.encode(out);
+            }
+            Setting::Switch(command) => {
+                out.put_u8(setting::SWITCH);
+                command.encode(out);
+            }
+            Setting::Quota(command) => {
+                out.put_u8(setting::QUOTA);
+                command.encode(out);
+            }
+            Setting::Retention(command) => {
+                out.put_u8(setting::RETENTION);
+                command.encode(out);
+            }
+        }
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let version = input.u64()?;
+        let setting = match input.u8()? {
+            setting::GROUP => Setting::Group(PutGroup::decode(input)?),
+            setting::SWITCH => Setting::Switch(SwitchGroup::decode(input)?),
+            setting::QUOTA => Setting::Quota(PutQuota::decode(input)?),
+            setting::RETENTION => Setting::Retention(PutRetention::decode(input)?),
+            value => return Err(DecodeError::UnknownValue { field: "setting", value }),
+        };
+        Ok(Self { version, setting })
+    }
+}
+
+impl Encoding for PutLiveSetting {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u64(self.version);
+        text(out, &self.key);
+        out.put_u8(self.value.is_some().into());
+        if let Some(value) = &self.value {
+            text(out, value);
+        }
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let (version, key) = (input.u64()?, input.text("key")?);
+        let value = input.flag("value")?.then(|| input.text("value")).transpose()?;
+        Ok(Self { version, key, value })
     }
 }

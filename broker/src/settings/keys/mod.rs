@@ -1,0 +1,4 @@
+//! The store's records of settings.
+
+pub(crate) mod live_setting;
+pub(crate) mod setting;
