@@ -40,6 +40,7 @@ mod lobby;
 pub mod metrics;
 pub mod ops;
 pub mod pages;
+mod queries;
 mod quotas;
 pub mod registration;
 pub mod restore;

@@ -64,7 +64,7 @@ pub mod in_flight {
 }
 
 pub mod key_log {
-    pub use crate::kv::key_log::{KeyIndexEntry, load, put, trim};
+    pub use crate::queries::keys::key_log::{KeyIndexEntry, load, put, trim};
 
     #[doc(hidden)]
     pub use self::KeyIndexEntry as Keyed;
@@ -83,7 +83,7 @@ pub mod membership {
 }
 
 pub mod message_key {
-    pub use crate::kv::message_key::{CHUNK_MAX, blocks, delete, find, load, put};
+    pub use crate::queries::keys::message_key::{CHUNK_MAX, blocks, delete, find, load, put};
 }
 
 pub mod next_ids {

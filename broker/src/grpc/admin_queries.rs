@@ -16,11 +16,8 @@ use super::admin::{LocalAdmin, deadline};
 use crate::{
     Error,
     command::outcome,
-    ops::{
-        ReadConsistency,
-        offsets::OffsetSpec,
-        queries::{Found, MessageQuery, Query, Track},
-    },
+    ops::{ReadConsistency, offsets::OffsetSpec},
+    queries::ops::query::{Found, MessageQuery, Query, Track},
     state::delivery::offsets::{Backlog, Consumption},
     timers::{
         commands::TimerId,

@@ -21,10 +21,8 @@ use crate::{
     Error,
     command::{classic::QueueLocks, offsets::CommitOffset},
     metrics::Rpc,
-    ops::{
-        Broker,
-        queries::{MessageQuery, Query},
-    },
+    ops::Broker,
+    queries::ops::query::{MessageQuery, Query},
     transactions::commands::Verdict,
 };
 

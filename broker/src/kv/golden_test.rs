@@ -11,11 +11,14 @@ use proto::{
 use super::{
     Batch, Family, Kv,
     ids::{ConsumerGroupId, TopicId},
-    key_summary, membership,
+    membership,
     memory::Memory,
     queue_head, queue_lock,
 };
-use crate::lite::{self, commands::Attributes};
+use crate::{
+    lite::{self, commands::Attributes},
+    queries,
+};
 
 /// Checks that `write` stores exactly these records, each `KEY = VALUE`, and returns the store.
 fn stored(family: Family, write: impl FnOnce(&mut Batch), expected: &[&str]) -> Memory {
@@ -120,12 +123,14 @@ fn a_queue_lock() {
 #[test]
 fn a_key_summary() {
     let keys = [(TopicId(1), 6, 0), (TopicId(1), 6, 31), (TopicId(2), 7, 3)];
-    let entries = keys.map(|(topic, hash, place)| key_summary::entry(topic, hash, place));
-    let write = |batch: &mut Batch| key_summary::put(batch, 32, entries.into());
+    let entries =
+        keys.map(|(topic, hash, place)| queries::keys::key_summary::entry(topic, hash, place));
+    let write = |batch: &mut Batch| queries::keys::key_summary::put(batch, 32, entries.into());
     let expected = ["0000000000000020 ffffffff 000000005384541f 00000000 = \
                      17156083 53845400 5384541f 5384541f 5384541f"];
     let store = stored(Family::Keys, write, &expected);
-    let places = |topic, hash| key_summary::places(&store, 32, TopicId(topic), hash).unwrap();
+    let places =
+        |topic, hash| queries::keys::key_summary::places(&store, 32, TopicId(topic), hash).unwrap();
     assert_eq!([places(1, 6), places(2, 7), places(1, 7)], [1 | 1 << 31, 1 << 3, 0]);
 }
 

@@ -81,7 +81,7 @@ pub(super) fn assemble(
 impl Broker {
     /// A queue's message without delivery properties; `None` if it is no longer retained or does
     /// not match the filter.
-    pub(super) fn stored(
+    pub(crate) fn stored(
         &self,
         topic: &Topic,
         queue: QueueId,
@@ -111,7 +111,7 @@ impl Broker {
     }
 
     /// Like [`Self::stored`], but decoded and unfiltered, for operators.
-    pub(super) fn decoded_message(
+    pub(crate) fn decoded_message(
         &self,
         topic: &Topic,
         queue: QueueId,

@@ -11,11 +11,9 @@ pub(crate) mod assemble;
 mod classic;
 pub(crate) mod consume;
 pub(crate) mod disk;
-mod done;
 mod groups;
 mod members;
 pub(crate) mod offsets;
-pub(crate) mod queries;
 mod queues;
 mod runtime;
 pub(crate) mod send;
@@ -310,7 +308,7 @@ impl Broker {
         *self.stopping.borrow()
     }
 
-    fn not_leader(&self) -> Error {
+    pub(crate) fn not_leader(&self) -> Error {
         let status = self.group.status();
         let leader = status
             .members

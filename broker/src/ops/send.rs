@@ -280,7 +280,7 @@ pub(super) fn new_message(
 
 /// The index hash of a message id. Ids share the key index, so this must differ from the hash of an
 /// equal key.
-pub(super) fn id_hash(message_id: &str) -> u64 {
+pub(crate) fn id_hash(message_id: &str) -> u64 {
     const MARK: u64 = 0x6964_0000_0000_6964;
     tag_hash(message_id) ^ MARK
 }

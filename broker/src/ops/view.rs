@@ -31,10 +31,7 @@ use crate::{
     lite::ops::subscribers::Subscribers,
     state::{
         State,
-        delivery::{
-            in_flight_view::InFlightAt,
-            offsets::{Backlog, Consumption},
-        },
+        delivery::{in_flight_view::InFlightAt, offsets::Backlog},
         entries::QueueEntry,
         machine::SharedState,
         topics::TopicState,
@@ -406,23 +403,6 @@ impl View {
         Ok(found.unwrap_or(range.end))
     }
 
-    /// Up to `most` messages that have a key with this hash, newest part of the log first.
-    pub fn find_by_key(
-        &self,
-        topic: &Topic,
-        hash: u64,
-        most: usize,
-    ) -> Result<Vec<(QueueId, QueueEntry)>, Error> {
-        let state = self.state.read();
-        let places = state.find_by_key(topic, hash, most).map_err(|error| store(&error))?;
-        let mut found = Vec::with_capacity(places.len());
-        for (queue, offset) in places {
-            let entry = state.entry(topic, queue, offset).map_err(|error| store(&error))?;
-            found.extend(entry.map(|entry| (queue, entry)));
-        }
-        Ok(found)
-    }
-
     /// The group's committed offset in a queue, if it has one.
     pub fn committed_offset(
         &self,
@@ -443,18 +423,6 @@ impl View {
         let state = self.state.read();
         let reset = state.pending_reset(group, topic, queue)?;
         Some((reset, state.committed_offset(group, topic, queue)?))
-    }
-
-    /// The consumption state of a message in every group that consumes its topic.
-    pub fn consumptions(
-        &self,
-        topic: &Topic,
-        queue: QueueId,
-        offset: QueueOffset,
-    ) -> Vec<(ConsumerGroup, Consumption)> {
-        let state = self.state.read();
-        let all = state.consumptions(topic, queue, offset).into_iter();
-        all.map(|(group, consumption)| (group.clone(), consumption)).collect()
     }
 
     /// A group's backlog in one topic, or in all that it has consumed. For the parent topic that it

@@ -9,7 +9,8 @@ use crate::{
         Append, NewMessage,
         outcome::{AppendResult, Effect, Outcome, Rejection},
     },
-    kv::{consume_queue::Entry, dedupe::DedupEntry, ids::TopicId, key_log::KeyIndexEntry},
+    kv::{consume_queue::Entry, dedupe::DedupEntry, ids::TopicId},
+    queries::keys::key_log::KeyIndexEntry,
     timers::state::append::DELAYED,
     transactions::state::append::HALF,
 };

@@ -72,7 +72,7 @@ impl ConsumerGroups {
     }
 
     /// The id of the next new group.
-    pub(super) fn next_id(&self) -> ConsumerGroupId {
+    pub(crate) fn next_id(&self) -> ConsumerGroupId {
         self.next
     }
 

@@ -70,7 +70,7 @@ impl Dedupe {
     }
 
     /// The number of sends ever recorded, and their digest.
-    pub(super) fn counters(&self) -> (u64, u64) {
+    pub(crate) fn counters(&self) -> (u64, u64) {
         (self.next(), self.digest)
     }
 

@@ -19,7 +19,6 @@ pub(crate) mod entries;
 pub mod limits;
 pub(crate) mod machine;
 mod mark;
-mod message_keys;
 mod put_group;
 mod put_topic;
 mod queue_locks;
@@ -32,7 +31,6 @@ pub(crate) mod script;
 mod send_back;
 pub(crate) mod table;
 mod tails;
-mod tickets;
 pub(crate) mod topics;
 pub(crate) mod view;
 
@@ -56,9 +54,13 @@ use crate::{
     },
     kv::{
         self, Batch, Durable, Kv, consume_queue, dead_letter, exclusive, frontier::Frontier,
-        ids::TopicId, key_log, level, membership, next_ids, queue_head, redrive, restore_point,
+        ids::TopicId, level, membership, next_ids, queue_head, redrive, restore_point,
     },
     lite::{self, state::registry},
+    queries::{
+        self,
+        state::message_keys::{KeyCounters, MessageKeys},
+    },
     quotas::state::quotas::Quotas,
     retention::state::retained::Retained,
     settings::state::{live::LiveSettings, versions::SettingVersions},
@@ -70,7 +72,6 @@ use consumer_groups::ConsumerGroups;
 use dedupe::Dedupe;
 use delivery::subscriptions::Subscriptions;
 use mark::Marks;
-use message_keys::{KeyCounters, MessageKeys};
 use table::Logged;
 use tails::Tails;
 use topics::Topics;
@@ -382,8 +383,9 @@ impl State {
         let sealed = self.keys.write(&mut self.change.batch, flush.is_some());
         if sealed {
             let topics = &self.topics;
-            let kept =
-                |key: &key_log::KeyIndexEntry| topics.holds(key.topic, key.queue, key.offset);
+            let kept = |key: &queries::keys::key_log::KeyIndexEntry| {
+                topics.holds(key.topic, key.queue, key.offset)
+            };
             self.keys.compact(&*self.kv, &mut self.change.batch, kept)?;
         }
         self.timers.write(&mut self.change.batch);
@@ -401,7 +403,7 @@ impl State {
             kv::dedupe::trim(&*self.kv, number)?;
         }
         if sealed {
-            key_log::trim(&*self.kv, self.keys.counters().sealed)?;
+            queries::keys::key_log::trim(&*self.kv, self.keys.counters().sealed)?;
         }
         if let Some(when) = flush {
             self.kv.flush(when)?;

@@ -243,7 +243,7 @@ impl Topics {
     }
 
     /// Whether a message that entered a queue is still retained.
-    pub(super) fn holds(&self, id: TopicId, queue: QueueId, offset: QueueOffset) -> bool {
+    pub(crate) fn holds(&self, id: TopicId, queue: QueueId, offset: QueueOffset) -> bool {
         let head = self.find_id(id).and_then(|topic| topic.head(queue));
         head.is_some_and(|head| head.min <= offset)
     }
@@ -263,12 +263,12 @@ impl Topics {
     }
 
     /// The id of the next new topic.
-    pub(super) fn next_id(&self) -> TopicId {
+    pub(crate) fn next_id(&self) -> TopicId {
         self.next
     }
 
     /// Total queues of all topics, including those that are no longer readable.
-    pub(super) fn queues(&self) -> u32 {
+    pub(crate) fn queues(&self) -> u32 {
         self.queues
     }
 

@@ -177,26 +177,6 @@ impl State {
         Ok(Some(QueueOffset(low)))
     }
 
-    /// Up to `limit` retained messages of a topic that have a key with this hash, newest range of
-    /// the log first. Hashes can collide, so compare the keys.
-    ///
-    /// # Errors
-    /// The store failed.
-    pub fn find_by_key(
-        &self,
-        topic: &Topic,
-        key_hash: u64,
-        limit: usize,
-    ) -> Result<Vec<(QueueId, QueueOffset)>, kv::Error> {
-        match self.topics.id(topic) {
-            Some(id) => {
-                let kept = |queue, offset| self.topics.holds(id, queue, offset);
-                self.keys.find(&*self.kv, id, key_hash, limit, &kept)
-            }
-            None => Ok(vec![]),
-        }
-    }
-
     /// The first retained offset that was not delivered to the consumer group yet. 0 for an unknown
     /// queue.
     #[must_use]

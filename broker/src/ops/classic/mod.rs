@@ -4,7 +4,6 @@
 
 mod broadcast;
 mod locks;
-mod lookup;
 mod members;
 mod offsets;
 mod pop;

@@ -149,7 +149,7 @@ impl Broker {
     }
 
     /// The message of a queue entry, as it is stored.
-    pub(super) fn classic_message(
+    pub(crate) fn classic_message(
         &self,
         Queue { topic, id }: &Queue,
         offset: QueueOffset,

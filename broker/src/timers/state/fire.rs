@@ -7,7 +7,8 @@ use proto::{QueueId, Topic};
 
 use crate::{
     command::outcome::{Effect, Outcome},
-    kv::{self, consume_queue::Entry, key_log::KeyIndexEntry},
+    kv::{self, consume_queue::Entry},
+    queries::keys::key_log::KeyIndexEntry,
     state::{ApplyContext, State},
     timers::{commands::Fire, keys::timer::Timer},
 };

@@ -4,7 +4,8 @@ use commitlog::Bug;
 
 use crate::{
     command::outcome::{Effect, Outcome, Rejection},
-    kv::{consume_queue::Entry, key_log::KeyIndexEntry},
+    kv::consume_queue::Entry,
+    queries::keys::key_log::KeyIndexEntry,
     state::{ApplyContext, State},
     transactions::{
         commands::{EndTransaction, Resolver, Verdict},

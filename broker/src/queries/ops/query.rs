@@ -10,13 +10,11 @@ use gateway::off_thread;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 use tokio::time::timeout_at;
 
-use super::{
-    Broker, ReadConsistency,
-    done::{SEARCHES, SearchTarget, first_consumed_at},
-    view::View,
-};
+use super::consumed_at::{SEARCHES, SearchTarget, first_consumed_at};
 use crate::{
     Error,
+    error::store,
+    ops::{Broker, ReadConsistency, view::View},
     state::{
         delivery::offsets::{Backlog, Consumption},
         entries::QueueEntry,
@@ -125,7 +123,7 @@ impl Broker {
                 let (view, query) = (self.view.clone(), query.clone());
                 off_thread(move || scan(&view, &query, most)).await?
             }
-            MessageQuery::Id(id) => self.candidates(query, super::send::id_hash(id))?,
+            MessageQuery::Id(id) => self.candidates(query, crate::ops::send::id_hash(id))?,
             MessageQuery::Key(key) => self.candidates(query, proto::filter::tag_hash(key))?,
             MessageQuery::Offset(queue, offset) => {
                 let found = self.view.entry(&query.topic, *queue, *offset)?;
@@ -326,5 +324,36 @@ impl MessageQuery {
             Self::Key(key) => system.keys.contains(key),
             Self::Offset(..) | Self::Any(_) => true,
         }
+    }
+}
+
+impl View {
+    /// Up to `most` messages that have a key with this hash, newest part of the log first.
+    pub fn find_by_key(
+        &self,
+        topic: &Topic,
+        hash: u64,
+        most: usize,
+    ) -> Result<Vec<(QueueId, QueueEntry)>, Error> {
+        let state = self.state.read();
+        let places = state.find_by_key(topic, hash, most).map_err(|error| store(&error))?;
+        let mut found = Vec::with_capacity(places.len());
+        for (queue, offset) in places {
+            let entry = state.entry(topic, queue, offset).map_err(|error| store(&error))?;
+            found.extend(entry.map(|entry| (queue, entry)));
+        }
+        Ok(found)
+    }
+
+    /// The consumption state of a message in every group that consumes its topic.
+    pub fn consumptions(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        offset: QueueOffset,
+    ) -> Vec<(ConsumerGroup, Consumption)> {
+        let state = self.state.read();
+        let all = state.consumptions(topic, queue, offset).into_iter();
+        all.map(|(group, consumption)| (group.clone(), consumption)).collect()
     }
 }

@@ -8,14 +8,12 @@
 //! by one would be the most expensive part of an append, so they are buffered here and sorted per
 //! block; see `message_key`. Records that sealed blocks cover are trimmed.
 
-pub use crate::compat::kv::key_log::*;
-
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut};
 use proto::{QueueId, QueueOffset};
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId};
 
 const ENTRY_BYTES: usize = 24;
 

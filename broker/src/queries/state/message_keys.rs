@@ -7,13 +7,9 @@ use std::collections::BTreeSet;
 
 use proto::{QueueId, QueueOffset};
 
-use crate::kv::{
-    self, Batch, Kv,
-    frontier::Frontier,
-    ids::TopicId,
-    key_log::{self, KeyIndexEntry},
-    key_summary::{self, RUN},
-    message_key,
+use crate::{
+    kv::{self, Batch, Kv, frontier::Frontier, ids::TopicId},
+    queries::keys::{self, key_log::KeyIndexEntry, key_summary::RUN},
 };
 
 /// Number of unsealed keys at which they are sealed into a block. They take 1.5 MiB, and a query
@@ -56,30 +52,30 @@ struct CompactedBlock {
 
 /// Counts over the life of the broker group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct KeyCounters {
+pub(crate) struct KeyCounters {
     /// Keys so far.
     pub(crate) next: u64,
     /// Keys in blocks.
-    pub(super) sealed: u64,
+    pub(crate) sealed: u64,
     pub(crate) blocks: u64,
 }
 
 impl MessageKeys {
     pub(crate) fn load(kv: &dyn Kv, frontier: &Frontier) -> Result<Self, kv::Error> {
-        let open = key_log::load(kv, frontier.keys_sealed)?;
+        let open = keys::key_log::load(kv, frontier.keys_sealed)?;
         let counters = KeyCounters {
             next: frontier.keys_next,
             sealed: frontier.keys_sealed,
             blocks: frontier.key_blocks,
         };
         assert_eq!(counters.sealed + open.len() as u64, counters.next, "the key log is complete");
-        let found = message_key::blocks_and_summaries(kv)?;
+        let found = keys::message_key::blocks_and_summaries(kv)?;
         let summaries = found.iter().filter(|(_, is)| **is).map(|(block, _)| *block).collect();
         let (blocks, run) = (found.into_keys().collect(), Default::default());
         Ok(Self { written: open.len(), open, counters, blocks, summaries, run, compacted: 0 })
     }
 
-    pub(super) fn counters(&self) -> KeyCounters {
+    pub(crate) fn counters(&self) -> KeyCounters {
         self.counters
     }
 
@@ -95,7 +91,7 @@ impl MessageKeys {
     pub(crate) fn write(&mut self, batch: &mut Batch, seal: bool) -> bool {
         if self.open.len() >= OPEN_MAX || (seal && !self.open.is_empty()) {
             self.open.sort_unstable();
-            message_key::put(batch, self.counters.blocks, &self.open);
+            keys::message_key::put(batch, self.counters.blocks, &self.open);
             self.blocks.insert(self.counters.blocks);
             self.counters.blocks += 1;
             self.counters.sealed = self.counters.next;
@@ -106,7 +102,7 @@ impl MessageKeys {
         }
         if self.written < self.open.len() {
             let first = self.counters.sealed + self.written as u64;
-            key_log::put(batch, first, &self.open[self.written..]);
+            keys::key_log::put(batch, first, &self.open[self.written..]);
             self.written = self.open.len();
         }
         false
@@ -115,10 +111,12 @@ impl MessageKeys {
     /// Adds the block that was just written to the run, and ends a full run with its summary.
     fn summarize(&mut self, batch: &mut Batch) {
         let (entries, blocks) = &mut self.run;
-        entries.extend(self.open.iter().map(|it| key_summary::entry(it.topic, it.hash, *blocks)));
+        entries.extend(
+            self.open.iter().map(|it| keys::key_summary::entry(it.topic, it.hash, *blocks)),
+        );
         *blocks += 1;
         if *blocks == RUN {
-            key_summary::put(batch, self.counters.blocks, std::mem::take(&mut self.run).0);
+            keys::key_summary::put(batch, self.counters.blocks, std::mem::take(&mut self.run).0);
             self.blocks.insert(self.counters.blocks);
             self.summaries.insert(self.counters.blocks);
             self.counters.blocks += 1;
@@ -140,7 +138,7 @@ impl MessageKeys {
     /// Compacts some blocks, round-robin, after a block was sealed: rewrites those with less than
     /// half of their keys retained, and merges small ones. The distribution of keys over blocks
     /// does not affect query results.
-    pub(super) fn compact(
+    pub(crate) fn compact(
         &mut self,
         kv: &dyn Kv,
         batch: &mut Batch,
@@ -159,7 +157,7 @@ impl MessageKeys {
             self.compacted = block + 1;
             if self.summaries.contains(&block) {
                 if !self.is_useful(block) {
-                    message_key::delete(batch, block);
+                    keys::message_key::delete(batch, block);
                     self.blocks.remove(&block);
                     self.summaries.remove(&block);
                 } else if let Some(earlier) = before.take() {
@@ -167,7 +165,7 @@ impl MessageKeys {
                 }
                 continue;
             }
-            let all = message_key::load(kv, block)?;
+            let all = keys::message_key::load(kv, block)?;
             scanned += all.len().max(MIN_BLOCK_COST);
             let mut here = CompactedBlock { block, changed: false, keys: all };
             let had = here.keys.len();
@@ -175,7 +173,7 @@ impl MessageKeys {
             here.changed = 2 * here.keys.len() < had;
             if let Some(earlier) = before.take() {
                 if earlier.keys.len() + here.keys.len() <= MERGED_MAX {
-                    message_key::delete(batch, earlier.block);
+                    keys::message_key::delete(batch, earlier.block);
                     self.blocks.remove(&earlier.block);
                     here.keys.extend(earlier.keys);
                     here.keys.sort_unstable();
@@ -194,8 +192,8 @@ impl MessageKeys {
 
     fn put_compacted(&mut self, batch: &mut Batch, compacted: &CompactedBlock) {
         if compacted.changed {
-            message_key::delete(batch, compacted.block);
-            message_key::put(batch, compacted.block, &compacted.keys);
+            keys::message_key::delete(batch, compacted.block);
+            keys::message_key::put(batch, compacted.block, &compacted.keys);
         }
         if compacted.keys.is_empty() {
             self.blocks.remove(&compacted.block);
@@ -220,9 +218,9 @@ impl MessageKeys {
                 break;
             }
             if self.summaries.contains(&block) {
-                (summary, places) = (block, key_summary::places(kv, block, topic, hash)?);
+                (summary, places) = (block, keys::key_summary::places(kv, block, topic, hash)?);
             } else if self.place_in(summary, block).is_none_or(|place| places >> place & 1 == 1) {
-                message_key::find(kv, block, topic, hash, limit, wanted, &mut found)?;
+                keys::message_key::find(kv, block, topic, hash, limit, wanted, &mut found)?;
             }
         }
         Ok(found)
@@ -255,7 +253,7 @@ mod tests {
             let sealed = keys.write(&mut batch, offset == 3 || offset == 6);
             kv.write(&batch).unwrap();
             if sealed {
-                key_log::trim(&kv, keys.counters().sealed).unwrap();
+                keys::key_log::trim(&kv, keys.counters().sealed).unwrap();
             }
         }
         let find = |keys: &MessageKeys, hash| {
@@ -295,7 +293,7 @@ mod tests {
                 keys = MessageKeys::load(&kv, &frontier(&keys)).unwrap();
             }
         }
-        let all = || keys.blocks.iter().map(|b| message_key::load(&kv, *b).unwrap().len());
+        let all = || keys.blocks.iter().map(|b| keys::message_key::load(&kv, *b).unwrap().len());
         let count = all().sum::<usize>() as u64;
         assert!(count < 25 * BLOCK, "{:?}", all().collect::<Vec<_>>());
         assert!(keys.blocks.len() < 30, "{:?}", keys.blocks);
@@ -349,7 +347,7 @@ mod tests {
         assert_eq!(keys.summaries, [32, 65].into());
         // A query that looked into block 40 would find this.
         let mut batch = Batch::default();
-        message_key::put(&mut batch, 40, &[keyed(5, 999)]);
+        keys::message_key::put(&mut batch, 40, &[keyed(5, 999)]);
         kv.write(&batch).unwrap();
         assert_all_found(&kv, &keys);
     }

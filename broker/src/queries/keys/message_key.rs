@@ -9,8 +9,6 @@
 //! block is rewritten or deleted when most of its messages have expired. A query reads the blocks
 //! that their summaries (`key_summary`) do not rule out.
 
-pub use crate::compat::kv::message_key::*;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
@@ -19,7 +17,8 @@ use std::{
 use bytes::{Buf, BufMut};
 use proto::{QueueId, QueueOffset};
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, key_log::KeyIndexEntry};
+use super::key_log::KeyIndexEntry;
+use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId};
 
 /// Keys in one record: 2.5 KiB.
 pub const CHUNK_MAX: usize = 128;

@@ -11,11 +11,8 @@ use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut};
 
-use super::{
-    Batch, Error, Family, Kv,
-    ids::TopicId,
-    message_key::{self, SUMMARY_TOPIC},
-};
+use super::message_key::{self, SUMMARY_TOPIC};
+use crate::kv::{Batch, Error, Family, Kv, ids::TopicId};
 
 /// Blocks that one summary covers.
 pub(crate) const RUN: u32 = 32;

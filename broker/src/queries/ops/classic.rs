@@ -4,10 +4,11 @@ use std::time::Instant;
 
 use proto::{Filter, Queue, QueueOffset, TagFilter, Topic, classic::Stored, remoting::Ticket};
 
+use super::query::Query;
 use crate::{
     Error,
     command::outcome::Rejection,
-    ops::{Broker, ReadConsistency, assemble::Body, queries::Query},
+    ops::{Broker, ReadConsistency, assemble::Body},
 };
 
 impl Broker {

@@ -5,8 +5,7 @@ use proto::{
     remoting::{EntryTicket, Ticket},
 };
 
-use super::State;
-use crate::kv::ids::TopicId;
+use crate::{kv::ids::TopicId, state::State};
 
 impl State {
     /// Returns a function that creates tickets for a queue's entries. Tickets of a deleted topic

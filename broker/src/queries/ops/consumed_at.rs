@@ -31,7 +31,7 @@ pub(super) struct SearchTarget {
     pub(crate) offset: QueueOffset,
     /// When it entered its queue.
     pub(crate) visible: Timestamp,
-    pub(super) groups: BTreeSet<ConsumerGroup>,
+    pub(crate) groups: BTreeSet<ConsumerGroup>,
 }
 
 /// The first time at which each group acknowledged the message, committed past it, or dead-lettered

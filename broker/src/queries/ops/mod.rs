@@ -1,0 +1,5 @@
+//! Looks messages up.
+
+mod classic;
+mod consumed_at;
+pub(crate) mod query;
