@@ -22,6 +22,7 @@
 //! - only [`grpc::status`] names a RocketMQ code.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
+mod clients;
 pub mod command;
 mod compat;
 pub mod config;

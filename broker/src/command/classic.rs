@@ -1,26 +1,8 @@
 //! Commands that classic consumers need: queue locks, retries and dead letters.
 
-use proto::{ClientId, ConsumerGroup, MessageId, Queue, QueueId, QueueOffset, Topic};
+use proto::{ConsumerGroup, MessageId, QueueId, QueueOffset, Topic};
 
 use super::NewMessage;
-
-/// Queues that a client locks or unlocks for its consumer group. Both commands return
-/// `Outcome::Done`; read the state to learn which locks the client holds.
-///
-/// A lock is granted if it is free, expired or already held by the client, and lasts for
-/// `limits::QUEUE_LOCK` of log time. Only its holder can unlock it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct QueueLocks {
-    pub group: ConsumerGroup,
-    pub client: ClientId,
-    /// At most [`QueueLocks::MAX_QUEUES`]. The queues need not exist.
-    pub queues: Vec<Queue>,
-}
-
-impl QueueLocks {
-    /// Maximum number of queues in one command.
-    pub const MAX_QUEUES: usize = 8192;
-}
 
 /// Appends a message to a consumer group's dead-letter queue. Returns `Outcome::Appended`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,11 +1,12 @@
 //! The commands of the replicated log, their outcomes and their effects.
 
 pub use crate::{
+    clients::commands::QueueLocks,
     command::{
         Ack, Append, Backoff, ChangeInvisible, GroupConfig, Handle, NewMessage, Pick, Pop,
         PutGroup, PutTopic, Redelivery, Release, Renew, TopicConfig,
         administration::{CloseQueues, DeleteGroup, DeleteTopic, RetireTopic, SwitchGroup},
-        classic::{AppendDeadLetter, QueueLocks, Retry, SendBack},
+        classic::{AppendDeadLetter, Retry, SendBack},
         codec::DecodeError,
         level::RaiseLevel,
         mark::Mark,

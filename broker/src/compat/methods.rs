@@ -17,6 +17,10 @@ use tokio::sync::watch;
 
 use crate::{
     Error,
+    clients::ops::{
+        channels::{ClientChannels, SessionId},
+        registry::Clients,
+    },
     command::{outcome::Effect, requeue::RequeuedDelivery},
     data_dir::DataDir,
     delivery::{
@@ -38,11 +42,7 @@ use crate::{
         ops::Head,
         state::view::{MessageLocation, ReferenceCursor, RetentionStats},
     },
-    sessions::{
-        clients::Clients,
-        couriers::{ClientChannels, SessionId},
-        handed_out::{DeliveryBatch, ResponseOutcome},
-    },
+    sessions::handed_out::{DeliveryBatch, ResponseOutcome},
     settings::commands::SettingKind,
     state::{State, entries::QueueEntry, view::RenewalCandidate},
     transactions::{ops::check::CheckResult, state::view::Transaction},

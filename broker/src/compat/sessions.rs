@@ -1,9 +1,11 @@
 //! The registry of connected clients.
 
-pub use crate::sessions::{
-    clients::{CLIENT_TIMEOUT, Client, Clients, Conflict, Departed},
-    couriers::{ClientChannels, DownSender, SessionId},
-    handed_out::{DeliveryBatch, Outgoing, ResponseOutcome, UnconfirmedDeliveries},
+pub use crate::{
+    clients::ops::{
+        channels::{ClientChannels, DownSender, SessionId},
+        registry::{CLIENT_TIMEOUT, Client, Clients, Conflict, Departed},
+    },
+    sessions::handed_out::{DeliveryBatch, Outgoing, ResponseOutcome, UnconfirmedDeliveries},
 };
 
 #[doc(hidden)]

@@ -42,12 +42,13 @@ use super::{
     membership, status,
 };
 use crate::{
-    Error, command, directory,
+    Error,
+    clients::ops::registry::Client,
+    command, directory,
     error::ErrorOutcome,
     metrics::Rpc,
     ops::{Broker, admin::GroupSpec},
     retention,
-    sessions::clients::Client,
     settings::commands::{SettingKey, SettingKind},
     transactions::{self, ops::end::ListedTransaction},
 };

@@ -19,7 +19,8 @@ use proto::{
 use super::{local::GrpcAdapter, status};
 use crate::{
     Error,
-    command::{classic::QueueLocks, offsets::CommitOffset},
+    clients::commands::QueueLocks,
+    command::offsets::CommitOffset,
     metrics::Rpc,
     ops::Broker,
     queries::ops::query::{MessageQuery, Query},

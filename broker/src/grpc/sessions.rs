@@ -21,8 +21,8 @@ use tracing::{debug, warn};
 use super::local::miss;
 use crate::{
     Error,
+    clients::ops::channels::SessionId,
     ops::{Broker, LOOKUP_TIMEOUT},
-    sessions::couriers::SessionId,
 };
 
 /// Maximum messages queued for an access point that is not reading.

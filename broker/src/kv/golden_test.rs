@@ -13,9 +13,10 @@ use super::{
     ids::{ConsumerGroupId, TopicId},
     membership,
     memory::Memory,
-    queue_head, queue_lock,
+    queue_head,
 };
 use crate::{
+    clients,
     lite::{self, commands::Attributes},
     queries,
 };
@@ -112,11 +113,11 @@ fn attributes() {
 #[test]
 fn a_queue_lock() {
     let locked = ("g".parse().unwrap(), Queue { topic: "t".parse().unwrap(), id: QueueId(2) });
-    let lock = queue_lock::Lock { until: Timestamp(3), client: "c".parse().unwrap() };
-    let write = |batch: &mut Batch| queue_lock::put(batch, &locked, &lock);
+    let lock = clients::keys::Lock { until: Timestamp(3), client: "c".parse().unwrap() };
+    let write = |batch: &mut Batch| clients::keys::put(batch, &locked, &lock);
     let expected = ["29 0001 67 0001 74 00000002 = 0000000000000003 0001 63"];
     let (store, mut loaded) = (stored(Family::State, write, &expected), Vec::new());
-    queue_lock::load(&store, |locked, lock| loaded.push((locked, lock))).unwrap();
+    clients::keys::load(&store, |locked, lock| loaded.push((locked, lock))).unwrap();
     assert_eq!(loaded, [(locked, lock)]);
 }
 

@@ -38,7 +38,6 @@ pub(crate) mod prefix;
 pub mod progress;
 pub(crate) mod queue_config;
 pub mod queue_head;
-pub(crate) mod queue_lock;
 pub mod redrive;
 pub mod reset;
 pub(crate) mod restore_point;

@@ -145,7 +145,7 @@ impl Broker {
     }
 
     /// Like [`Self::half`], for a classic producer.
-    pub(super) fn half_as_sent(&self, half: &Transaction) -> Result<Bytes, Error> {
+    pub(crate) fn half_as_sent(&self, half: &Transaction) -> Result<Bytes, Error> {
         let stored = self.view.stored_at(half.position, half.len)?;
         let known = self.location_properties(half.queue, QueueOffset(0), Some(half.born));
         let decoded_message =

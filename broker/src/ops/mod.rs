@@ -12,7 +12,6 @@ mod classic;
 pub(crate) mod consume;
 pub(crate) mod disk;
 mod groups;
-mod members;
 pub(crate) mod offsets;
 mod queues;
 mod runtime;
@@ -40,6 +39,10 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::{
     Error,
+    clients::ops::{
+        announce_period, channels::ClientChannels, classic_registry::ClassicClients,
+        registry::Clients,
+    },
     command::outcome::Outcome,
     config::{EffectiveConfig, Loaded},
     delivery::{
@@ -50,10 +53,7 @@ use crate::{
     filter::cache::FilterCache,
     metrics::Metrics,
     quotas::ops::buckets,
-    sessions::{
-        classic::ClassicClients, clients::Clients, couriers::ClientChannels,
-        handed_out::UnconfirmedDeliveries,
-    },
+    sessions::handed_out::UnconfirmedDeliveries,
     settings::ops::tunables::{self, Tunables},
     state::table::{Command, level_of},
 };
@@ -78,9 +78,9 @@ const WARM_BYTES: u64 = 64 << 20;
 /// retains a few MiB.
 const COLD_READS: usize = 8;
 /// Half of the request timeout that clients add to their polling time.
-const CLIENT_RESERVE: Duration = Duration::from_millis(1500);
+pub(crate) const CLIENT_RESERVE: Duration = Duration::from_millis(1500);
 /// Margin that lets an empty response arrive before the deadline.
-const RESPONSE_RESERVE: Duration = Duration::from_millis(100);
+pub(crate) const RESPONSE_RESERVE: Duration = Duration::from_millis(100);
 /// Maximum responses with messages that no access point has confirmed yet. Each takes about 40
 /// bytes per message.
 const MAX_UNCONFIRMED_RESPONSES: usize = 32_768;
@@ -165,10 +165,10 @@ pub struct Broker {
     classic_traffic: traffic::ClassicTraffic,
     resumed: restored::Resumed,
     clients: Mutex<Clients>,
-    announce_period: Mutex<members::AnnouncePeriod>,
+    pub(crate) announce_period: Mutex<announce_period::AnnouncePeriod>,
     confirmation_cutoffs: Mutex<doubt::ConfirmationCutoffs>,
     unconfirmed: Mutex<UnconfirmedDeliveries>,
-    role: watch::Receiver<Role>,
+    pub(crate) role: watch::Receiver<Role>,
     /// Cached message groups of FIFO messages that await delivery.
     pub(crate) blocks: MessageGroupCache,
     turns: Box<[AtomicU32]>,

@@ -12,8 +12,10 @@ use std::{
 
 use proto::{ClientId, ConsumerGroup, Timestamp, Topic, hop::CallId};
 
-use super::couriers::SessionId;
-use crate::command::{Handle, requeue::RequeuedDelivery};
+use crate::{
+    clients::ops::channels::SessionId,
+    command::{Handle, requeue::RequeuedDelivery},
+};
 
 /// A live access point opens its next session within this time.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,8 +1,5 @@
 //! The cluster's clients, as reported to this leader by access points.
 
-pub(crate) mod classic;
-pub(crate) mod clients;
-pub(crate) mod couriers;
 pub(crate) mod handed_out;
 
 pub use crate::compat::sessions::*;

@@ -21,7 +21,6 @@ pub(crate) mod machine;
 mod mark;
 mod put_group;
 mod put_topic;
-mod queue_locks;
 pub(crate) mod queues;
 mod raise_level;
 mod restore;
@@ -47,6 +46,7 @@ use proto::{QueueId, QueueOffset, Timestamp};
 use raft::{Entry, Payload};
 
 use crate::{
+    clients::state::locks,
     command::{
         classic::Retry,
         codec::DecodeError,
@@ -109,7 +109,7 @@ pub struct State {
     redriven: BTreeMap<(TopicId, QueueId), QueueOffset>,
     /// Dead letters that were redriven to one consumer group.
     pub(crate) exclusive: exclusive::Ranges,
-    locks: queue_locks::Locks,
+    pub(crate) locks: locks::Locks,
     restore_points: restore_point::RestorePoints,
     pub(crate) lite: registry::Registry,
     pub(crate) transactions: Transactions,
@@ -219,7 +219,7 @@ impl State {
             tails: Tails::default(),
             subscriptions: Subscriptions::load(&*kv, level)?,
             exclusive: exclusive::load(&*kv)?,
-            locks: queue_locks::Locks::load(&*kv)?,
+            locks: locks::Locks::load(&*kv)?,
             restore_points: restore_point::load(&*kv)?,
             lite: registry::Registry::load(&*kv)?,
             dedupe: Dedupe::load(&*kv, &frontier)?,

@@ -10,10 +10,11 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{ApplyContext, State};
 use crate::{
+    clients::commands::QueueLocks,
     command::{
         Ack, Append, ChangeInvisible, Pop, PutGroup, PutTopic, Release, Renew,
         administration::{CloseQueues, DeleteGroup, DeleteTopic, RetireTopic, SwitchGroup},
-        classic::{AppendDeadLetter, QueueLocks, SendBack},
+        classic::{AppendDeadLetter, SendBack},
         codec::{DecodeError, Encoding, Input},
         level::{LEVEL, RaiseLevel},
         mark::Mark,

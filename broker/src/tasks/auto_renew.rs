@@ -11,9 +11,9 @@ use proto::{ClientId, Timestamp, clock::millis, limits::AUTO_RENEW_INVISIBLE};
 use tracing::{debug, warn};
 
 use crate::{
+    clients::ops::registry::CLIENT_TIMEOUT,
     command::{Renew, outcome::Outcome},
     ops::Broker,
-    sessions::clients::CLIENT_TIMEOUT,
     state::{table::Command, view::RenewalCandidate},
 };
 

@@ -1,39 +1,12 @@
 //! Binary encoding of the classic consumer commands (feature level 4).
 
 use bytes::{BufMut, Bytes, BytesMut};
-use proto::Queue;
 
-use super::{
-    DecodeError, Encoding, Input, count_u16, put_dedupe_and_keys, put_message_header, text,
-};
+use super::{DecodeError, Encoding, Input, put_dedupe_and_keys, put_message_header, text};
 use crate::command::{
     NewMessage,
-    classic::{AppendDeadLetter, QueueLocks, Retry, SendBack},
+    classic::{AppendDeadLetter, Retry, SendBack},
 };
-
-impl Encoding for QueueLocks {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.client.as_str());
-        out.put_u16(count_u16(self.queues.len()));
-        for queue in &self.queues {
-            text(out, queue.topic.as_str());
-            out.put_u32(queue.id.0);
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            client: input.name("client id")?,
-            queues: input.list(7, |i| Ok(Queue { topic: i.name("topic")?, id: i.queue()? }))?,
-        })
-    }
-
-    fn work(&self) -> usize {
-        self.queues.len()
-    }
-}
 
 impl Encoding for AppendDeadLetter {
     fn encode(&self, out: &mut BytesMut) {
@@ -84,10 +57,11 @@ impl Encoding for SendBack {
 
 #[cfg(test)]
 mod tests {
-    use proto::{QueueId, QueueOffset};
+    use proto::{Queue, QueueId, QueueOffset};
 
     use super::*;
     use crate::{
+        clients::commands::QueueLocks,
         command::offsets::CommitOffset,
         state::table::{self, Command},
     };

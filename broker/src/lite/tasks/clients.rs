@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{ops::Broker, sessions::clients::CLIENT_TIMEOUT};
+use crate::{clients::ops::registry::CLIENT_TIMEOUT, ops::Broker};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 

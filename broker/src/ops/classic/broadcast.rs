@@ -11,9 +11,9 @@ use proto::{
 
 use crate::{
     Error,
+    clients::ops::classic_registry::{broadcasts, consumer},
     command::{offsets::ResetTo, outcome::QueueReset},
     ops::Broker,
-    sessions::classic::{broadcasts, consumer},
 };
 
 const RESET_CONSUMER_CLIENT_OFFSET: i32 = 220;

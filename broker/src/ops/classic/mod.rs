@@ -3,8 +3,6 @@
 //! chose, and two groups must not both create one topic.
 
 mod broadcast;
-mod locks;
-mod members;
 mod offsets;
 mod pop;
 mod pull;
@@ -35,7 +33,7 @@ impl Broker {
     }
 
     /// Whether this is the queue of a retry topic that has not been needed yet. It counts as empty.
-    fn is_future_retry_queue(&self, queue: &Queue) -> bool {
+    pub(crate) fn is_future_retry_queue(&self, queue: &Queue) -> bool {
         queue.id.0 == 0
             && retrying_group(&queue.topic).is_some()
             && self.view.topic(&queue.topic).is_none()

@@ -14,9 +14,9 @@ use proto::{
 
 use crate::{
     Error,
+    clients::ops::classic_registry::consumer,
     command::{offsets::CommitOffset, queues::Subscribe},
     ops::Broker,
-    sessions::classic::consumer,
 };
 
 /// A queue is young while its first message ever is this close to the end of the log.

@@ -9,13 +9,11 @@ use proto::{hop::CallId, session::Answer};
 use tracing::debug;
 
 use crate::{
+    clients::ops::channels::SessionId,
     command::{outcome::Outcome, requeue::Requeue},
     error::ErrorOutcome,
     ops::Broker,
-    sessions::{
-        couriers::SessionId,
-        handed_out::{DeliveryBatch, ResponseOutcome, UnconfirmedDeliveries},
-    },
+    sessions::handed_out::{DeliveryBatch, ResponseOutcome, UnconfirmedDeliveries},
     state::table::Command,
 };
 

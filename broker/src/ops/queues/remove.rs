@@ -11,10 +11,10 @@ use proto::{
 
 use crate::{
     Error,
+    clients::ops::classic_registry::broadcasts,
     command::{administration::RetireTopic, outcome::Rejection, queues::RemoveDrainedTopic},
     error::Failure,
     ops::Broker,
-    sessions::classic::broadcasts,
     state::{
         queues::remove::Undrained,
         table::{Added, Command},

@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use bytes::{Buf, BufMut};
 use proto::{ClientId, ConsumerGroup, Queue, QueueId, Timestamp};
 
-use super::{Batch, Error, Family, Kv, corrupt, prefix, text};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, prefix, text};
 
 pub(crate) type Locked = (ConsumerGroup, Queue);
 

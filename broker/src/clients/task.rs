@@ -12,7 +12,7 @@ use crate::ops::Broker;
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Checks for timed-out clients until dropped.
-pub(super) async fn expire(broker: Arc<Broker>) {
+pub(crate) async fn expire(broker: Arc<Broker>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         broker.classic.expire(Instant::now());

@@ -10,10 +10,10 @@ use proto::{
     remoting::Ticket,
 };
 
+use super::classic_registry::consumer;
 use crate::{
     Error,
     ops::{Broker, CLIENT_RESERVE, RESPONSE_RESERVE},
-    sessions::classic::consumer,
     transactions::state::view::Transaction,
 };
 

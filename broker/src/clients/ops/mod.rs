@@ -1,0 +1,9 @@
+//! The leader's registry of clients, and its requests to them.
+
+pub(crate) mod announce_period;
+mod assignment;
+pub(crate) mod channels;
+mod classic;
+pub(crate) mod classic_registry;
+mod locks;
+pub(crate) mod registry;

@@ -1,0 +1,4 @@
+//! The replicated queue locks.
+
+mod apply;
+pub(crate) mod locks;
