@@ -39,6 +39,7 @@ pub mod leadership;
 mod lite;
 mod lobby;
 pub mod metrics;
+mod offsets;
 pub mod ops;
 pub mod pages;
 mod queries;

@@ -12,11 +12,11 @@ use super::{
     codec::DecodeError,
     level::RaiseLevel,
     mark::Mark,
-    offsets::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
     ordered::{DeadLetterExpired, Redrive, RedriveToGroup},
     requeue::{Requeue, RequeuedDelivery},
 };
 use crate::{
+    offsets::commands::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
     quotas::commands::{PutQuota, Quota, QuotaTarget},
     retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},
     settings::commands::{PutLiveSetting, PutSetting, Setting},

@@ -11,7 +11,6 @@ pub(crate) mod codec;
 mod codec_test;
 pub mod level;
 pub(crate) mod mark;
-pub(crate) mod offsets;
 pub(crate) mod ordered;
 mod ordered_codec;
 pub(crate) mod outcome;

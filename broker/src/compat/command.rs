@@ -10,7 +10,6 @@ pub use crate::{
         codec::DecodeError,
         level::RaiseLevel,
         mark::Mark,
-        offsets::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
         ordered::{
             DEAD_LETTER_PREFIX, DeadLetter, DeadLetterExpired, FifoFresh, FifoPick, FifoRedelivery,
             PopFifo, Redrive, RedriveToGroup, dead_letter_topic, is_dead_letter_topic,
@@ -22,6 +21,7 @@ pub use crate::{
         requeue::{Requeue, RequeuedDelivery},
     },
     lite::commands::{Attributes, LiteAction, LiteCommand, LiteRejection, LiteStart, SyncLite},
+    offsets::commands::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
     quotas::commands::{PutQuota, Quota, QuotaTarget},
     retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},
     settings::commands::{PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind},

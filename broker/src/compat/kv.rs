@@ -114,7 +114,7 @@ pub mod redrive {
 }
 
 pub mod reset {
-    pub use crate::kv::reset::{Reset, load, put};
+    pub use crate::offsets::keys::reset::{Reset, load, put};
 }
 
 pub mod resolution {

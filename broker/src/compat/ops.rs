@@ -1,6 +1,7 @@
 //! The operations of a broker, with their requests and results.
 
 pub use crate::{
+    offsets::ops::commit::OffsetSpec,
     ops::{
         Broker, LOOKUP_TIMEOUT, ReadConsistency, Settings,
         admin::{GroupSpec, QueueRange, TopicSpec},
@@ -14,7 +15,6 @@ pub use crate::{
             },
         },
         disk::{Disk, DiskSettings, ReplicaDisk, Space},
-        offsets::OffsetSpec,
         send::Sent,
         view::{Signals, View},
     },

@@ -1,13 +1,11 @@
 //! The deterministic state machine.
 
 pub use crate::{
+    offsets::state::view::{Backlog, Consumption},
     retention::state::view::{MessageLocation, ReferenceCursor, RetentionStats},
     state::{
         Applied, Error, State,
-        delivery::{
-            in_flight_view::InFlightAt,
-            offsets::{Backlog, Consumption},
-        },
+        delivery::in_flight_view::InFlightAt,
         digest::Digest,
         entries::QueueEntry,
         machine::{Machine, SharedState},

@@ -344,7 +344,7 @@ impl Admin for LocalAdmin {
             self.broker.backlog(&group, topic.as_ref(), deadline()).await
         };
         let name = self.broker.name();
-        let queue = |(topic, backlog): (Topic, crate::state::delivery::offsets::Backlog)| {
+        let queue = |(topic, backlog): (Topic, crate::offsets::state::view::Backlog)| {
             super::admin_queries::progress(name, &topic, &backlog)
         };
         Ok(Response::new(match outcome.await {

@@ -16,9 +16,12 @@ use super::admin::{LocalAdmin, deadline};
 use crate::{
     Error,
     command::outcome,
-    ops::{ReadConsistency, offsets::OffsetSpec},
+    offsets::{
+        ops::commit::OffsetSpec,
+        state::view::{Backlog, Consumption},
+    },
+    ops::ReadConsistency,
     queries::ops::query::{Found, MessageQuery, Query, Track},
-    state::delivery::offsets::{Backlog, Consumption},
     timers::{
         commands::TimerId,
         ops::list::{ListedTimer, TimerSpan},

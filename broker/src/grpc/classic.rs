@@ -20,8 +20,8 @@ use super::{local::GrpcAdapter, status};
 use crate::{
     Error,
     clients::commands::QueueLocks,
-    command::offsets::CommitOffset,
     metrics::Rpc,
+    offsets::commands::CommitOffset,
     ops::Broker,
     queries::ops::query::{MessageQuery, Query},
     transactions::commands::Verdict,

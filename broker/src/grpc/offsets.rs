@@ -10,7 +10,10 @@ use proto::{
 };
 
 use super::{local::GrpcAdapter, status};
-use crate::{Error, command::offsets::CommitOffset, ops::offsets::OffsetSpec};
+use crate::{
+    Error,
+    offsets::{commands::CommitOffset, ops::commit::OffsetSpec},
+};
 
 impl GrpcAdapter {
     pub(super) async fn update(

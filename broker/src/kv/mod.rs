@@ -39,8 +39,6 @@ pub mod progress;
 pub(crate) mod queue_config;
 pub mod queue_head;
 pub mod redrive;
-pub mod reset;
-pub(crate) mod restore_point;
 pub(crate) mod retry;
 pub(crate) mod rocks;
 pub(crate) mod subscription;

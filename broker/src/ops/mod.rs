@@ -12,11 +12,10 @@ mod classic;
 pub(crate) mod consume;
 pub(crate) mod disk;
 mod groups;
-pub(crate) mod offsets;
 mod queues;
 mod runtime;
 pub(crate) mod send;
-mod sown;
+pub(crate) mod sown;
 mod standing;
 mod topics;
 pub(crate) mod view;
@@ -52,12 +51,13 @@ use crate::{
     fault::Fault,
     filter::cache::FilterCache,
     metrics::Metrics,
+    offsets::ops::resumed,
     quotas::ops::buckets,
     sessions::handed_out::UnconfirmedDeliveries,
     settings::ops::tunables::{self, Tunables},
     state::table::{Command, level_of},
 };
-use consume::{doubt, restored};
+use consume::doubt;
 use disk::{Disk, DiskSettings};
 use queues::traffic;
 use view::View;
@@ -163,7 +163,7 @@ pub struct Broker {
     pub(crate) client_channels: ClientChannels,
     pub(crate) classic: ClassicClients,
     classic_traffic: traffic::ClassicTraffic,
-    resumed: restored::Resumed,
+    pub(crate) resumed: resumed::Resumed,
     clients: Mutex<Clients>,
     pub(crate) announce_period: Mutex<announce_period::AnnouncePeriod>,
     confirmation_cutoffs: Mutex<doubt::ConfirmationCutoffs>,
@@ -202,7 +202,7 @@ impl Broker {
             client_channels: ClientChannels::default(),
             classic: ClassicClients::default(),
             classic_traffic: traffic::ClassicTraffic::default(),
-            resumed: restored::Resumed::default(),
+            resumed: resumed::Resumed::default(),
             blocks: MessageGroupCache::default(),
             turns: (0..TURN_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             tunables: RwLock::new(Arc::new(tunables::tunables(

@@ -28,7 +28,7 @@ static STALE_OFFSETS: Mutex<BTreeMap<(Topic, QueueId), (QueueOffset, Instant)>> 
     Mutex::new(BTreeMap::new());
 
 /// B08: returns a recently cached committed offset instead of the current one.
-pub(super) fn stale_offset(topic: &Topic, queue: QueueId, committed: QueueOffset) -> QueueOffset {
+pub(crate) fn stale_offset(topic: &Topic, queue: QueueId, committed: QueueOffset) -> QueueOffset {
     let mut cached = STALE_OFFSETS.lock().expect("no holder panics");
     let stale_offset = cached.entry((topic.clone(), queue)).or_insert((committed, Instant::now()));
     if stale_offset.1.elapsed() > STALE_FOR {

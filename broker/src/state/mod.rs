@@ -23,7 +23,6 @@ mod put_group;
 mod put_topic;
 pub(crate) mod queues;
 mod raise_level;
-mod restore;
 mod retire_topic;
 #[cfg(test)]
 pub(crate) mod script;
@@ -54,9 +53,10 @@ use crate::{
     },
     kv::{
         self, Batch, Durable, Kv, consume_queue, dead_letter, exclusive, frontier::Frontier,
-        ids::TopicId, level, membership, next_ids, queue_head, redrive, restore_point,
+        ids::TopicId, level, membership, next_ids, queue_head, redrive,
     },
     lite::{self, state::registry},
+    offsets,
     queries::{
         self,
         state::message_keys::{KeyCounters, MessageKeys},
@@ -94,7 +94,7 @@ mod flush_after {
 #[derive(Debug)]
 pub struct State {
     pub(crate) kv: Arc<dyn Kv>,
-    applied: Option<LogId>,
+    pub(crate) applied: Option<LogId>,
     membership: Option<Bytes>,
     /// Log time.
     pub(crate) stamp: Timestamp,
@@ -110,7 +110,7 @@ pub struct State {
     /// Dead letters that were redriven to one consumer group.
     pub(crate) exclusive: exclusive::Ranges,
     pub(crate) locks: locks::Locks,
-    restore_points: restore_point::RestorePoints,
+    pub(crate) restore_points: offsets::keys::restore_point::RestorePoints,
     pub(crate) lite: registry::Registry,
     pub(crate) transactions: Transactions,
     pub(crate) quotas: Quotas,
@@ -220,7 +220,7 @@ impl State {
             subscriptions: Subscriptions::load(&*kv, level)?,
             exclusive: exclusive::load(&*kv)?,
             locks: locks::Locks::load(&*kv)?,
-            restore_points: restore_point::load(&*kv)?,
+            restore_points: offsets::keys::restore_point::load(&*kv)?,
             lite: registry::Registry::load(&*kv)?,
             dedupe: Dedupe::load(&*kv, &frontier)?,
             keys: MessageKeys::load(&*kv, &frontier)?,

@@ -18,10 +18,10 @@ use crate::{
     command::{
         Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, PutTopic, Release, Renew,
         TopicConfig,
-        offsets::{CommitOffset, ResetOffsets, ResetTo},
         outcome::{AckOutcome, Effect, Granted, Outcome, RecallOutcome, ScheduleResult},
     },
     kv::memory::Memory,
+    offsets::commands::{CommitOffset, ResetOffsets, ResetTo},
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
     transactions::commands::{
         AppendHalf, CheckTransactions, EndTransaction, Orphan, Resolver, Verdict,
@@ -78,7 +78,7 @@ pub(crate) fn handle(granted: &Granted) -> Handle {
 }
 
 /// A pick of new offsets out of a range.
-pub(super) fn pick(queue: u32, range: std::ops::Range<u64>, fresh: &[u64]) -> Pick {
+pub(crate) fn pick(queue: u32, range: std::ops::Range<u64>, fresh: &[u64]) -> Pick {
     Pick {
         queue: QueueId(queue),
         from: QueueOffset(range.start),
@@ -88,7 +88,7 @@ pub(super) fn pick(queue: u32, range: std::ops::Range<u64>, fresh: &[u64]) -> Pi
     }
 }
 
-pub(super) fn pop(client: &str, picks: Vec<Pick>) -> Pop {
+pub(crate) fn pop(client: &str, picks: Vec<Pick>) -> Pop {
     Pop {
         group: group(),
         topic: topic(),
@@ -108,12 +108,12 @@ pub(super) fn ack(handles: &[Handle]) -> Command {
     Command::Ack(Ack { group: group(), topic: topic(), handles: handles.to_vec() })
 }
 
-pub(super) fn commit(queue: u32, offset: u64) -> Command {
+pub(crate) fn commit(queue: u32, offset: u64) -> Command {
     let (group, topic, offset) = (group(), topic(), QueueOffset(offset));
     Command::CommitOffset(CommitOffset { group, topic, queue: QueueId(queue), offset })
 }
 
-pub(super) fn reset(queues: &[(u32, ResetTo)]) -> Command {
+pub(crate) fn reset(queues: &[(u32, ResetTo)]) -> Command {
     let queues = queues.iter().map(|(queue, to)| (QueueId(*queue), *to)).collect();
     Command::ResetOffsets(ResetOffsets { group: group(), topic: topic(), queues })
 }
@@ -239,7 +239,7 @@ impl Script {
         }
     }
 
-    pub(super) fn pops(&mut self, pop: Pop) -> Vec<Granted> {
+    pub(crate) fn pops(&mut self, pop: Pop) -> Vec<Granted> {
         match self.execute(Command::Pop(pop)) {
             Outcome::Popped { granted } => granted,
             other => panic!("{other:?}"),

@@ -138,7 +138,7 @@ impl TopicState {
     }
 
     /// The head of a queue, even a closed one.
-    pub(super) fn any_head(&self, queue: QueueId) -> &QueueHead {
+    pub(crate) fn any_head(&self, queue: QueueId) -> &QueueHead {
         self.head(queue).unwrap_or_else(|| &self.heads[queue.0 as usize])
     }
 

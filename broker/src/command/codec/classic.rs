@@ -62,7 +62,7 @@ mod tests {
     use super::*;
     use crate::{
         clients::commands::QueueLocks,
-        command::offsets::CommitOffset,
+        offsets::commands::CommitOffset,
         state::table::{self, Command},
     };
 

@@ -6,7 +6,6 @@
 
 mod administration;
 mod classic;
-mod offsets;
 mod requeue;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};

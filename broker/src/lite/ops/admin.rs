@@ -8,8 +8,9 @@ use crate::{
     Error,
     error::store,
     lite::commands::{Attributes, LiteCommand},
+    offsets::state::view::Backlog,
     ops::{Broker, view::View},
-    state::{delivery::offsets::Backlog, table::Command},
+    state::table::Command,
 };
 
 /// Subscribed lite topics scanned per lock of the state, which blocks applying.

@@ -2,13 +2,10 @@
 //! creates a topic unless it says so: a classic request goes to the broker group that the client
 //! chose, and two groups must not both create one topic.
 
-mod broadcast;
-mod offsets;
 mod pop;
 mod pull;
 mod retry;
 mod send;
-mod start;
 
 use std::time::Instant;
 

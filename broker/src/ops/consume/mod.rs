@@ -10,4 +10,3 @@ mod judge;
 pub(crate) mod pull;
 pub(crate) mod receive;
 mod receive_fifo;
-pub(crate) mod restored;

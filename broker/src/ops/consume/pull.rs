@@ -10,13 +10,13 @@ use proto::{
     v2::Permission,
 };
 
-use super::restored::Protocol;
 use crate::{
     Error,
-    command::{offsets::FollowReset, outcome::Rejection},
+    command::outcome::Rejection,
     delivery::budget::Lease,
     error::Bound,
     metrics::rates::Tally,
+    offsets::{commands::FollowReset, ops::restore_fence::Protocol},
     ops::{
         Broker, CLIENT_RESERVE, RESPONSE_BYTES, RESPONSE_RESERVE, ReadConsistency,
         assemble::{Body, Packed},

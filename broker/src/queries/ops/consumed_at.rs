@@ -11,7 +11,8 @@ use raft::{LogIndex, Payload, ReadError, Reader};
 use tokio::sync::Semaphore;
 
 use crate::{
-    command::{Ack, Handle, offsets::CommitOffset, ordered::DeadLetter},
+    command::{Ack, Handle, ordered::DeadLetter},
+    offsets::commands::CommitOffset,
     state::table::{Command, tag_named},
 };
 

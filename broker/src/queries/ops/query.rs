@@ -14,11 +14,9 @@ use super::consumed_at::{SEARCHES, SearchTarget, first_consumed_at};
 use crate::{
     Error,
     error::store,
+    offsets::state::view::{Backlog, Consumption},
     ops::{Broker, ReadConsistency, view::View},
-    state::{
-        delivery::offsets::{Backlog, Consumption},
-        entries::QueueEntry,
-    },
+    state::entries::QueueEntry,
 };
 
 /// Maximum messages per response.

@@ -191,7 +191,7 @@ impl InFlight {
     }
 
     /// Number of a queue's deliveries that have not expired at `now`.
-    pub(super) fn active_count(&self, queue: QueueId, now: Timestamp) -> u32 {
+    pub(crate) fn active_count(&self, queue: QueueId, now: Timestamp) -> u32 {
         let entries = self.pages_of(queue).flat_map(|(_, entries)| entries);
         entries
             .filter(|entry| now < entry.record.delivery.due)

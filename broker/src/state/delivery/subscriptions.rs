@@ -18,10 +18,9 @@ use crate::{
         ids::{ConsumerGroupId, TopicId},
         in_flight::{self, Delivery, InFlightKey},
         offset_page::Page,
-        progress,
-        reset::{self, Reset},
-        subscription,
+        progress, subscription,
     },
+    offsets::{self, keys::reset::Reset},
     state::limits,
 };
 
@@ -135,7 +134,7 @@ impl Subscriptions {
             all.set_next(group, topic, queue, next);
             Ok(())
         })?;
-        reset::load(kv, |(group, topic, queue), reset| {
+        offsets::keys::reset::load(kv, |(group, topic, queue), reset| {
             all.put_reset(group, topic, queue, reset);
             Ok(())
         })?;
@@ -256,7 +255,7 @@ impl Subscriptions {
             progress::delete(batch, place);
         }
         if subscription.resets.remove(&queue).is_some() {
-            reset::delete(batch, place);
+            offsets::keys::reset::delete(batch, place);
         }
         // Remove an empty subscription, because a restart would not restore it. Write first:
         // `write` skips removed subscriptions.
@@ -294,7 +293,7 @@ impl Subscriptions {
     }
 
     /// Consumer groups that hold messages and have a queue at its in-flight limit.
-    pub(super) fn at_limit(&self) -> impl Iterator<Item = ConsumerGroupId> {
+    pub(crate) fn at_limit(&self) -> impl Iterator<Item = ConsumerGroupId> {
         self.entries_of.keys().copied().filter(|group| {
             self.of_group(*group).any(|(topic, subscription)| {
                 let queues = (0..).map(QueueId).zip(&subscription.progress);
@@ -332,7 +331,7 @@ impl Subscriptions {
     }
 
     /// The latest reset of a queue.
-    pub(super) fn reset(
+    pub(crate) fn reset(
         &self,
         group: ConsumerGroupId,
         topic: TopicId,
@@ -347,7 +346,7 @@ impl Subscriptions {
     }
 
     /// Stores or updates a reset.
-    pub(super) fn put_reset(
+    pub(crate) fn put_reset(
         &mut self,
         group: ConsumerGroupId,
         topic: TopicId,
@@ -358,7 +357,7 @@ impl Subscriptions {
     }
 
     /// Moves a consumer group to any offset of a queue in which it has nothing in flight.
-    pub(super) fn reset_to(
+    pub(crate) fn reset_to(
         &mut self,
         group: ConsumerGroupId,
         topic: TopicId,
@@ -412,7 +411,7 @@ impl Subscriptions {
     }
 
     /// Removes the deliveries of a queue below an offset, and returns their number.
-    pub(super) fn remove_below(&mut self, place: progress::ProgressKey, end: QueueOffset) -> u32 {
+    pub(crate) fn remove_below(&mut self, place: progress::ProgressKey, end: QueueOffset) -> u32 {
         let ((group, topic, queue), mut count) = (place, 0);
         while let Some(first) = self.get(group, topic).and_then(|s| s.in_flight.first_of(queue))
             && first < end

@@ -3,7 +3,7 @@
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
 use crate::{
-    kv::reset::Reset,
+    offsets::keys::reset::Reset,
     state::{State, view::QueueProgress},
 };
 

@@ -13,10 +13,8 @@ use proto::{
 };
 
 use crate::{
-    Error,
-    clients::ops::classic_registry::consumer,
-    command::{offsets::CommitOffset, queues::Subscribe},
-    ops::Broker,
+    Error, clients::ops::classic_registry::consumer, command::queues::Subscribe,
+    offsets::commands::CommitOffset, ops::Broker,
 };
 
 /// A queue is young while its first message ever is this close to the end of the log.
@@ -63,7 +61,7 @@ impl Broker {
 
     /// For a pop from the end: gives the group an offset in each queue where it has none. That is 0
     /// in a young queue, else where the queue ended when the group first read the topic.
-    pub(super) async fn start_at_end(
+    pub(crate) async fn start_at_end(
         &self,
         group: &ConsumerGroup,
         topic: &Topic,

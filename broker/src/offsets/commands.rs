@@ -1,10 +1,64 @@
-//! Binary encoding of the offset commands.
+//! Commands that commit and reset consumer offsets.
 
 use bytes::{BufMut, BytesMut};
-use proto::QueueOffset;
+use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use super::{DecodeError, Encoding, Input, count_u16, text};
-use crate::command::offsets::{CommitOffset, FollowReset, ResetOffsets, ResetTo};
+use crate::command::codec::{DecodeError, Encoding, Input, count_u16, text};
+
+/// Marks all messages of a queue below `offset` as consumed by the group. Returns
+/// `Outcome::OffsetCommitted`.
+///
+/// Never moves back: an offset at or below the committed one changes nothing. Pull and pop share
+/// the group's offset: in-flight deliveries below `offset` count as acknowledged, and pops continue
+/// at `offset` or later. The first commit creates the consumer group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CommitOffset {
+    pub group: ConsumerGroup,
+    pub topic: Topic,
+    pub queue: QueueId,
+    pub offset: QueueOffset,
+}
+
+/// Moves a consumer group's offsets in queues of a topic, forward or back, atomically. Returns
+/// `Outcome::OffsetsReset`.
+///
+/// In-flight deliveries in these queues end, and their receipt handles become invalid. Commits are
+/// rejected until the group has pulled from the new offset (see [`FollowReset`]), so that a running
+/// consumer cannot undo the reset by committing messages it fetched earlier.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ResetOffsets {
+    pub group: ConsumerGroup,
+    pub topic: Topic,
+    /// At most [`ResetOffsets::MAX_QUEUES`].
+    pub queues: Vec<(QueueId, ResetTo)>,
+}
+
+impl ResetOffsets {
+    /// Maximum number of queues in one command.
+    pub const MAX_QUEUES: usize = u16::MAX as usize;
+}
+
+/// The target of an offset reset in one queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ResetTo {
+    /// The first retained message of the queue.
+    Begin,
+    /// The end of the queue: the next message to be appended.
+    End,
+    /// The offset of a retained message, or of the queue's end.
+    Offset(QueueOffset),
+}
+
+/// Records that the group has pulled from a reset's offset, so commits are accepted again. Returns
+/// `Outcome::Done`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FollowReset {
+    pub group: ConsumerGroup,
+    pub topic: Topic,
+    pub queue: QueueId,
+    /// The id of the reset that was followed. A later reset stays pending.
+    pub reset: u64,
+}
 
 /// Tags of the [`ResetTo`] variants. Persisted.
 mod to {

@@ -3,11 +3,12 @@
 use proto::QueueOffset;
 
 use crate::{
-    command::{
-        offsets::{CommitOffset, FollowReset},
-        outcome::{Effect, Outcome, Rejection},
+    command::outcome::{Effect, Outcome, Rejection},
+    kv::{ids::TopicId, progress},
+    offsets::{
+        commands::{CommitOffset, FollowReset},
+        keys,
     },
-    kv::{ids::TopicId, progress, reset},
     state::{ApplyContext, State},
 };
 
@@ -82,7 +83,7 @@ impl State {
         if let Some(mut reset) = reset.filter(|reset| reset.id == c.reset && reset.pending) {
             reset.pending = false;
             self.subscriptions.put_reset(group, topic, c.queue, reset);
-            reset::put(&mut self.change.batch, (group, topic, c.queue), &reset);
+            keys::reset::put(&mut self.change.batch, (group, topic, c.queue), &reset);
         }
         Outcome::Done
     }

@@ -5,13 +5,12 @@ use std::time::Instant;
 use commitlog::Bug;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use super::{Broker, consume::restored::Protocol, sown, unexpected};
+use super::restore_fence::Protocol;
 use crate::{
     Error,
-    command::{
-        offsets::{CommitOffset, ResetOffsets, ResetTo},
-        outcome::{Outcome, QueueReset, Rejection},
-    },
+    command::outcome::{Outcome, QueueReset, Rejection},
+    offsets::commands::{CommitOffset, ResetOffsets, ResetTo},
+    ops::{Broker, sown, unexpected},
     state::table::Command,
 };
 

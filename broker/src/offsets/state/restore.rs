@@ -3,13 +3,15 @@
 use commitlog::position::LogId;
 use proto::{QueueId, Topic};
 
-use super::State;
-use crate::kv::restore_point::{self, RestorePoint};
+use crate::{
+    offsets::keys::{self, restore_point::RestorePoint},
+    state::State,
+};
 
 impl State {
     /// Called for each membership entry. Only that of a restore opens a term: an elected leader
     /// begins with a blank entry.
-    pub(super) fn note_restore(&mut self, entry: LogId) {
+    pub(crate) fn note_restore(&mut self, entry: LogId) {
         if self.applied.is_none_or(|before| before.term == entry.term) {
             return;
         }
@@ -17,7 +19,7 @@ impl State {
             let topic = self.topics.get(id);
             for queue in (0..topic.readable()).map(QueueId) {
                 let point = RestorePoint { end: topic.any_head(queue).max, time: self.stamp };
-                restore_point::put(&mut self.change.batch, (id, queue), point);
+                keys::restore_point::put(&mut self.change.batch, (id, queue), point);
                 self.restore_points.insert((id, queue), point);
             }
         }

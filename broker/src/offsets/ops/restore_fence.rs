@@ -4,58 +4,24 @@
 //! skip the new messages, so its pulls are sent back and its commits have no effect, until it has
 //! pulled from an offset that the backup knows.
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::{Mutex, MutexGuard},
-    time::Duration,
-};
+use std::time::Duration;
 
-use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
+use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use super::pull::Pull;
 use crate::{
     Error,
-    command::offsets::CommitOffset,
-    ops::{Broker, ReadConsistency},
+    offsets::commands::CommitOffset,
+    ops::{Broker, ReadConsistency, consume::pull::Pull},
 };
 
 /// How long after a queue's first new message the positions of unknown groups are distrusted.
 /// Broadcasting groups never become known, and new ones must be able to start at the end.
 const UNKNOWN_GROUP_WINDOW: Duration = Duration::from_mins(10);
-/// Resumed clients that are remembered. Beyond it all are forgotten, and sent back once more.
-const CLIENTS: usize = 262_144;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Protocol {
     Classic,
     Grpc,
-}
-
-type GroupQueue = (ConsumerGroup, Topic, QueueId);
-
-/// The clients that have pulled from before the restore point, as far as this node has seen.
-#[derive(Debug, Default)]
-pub(crate) struct Resumed(Mutex<Clients>);
-
-#[derive(Debug, Default)]
-struct Clients {
-    of: HashMap<GroupQueue, HashSet<Option<ClientId>>>,
-    count: usize,
-}
-
-impl Resumed {
-    fn lock(&self) -> MutexGuard<'_, Clients> {
-        self.0.lock().expect("no holder panics")
-    }
-
-    fn add(&self, queue: GroupQueue, client: Option<ClientId>) {
-        let mut clients = self.lock();
-        if clients.count >= CLIENTS {
-            *clients = Clients::default();
-        }
-        let is_new = clients.of.entry(queue).or_default().insert(client);
-        clients.count += usize::from(is_new);
-    }
 }
 
 /// A consumer group that has not passed the restore point of a queue yet.
@@ -70,7 +36,7 @@ struct Fence {
 
 impl Broker {
     /// Where a pull must continue instead, if its offset may be from before the restore.
-    pub(super) fn resume_after_restore(
+    pub(crate) fn resume_after_restore(
         &self,
         pull: &Pull,
         protocol: Protocol,
@@ -96,7 +62,7 @@ impl Broker {
     }
 
     /// Where the group must pull from first, if the offset may be from before the restore.
-    pub(crate) fn stale_since_restore(
+    pub(super) fn stale_since_restore(
         &self,
         CommitOffset { group, topic, queue, offset }: &CommitOffset,
         protocol: Protocol,

@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use bytes::Buf;
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RestorePoint {

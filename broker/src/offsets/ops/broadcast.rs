@@ -12,7 +12,8 @@ use proto::{
 use crate::{
     Error,
     clients::ops::classic_registry::{broadcasts, consumer},
-    command::{offsets::ResetTo, outcome::QueueReset},
+    command::outcome::QueueReset,
+    offsets::commands::ResetTo,
     ops::Broker,
 };
 
@@ -21,7 +22,7 @@ const RESET_CONSUMER_CLIENT_OFFSET: i32 = 220;
 impl Broker {
     /// Sends the new offsets to the group's connected members. Returns `None` and sends nothing
     /// unless the group has members and all of them broadcast.
-    pub(crate) async fn reset_broadcasting(
+    pub(super) async fn reset_broadcasting(
         &self,
         group: &ConsumerGroup,
         topic: &Topic,

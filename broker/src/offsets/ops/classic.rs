@@ -8,10 +8,9 @@ use proto::{
     remoting,
 };
 
+use super::restore_fence::Protocol;
 use crate::{
-    Error,
-    command::{offsets::CommitOffset, outcome::Rejection},
-    ops::{Broker, consume::restored::Protocol},
+    Error, command::outcome::Rejection, offsets::commands::CommitOffset, ops::Broker,
     state::table::Command,
 };
 

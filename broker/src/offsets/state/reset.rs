@@ -3,14 +3,14 @@
 use proto::{QueueId, QueueOffset};
 
 use crate::{
-    command::{
-        offsets::{CommitOffset, ResetOffsets, ResetTo},
-        outcome::{Effect, Outcome, QueueReset, Rejection},
-    },
+    command::outcome::{Effect, Outcome, QueueReset, Rejection},
     kv::{
         ids::{ConsumerGroupId, TopicId},
         progress,
-        reset::{self, Reset},
+    },
+    offsets::{
+        commands::{CommitOffset, ResetOffsets, ResetTo},
+        keys::{self, reset::Reset},
     },
     state::{ApplyContext, State},
 };
@@ -90,7 +90,7 @@ impl State {
         let reset = Reset { id: at.delivery, to, pending };
         self.subscriptions.reset_to(group, topic, queue, reset);
         progress::put(&mut self.change.batch, place, to);
-        reset::put(&mut self.change.batch, place, &reset);
+        keys::reset::put(&mut self.change.batch, place, &reset);
         QueueReset { queue, from, to, ended }
     }
 }
@@ -99,7 +99,8 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::{offsets::FollowReset, outcome::AckOutcome},
+        command::outcome::AckOutcome,
+        offsets::commands::FollowReset,
         state::{
             script::{Script, commit, group, handle, message, pick, pop, reset, topic},
             table::Command,

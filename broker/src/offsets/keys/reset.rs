@@ -6,14 +6,12 @@
 //! ```
 //! Written by ResetOffsets, rewritten when a pull has followed the reset.
 
-pub use crate::compat::kv::reset::*;
-
 use std::ops::ControlFlow;
 
 use bytes::Buf;
 use proto::{QueueId, QueueOffset};
 
-use super::{
+use crate::kv::{
     Batch, Error, Family, Kv, corrupt,
     ids::{ConsumerGroupId, TopicId},
     prefix,
