@@ -27,6 +27,7 @@ pub mod command;
 mod compat;
 pub mod config;
 pub mod data_dir;
+mod dead_letters;
 pub mod delivery;
 pub mod directory;
 pub mod error;

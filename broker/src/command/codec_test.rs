@@ -12,10 +12,10 @@ use super::{
     codec::DecodeError,
     level::RaiseLevel,
     mark::Mark,
-    ordered::{DeadLetterExpired, Redrive, RedriveToGroup},
     requeue::{Requeue, RequeuedDelivery},
 };
 use crate::{
+    dead_letters::commands::{DeadLetterExpired, Redrive, RedriveToGroup},
     offsets::commands::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
     quotas::commands::{PutQuota, Quota, QuotaTarget},
     retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},

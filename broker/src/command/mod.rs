@@ -5,7 +5,6 @@
 //! gets a new tag.
 
 pub(crate) mod administration;
-pub(crate) mod classic;
 pub(crate) mod codec;
 #[cfg(test)]
 mod codec_test;

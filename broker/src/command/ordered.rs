@@ -1,8 +1,6 @@
 //! Commands for FIFO delivery and dead letters.
 
-use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
-
-use super::Handle;
+use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
 
 /// Delivers messages in message group order. Returns `Outcome::Popped`, with each message
 /// group's messages in order.
@@ -66,68 +64,4 @@ pub struct FifoFresh {
     pub block: u64,
     /// Whether to deliver the message if its block is free. Otherwise it waits.
     pub deliver: bool,
-}
-
-/// Moves a message to the consumer group's dead-letter queue at the consumer's request. Returns
-/// `Outcome::DeadLettered`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeadLetter {
-    pub group: ConsumerGroup,
-    pub topic: Topic,
-    pub handle: Handle,
-}
-
-/// Returns dead letters to their original queues, in order and once each. Returns
-/// `Outcome::Redriven`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Redrive {
-    /// The dead-letter topic.
-    pub topic: Topic,
-    pub queue: QueueId,
-    /// The offset at which the previous redrive ended. Any other value is rejected, which makes
-    /// retries safe.
-    pub from: QueueOffset,
-    /// Maximum number of dead letters to redrive.
-    pub count: u32,
-}
-
-/// Moves messages whose last attempt has timed out to the dead-letter queue; other handles are
-/// ignored. Returns `Outcome::Done`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeadLetterExpired {
-    pub group: ConsumerGroup,
-    pub topic: Topic,
-    pub handles: Vec<Handle>,
-}
-
-/// A [`Redrive`] whose messages only `group` receives.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RedriveToGroup {
-    pub group: ConsumerGroup,
-    pub redrive: Redrive,
-}
-
-/// The prefix of dead-letter topic names, followed by the consumer group's name.
-pub const DEAD_LETTER_PREFIX: &str = "%DLQ%";
-
-/// The dead-letter topic of a consumer group.
-///
-/// # Panics
-/// Never: every valid group name fits after the prefix.
-#[must_use]
-pub fn dead_letter_topic(group: &ConsumerGroup) -> Topic {
-    let name = format!("{DEAD_LETTER_PREFIX}{group}");
-    name.parse().expect("a group's name fits behind the prefix")
-}
-
-/// Whether a topic holds dead letters.
-#[must_use]
-pub fn is_dead_letter_topic(topic: &Topic) -> bool {
-    topic.as_str().starts_with(DEAD_LETTER_PREFIX)
-}
-
-/// The placement of the dead-letter topic for a topic's consumers: one queue in each broker group
-/// that hosts the topic.
-pub(crate) fn dead_letter_placement(origin: &[(BrokerName, u32)]) -> Vec<(BrokerName, u32)> {
-    origin.iter().map(|(broker, _)| (broker.clone(), 1)).collect()
 }

@@ -1,14 +1,11 @@
-//! Binary encoding of the FIFO and dead-letter commands: [`PopFifo`], [`DeadLetter`]
-//! and [`Redrive`].
+//! Binary encoding of the FIFO and dead-letter commands: [`PopFifo`], `DeadLetter`
+//! and `Redrive`.
 
 use bytes::{BufMut, BytesMut};
 
 use super::{
-    codec::{DecodeError, Encoding, Input, count_u16, handle, text},
-    ordered::{
-        DeadLetter, DeadLetterExpired, FifoFresh, FifoPick, FifoRedelivery, PopFifo, Redrive,
-        RedriveToGroup,
-    },
+    codec::{DecodeError, Encoding, Input, count_u16, text},
+    ordered::{FifoFresh, FifoPick, FifoRedelivery, PopFifo},
 };
 
 impl Encoding for PopFifo {
@@ -62,65 +59,6 @@ impl Encoding for PopFifo {
     }
 }
 
-impl Encoding for DeadLetter {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        handle(out, &self.handle);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            handle: input.handle()?,
-        })
-    }
-}
-
-impl Encoding for Redrive {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        out.put_u64(self.from.0);
-        out.put_u32(self.count);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            topic: input.name("topic")?,
-            queue: input.queue()?,
-            from: input.offset()?,
-            count: input.u32()?,
-        })
-    }
-}
-
-impl Encoding for RedriveToGroup {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        self.redrive.encode(out);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { group: input.name("consumer group")?, redrive: Redrive::decode(input)? })
-    }
-}
-
-impl Encoding for DeadLetterExpired {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u16(count_u16(self.handles.len()));
-        self.handles.iter().for_each(|one| handle(out, one));
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let (group, topic) = (input.name("consumer group")?, input.name("topic")?);
-        Ok(Self { group, topic, handles: input.list(20, Input::handle)? })
-    }
-}
-
 impl Input {
     fn fifo_pick(&mut self) -> Result<FifoPick, DecodeError> {
         Ok(FifoPick {
@@ -145,7 +83,11 @@ mod tests {
     use proto::{QueueId, QueueOffset};
 
     use super::*;
-    use crate::{command::Handle, state::table::Command};
+    use crate::{
+        command::Handle,
+        dead_letters::commands::{DeadLetter, Redrive},
+        state::table::Command,
+    };
 
     fn bytes(command: &Command) -> Bytes {
         command.encode().concat().into()

@@ -24,7 +24,7 @@ pub mod consumer_group {
 }
 
 pub mod dead_letter {
-    pub use crate::kv::dead_letter::{EntryKey, Origin, get, put};
+    pub use crate::dead_letters::keys::dead_letter::{EntryKey, Origin, get, put};
 
     #[doc(hidden)]
     pub use self::EntryKey as Place;
@@ -110,7 +110,7 @@ pub mod recalled {
 }
 
 pub mod redrive {
-    pub use crate::kv::redrive::{load, put};
+    pub use crate::dead_letters::keys::redrive::{load, put};
 }
 
 pub mod reset {

@@ -9,10 +9,11 @@ pub use crate::compat::kv::forget::*;
 use proto::{QueueId, QueueOffset};
 
 use super::{
-    Batch, Family, consume_queue, dead_letter,
+    Batch, Family, consume_queue,
     ids::{ConsumerGroupId, TopicId},
-    prefix, retry,
+    prefix,
 };
+use crate::dead_letters;
 
 /// Keys `prefix | topic id 4 ..`.
 const BY_TOPIC: [u8; 13] = [
@@ -81,14 +82,22 @@ pub fn entries(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOf
 
 /// Deletes the origin records of a queue's dead letters below an offset.
 pub fn origins(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOffset) {
-    let from = dead_letter::key((topic, queue, QueueOffset(0)));
-    batch.delete_range(Family::State, &from, &dead_letter::key((topic, queue, below)));
+    let from = dead_letters::keys::dead_letter::key((topic, queue, QueueOffset(0)));
+    batch.delete_range(
+        Family::State,
+        &from,
+        &dead_letters::keys::dead_letter::key((topic, queue, below)),
+    );
 }
 
 /// Deletes the retry records of a queue below an offset.
 pub(crate) fn retries(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOffset) {
-    let from = retry::key((topic, queue, QueueOffset(0)));
-    batch.delete_range(Family::State, &from, &retry::key((topic, queue, below)));
+    let from = dead_letters::keys::retry::key((topic, queue, QueueOffset(0)));
+    batch.delete_range(
+        Family::State,
+        &from,
+        &dead_letters::keys::retry::key((topic, queue, below)),
+    );
 }
 
 /// Deletes every key that starts with these parts.

@@ -18,9 +18,7 @@
 
 pub mod consume_queue;
 pub mod consumer_group;
-pub mod dead_letter;
 pub mod dedupe;
-pub(crate) mod exclusive;
 mod file_list;
 pub mod forget;
 pub mod frontier;
@@ -38,8 +36,6 @@ pub(crate) mod prefix;
 pub mod progress;
 pub(crate) mod queue_config;
 pub mod queue_head;
-pub mod redrive;
-pub(crate) mod retry;
 pub(crate) mod rocks;
 pub(crate) mod subscription;
 pub(crate) mod text;

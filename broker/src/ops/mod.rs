@@ -8,7 +8,7 @@ pub(crate) mod admin;
 mod administration;
 pub(crate) mod alarm;
 pub(crate) mod assemble;
-mod classic;
+pub(crate) mod classic;
 pub(crate) mod consume;
 pub(crate) mod disk;
 mod groups;

@@ -11,7 +11,7 @@ use proto::{
 use super::Broker;
 use crate::{
     Error,
-    command::ordered::dead_letter_topic,
+    dead_letters::commands::dead_letter_topic,
     metrics::standing::{BrokerGroupStats, ClientLibrary, Lag, TypeStats},
 };
 

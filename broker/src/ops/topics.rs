@@ -56,7 +56,7 @@ impl Broker {
         Ok(self.view.topic(topic))
     }
 
-    pub(super) async fn create_on_use(
+    pub(crate) async fn create_on_use(
         &self,
         topic: &Topic,
         queues: u32,

@@ -262,11 +262,6 @@ impl View {
         self.state.read().is_repeated(group, topic, client, attempt_id)
     }
 
-    /// The offset up to which a dead-letter queue has been redriven.
-    pub fn redriven_to(&self, topic: &Topic, queue: QueueId) -> QueueOffset {
-        self.state.read().redriven_to(topic, queue)
-    }
-
     /// Log time: the stamp of the last entry applied here.
     pub fn log_time(&self) -> Timestamp {
         self.state.read().log_time()

@@ -26,7 +26,6 @@ mod raise_level;
 mod retire_topic;
 #[cfg(test)]
 pub(crate) mod script;
-mod send_back;
 pub(crate) mod table;
 mod tails;
 pub(crate) mod topics;
@@ -47,13 +46,13 @@ use raft::{Entry, Payload};
 use crate::{
     clients::state::locks,
     command::{
-        classic::Retry,
         codec::DecodeError,
         outcome::{Effect, Outcome},
     },
+    dead_letters::{self, commands::Retry},
     kv::{
-        self, Batch, Durable, Kv, consume_queue, dead_letter, exclusive, frontier::Frontier,
-        ids::TopicId, level, membership, next_ids, queue_head, redrive,
+        self, Batch, Durable, Kv, consume_queue, frontier::Frontier, ids::TopicId, level,
+        membership, next_ids, queue_head,
     },
     lite::{self, state::registry},
     offsets,
@@ -98,7 +97,7 @@ pub struct State {
     membership: Option<Bytes>,
     /// Log time.
     pub(crate) stamp: Timestamp,
-    topics_version: u64,
+    pub(crate) topics_version: u64,
     pub(crate) topics: Topics,
     pub(crate) groups: ConsumerGroups,
     pub(crate) tails: Tails,
@@ -106,9 +105,9 @@ pub struct State {
     pub(crate) dedupe: Dedupe,
     pub(crate) keys: MessageKeys,
     /// The next offset to redrive in each dead-letter queue.
-    redriven: BTreeMap<(TopicId, QueueId), QueueOffset>,
+    pub(crate) redriven: BTreeMap<(TopicId, QueueId), QueueOffset>,
     /// Dead letters that were redriven to one consumer group.
-    pub(crate) exclusive: exclusive::Ranges,
+    pub(crate) exclusive: dead_letters::keys::exclusive::Ranges,
     pub(crate) locks: locks::Locks,
     pub(crate) restore_points: offsets::keys::restore_point::RestorePoints,
     pub(crate) lite: registry::Registry,
@@ -137,9 +136,12 @@ pub(crate) struct Change {
     /// Queues that grew, with their previous end offsets.
     pub(crate) grown: BTreeMap<(TopicId, QueueId), QueueOffset>,
     /// Origins of new dead letters, which the store does not have yet.
-    pub(crate) origins: BTreeMap<dead_letter::EntryKey, dead_letter::Origin>,
+    pub(crate) origins: BTreeMap<
+        dead_letters::keys::dead_letter::EntryKey,
+        dead_letters::keys::dead_letter::Origin,
+    >,
     /// Retry records of new entries, which the store does not have yet.
-    retries: BTreeMap<dead_letter::EntryKey, Retry>,
+    pub(crate) retries: BTreeMap<dead_letters::keys::dead_letter::EntryKey, Retry>,
     /// New positions of relocated entries, which the store does not have yet.
     pub(crate) moved: BTreeMap<(TopicId, QueueId, QueueOffset), LogOffset>,
 }
@@ -218,13 +220,13 @@ impl State {
             groups: ConsumerGroups::load(&*kv, next.group)?,
             tails: Tails::default(),
             subscriptions: Subscriptions::load(&*kv, level)?,
-            exclusive: exclusive::load(&*kv)?,
+            exclusive: dead_letters::keys::exclusive::load(&*kv)?,
             locks: locks::Locks::load(&*kv)?,
             restore_points: offsets::keys::restore_point::load(&*kv)?,
             lite: registry::Registry::load(&*kv)?,
             dedupe: Dedupe::load(&*kv, &frontier)?,
             keys: MessageKeys::load(&*kv, &frontier)?,
-            redriven: redrive::load(&*kv)?,
+            redriven: dead_letters::keys::redrive::load(&*kv)?,
             transactions: Transactions::load(&*kv)?,
             quotas: Quotas::load(&*kv)?,
             settings: SettingVersions::load(&*kv)?,

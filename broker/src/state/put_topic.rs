@@ -56,7 +56,7 @@ impl State {
     }
 
     /// Adds a new topic. The caller has checked the limits.
-    pub(super) fn add_topic(&mut self, name: Topic, config: TopicConfig) -> TopicId {
+    pub(crate) fn add_topic(&mut self, name: Topic, config: TopicConfig) -> TopicId {
         let id = self.topics.add(name.clone(), config, self.change.command);
         let topic = self.topics.get(id);
         topic::put(&mut self.change.batch, id, &name, topic.config());

@@ -299,7 +299,7 @@ impl Script {
     }
 
     /// Offsets that are due for another delivery now.
-    pub(super) fn due(&self) -> Vec<u64> {
+    pub(crate) fn due(&self) -> Vec<u64> {
         let due = self.state.due(&group(), &topic(), None, self.now(), usize::MAX);
         due.iter().map(|due| due.offset.0).collect()
     }

@@ -14,14 +14,16 @@ use crate::{
     command::{
         Ack, Append, ChangeInvisible, Pop, PutGroup, PutTopic, Release, Renew,
         administration::{CloseQueues, DeleteGroup, DeleteTopic, RetireTopic, SwitchGroup},
-        classic::{AppendDeadLetter, SendBack},
         codec::{DecodeError, Encoding, Input},
         level::{LEVEL, RaiseLevel},
         mark::Mark,
-        ordered::{DeadLetter, DeadLetterExpired, PopFifo, Redrive, RedriveToGroup},
+        ordered::PopFifo,
         outcome::Outcome,
         queues::{AddSubscriptions, PutQueues, RemoveDrainedTopic},
         requeue::Requeue,
+    },
+    dead_letters::commands::{
+        AppendDeadLetter, DeadLetter, DeadLetterExpired, Redrive, RedriveToGroup, SendBack,
     },
     kv,
     lite::commands::LiteCommand,

@@ -2,7 +2,6 @@
 
 mod answers;
 mod auto_renew;
-mod dead_letters;
 mod full_disk;
 mod in_flight_limits;
 mod level;
@@ -15,7 +14,7 @@ use std::sync::Arc;
 use proto::Timestamp;
 use tokio::task::JoinSet;
 
-use crate::{clients, ops::Broker, retention, timers, transactions};
+use crate::{clients, dead_letters, ops::Broker, retention, timers, transactions};
 
 /// Starts all leader tasks. They end when `leader_tasks` is shut down.
 pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
@@ -23,7 +22,7 @@ pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
     leader_tasks.spawn(auto_renew::run(Arc::clone(broker)));
     leader_tasks.spawn(clients::task::expire(Arc::clone(broker)));
     leader_tasks.spawn(full_disk::run(Arc::clone(broker)));
-    leader_tasks.spawn(dead_letters::run(Arc::clone(broker)));
+    leader_tasks.spawn(dead_letters::task::run(Arc::clone(broker)));
     leader_tasks.spawn(in_flight_limits::run(Arc::clone(broker)));
     leader_tasks.spawn(level::run(Arc::clone(broker)));
     leader_tasks.spawn(crate::lite::tasks::clients::run(Arc::clone(broker)));

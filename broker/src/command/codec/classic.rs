@@ -1,67 +1,15 @@
 //! Binary encoding of the classic consumer commands (feature level 4).
 
-use bytes::{BufMut, Bytes, BytesMut};
-
-use super::{DecodeError, Encoding, Input, put_dedupe_and_keys, put_message_header, text};
-use crate::command::{
-    NewMessage,
-    classic::{AppendDeadLetter, Retry, SendBack},
-};
-
-impl Encoding for AppendDeadLetter {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        out.put_u32(self.attempts);
-        put_message_header(out, &self.message);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let (group, topic) = (input.name("consumer group")?, input.name("topic")?);
-        let (queue, attempts, len) = (input.queue()?, input.u32()?, input.u32()?);
-        let header = input.message_header()?;
-        let message = NewMessage { bytes: input.take(len as usize)?, ..header };
-        Ok(Self { group, topic, queue, attempts, message })
-    }
-
-    fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {
-        std::iter::once(&self.message.bytes)
-    }
-}
-
-impl Encoding for SendBack {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        out.put_u64(self.offset.0);
-        out.put_u8(self.delay_ms.is_some().into());
-        if let Some(ms) = self.delay_ms {
-            out.put_u64(ms);
-        }
-        out.put_u32(self.retry.reconsume_times);
-        text(out, self.retry.origin_id.as_str());
-        put_dedupe_and_keys(out, self.dedupe, &self.key_hashes);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let (group, topic) = (input.name("consumer group")?, input.name("topic")?);
-        let (queue, offset) = (input.queue()?, input.offset()?);
-        let delay_ms = input.flag("delay")?.then(|| input.u64()).transpose()?;
-        let retry = Retry { reconsume_times: input.u32()?, origin_id: input.name("message id")? };
-        let (dedupe, key_hashes) = input.dedupe_and_keys()?;
-        Ok(Self { group, topic, queue, offset, delay_ms, retry, dedupe, key_hashes })
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use proto::{Queue, QueueId, QueueOffset};
 
     use super::*;
     use crate::{
         clients::commands::QueueLocks,
+        command::{NewMessage, codec::DecodeError},
+        dead_letters::commands::{AppendDeadLetter, Retry, SendBack},
         offsets::commands::CommitOffset,
         state::table::{self, Command},
     };

@@ -171,7 +171,7 @@ pub(crate) fn put_message_header(out: &mut BytesMut, message: &NewMessage) {
     put_dedupe_and_keys(out, message.dedupe, &message.key_hashes);
 }
 
-fn put_dedupe_and_keys(out: &mut BytesMut, dedupe: Option<u128>, key_hashes: &[u64]) {
+pub(crate) fn put_dedupe_and_keys(out: &mut BytesMut, dedupe: Option<u128>, key_hashes: &[u64]) {
     out.put_u8(dedupe.is_some().into());
     if let Some(key) = dedupe {
         out.put_u128(key);
@@ -301,7 +301,7 @@ impl Encoding for Release {
     }
 }
 
-pub(super) fn handle(out: &mut BytesMut, h: &Handle) {
+pub(crate) fn handle(out: &mut BytesMut, h: &Handle) {
     out.put_u32(h.queue.0);
     out.put_u64(h.offset.0);
     out.put_u64(h.delivery);
@@ -469,7 +469,7 @@ impl Input {
         Ok(NewMessage { tag_hash, key_hashes, dedupe, bytes: Bytes::new() })
     }
 
-    fn dedupe_and_keys(&mut self) -> Result<(Option<u128>, Vec<u64>), DecodeError> {
+    pub(crate) fn dedupe_and_keys(&mut self) -> Result<(Option<u128>, Vec<u64>), DecodeError> {
         let dedupe = match self.flag("dedupe")? {
             true => Some(self.0.try_get_u128()?),
             false => None,
@@ -488,7 +488,7 @@ impl Input {
         })
     }
 
-    pub(super) fn handle(&mut self) -> Result<Handle, DecodeError> {
+    pub(crate) fn handle(&mut self) -> Result<Handle, DecodeError> {
         Ok(Handle { queue: self.queue()?, offset: self.offset()?, delivery: self.u64()? })
     }
 }

@@ -11,9 +11,10 @@ use crate::{
     command::{
         Append, TopicConfig,
         administration::{DeleteGroup, DeleteTopic},
-        ordered::{DeadLetter, FifoFresh, FifoPick, PopFifo, Redrive, dead_letter_topic},
+        ordered::{FifoFresh, FifoPick, PopFifo},
         outcome::Outcome,
     },
+    dead_letters::commands::{DeadLetter, Redrive, dead_letter_topic},
     kv::{Family, Kv},
     lite::commands::{Attributes, LiteAction, LiteCommand, SyncLite},
     retention::commands::Expire,

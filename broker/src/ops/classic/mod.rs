@@ -4,8 +4,7 @@
 
 mod pop;
 mod pull;
-mod retry;
-mod send;
+pub(crate) mod send;
 
 use std::time::Instant;
 

@@ -148,7 +148,7 @@ fn classic_part(message: &NewMessage) -> Result<classic::Classic, Error> {
 
 /// Deduplicated by the nonce of their request, never by id: a client that sends one message
 /// object twice uses one id, and means two messages.
-pub(super) fn new_messages(
+pub(crate) fn new_messages(
     topic: &Topic,
     messages: &[v2::Message],
     encoded: Vec<Bytes>,

@@ -63,7 +63,7 @@ impl Broker {
 
     /// Wakes a waiter if messages are available. A queue at its in-flight limit delivers nothing
     /// until some deliveries are acknowledged.
-    pub(super) fn wake_if_available(&self, subscription: &SubscriptionKey) {
+    pub(crate) fn wake_if_available(&self, subscription: &SubscriptionKey) {
         if self.waiting.has_waiters(subscription)
             && self.view.has_available(&subscription.group, &subscription.topic)
         {
@@ -72,7 +72,7 @@ impl Broker {
     }
 
     /// Parses a receipt handle, which must belong to this broker, group and topic.
-    pub(super) fn handle(
+    pub(crate) fn handle(
         &self,
         text: &str,
         group: &ConsumerGroup,

@@ -1,7 +1,6 @@
 //! The requests of consumers: receive, pull, ack, change of the invisible duration, dead letters.
 
 pub(crate) mod ack;
-mod dead_letter;
 pub(crate) mod doubt;
 mod give_back;
 mod in_flight;

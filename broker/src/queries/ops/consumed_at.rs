@@ -11,7 +11,8 @@ use raft::{LogIndex, Payload, ReadError, Reader};
 use tokio::sync::Semaphore;
 
 use crate::{
-    command::{Ack, Handle, ordered::DeadLetter},
+    command::{Ack, Handle},
+    dead_letters::commands::DeadLetter,
     offsets::commands::CommitOffset,
     state::table::{Command, tag_named},
 };

@@ -3,11 +3,8 @@
 use proto::{QueueId, QueueOffset, lite::is_lite};
 
 use crate::{
-    command::{
-        classic::Retry,
-        ordered::is_dead_letter_topic,
-        outcome::{Effect, Outcome, Rejection},
-    },
+    command::outcome::{Effect, Outcome, Rejection},
+    dead_letters::commands::{Retry, is_dead_letter_topic},
     kv::{self, forget, ids::TopicId, progress, topic_standing},
     retention::{
         commands::{Expire, PutRetention},

@@ -141,7 +141,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::{NewMessage, administration::DeleteTopic, ordered::DeadLetter},
+        command::{NewMessage, administration::DeleteTopic},
+        dead_letters::commands::DeadLetter,
         retention::commands::{Expire, RelocatedMessage},
         state::{
             script::{Script, delayed, group, handle, message, topic},

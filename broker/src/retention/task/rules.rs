@@ -10,7 +10,7 @@ use proto::{Timestamp, Topic, clock::millis};
 use raft::LogOffset;
 
 use crate::{
-    command::ordered::is_dead_letter_topic,
+    dead_letters::commands::is_dead_letter_topic,
     retention::{commands::Retention, state::view::RetentionStats},
     settings::ops::tunables::RetentionSettings,
 };

@@ -78,7 +78,7 @@ impl State {
     }
 
     /// The lowest valid delivery id. Lower ids predate this group, this topic or the latest reset.
-    pub(super) fn oldest_delivery(
+    pub(crate) fn oldest_delivery(
         &self,
         group: ConsumerGroupId,
         topic: TopicId,

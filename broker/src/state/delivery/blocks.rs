@@ -58,7 +58,7 @@ impl Blocks {
         self.map.get(&(queue, block))
     }
 
-    pub(super) fn insert(&mut self, queue: QueueId, page: Page, mask: u64, of: &Delivery) {
+    pub(crate) fn insert(&mut self, queue: QueueId, page: Page, mask: u64, of: &Delivery) {
         let Some(order) = of.order else { return };
         self.change(queue, order.block, |block| {
             *block.messages.entry(page).or_default() |= mask;
@@ -68,7 +68,7 @@ impl Blocks {
         });
     }
 
-    pub(super) fn remove(&mut self, queue: QueueId, page: Page, mask: u64, of: &Delivery) {
+    pub(crate) fn remove(&mut self, queue: QueueId, page: Page, mask: u64, of: &Delivery) {
         let Some(order) = of.order else { return };
         self.change(queue, order.block, |block| {
             let left = block.messages.get_mut(&page).expect("they were inserted");

@@ -86,7 +86,7 @@ impl InFlight {
 
     /// Adds messages that are not in flight; with `share`, to an entry with an equal record if there
     /// is one. Returns the mask that their entry had before: 0 for a new entry.
-    pub(super) fn insert(&mut self, queue: QueueId, page: Page, new: Entry, share: bool) -> u64 {
+    pub(crate) fn insert(&mut self, queue: QueueId, page: Page, new: Entry, share: bool) -> u64 {
         self.blocks.insert(queue, page, new.mask, &new.record.delivery);
         let entries = self.pages.entry((queue, page)).or_insert_with(|| Vec::with_capacity(1));
         assert_eq!(union(&*entries) & new.mask, 0, "a message has one record");
@@ -102,7 +102,7 @@ impl InFlight {
 
     /// Removes the messages in `mask` from the first entry that has any, and returns that entry as
     /// it was before.
-    pub(super) fn remove(&mut self, queue: QueueId, page: Page, mask: u64) -> Option<Entry> {
+    pub(crate) fn remove(&mut self, queue: QueueId, page: Page, mask: u64) -> Option<Entry> {
         let entries = self.pages.get_mut(&(queue, page))?;
         let old = entries.remove(entries.iter().position(|entry| entry.mask & mask != 0)?);
         self.blocks.remove(queue, page, old.mask & mask, &old.record.delivery);
@@ -232,7 +232,7 @@ impl InFlight {
     }
 
     /// Deliveries of this attempt number or higher that have expired at `now`.
-    pub(super) fn ended_from_attempt(
+    pub(crate) fn ended_from_attempt(
         &self,
         attempt: u32,
         now: Timestamp,

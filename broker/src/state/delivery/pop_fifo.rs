@@ -242,7 +242,7 @@ impl State {
 
     /// Called after a message left its block. Returns when waiting receivers should check again, if
     /// at all.
-    pub(super) fn block_ready_at(
+    pub(crate) fn block_ready_at(
         &mut self,
         stamp: Timestamp,
         place: &InFlightKey,

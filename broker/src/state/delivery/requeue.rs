@@ -47,7 +47,7 @@ impl State {
     }
 }
 
-pub(super) fn end(delivery: &mut Delivery, now: Timestamp, attempt: u32) {
+pub(crate) fn end(delivery: &mut Delivery, now: Timestamp, attempt: u32) {
     delivery.due = delivery.due.min(now);
     delivery.auto_renew = false;
     delivery.attempt = delivery.attempt.min(attempt);

@@ -405,7 +405,7 @@ impl Subscriptions {
     }
 
     /// Removes a delivery, if there is one.
-    pub(super) fn remove(&mut self, place: &InFlightKey) {
+    pub(crate) fn remove(&mut self, place: &InFlightKey) {
         let (page, bit) = Page::locate(place.offset);
         self.remove_from_entry(queue_of(place), page, bit);
     }

@@ -15,8 +15,8 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, Timestamp};
 
 use crate::{
-    command::classic::Retry,
-    kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix, retry},
+    dead_letters::{self, commands::Retry},
+    kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix},
     timers::commands::TimerId,
 };
 
@@ -106,7 +106,7 @@ fn value(timer: &Timer) -> Vec<u8> {
     out.put_u64(timer.tag_hash);
     out.put_u64(timer.sent.0);
     if let Some(retry) = &timer.retry {
-        retry::put_value(&mut out, retry);
+        dead_letters::keys::retry::put_value(&mut out, retry);
     }
     timer.key_hashes.iter().for_each(|hash| out.put_u64(*hash));
     out
@@ -117,7 +117,7 @@ fn parse_value(value: &[u8]) -> Option<Timer> {
     let (topic, queue) = (TopicId(fixed.get_u32()), fixed.get_u32());
     let retry = match queue & HAS_RETRY {
         0 => None,
-        _ => Some(Box::new(retry::take_value(&mut hashes)?)),
+        _ => Some(Box::new(dead_letters::keys::retry::take_value(&mut hashes)?)),
     };
     if !hashes.len().is_multiple_of(8) {
         return None;

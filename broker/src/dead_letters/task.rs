@@ -16,7 +16,7 @@ const CONCURRENT_PROPOSALS: usize = 16;
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs until dropped.
-pub(super) async fn run(broker: Arc<Broker>) {
+pub(crate) async fn run(broker: Arc<Broker>) {
     loop {
         // First, so that a new leader has renewed the deliveries of live push consumers.
         tokio::time::sleep(INTERVAL).await;

@@ -7,12 +7,10 @@
 //! Written when a message is dead-lettered, read when it is redriven, and deleted when the dead
 //! letter expires.
 
-pub use crate::compat::kv::dead_letter::*;
-
 use bytes::{Buf, BufMut};
 use proto::{QueueId, QueueOffset};
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
 
 /// One entry of a queue.
 pub type EntryKey = (TopicId, QueueId, QueueOffset);
@@ -42,7 +40,7 @@ pub fn get(kv: &dyn Kv, place: EntryKey) -> Result<Option<Origin>, Error> {
     parse_value(&value).ok_or_else(invalid).map(Some)
 }
 
-pub(super) fn key((topic, queue, offset): EntryKey) -> [u8; 17] {
+pub(crate) fn key((topic, queue, offset): EntryKey) -> [u8; 17] {
     let mut key = [prefix::DEAD_LETTER; 17];
     key[1..5].copy_from_slice(&topic.0.to_be_bytes());
     key[5..9].copy_from_slice(&queue.0.to_be_bytes());

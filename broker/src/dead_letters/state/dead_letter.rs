@@ -7,18 +7,13 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 use crate::{
     command::{
         TopicConfig,
-        classic::AppendDeadLetter,
-        ordered::{DeadLetter, dead_letter_placement, dead_letter_topic},
         outcome::{Effect, Outcome, Rejection},
     },
-    kv::{
-        self,
-        consume_queue::Entry,
-        dead_letter::{self, Origin},
-        ids::TopicId,
-        in_flight::InFlightKey,
-        topic,
+    dead_letters::{
+        commands::{AppendDeadLetter, DeadLetter, dead_letter_placement, dead_letter_topic},
+        keys::{self, dead_letter::Origin},
     },
+    kv::{self, consume_queue::Entry, ids::TopicId, in_flight::InFlightKey, topic},
     state::{ApplyContext, State, entries::QueueEntry, limits},
 };
 
@@ -78,7 +73,11 @@ impl State {
             self.change.effects.push(effect);
             let origin =
                 Origin { topic, queue: c.queue, offset: QueueOffset(0), attempts: c.attempts };
-            dead_letter::put(&mut self.change.batch, (letters, QUEUE, placed.offset), &origin);
+            keys::dead_letter::put(
+                &mut self.change.batch,
+                (letters, QUEUE, placed.offset),
+                &origin,
+            );
             self.change.origins.insert((letters, QUEUE, placed.offset), origin);
         }
         Outcome::Appended { stamp: at.stamp, messages: vec![placed] }
@@ -86,7 +85,7 @@ impl State {
 
     /// Moves an in-flight message to the dead-letter queue. Returns false and changes nothing if
     /// that queue cannot be created.
-    pub(super) fn move_to_dlq(
+    pub(crate) fn move_to_dlq(
         &mut self,
         stamp: Timestamp,
         group: &ConsumerGroup,
@@ -106,19 +105,19 @@ impl State {
 
     /// Adds a dead letter that points to an entry's message. Returns `None` and changes nothing if
     /// the dead-letter queue cannot be created.
-    pub(crate) fn add_dead_letter(
+    pub(super) fn add_dead_letter(
         &mut self,
         stamp: Timestamp,
         group: &ConsumerGroup,
         of: &QueueEntry,
         origin: Origin,
-    ) -> Option<dead_letter::EntryKey> {
+    ) -> Option<keys::dead_letter::EntryKey> {
         let dlq = self.ensure_dead_letter_topic(group, origin.topic)?;
         let QueueEntry { position, len, tag_hash, .. } = *of;
         self.retained.add(dlq, position, 1, len.into());
         let entry = Entry { position, len, tag_hash, visible: stamp };
         let letter = (dlq, QUEUE, self.enqueue_existing(dlq, QUEUE, entry));
-        dead_letter::put(&mut self.change.batch, letter, &origin);
+        keys::dead_letter::put(&mut self.change.batch, letter, &origin);
         self.change.origins.insert(letter, origin);
         Some(letter)
     }
@@ -192,9 +191,8 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::{
-            GroupConfig, Handle, Pick, PutGroup, Redelivery, ordered::Redrive, outcome::AckOutcome,
-        },
+        command::{GroupConfig, Handle, Pick, PutGroup, Redelivery, outcome::AckOutcome},
+        dead_letters::commands::Redrive,
         state::{
             script::{Script, config, group, handle, pick, pop, put_topic, topic},
             table::Command,

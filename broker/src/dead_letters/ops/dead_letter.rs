@@ -2,17 +2,15 @@
 
 use std::{collections::BTreeSet, time::Instant};
 
-use proto::{ConsumerGroup, Topic};
+use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
 use crate::{
     Error,
-    command::{
-        ordered::{DeadLetter, Redrive, RedriveToGroup, dead_letter_topic},
-        outcome::{Outcome, Rejection},
-    },
+    command::outcome::{Outcome, Rejection},
+    dead_letters::commands::{DeadLetter, Redrive, RedriveToGroup, dead_letter_topic},
     delivery::long_poll::SubscriptionKey,
     error::store,
-    ops::{Broker, unexpected},
+    ops::{Broker, unexpected, view::View},
     state::table::Command,
 };
 
@@ -98,5 +96,12 @@ impl Broker {
         tracing::info!(%group, count, "dead letters redriven");
         others.remove(group);
         Ok((count, others))
+    }
+}
+
+impl View {
+    /// The offset up to which a dead-letter queue has been redriven.
+    pub fn redriven_to(&self, topic: &Topic, queue: QueueId) -> QueueOffset {
+        self.state.read().redriven_to(topic, queue)
     }
 }

@@ -5,25 +5,22 @@ use std::time::Duration;
 
 use proto::{QueueId, QueueOffset, Topic, remoting};
 
-use super::{ApplyContext, State, digest::DigestHasher, entries::QueueEntry, limits};
 use crate::{
-    command::{
-        classic::{Retry, SendBack},
-        ordered::dead_letter_topic,
-        outcome::{Effect, Outcome, Rejection},
+    command::outcome::{Effect, Outcome, Rejection},
+    dead_letters::{
+        commands::{Retry, SendBack, dead_letter_topic},
+        keys::{
+            self,
+            dead_letter::{EntryKey, Origin},
+        },
     },
-    kv::{
-        self,
-        dead_letter::{EntryKey, Origin},
-        dedupe::DedupEntry,
-        ids::TopicId,
-        retry,
-    },
+    kv::{self, dedupe::DedupEntry, ids::TopicId},
+    state::{ApplyContext, State, digest::DigestHasher, entries::QueueEntry, limits},
     timers::{keys::timer::Timer, state::append::DELAYED},
 };
 
 impl State {
-    pub(super) fn send_back(
+    pub(crate) fn send_back(
         &mut self,
         at: ApplyContext,
         c: SendBack,
@@ -119,7 +116,7 @@ impl State {
     pub(crate) fn put_retry(&mut self, place: EntryKey, retry: Retry) {
         let head = self.topics.get_mut(place.0).head_mut(place.1).expect("it has the entry");
         head.digest = DigestHasher(head.digest).retry(&retry).0;
-        retry::put(&mut self.change.batch, place, &retry);
+        keys::retry::put(&mut self.change.batch, place, &retry);
         self.change.retries.insert(place, retry);
     }
 
@@ -137,7 +134,7 @@ impl State {
         }
         match self.change.retries.get(&place) {
             Some(retry) => Ok(Some(retry.clone())),
-            None => retry::get(&*self.kv, place),
+            None => keys::retry::get(&*self.kv, place),
         }
     }
 

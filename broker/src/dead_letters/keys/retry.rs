@@ -9,12 +9,11 @@
 
 use bytes::{Buf, BufMut};
 
-use super::{
-    Batch, Error, Family, Kv, corrupt,
-    dead_letter::{self, EntryKey},
-    prefix, text,
+use super::dead_letter::{self, EntryKey};
+use crate::{
+    dead_letters::commands::Retry,
+    kv::{Batch, Error, Family, Kv, corrupt, prefix, text},
 };
-use crate::command::classic::Retry;
 
 pub(crate) fn put(batch: &mut Batch, place: EntryKey, retry: &Retry) {
     let mut value = Vec::new();
@@ -30,7 +29,7 @@ pub(crate) fn get(kv: &dyn Kv, place: EntryKey) -> Result<Option<Retry>, Error> 
     retry.ok_or_else(|| corrupt("retry", "value is not readable", &key)).map(Some)
 }
 
-pub(super) fn key(place: EntryKey) -> [u8; 17] {
+pub(crate) fn key(place: EntryKey) -> [u8; 17] {
     let mut key = dead_letter::key(place);
     key[0] = prefix::RETRY;
     key

@@ -3,11 +3,8 @@
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
 use crate::{
-    kv::{
-        dead_letter::EntryKey,
-        exclusive,
-        ids::{ConsumerGroupId, TopicId},
-    },
+    dead_letters::keys::{self, dead_letter::EntryKey},
+    kv::ids::{ConsumerGroupId, TopicId},
     state::State,
 };
 
@@ -20,7 +17,7 @@ impl State {
     }
 
     /// The only consumer group that receives a message; `None` when all do.
-    pub(super) fn recipient(&self, place: EntryKey) -> Option<ConsumerGroupId> {
+    pub(crate) fn recipient(&self, place: EntryKey) -> Option<ConsumerGroupId> {
         self.range_before(place).and_then(|(_, end, group)| (place.2 < end).then_some(group))
     }
 
@@ -45,14 +42,14 @@ impl State {
             self.range_before(place).filter(|(_, end, of)| (*end, *of) == (place.2, group));
         let (first, end) = (adjacent.map_or(place, |(first, ..)| first), place.2.next());
         self.exclusive.insert(first, (end, group));
-        exclusive::put(&mut self.change.batch, first, end, group);
+        keys::exclusive::put(&mut self.change.batch, first, end, group);
     }
 
     /// Deletes the ranges whose messages are all below `to`.
     pub(crate) fn expire_exclusive(&mut self, topic: TopicId, queue: QueueId, to: QueueOffset) {
         let below = (topic, queue, QueueOffset(0))..(topic, queue, to);
         for (first, _) in self.exclusive.extract_if(below, |_, (end, _)| *end <= to) {
-            exclusive::delete(&mut self.change.batch, first);
+            keys::exclusive::delete(&mut self.change.batch, first);
         }
     }
 }

@@ -3,18 +3,20 @@
 
 use proto::{ConsumerGroup, Timestamp, Topic};
 
-use super::{blocks::Block, requeue};
 use crate::{
     command::{
         Handle,
-        ordered::DeadLetterExpired,
         outcome::{Effect, Outcome, Rejection},
     },
+    dead_letters::commands::DeadLetterExpired,
     kv::{
         self,
         in_flight::{Delivery, InFlightKey},
     },
-    state::{ApplyContext, State},
+    state::{
+        ApplyContext, State,
+        delivery::{blocks::Block, requeue},
+    },
 };
 
 impl State {

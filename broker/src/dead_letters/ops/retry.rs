@@ -14,17 +14,15 @@ use proto::{
 };
 use raft::LogOffset;
 
-use super::send::new_messages;
 use crate::{
     Error,
     command::{
         NewMessage,
-        classic::{AppendDeadLetter, Retry, SendBack},
-        ordered::dead_letter_topic,
         outcome::{Outcome, Rejection},
     },
+    dead_letters::commands::{AppendDeadLetter, Retry, SendBack, dead_letter_topic},
     error::store,
-    ops::{Broker, assemble::Packed, unexpected},
+    ops::{Broker, assemble::Packed, classic::send::new_messages, unexpected},
     state::table::Command,
 };
 
@@ -32,7 +30,7 @@ use crate::{
 const FIRST_LEVEL: i64 = 3;
 
 impl Broker {
-    pub(super) async fn ensure_retry_topic(
+    pub(crate) async fn ensure_retry_topic(
         &self,
         topic: &Topic,
         deadline: Instant,
@@ -109,7 +107,7 @@ impl Broker {
 
     /// Whether a message that a consumer sends to its retry topic is a dead letter. An orderly
     /// consumer, which holds the lock of that topic's queue, sends only dead letters there.
-    pub(super) fn is_dead_letter(
+    pub(crate) fn is_dead_letter(
         &self,
         group: &ConsumerGroup,
         retry_queue: &Queue,
@@ -129,7 +127,7 @@ impl Broker {
     }
 
     /// Returns the dead letter's ticket. A redrive puts it into the retry topic, which must exist.
-    pub(super) async fn append_dead_letter(
+    pub(crate) async fn append_dead_letter(
         &self,
         group: ConsumerGroup,
         attempts: i32,

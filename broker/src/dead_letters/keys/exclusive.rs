@@ -10,9 +10,9 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use bytes::{Buf, TryGetError};
 use proto::{QueueId, QueueOffset};
 
-use super::{
+use super::dead_letter::{self, EntryKey};
+use crate::kv::{
     Batch, Error, Family, Kv, corrupt,
-    dead_letter::{self, EntryKey},
     ids::{ConsumerGroupId, TopicId},
     prefix,
 };

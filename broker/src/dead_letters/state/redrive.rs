@@ -5,17 +5,15 @@ use std::collections::BTreeSet;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic, lite::is_lite};
 
 use crate::{
-    command::{
-        ordered::{Redrive, RedriveToGroup},
-        outcome::{Outcome, Rejection},
+    command::outcome::{Outcome, Rejection},
+    dead_letters::{
+        commands::{Redrive, RedriveToGroup},
+        keys::{
+            self,
+            dead_letter::{EntryKey, Origin},
+        },
     },
-    kv::{
-        self,
-        consume_queue::Entry,
-        dead_letter::{self, EntryKey, Origin},
-        ids::ConsumerGroupId,
-        redrive,
-    },
+    kv::{self, consume_queue::Entry, ids::ConsumerGroupId},
     state::{ApplyContext, State, topics::TopicState},
 };
 
@@ -46,7 +44,7 @@ impl State {
         }
         let end = end.max(next);
         self.redriven.insert((topic, c.queue), end);
-        redrive::put(&mut self.change.batch, topic, c.queue, end);
+        keys::redrive::put(&mut self.change.batch, topic, c.queue, end);
         Ok(Outcome::Redriven { count, next: end })
     }
 
@@ -112,7 +110,7 @@ impl State {
     fn origin(&self, place: EntryKey) -> Result<Option<Origin>, kv::Error> {
         match self.change.origins.get(&place) {
             Some(origin) => Ok(Some(*origin)),
-            None => dead_letter::get(&*self.kv, place),
+            None => keys::dead_letter::get(&*self.kv, place),
         }
     }
 

@@ -6,14 +6,12 @@
 //! ```
 //! A missing record means 0.
 
-pub use crate::compat::kv::redrive::*;
-
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Buf;
 use proto::{QueueId, QueueOffset};
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
 
 pub fn put(batch: &mut Batch, topic: TopicId, queue: QueueId, next: QueueOffset) {
     batch.put(Family::State, &key(topic, queue), &next.0.to_be_bytes());

@@ -1,0 +1,6 @@
+//! The store's records of dead letters and retries.
+
+pub(crate) mod dead_letter;
+pub(crate) mod exclusive;
+pub(crate) mod redrive;
+pub(crate) mod retry;

@@ -1,0 +1,4 @@
+//! The leader's operations on dead letters and retries.
+
+mod dead_letter;
+mod retry;
