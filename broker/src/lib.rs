@@ -33,6 +33,7 @@ pub mod directory;
 pub mod error;
 pub mod fault;
 pub mod filter;
+mod groups;
 pub mod grpc;
 pub mod inspect;
 pub mod kv;

@@ -1,6 +1,6 @@
 //! Admin commands: deletions, group switches, quotas, retention and expiry.
 
-use proto::{ConsumerGroup, Topic};
+use proto::Topic;
 
 /// Deletes a topic, its queues and all consumer group state for it. Returns
 /// `Outcome::Done`.
@@ -18,21 +18,6 @@ pub struct DeleteTopic {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetireTopic {
     pub topic: Topic,
-}
-
-/// Deletes a consumer group with its progress, deliveries and quota. Returns
-/// `Outcome::Done`. A later group of the same name starts from scratch.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeleteGroup {
-    pub group: ConsumerGroup,
-}
-
-/// Enables or disables a consumer group, creating it if needed. A disabled group receives nothing,
-/// but can still acknowledge its in-flight messages. Returns `Outcome::Done`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SwitchGroup {
-    pub group: ConsumerGroup,
-    pub enabled: bool,
 }
 
 /// Removes drained queues beyond a topic's queue count, highest id first. Does nothing if there are

@@ -6,9 +6,9 @@ use proptest::prelude::*;
 use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
 use super::{
-    Ack, Append, Backoff, ChangeInvisible, GroupConfig, Handle, NewMessage, Pick, Pop, PutGroup,
-    PutTopic, Redelivery, Release, Renew, TopicConfig,
-    administration::{CloseQueues, DeleteGroup, DeleteTopic, RetireTopic, SwitchGroup},
+    Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, PutTopic, Redelivery, Release,
+    Renew, TopicConfig,
+    administration::{CloseQueues, DeleteTopic, RetireTopic},
     codec::DecodeError,
     level::RaiseLevel,
     mark::Mark,
@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     dead_letters::commands::{DeadLetterExpired, Redrive, RedriveToGroup},
+    groups::commands::{Backoff, DeleteGroup, GroupConfig, PutGroup, SwitchGroup},
     offsets::commands::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
     quotas::commands::{PutQuota, Quota, QuotaTarget},
     retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},

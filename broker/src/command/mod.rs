@@ -51,63 +51,6 @@ pub struct TopicConfig {
     pub version: u64,
 }
 
-/// Creates a consumer group, or replaces its settings. Returns `Outcome::Done`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PutGroup {
-    pub group: ConsumerGroup,
-    pub config: GroupConfig,
-}
-
-/// Settings of a consumer group. A group created implicitly by its first [`Pop`] has the defaults.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupConfig {
-    /// Deliver the messages of each message group in order, see `PopFifo`.
-    pub fifo: bool,
-    /// Delivery attempts after which a message is dead-lettered; 0 counts as 1.
-    pub max_attempts: u32,
-    pub backoff: Backoff,
-}
-
-impl GroupConfig {
-    /// Whether a message with this many attempts is dead-lettered instead of redelivered.
-    #[must_use]
-    pub fn is_exhausted(&self, attempt: u32) -> bool {
-        attempt >= self.max_attempts.max(1)
-    }
-}
-
-impl Default for GroupConfig {
-    /// RocketMQ's defaults: concurrent consumption, 16 retries, backoff from 1 s to 2 h.
-    fn default() -> Self {
-        Self { fifo: false, max_attempts: 17, backoff: Backoff::default() }
-    }
-}
-
-/// The delay between a failed delivery attempt and the next.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Backoff {
-    /// Milliseconds before the second attempt, the third, and so on; the last one repeats.
-    Customized { steps_ms: Vec<u64> },
-    /// An initial delay that is multiplied after each attempt, up to a maximum.
-    Exponential { initial_ms: u64, max_ms: u64, multiplier: u32 },
-}
-
-impl Default for Backoff {
-    /// RocketMQ's steps, of 1 s to 2 h.
-    fn default() -> Self {
-        const MINUTE: u64 = 60;
-        const HOUR: u64 = 60 * MINUTE;
-        let minutes = (1..=10).map(|n| n * MINUTE);
-        let seconds = [1, 5, 10, 30].into_iter().chain(minutes).chain([
-            20 * MINUTE,
-            30 * MINUTE,
-            HOUR,
-            2 * HOUR,
-        ]);
-        Self::Customized { steps_ms: seconds.map(|s| s * 1000).collect() }
-    }
-}
-
 /// Appends messages to a queue, in order. Returns `Outcome::Appended`.
 ///
 /// The messages are stored in the log entry that contains the command, and are not copied.

@@ -3,9 +3,9 @@
 pub use crate::{
     clients::commands::QueueLocks,
     command::{
-        Ack, Append, Backoff, ChangeInvisible, GroupConfig, Handle, NewMessage, Pick, Pop,
-        PutGroup, PutTopic, Redelivery, Release, Renew, TopicConfig,
-        administration::{CloseQueues, DeleteGroup, DeleteTopic, RetireTopic, SwitchGroup},
+        Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, PutTopic, Redelivery, Release,
+        Renew, TopicConfig,
+        administration::{CloseQueues, DeleteTopic, RetireTopic},
         codec::DecodeError,
         level::RaiseLevel,
         mark::Mark,
@@ -20,6 +20,7 @@ pub use crate::{
         AppendDeadLetter, DEAD_LETTER_PREFIX, DeadLetter, DeadLetterExpired, Redrive,
         RedriveToGroup, Retry, SendBack, dead_letter_topic, is_dead_letter_topic,
     },
+    groups::commands::{Backoff, DeleteGroup, GroupConfig, PutGroup, SwitchGroup},
     lite::commands::{Attributes, LiteAction, LiteCommand, LiteRejection, LiteStart, SyncLite},
     offsets::commands::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
     quotas::commands::{PutQuota, Quota, QuotaTarget},

@@ -20,7 +20,7 @@ pub mod consume_queue {
 }
 
 pub mod consumer_group {
-    pub use crate::kv::consumer_group::{load, put};
+    pub use crate::groups::keys::group::{load, put};
 }
 
 pub mod dead_letter {
@@ -46,7 +46,7 @@ pub mod frontier {
 }
 
 pub mod group_standing {
-    pub use crate::kv::group_standing::{GroupMetadata, load, put};
+    pub use crate::groups::keys::metadata::{GroupMetadata, load, put};
 
     #[doc(hidden)]
     pub use self::GroupMetadata as GroupStanding;

@@ -1,10 +1,11 @@
 //! The operations of a broker, with their requests and results.
 
 pub use crate::{
+    groups::ops::GroupSpec,
     offsets::ops::commit::OffsetSpec,
     ops::{
         Broker, LOOKUP_TIMEOUT, ReadConsistency, Settings,
-        admin::{GroupSpec, QueueRange, TopicSpec},
+        admin::{QueueRange, TopicSpec},
         alarm::Alarm,
         assemble::Packed,
         consume::{

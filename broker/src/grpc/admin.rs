@@ -44,10 +44,11 @@ use super::{
 use crate::{
     Error,
     clients::ops::registry::Client,
-    command, directory,
+    directory,
     error::ErrorOutcome,
+    groups::{self, ops::GroupSpec},
     metrics::Rpc,
-    ops::{Broker, admin::GroupSpec},
+    ops::Broker,
     retention,
     settings::commands::{SettingKey, SettingKind},
     transactions::{self, ops::end::ListedTransaction},
@@ -300,10 +301,10 @@ impl Admin for LocalAdmin {
         request: Request<ListGroupsRequest>,
     ) -> Result<Response<ListGroupsResponse>, Status> {
         self.leading()?;
-        let group = |(group, config): (ConsumerGroup, command::GroupConfig)| {
+        let group = |(group, config): (ConsumerGroup, groups::commands::GroupConfig)| {
             let (backoff_ms, exponential_backoff) = match config.backoff {
-                command::Backoff::Customized { steps_ms } => (steps_ms, None),
-                command::Backoff::Exponential { initial_ms, max_ms, multiplier } => {
+                groups::commands::Backoff::Customized { steps_ms } => (steps_ms, None),
+                groups::commands::Backoff::Exponential { initial_ms, max_ms, multiplier } => {
                     (vec![], Some(ExponentialBackoff { initial_ms, max_ms, multiplier }))
                 }
             };
@@ -694,12 +695,12 @@ impl Admin for LocalAdmin {
 fn backoff(
     steps_ms: Vec<u64>,
     exponential: Option<ExponentialBackoff>,
-) -> Option<command::Backoff> {
+) -> Option<groups::commands::Backoff> {
     match exponential {
         Some(ExponentialBackoff { initial_ms, max_ms, multiplier }) => {
-            Some(command::Backoff::Exponential { initial_ms, max_ms, multiplier })
+            Some(groups::commands::Backoff::Exponential { initial_ms, max_ms, multiplier })
         }
         None if steps_ms.is_empty() => None,
-        None => Some(command::Backoff::Customized { steps_ms }),
+        None => Some(groups::commands::Backoff::Customized { steps_ms }),
     }
 }

@@ -17,14 +17,12 @@
 //! sort numerically.
 
 pub mod consume_queue;
-pub mod consumer_group;
 pub mod dedupe;
 mod file_list;
 pub mod forget;
 pub mod frontier;
 #[cfg(test)]
 mod golden_test;
-pub mod group_standing;
 pub(crate) mod ids;
 pub mod in_flight;
 pub mod level;

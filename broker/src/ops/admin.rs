@@ -3,22 +3,13 @@
 use std::{collections::BTreeSet, time::Instant};
 
 use proto::{
-    BrokerName, ConsumerGroup, QueueId, QueueOffset, Topic,
+    BrokerName, QueueId, QueueOffset, Topic,
     clock::wall_now,
     v2::{MessageType, Permission},
 };
 
 use super::Broker;
-use crate::{
-    Error,
-    command::{Backoff, GroupConfig, PutGroup, TopicConfig},
-    settings::commands::Setting,
-};
-
-/// Upper limit of a consumer group's `max_attempts`.
-const MAX_ATTEMPTS: u32 = 1000;
-/// The log encodes the count in one byte.
-const MAX_BACKOFF_STEPS: usize = 255;
+use crate::{Error, command::TopicConfig};
 
 /// The requested configuration of a topic.
 #[derive(Debug, Clone)]
@@ -38,21 +29,6 @@ pub struct TopicSpec {
     pub version: u64,
     /// Queues per broker group; empty means this group only.
     pub placement: Vec<(BrokerName, u32)>,
-}
-
-/// The requested configuration of a consumer group.
-#[derive(Debug, Clone)]
-pub struct GroupSpec {
-    /// Its name.
-    pub group: ConsumerGroup,
-    /// Deliver in order.
-    pub fifo: bool,
-    /// 0 for the default.
-    pub max_attempts: u32,
-    /// Delays before each retry; `None` for the default.
-    pub backoff: Option<Backoff>,
-    /// The same in all broker groups; 0 lets this group choose one.
-    pub version: u64,
 }
 
 /// A queue and its range of offsets.
@@ -135,62 +111,5 @@ impl Broker {
         let config = self.view.topic(topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
         let range = |(queue, min, max)| QueueRange { queue, min, max };
         Ok((config, self.view.queue_ends(topic).into_iter().map(range).collect()))
-    }
-
-    /// Creates or changes a consumer group.
-    pub async fn put_group(&self, spec: GroupSpec, deadline: Instant) -> Result<(), Error> {
-        self.leading()?;
-        if spec.max_attempts > MAX_ATTEMPTS {
-            let why = "must be at most 1000";
-            return Err(Error::BadSetting { field: "max_attempts", why });
-        }
-        spec.backoff.as_ref().map_or(Ok(()), check_backoff)?;
-        let GroupSpec { group, fifo, max_attempts, backoff, version } = spec;
-        let default = GroupConfig::default();
-        let config = GroupConfig {
-            fifo,
-            max_attempts: if max_attempts == 0 { default.max_attempts } else { max_attempts },
-            backoff: backoff.unwrap_or(default.backoff),
-        };
-        let put = Setting::Group(PutGroup { group: group.clone(), config });
-        self.set(version, put, deadline).await?;
-        tracing::info!(%group, "consumer group set");
-        Ok(())
-    }
-
-    /// All consumer groups of this broker group.
-    pub async fn list_groups(
-        &self,
-        deadline: Instant,
-    ) -> Result<Vec<(ConsumerGroup, GroupConfig)>, Error> {
-        self.catch_up(deadline).await?;
-        Ok(self.view.consumer_groups())
-    }
-
-    /// One entry of [`Self::list_groups`].
-    pub(crate) async fn find_group(
-        &self,
-        group: ConsumerGroup,
-        deadline: Instant,
-    ) -> Result<Option<(ConsumerGroup, GroupConfig)>, Error> {
-        self.catch_up(deadline).await?;
-        Ok(self.view.consumer_group(&group).map(|config| (group, config)))
-    }
-}
-
-fn check_backoff(backoff: &Backoff) -> Result<(), Error> {
-    let bad = |why| Err(Error::BadSetting { field: "backoff", why });
-    match backoff {
-        Backoff::Customized { steps_ms } if steps_ms.is_empty() => bad("must have a step"),
-        Backoff::Customized { steps_ms } if steps_ms.len() > MAX_BACKOFF_STEPS => {
-            bad("must have at most 255 steps")
-        }
-        Backoff::Customized { .. } => Ok(()),
-        Backoff::Exponential { initial_ms, max_ms, multiplier } => {
-            if *initial_ms == 0 || max_ms < initial_ms || *multiplier == 0 {
-                return bad("needs an initial delay, a maximum not below it, and a multiplier");
-            }
-            Ok(())
-        }
     }
 }

@@ -11,7 +11,6 @@ pub(crate) mod assemble;
 pub(crate) mod classic;
 pub(crate) mod consume;
 pub(crate) mod disk;
-mod groups;
 mod queues;
 mod runtime;
 pub(crate) mod send;

@@ -15,7 +15,7 @@ use super::alarm::Alarm;
 use crate::{
     Error,
     command::{
-        GroupConfig, TopicConfig,
+        TopicConfig,
         outcome::{Effect, Rejection},
     },
     delivery::{
@@ -44,7 +44,7 @@ pub struct Signals {
     readers: Arc<PullWaiters>,
     pub(crate) subscribers: Subscribers,
     topics: watch::Sender<u64>,
-    groups: broadcast::Sender<ConsumerGroup>,
+    pub(crate) groups: broadcast::Sender<ConsumerGroup>,
     pub(crate) live_settings: watch::Sender<u64>,
     pub(crate) users: watch::Sender<u64>,
     pub(crate) on_users: OnceLock<UsersHook>,
@@ -186,16 +186,6 @@ impl View {
         self.state.read().is_shrinking()
     }
 
-    /// Whether a consumer group may consume. One that does not exist may.
-    pub fn is_enabled(&self, group: &ConsumerGroup) -> bool {
-        self.state.read().is_enabled(group)
-    }
-
-    /// The settings of a consumer group, if it exists.
-    pub fn consumer_group(&self, group: &ConsumerGroup) -> Option<GroupConfig> {
-        self.state.read().group(group).cloned()
-    }
-
     /// A group's unacknowledged deliveries, up to one more than `most`; `None` if the group does
     /// not exist.
     pub fn in_flight(
@@ -205,17 +195,6 @@ impl View {
         most: usize,
     ) -> Option<Vec<InFlightAt>> {
         self.state.read().in_flight(group, topic, most)
-    }
-
-    /// All consumer groups, in creation order.
-    pub fn consumer_groups(&self) -> Vec<(ConsumerGroup, GroupConfig)> {
-        let state = self.state.read();
-        state.groups().map(|(name, config)| (name.clone(), config.clone())).collect()
-    }
-
-    /// Subscribes to the names of consumer groups that change.
-    pub fn group_changes(&self) -> broadcast::Receiver<ConsumerGroup> {
-        self.signals.groups.subscribe()
     }
 
     /// Whether a receive call would find a message.
@@ -316,11 +295,6 @@ impl View {
     /// The pulls waiting at the ends of queues.
     pub(super) fn readers(&self) -> Arc<PullWaiters> {
         Arc::clone(&self.signals.readers)
-    }
-
-    /// Whether the group may consume, which it may unless an administrator has disabled it.
-    pub fn may_consume(&self, group: &ConsumerGroup) -> bool {
-        self.state.read().may_consume(group)
     }
 
     /// Number of pulls waiting at the ends of queues.

@@ -3,11 +3,8 @@
 use bytes::{BufMut, BytesMut};
 
 use crate::{
-    command::{
-        PutGroup,
-        administration::SwitchGroup,
-        codec::{DecodeError, Encoding, Input, text},
-    },
+    command::codec::{DecodeError, Encoding, Input, text},
+    groups::commands::{PutGroup, SwitchGroup},
     quotas::commands::{PutQuota, QuotaTarget},
     retention::commands::PutRetention,
 };

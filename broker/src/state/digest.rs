@@ -4,10 +4,8 @@ use std::fmt;
 
 use super::State;
 use crate::{
-    command::codec::{encode_group_config, encode_topic_config},
-    kv::queue_config,
-    lite::commands::encode_attributes,
-    quotas::commands::encode_quota_target,
+    command::codec::encode_topic_config, groups::commands::encode_group_config, kv::queue_config,
+    lite::commands::encode_attributes, quotas::commands::encode_quota_target,
 };
 
 /// A non-cryptographic hasher over 64-bit words: it detects accidents, not tampering. Its output is

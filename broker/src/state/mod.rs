@@ -9,9 +9,7 @@
 
 mod append;
 mod close_queues;
-mod consumer_groups;
 mod dedupe;
-mod delete_group;
 mod delete_topic;
 pub(crate) mod delivery;
 pub(crate) mod digest;
@@ -19,7 +17,6 @@ pub(crate) mod entries;
 pub mod limits;
 pub(crate) mod machine;
 mod mark;
-mod put_group;
 mod put_topic;
 pub(crate) mod queues;
 mod raise_level;
@@ -50,6 +47,7 @@ use crate::{
         outcome::{Effect, Outcome},
     },
     dead_letters::{self, commands::Retry},
+    groups::state::groups::ConsumerGroups,
     kv::{
         self, Batch, Durable, Kv, consume_queue, frontier::Frontier, ids::TopicId, level,
         membership, next_ids, queue_head,
@@ -67,7 +65,6 @@ use crate::{
     transactions::state::transactions::Transactions,
     users::state::records::Users,
 };
-use consumer_groups::ConsumerGroups;
 use dedupe::Dedupe;
 use delivery::subscriptions::Subscriptions;
 use mark::Marks;
@@ -132,7 +129,7 @@ pub(crate) struct Change {
     pub(crate) batch: Batch,
     pub(crate) effects: Vec<Effect>,
     /// The id of the command that is being applied.
-    command: u64,
+    pub(crate) command: u64,
     /// Queues that grew, with their previous end offsets.
     pub(crate) grown: BTreeMap<(TopicId, QueueId), QueueOffset>,
     /// Origins of new dead letters, which the store does not have yet.

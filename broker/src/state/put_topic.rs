@@ -67,7 +67,7 @@ impl State {
         id
     }
 
-    pub(super) fn write_next_ids(&mut self) {
+    pub(crate) fn write_next_ids(&mut self) {
         let next = NextIds { topic: self.topics.next_id(), group: self.groups.next_id() };
         next_ids::put(&mut self.change.batch, next);
     }

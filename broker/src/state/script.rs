@@ -104,7 +104,7 @@ pub(super) fn append(queue: u32, messages: &[NewMessage]) -> Command {
     Command::Append(Append { topic, queue, messages })
 }
 
-pub(super) fn ack(handles: &[Handle]) -> Command {
+pub(crate) fn ack(handles: &[Handle]) -> Command {
     Command::Ack(Ack { group: group(), topic: topic(), handles: handles.to_vec() })
 }
 

@@ -12,8 +12,8 @@ use super::{ApplyContext, State};
 use crate::{
     clients::commands::QueueLocks,
     command::{
-        Ack, Append, ChangeInvisible, Pop, PutGroup, PutTopic, Release, Renew,
-        administration::{CloseQueues, DeleteGroup, DeleteTopic, RetireTopic, SwitchGroup},
+        Ack, Append, ChangeInvisible, Pop, PutTopic, Release, Renew,
+        administration::{CloseQueues, DeleteTopic, RetireTopic},
         codec::{DecodeError, Encoding, Input},
         level::{LEVEL, RaiseLevel},
         mark::Mark,
@@ -25,6 +25,7 @@ use crate::{
     dead_letters::commands::{
         AppendDeadLetter, DeadLetter, DeadLetterExpired, Redrive, RedriveToGroup, SendBack,
     },
+    groups::commands::{DeleteGroup, PutGroup, SwitchGroup},
     kv,
     lite::commands::LiteCommand,
     offsets::commands::{CommitOffset, FollowReset, ResetOffsets},

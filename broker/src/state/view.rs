@@ -8,12 +8,9 @@ use super::{
     entries::QueueEntry,
     topics::TopicState,
 };
-use crate::{
-    command::GroupConfig,
-    kv::{
-        self,
-        ids::{ConsumerGroupId, TopicId},
-    },
+use crate::kv::{
+    self,
+    ids::{ConsumerGroupId, TopicId},
 };
 
 /// A consumer group's progress in a queue. `committed <= next <= max`.
@@ -96,23 +93,6 @@ impl State {
     #[must_use]
     pub fn topics_version(&self) -> u64 {
         self.topics_version
-    }
-
-    /// The settings of a consumer group, if it exists.
-    #[must_use]
-    pub fn group(&self, group: &ConsumerGroup) -> Option<&GroupConfig> {
-        self.groups.id(group).map(|id| self.groups.config(id))
-    }
-
-    /// Whether a consumer group may consume. One that does not exist may.
-    #[must_use]
-    pub fn is_enabled(&self, group: &ConsumerGroup) -> bool {
-        self.groups.id(group).is_none_or(|id| self.groups.metadata(id).enabled)
-    }
-
-    /// All consumer groups, in the order of creation.
-    pub fn groups(&self) -> impl Iterator<Item = (&ConsumerGroup, &GroupConfig)> {
-        self.groups.iter().map(|(_, name, config)| (name, config))
     }
 
     /// Messages of a queue from `from` on, at most `limit`; none where there is no such topic or

@@ -7,3 +7,4 @@ mod classic;
 pub(crate) mod classic_registry;
 mod locks;
 pub(crate) mod registry;
+mod release;

@@ -12,15 +12,9 @@ use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use proto::{InvalidName, QueueId, QueueOffset, Timestamp, v2};
 
 use super::{
-    Ack, Append, Backoff, ChangeInvisible, GroupConfig, Handle, NewMessage, Pick, Pop, PutGroup,
-    PutTopic, Redelivery, Release, Renew, TopicConfig,
+    Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, PutTopic, Redelivery, Release,
+    Renew, TopicConfig,
 };
-
-/// Kinds of retry policy. Persisted.
-mod backoff {
-    pub(super) const CUSTOMIZED: u8 = 0;
-    pub(super) const EXPONENTIAL: u8 = 1;
-}
 
 /// Why bytes cannot be decoded as a command.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -61,13 +55,6 @@ pub(crate) fn decode_topic_config(bytes: Bytes) -> Result<TopicConfig, DecodeErr
     input.end(config)
 }
 
-/// Decodes the output of [`encode_group_config`].
-pub(crate) fn decode_group_config(bytes: Bytes) -> Result<GroupConfig, DecodeError> {
-    let mut input = Input(bytes);
-    let config = input.group_config()?;
-    input.end(config)
-}
-
 impl Encoding for PutTopic {
     fn encode(&self, out: &mut BytesMut) {
         text(out, self.topic.as_str());
@@ -96,36 +83,6 @@ pub(crate) fn encode_topic_config(out: &mut BytesMut, c: &TopicConfig) {
         out.put_u32(*queues);
     }
     out.put_u64(c.version);
-}
-
-impl Encoding for PutGroup {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        encode_group_config(out, &self.config);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { group: input.name("consumer group")?, config: input.group_config()? })
-    }
-}
-
-/// Encodes a consumer group's settings. Commands and the key-value store share this encoding.
-pub(crate) fn encode_group_config(out: &mut BytesMut, c: &GroupConfig) {
-    out.put_u8(c.fifo.into());
-    out.put_u32(c.max_attempts);
-    match &c.backoff {
-        Backoff::Customized { steps_ms } => {
-            out.put_u8(backoff::CUSTOMIZED);
-            out.put_u8(count_u8(steps_ms.len()));
-            steps_ms.iter().for_each(|step| out.put_u64(*step));
-        }
-        Backoff::Exponential { initial_ms, max_ms, multiplier } => {
-            out.put_u8(backoff::EXPONENTIAL);
-            out.put_u64(*initial_ms);
-            out.put_u64(*max_ms);
-            out.put_u32(*multiplier);
-        }
-    }
 }
 
 impl Encoding for Append {
@@ -316,7 +273,7 @@ pub(super) fn enum_byte(value: i32) -> u8 {
     u8::try_from(value).expect("the protocol's enums have small values")
 }
 
-fn count_u8(n: usize) -> u8 {
+pub(crate) fn count_u8(n: usize) -> u8 {
     u8::try_from(n).expect("list was bounded where the request came in")
 }
 
@@ -440,27 +397,6 @@ impl Input {
         let value = self.u8()?;
         v2::MessageType::try_from(i32::from(value))
             .map_err(|_| DecodeError::UnknownValue { field: "message type", value })
-    }
-
-    fn group_config(&mut self) -> Result<GroupConfig, DecodeError> {
-        let fifo = self.flag("fifo")?;
-        let max_attempts = self.u32()?;
-        Ok(GroupConfig { fifo, max_attempts, backoff: self.backoff()? })
-    }
-
-    fn backoff(&mut self) -> Result<Backoff, DecodeError> {
-        match self.u8()? {
-            backoff::CUSTOMIZED => {
-                let steps = (0..self.u8()?).map(|_| self.u64());
-                Ok(Backoff::Customized { steps_ms: steps.collect::<Result<_, _>>()? })
-            }
-            backoff::EXPONENTIAL => Ok(Backoff::Exponential {
-                initial_ms: self.u64()?,
-                max_ms: self.u64()?,
-                multiplier: self.u32()?,
-            }),
-            value => Err(DecodeError::UnknownValue { field: "backoff", value }),
-        }
     }
 
     pub(crate) fn message_header(&mut self) -> Result<NewMessage, DecodeError> {

@@ -191,8 +191,9 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::{GroupConfig, Handle, Pick, PutGroup, Redelivery, outcome::AckOutcome},
+        command::{Handle, Pick, Redelivery, outcome::AckOutcome},
         dead_letters::commands::Redrive,
+        groups::commands::{GroupConfig, PutGroup},
         state::{
             script::{Script, config, group, handle, pick, pop, put_topic, topic},
             table::Command,

@@ -10,11 +10,12 @@ use super::view::Expiry;
 use crate::{
     command::{
         Append, TopicConfig,
-        administration::{DeleteGroup, DeleteTopic},
+        administration::DeleteTopic,
         ordered::{FifoFresh, FifoPick, PopFifo},
         outcome::Outcome,
     },
     dead_letters::commands::{DeadLetter, Redrive, dead_letter_topic},
+    groups::commands::DeleteGroup,
     kv::{Family, Kv},
     lite::commands::{Attributes, LiteAction, LiteCommand, SyncLite},
     retention::commands::Expire,

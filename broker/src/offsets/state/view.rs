@@ -180,7 +180,7 @@ mod tests {
     fn a_group_may_consume_unless_it_is_stopped() {
         let mut script = Script::with_messages(1);
         assert!(script.state.may_consume(&group()));
-        let stop = crate::command::administration::SwitchGroup { group: group(), enabled: false };
+        let stop = crate::groups::commands::SwitchGroup { group: group(), enabled: false };
         script.execute(crate::state::table::Command::SwitchGroup(stop));
         assert!(!script.state.may_consume(&group()));
     }

@@ -51,10 +51,8 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::{
-            GroupConfig, PutGroup,
-            administration::{DeleteGroup, DeleteTopic, SwitchGroup},
-        },
+        command::administration::DeleteTopic,
+        groups::commands::{DeleteGroup, GroupConfig, PutGroup, SwitchGroup},
         quotas::commands::{PutQuota, QuotaTarget},
         retention::commands::{PutRetention, Retention},
         state::{

@@ -268,10 +268,8 @@ fn order(block: u64, c: &PopFifo) -> Order {
 mod tests {
     use super::*;
     use crate::{
-        command::{
-            Backoff, GroupConfig, PutGroup,
-            outcome::{AckOutcome, Rejection},
-        },
+        command::outcome::{AckOutcome, Rejection},
+        groups::commands::{Backoff, GroupConfig, PutGroup},
         state::{
             script::{Script, group, handle, message, put_topic, topic},
             table::Command,

@@ -67,10 +67,11 @@ mod tests {
     use super::*;
     use crate::{
         command::{
-            Backoff, GroupConfig, Pick, Pop, PutGroup, Redelivery,
+            Pick, Pop, Redelivery,
             ordered::{FifoFresh, FifoPick, FifoRedelivery, PopFifo},
             outcome::{AckOutcome, Granted},
         },
+        groups::commands::{Backoff, GroupConfig, PutGroup},
         state::{
             script::{Script, ack, group, handle, pick, pop, topic},
             table::Command,

@@ -6,11 +6,11 @@ use proto::{QueueId, QueueOffset};
 
 use crate::{
     command::{
-        GroupConfig, PutGroup,
         level::{self, RaiseLevel},
         ordered::{FifoFresh, FifoPick, PopFifo},
         outcome::{AckOutcome, Outcome},
     },
+    groups::commands::{GroupConfig, PutGroup},
     kv::in_flight,
     state::{
         limits,

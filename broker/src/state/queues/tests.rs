@@ -4,10 +4,10 @@ use raft::{Entry, Payload};
 
 use crate::{
     command::{
-        administration::DeleteGroup,
         outcome::{Outcome, Rejection},
         queues::{AddSubscriptions, PutQueues, QueueCounts, RemoveDrainedTopic, Subscribe},
     },
+    groups::commands::DeleteGroup,
     state::{
         limits,
         script::{Script, commit, config, group, handle, message, pick, pop, topic},

@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, HashMap};
 use proto::ConsumerGroup;
 
 use crate::{
-    command::GroupConfig,
-    kv::{
-        self, Kv, consumer_group,
-        group_standing::{self, GroupMetadata},
-        ids::ConsumerGroupId,
+    groups::{
+        commands::GroupConfig,
+        keys::{self, metadata::GroupMetadata},
     },
+    kv::{self, Kv, ids::ConsumerGroupId},
 };
 
 #[derive(Debug)]
@@ -33,11 +32,11 @@ impl ConsumerGroups {
     /// `next` is the id that the next group gets.
     pub(crate) fn load(kv: &dyn Kv, next: ConsumerGroupId) -> Result<Self, kv::Error> {
         let mut groups = Self { ids: HashMap::new(), by_id: BTreeMap::new(), next };
-        for (id, name, config) in consumer_group::load(kv)? {
+        for (id, name, config) in keys::group::load(kv)? {
             assert!(id < next, "the next consumer group id is higher than any that was given out");
             groups.insert(id, name, config, GroupMetadata { born: 0, enabled: true });
         }
-        group_standing::load(kv, |id, metadata| {
+        keys::metadata::load(kv, |id, metadata| {
             groups.by_id.get_mut(&id).ok_or("there is no such consumer group")?.metadata = metadata;
             Ok(())
         })?;

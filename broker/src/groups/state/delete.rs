@@ -1,18 +1,19 @@
 //! Applies `DeleteGroup` and `SwitchGroup`.
 
-use super::State;
 use crate::{
-    command::{
-        administration::{DeleteGroup, SwitchGroup},
-        outcome::{Effect, Outcome, Rejection},
+    command::outcome::{Effect, Outcome, Rejection},
+    groups::{
+        commands::{DeleteGroup, SwitchGroup},
+        keys,
     },
-    kv::{forget, group_standing},
+    kv::forget,
     quotas::commands::QuotaTarget,
     settings::commands::SettingKind,
+    state::State,
 };
 
 impl State {
-    pub(super) fn delete_group(&mut self, c: DeleteGroup) -> Outcome {
+    pub(crate) fn delete_group(&mut self, c: DeleteGroup) -> Outcome {
         let Some(id) = self.groups.id(&c.group) else {
             return Outcome::Rejected(Rejection::GroupNotFound);
         };
@@ -38,7 +39,7 @@ impl State {
         };
         if self.groups.metadata(id).enabled != c.enabled {
             self.groups.switch(id, c.enabled);
-            group_standing::put(&mut self.change.batch, id, &self.groups.metadata(id));
+            keys::metadata::put(&mut self.change.batch, id, &self.groups.metadata(id));
             self.change.effects.push(Effect::GroupChanged { group: c.group });
         }
         Outcome::Done

@@ -7,11 +7,9 @@
 //! One per consumer group. `born` is the id of the command that created it: deliveries with a lower
 //! id belong to an earlier group of the same name.
 
-pub use crate::compat::kv::group_standing::*;
-
 use std::ops::ControlFlow;
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::ConsumerGroupId, prefix};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::ConsumerGroupId, prefix};
 
 /// Consumer group metadata that is not part of its settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,13 +2,14 @@
 
 use proto::ConsumerGroup;
 
-use super::{State, limits};
 use crate::{
-    command::{
-        GroupConfig, PutGroup,
-        outcome::{Effect, Outcome, Rejection},
+    command::outcome::{Effect, Outcome, Rejection},
+    groups::{
+        commands::{GroupConfig, PutGroup},
+        keys,
     },
-    kv::{consumer_group, group_standing, ids::ConsumerGroupId},
+    kv::ids::ConsumerGroupId,
+    state::{State, limits},
 };
 
 impl State {
@@ -20,7 +21,7 @@ impl State {
             };
         };
         if *self.groups.config(id) != c.config {
-            consumer_group::put(&mut self.change.batch, id, &c.group, &c.config);
+            keys::group::put(&mut self.change.batch, id, &c.group, &c.config);
             self.groups.replace(id, c.config);
             self.change.effects.push(Effect::GroupChanged { group: c.group });
         }
@@ -47,8 +48,8 @@ impl State {
             return Err(Rejection::TooManyGroups { max: limits::CONSUMER_GROUPS });
         }
         let id = self.groups.add(group.clone(), config, self.change.command);
-        consumer_group::put(&mut self.change.batch, id, &group, self.groups.config(id));
-        group_standing::put(&mut self.change.batch, id, &self.groups.metadata(id));
+        keys::group::put(&mut self.change.batch, id, &group, self.groups.config(id));
+        keys::metadata::put(&mut self.change.batch, id, &self.groups.metadata(id));
         self.write_next_ids();
         self.change.effects.push(Effect::GroupChanged { group });
         Ok(id)
@@ -59,7 +60,7 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::Backoff,
+        groups::commands::Backoff,
         state::{
             script::{Script, group, pick, pop},
             table::Command,

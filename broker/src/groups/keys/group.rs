@@ -6,17 +6,14 @@
 //! ```
 //! Written by PutGroup, deleted by DeleteGroup.
 
-pub use crate::compat::kv::consumer_group::*;
-
 use std::ops::ControlFlow;
 
 use bytes::{Bytes, BytesMut};
 use proto::ConsumerGroup;
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::ConsumerGroupId, prefix, text};
-use crate::command::{
-    GroupConfig,
-    codec::{decode_group_config, encode_group_config},
+use crate::{
+    groups::commands::{GroupConfig, decode_group_config, encode_group_config},
+    kv::{Batch, Error, Family, Kv, corrupt, ids::ConsumerGroupId, prefix, text},
 };
 
 pub fn put(batch: &mut Batch, id: ConsumerGroupId, name: &ConsumerGroup, config: &GroupConfig) {
@@ -70,7 +67,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::command::Backoff;
+    use crate::groups::commands::Backoff;
 
     proptest! {
         #[test]

@@ -1,0 +1,4 @@
+//! The store's records of consumer groups.
+
+pub(crate) mod group;
+pub(crate) mod metadata;
