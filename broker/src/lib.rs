@@ -56,6 +56,7 @@ mod settings;
 pub mod state;
 pub mod tasks;
 mod timers;
+mod topics;
 mod transactions;
 mod users;
 

@@ -6,9 +6,7 @@ use proptest::prelude::*;
 use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
 use super::{
-    Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, PutTopic, Redelivery, Release,
-    Renew, TopicConfig,
-    administration::{CloseQueues, DeleteTopic, RetireTopic},
+    Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, Redelivery, Release, Renew,
     codec::DecodeError,
     level::RaiseLevel,
     mark::Mark,
@@ -23,6 +21,7 @@ use crate::{
     settings::commands::{PutLiveSetting, PutSetting, Setting},
     state::table::{self, Command},
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
+    topics::commands::{CloseQueues, DeleteTopic, PutTopic, RetireTopic, TopicConfig},
     transactions::commands::{
         AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, Orphan,
         ParkTransactions, Resolver, Verdict,

@@ -4,7 +4,6 @@
 //! Its encoding is described in `docs/protocol/commands.md` and never changes meaning: a new layout
 //! gets a new tag.
 
-pub(crate) mod administration;
 pub(crate) mod codec;
 #[cfg(test)]
 mod codec_test;
@@ -13,43 +12,12 @@ pub(crate) mod mark;
 pub(crate) mod ordered;
 mod ordered_codec;
 pub(crate) mod outcome;
-pub(crate) mod queues;
 pub(crate) mod requeue;
 
 pub use crate::compat::command::*;
 
 use bytes::Bytes;
-use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
-
-/// Creates a topic, or replaces its settings. Returns `Outcome::TopicPut`.
-///
-/// An existing topic accepts only a higher version, or identical settings. If the queue count is
-/// lowered, the surplus queues stop accepting messages and are erased once drained; see
-/// `CloseQueues`. Leaders therefore no longer propose it with a lower count.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PutTopic {
-    pub topic: Topic,
-    pub config: TopicConfig,
-    /// Leave an existing topic unchanged, whatever its settings.
-    pub create_only: bool,
-}
-
-/// Settings of a topic.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TopicConfig {
-    /// Number of queues in this broker group that accept messages: ids `0..queues`. 0 if the topic
-    /// is only being drained; see `RetireTopic`.
-    pub queues: u32,
-    pub permission: v2::Permission,
-    /// Message types that may be sent, ascending. The API layer enforces them; the state only
-    /// stores them.
-    pub accepts: Vec<v2::MessageType>,
-    /// Every broker group that hosts the topic, including this one, with its queue count. Sorted by
-    /// name.
-    pub placement: Vec<(BrokerName, u32)>,
-    /// Chosen by the admin client, and equal in all broker groups. The higher version wins.
-    pub version: u64,
-}
+use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
 /// Appends messages to a queue, in order. Returns `Outcome::Appended`.
 ///

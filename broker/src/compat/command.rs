@@ -3,9 +3,7 @@
 pub use crate::{
     clients::commands::QueueLocks,
     command::{
-        Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, PutTopic, Redelivery, Release,
-        Renew, TopicConfig,
-        administration::{CloseQueues, DeleteTopic, RetireTopic},
+        Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, Redelivery, Release, Renew,
         codec::DecodeError,
         level::RaiseLevel,
         mark::Mark,
@@ -28,6 +26,7 @@ pub use crate::{
     settings::commands::{PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind},
     state::table::Command,
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
+    topics::commands::{CloseQueues, DeleteTopic, PutTopic, RetireTopic, TopicConfig},
     transactions::commands::{
         AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, Orphan,
         ParkTransactions, Resolver, Verdict,

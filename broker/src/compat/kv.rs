@@ -13,7 +13,7 @@ pub use crate::kv::{
 pub use self::{CheckpointVisitor as Look, ScanVisitor as Visit};
 
 pub mod consume_queue {
-    pub use crate::kv::consume_queue::{Entry, RUN_MAX, Run, put, relocate, scan};
+    pub use crate::topics::keys::consume_queue::{Entry, RUN_MAX, Run, put, relocate, scan};
 
     #[doc(hidden)]
     pub use self::relocate as carry;
@@ -98,7 +98,7 @@ pub mod progress {
 }
 
 pub mod queue_head {
-    pub use crate::kv::queue_head::{QueueHead, load, put};
+    pub use crate::topics::keys::queue_head::{QueueHead, load, put};
 }
 
 pub mod quota {
@@ -147,11 +147,11 @@ pub mod timer_counts {
 }
 
 pub mod topic {
-    pub use crate::kv::topic::{load, put};
+    pub use crate::topics::keys::topic::{load, put};
 }
 
 pub mod topic_standing {
-    pub use crate::kv::topic_standing::{TopicMetadata, load, put};
+    pub use crate::topics::keys::metadata::{TopicMetadata, load, put};
 
     #[doc(hidden)]
     pub use self::TopicMetadata as TopicStanding;

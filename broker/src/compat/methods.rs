@@ -44,7 +44,8 @@ use crate::{
     },
     sessions::handed_out::{DeliveryBatch, ResponseOutcome},
     settings::commands::SettingKind,
-    state::{State, entries::QueueEntry, view::RenewalCandidate},
+    state::{State, view::RenewalCandidate},
+    topics::state::entries::QueueEntry,
     transactions::{ops::check::CheckResult, state::view::Transaction},
 };
 

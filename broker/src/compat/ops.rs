@@ -5,7 +5,6 @@ pub use crate::{
     offsets::ops::commit::OffsetSpec,
     ops::{
         Broker, LOOKUP_TIMEOUT, ReadConsistency, Settings,
-        admin::{QueueRange, TopicSpec},
         alarm::Alarm,
         assemble::Packed,
         consume::{
@@ -23,6 +22,7 @@ pub use crate::{
     retention::ops::Head,
     settings::ops::tunables::{RetentionSettings, TransactionSettings, Tunables},
     timers::ops::list::{ListedTimer, ListedTimers, TimerSpan},
+    topics::ops::admin::{QueueRange, TopicSpec},
     transactions::ops::{
         check::{CheckFailure, CheckResult},
         end::ListedTransaction,

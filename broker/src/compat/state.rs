@@ -7,12 +7,11 @@ pub use crate::{
         Applied, Error, State,
         delivery::in_flight_view::InFlightAt,
         digest::Digest,
-        entries::QueueEntry,
         machine::{Machine, SharedState},
-        topics::TopicState,
         view::{DueDelivery, QueueProgress, RenewalCandidate},
     },
     timers::state::view::{PendingTimer, TimerPage},
+    topics::state::{entries::QueueEntry, topics::TopicState},
     transactions::state::view::{Transaction, Unresolved},
 };
 

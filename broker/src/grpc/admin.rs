@@ -253,7 +253,7 @@ impl Admin for LocalAdmin {
         let outcome = async {
             let topic: Topic = request.into_inner().topic.parse()?;
             let (config, queues) = self.broker.describe_topic(&topic, deadline()).await?;
-            let queue = |range: crate::ops::admin::QueueRange| QueueInfo {
+            let queue = |range: crate::topics::ops::admin::QueueRange| QueueInfo {
                 broker_name: self.broker.name().to_string(),
                 queue_id: range.queue.0,
                 min_offset: range.min.0,

@@ -13,9 +13,11 @@ use proto::{
 
 use crate::{
     Error,
-    command::queues::{QueueCounts, Subscribe},
     ops::Broker,
-    state::topics::TopicState,
+    topics::{
+        commands::{QueueCounts, Subscribe},
+        state::topics::TopicState,
+    },
 };
 
 /// The counts of a request that an access point has completed.

@@ -6,7 +6,10 @@ use proto::{
     v2::{MessageType, Permission},
 };
 
-use crate::{Error, command, ops::admin::TopicSpec, retention};
+use crate::{
+    Error, retention,
+    topics::{self, ops::admin::TopicSpec},
+};
 
 fn placement_of(wire: &[Placement]) -> Result<Vec<(BrokerName, u32)>, Error> {
     wire.iter().map(|part| Ok((part.broker_name.parse()?, part.queues))).collect()
@@ -40,7 +43,7 @@ pub(super) fn spec_of(request: PutTopicRequest) -> Result<TopicSpec, Error> {
 
 pub(super) fn topic_info(
     topic: &Topic,
-    config: &command::TopicConfig,
+    config: &topics::commands::TopicConfig,
     (retention, retention_version): (retention::commands::Retention, u64),
 ) -> TopicInfo {
     TopicInfo {

@@ -9,11 +9,11 @@ pub use crate::compat::kv::forget::*;
 use proto::{QueueId, QueueOffset};
 
 use super::{
-    Batch, Family, consume_queue,
+    Batch, Family,
     ids::{ConsumerGroupId, TopicId},
     prefix,
 };
-use crate::dead_letters;
+use crate::{dead_letters, topics};
 
 /// Keys `prefix | topic id 4 ..`.
 const BY_TOPIC: [u8; 13] = [
@@ -76,8 +76,12 @@ pub(crate) fn lite_subscriptions(batch: &mut Batch, group: ConsumerGroupId) {
 
 /// Deletes the consume queue runs that are entirely below an offset.
 pub fn entries(batch: &mut Batch, topic: TopicId, queue: QueueId, below: QueueOffset) {
-    let from = consume_queue::key(topic, queue, QueueOffset(0));
-    batch.delete_range(Family::Queue, &from, &consume_queue::key(topic, queue, below));
+    let from = topics::keys::consume_queue::key(topic, queue, QueueOffset(0));
+    batch.delete_range(
+        Family::Queue,
+        &from,
+        &topics::keys::consume_queue::key(topic, queue, below),
+    );
 }
 
 /// Deletes the origin records of a queue's dead letters below an offset.

@@ -13,12 +13,11 @@ use super::{
     ids::{ConsumerGroupId, TopicId},
     membership,
     memory::Memory,
-    queue_head,
 };
 use crate::{
     clients,
     lite::{self, commands::Attributes},
-    queries,
+    queries, topics,
 };
 
 /// Checks that `write` stores exactly these records, each `KEY = VALUE`, and returns the store.
@@ -38,7 +37,8 @@ fn stored(family: Family, write: impl FnOnce(&mut Batch), expected: &[&str]) -> 
 
 #[test]
 fn a_lite_topic() {
-    let head = queue_head::QueueHead { min: QueueOffset(3), max: QueueOffset(4), digest: 5 };
+    let head =
+        topics::keys::queue_head::QueueHead { min: QueueOffset(3), max: QueueOffset(4), digest: 5 };
     let name = "l".parse().unwrap();
     let queue = lite::keys::LiteQueue { name, head, first: Timestamp(6), last: Timestamp(7) };
     let write = |batch: &mut Batch| {

@@ -16,7 +16,6 @@
 //! `docs/protocol/keys.md` shows the record layouts. Integers must stay big-endian, so that keys
 //! sort numerically.
 
-pub mod consume_queue;
 pub mod dedupe;
 mod file_list;
 pub mod forget;
@@ -32,13 +31,8 @@ pub mod next_ids;
 pub(crate) mod offset_page;
 pub(crate) mod prefix;
 pub mod progress;
-pub(crate) mod queue_config;
-pub mod queue_head;
 pub(crate) mod rocks;
-pub(crate) mod subscription;
 pub(crate) mod text;
-pub mod topic;
-pub mod topic_standing;
 
 pub use crate::compat::kv::*;
 

@@ -14,12 +14,13 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use proto::{ClientId, QueueId, QueueOffset, Timestamp, lite::LiteTopic};
 
 use super::commands::{Attributes, decode_attributes, encode_attributes};
-use crate::kv::{
-    Batch, Error, Family, Kv, corrupt,
-    ids::{ConsumerGroupId, TopicId},
-    prefix,
-    queue_head::QueueHead,
-    text,
+use crate::{
+    kv::{
+        Batch, Error, Family, Kv, corrupt,
+        ids::{ConsumerGroupId, TopicId},
+        prefix, text,
+    },
+    topics::keys::queue_head::QueueHead,
 };
 
 /// A lite topic.

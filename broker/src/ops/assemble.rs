@@ -10,7 +10,7 @@ use proto::{
 
 use super::{Broker, consume::receive::ReceiveRequest};
 use crate::{
-    Error, command::outcome::Granted, state::entries::QueueEntry,
+    Error, command::outcome::Granted, topics::state::entries::QueueEntry,
     transactions::state::view::Transaction,
 };
 

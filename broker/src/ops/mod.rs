@@ -4,19 +4,16 @@
 //! An operation reads the replicated state, proposes a command, and returns the outcome. Operations
 //! run on the leader; on another node they fail without effect.
 
-pub(crate) mod admin;
 mod administration;
 pub(crate) mod alarm;
 pub(crate) mod assemble;
 pub(crate) mod classic;
 pub(crate) mod consume;
 pub(crate) mod disk;
-mod queues;
 mod runtime;
 pub(crate) mod send;
 pub(crate) mod sown;
 mod standing;
-mod topics;
 pub(crate) mod view;
 
 pub use crate::compat::ops::*;
@@ -55,10 +52,10 @@ use crate::{
     sessions::handed_out::UnconfirmedDeliveries,
     settings::ops::tunables::{self, Tunables},
     state::table::{Command, level_of},
+    topics::ops::traffic,
 };
 use consume::doubt;
 use disk::{Disk, DiskSettings};
-use queues::traffic;
 use view::View;
 
 /// Margin between a proposal's deadline and the caller's, for sending the response.
@@ -161,7 +158,7 @@ pub struct Broker {
     pub(crate) buckets: buckets::Buckets,
     pub(crate) client_channels: ClientChannels,
     pub(crate) classic: ClassicClients,
-    classic_traffic: traffic::ClassicTraffic,
+    pub(crate) classic_traffic: traffic::ClassicTraffic,
     pub(crate) resumed: resumed::Resumed,
     clients: Mutex<Clients>,
     pub(crate) announce_period: Mutex<announce_period::AnnouncePeriod>,
@@ -343,7 +340,7 @@ impl Broker {
 
     /// `Ok` on a leader whose group has reached a feature level, or does so within
     /// [`LEVEL_TIMEOUT`].
-    async fn await_level(&self, needed: u32) -> Result<(), Error> {
+    pub(crate) async fn await_level(&self, needed: u32) -> Result<(), Error> {
         let until = Instant::now() + LEVEL_TIMEOUT;
         loop {
             self.leading()?;

@@ -15,7 +15,7 @@ use super::{Broker, sown, unexpected};
 use crate::{
     Error,
     command::{
-        Append, NewMessage, TopicConfig,
+        Append, NewMessage,
         outcome::{Outcome, Rejection},
     },
     delivery::budget::Lease,
@@ -23,6 +23,7 @@ use crate::{
     error::{Bound, LiteError},
     lite::commands::LiteCommand,
     state::table::Command,
+    topics::commands::TopicConfig,
 };
 
 /// The result of storing one message.

@@ -1,9 +1,6 @@
 //! Read access to this node's replicated state for operations, and notifications of its changes.
 
-use std::{
-    ops::Range,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -14,22 +11,17 @@ use tokio::sync::{broadcast, watch};
 use super::alarm::Alarm;
 use crate::{
     Error,
-    command::{
-        TopicConfig,
-        outcome::{Effect, Rejection},
-    },
+    command::outcome::Effect,
     delivery::{
         long_poll::SubscriptionKey,
         plan::{queues::QueueView, skipped::Skipped},
         readers::PullWaiters,
         waiting::ReceiveWaiters,
     },
-    error::store,
     kv,
     lite::ops::subscribers::Subscribers,
     state::{
-        State, delivery::in_flight_view::InFlightAt, entries::QueueEntry, machine::SharedState,
-        view::RenewalCandidate,
+        State, delivery::in_flight_view::InFlightAt, machine::SharedState, view::RenewalCandidate,
     },
     users::ops::view::UsersHook,
 };
@@ -43,7 +35,7 @@ pub struct Signals {
     waiting: Arc<ReceiveWaiters>,
     readers: Arc<PullWaiters>,
     pub(crate) subscribers: Subscribers,
-    topics: watch::Sender<u64>,
+    pub(crate) topics: watch::Sender<u64>,
     pub(crate) groups: broadcast::Sender<ConsumerGroup>,
     pub(crate) live_settings: watch::Sender<u64>,
     pub(crate) users: watch::Sender<u64>,
@@ -148,44 +140,6 @@ impl View {
         query(&self.state.read())
     }
 
-    /// The topic's settings, if it exists as far as this node knows.
-    pub fn topic(&self, topic: &Topic) -> Option<TopicConfig> {
-        self.state.read().topic(topic).map(|topic| topic.config().clone())
-    }
-
-    /// All topics, in creation order.
-    pub fn topics(&self) -> Vec<(Topic, TopicConfig)> {
-        let state = self.state.read();
-        state.topics().map(|topic| (topic.name().clone(), topic.config().clone())).collect()
-    }
-
-    /// The first and next offset of each queue of the topic.
-    pub fn queue_ends(&self, topic: &Topic) -> Vec<(QueueId, QueueOffset, QueueOffset)> {
-        let state = self.state.read();
-        let Some(topic) = state.topic(topic) else { return Vec::new() };
-        (0..topic.readable())
-            .filter_map(|id| {
-                let offsets = topic.offsets(QueueId(id))?;
-                Some((QueueId(id), offsets.start, offsets.end))
-            })
-            .collect()
-    }
-
-    /// Changes whenever a topic does.
-    pub fn topics_changed(&self) -> watch::Receiver<u64> {
-        self.signals.topics.subscribe()
-    }
-
-    /// Topics whose last queue can be closed.
-    pub fn closable(&self) -> Vec<Topic> {
-        self.state.read().closable().cloned().collect()
-    }
-
-    /// Whether any topic has queues that are to be removed.
-    pub fn is_shrinking(&self) -> bool {
-        self.state.read().is_shrinking()
-    }
-
     /// A group's unacknowledged deliveries, up to one more than `most`; `None` if the group does
     /// not exist.
     pub fn in_flight(
@@ -217,17 +171,6 @@ impl View {
         trusted_since: impl Fn(&ClientId) -> Timestamp,
     ) -> Vec<RenewalCandidate> {
         self.state.read().renewal_candidates(until, most, trusted_since)
-    }
-
-    /// When a message entered its queue, in log time.
-    pub fn visible_at(
-        &self,
-        topic: &Topic,
-        queue: QueueId,
-        offset: QueueOffset,
-    ) -> Result<Option<Timestamp>, Error> {
-        let entry = self.state.read().entry(topic, queue, offset).map_err(|error| store(&error))?;
-        Ok(entry.map(|entry| entry.visible))
     }
 
     /// Whether a receive call with this attempt id would repeat an earlier call's deliveries.
@@ -302,51 +245,6 @@ impl View {
         self.signals.readers.len()
     }
 
-    /// The range of offsets that a queue holds.
-    pub fn queue(&self, topic: &Topic, queue: QueueId) -> Result<Range<QueueOffset>, Error> {
-        queue_in(&self.state.read(), topic, queue)
-    }
-
-    /// The range of offsets that a queue holds, and up to `most` entries starting at `from`.
-    pub fn queue_page(
-        &self,
-        topic: &Topic,
-        queue: QueueId,
-        from: QueueOffset,
-        most: usize,
-    ) -> Result<(Range<QueueOffset>, Vec<QueueEntry>), Error> {
-        let state = self.state.read();
-        let range = queue_in(&state, topic, queue)?;
-        if !range.contains(&from) {
-            return Ok((range, vec![]));
-        }
-        let entries = state.scan(topic, queue, from, most).map_err(|error| store(&error))?;
-        Ok((range, entries))
-    }
-
-    /// The entry at an offset, if the queue holds it.
-    pub fn entry(
-        &self,
-        topic: &Topic,
-        queue: QueueId,
-        offset: QueueOffset,
-    ) -> Result<Option<QueueEntry>, Error> {
-        self.state.read().entry(topic, queue, offset).map_err(|error| store(&error))
-    }
-
-    /// The first offset that entered the queue at or after `time`, or the end if there is none.
-    pub fn offset_at(
-        &self,
-        topic: &Topic,
-        queue: QueueId,
-        time: Timestamp,
-    ) -> Result<QueueOffset, Error> {
-        let state = self.state.read();
-        let range = queue_in(&state, topic, queue)?;
-        let found = state.offset_at(topic, queue, time).map_err(|error| store(&error))?;
-        Ok(found.unwrap_or(range.end))
-    }
-
     /// Makes the applied state durable, so that the next start has nothing to replay.
     pub fn flush(&self) -> Result<(), kv::Error> {
         self.state.flush()
@@ -356,15 +254,7 @@ impl View {
     pub fn flush_soon(&self) -> Result<(), kv::Error> {
         self.state.flush_soon()
     }
-}
 
-fn queue_in(state: &State, topic: &Topic, queue: QueueId) -> Result<Range<QueueOffset>, Error> {
-    let known = state.topic(topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
-    let queues = known.readable();
-    known.offsets(queue).ok_or(Error::Rejected(Rejection::QueueNotFound { queues }))
-}
-
-impl View {
     /// The feature level of the group.
     pub fn level(&self) -> u32 {
         self.state.read().level()

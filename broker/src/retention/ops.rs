@@ -15,7 +15,7 @@ use crate::{
     error::store,
     ops::{Broker, view::View},
     settings::commands::Setting,
-    state::topics::TopicState,
+    topics::state::topics::TopicState,
 };
 
 /// The cached first message of a queue: its offset, and when it entered the queue.

@@ -66,7 +66,7 @@ use crate::{
     registration::Registration,
     security::peers::SecuredPlatform,
     state::machine::Machine,
-    tasks::subscriptions,
+    topics,
     users::{ops::publish, task::UserSync},
 };
 use error::ServerError;
@@ -239,7 +239,7 @@ impl Server {
             tasks.spawn(UserSync { broker, authorizer, directory, cluster, initial_user }.run());
         }
         let admin = AdminFanout::over(transport.clone(), Arc::clone(&directory));
-        tasks.spawn(subscriptions::run(Arc::clone(&broker), Arc::clone(&directory), admin));
+        tasks.spawn(topics::task::run(Arc::clone(&broker), Arc::clone(&directory), admin));
         tasks.spawn(directory::publish_group(
             Arc::clone(&broker),
             config.cluster.clone(),

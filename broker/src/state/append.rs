@@ -9,9 +9,10 @@ use crate::{
         Append, NewMessage,
         outcome::{AppendResult, Effect, Outcome, Rejection},
     },
-    kv::{consume_queue::Entry, dedupe::DedupEntry, ids::TopicId},
+    kv::{dedupe::DedupEntry, ids::TopicId},
     queries::keys::key_log::KeyIndexEntry,
     timers::state::append::DELAYED,
+    topics::keys::consume_queue::Entry,
     transactions::state::append::HALF,
 };
 
@@ -119,8 +120,8 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::TopicConfig,
         state::script::{Script, config, message, put_topic, topic},
+        topics::commands::TopicConfig,
     };
 
     fn placed(offset: u64) -> AppendResult {

@@ -4,8 +4,10 @@ use std::fmt;
 
 use super::State;
 use crate::{
-    command::codec::encode_topic_config, groups::commands::encode_group_config, kv::queue_config,
-    lite::commands::encode_attributes, quotas::commands::encode_quota_target,
+    groups::commands::encode_group_config,
+    lite::commands::encode_attributes,
+    quotas::commands::encode_quota_target,
+    topics::{self, commands::encode_topic_config},
 };
 
 /// A non-cryptographic hasher over 64-bit words: it detects accidents, not tampering. Its output is
@@ -88,7 +90,7 @@ impl State {
             fold = fold.word(metadata.born).word(metadata.readable.into());
             fold = fold.word(metadata.retention.ms).word(metadata.retention.bytes);
             if let Some(config) = topic.stored_queue_config() {
-                fold = fold.bytes(&queue_config::value(config));
+                fold = fold.bytes(&topics::keys::queue_config::value(config));
             }
             for head in topic.heads() {
                 fold = fold.word(head.min.0).word(head.max.0).word(head.digest);

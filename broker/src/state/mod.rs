@@ -8,24 +8,16 @@
 //! memory. Everything is written to the store, in one batch per call of `apply`.
 
 mod append;
-mod close_queues;
 mod dedupe;
-mod delete_topic;
 pub(crate) mod delivery;
 pub(crate) mod digest;
-pub(crate) mod entries;
 pub mod limits;
 pub(crate) mod machine;
 mod mark;
-mod put_topic;
-pub(crate) mod queues;
 mod raise_level;
-mod retire_topic;
 #[cfg(test)]
 pub(crate) mod script;
 pub(crate) mod table;
-mod tails;
-pub(crate) mod topics;
 pub(crate) mod view;
 
 pub use crate::compat::state::*;
@@ -48,10 +40,7 @@ use crate::{
     },
     dead_letters::{self, commands::Retry},
     groups::state::groups::ConsumerGroups,
-    kv::{
-        self, Batch, Durable, Kv, consume_queue, frontier::Frontier, ids::TopicId, level,
-        membership, next_ids, queue_head,
-    },
+    kv::{self, Batch, Durable, Kv, frontier::Frontier, ids::TopicId, level, membership, next_ids},
     lite::{self, state::registry},
     offsets,
     queries::{
@@ -62,6 +51,10 @@ use crate::{
     retention::state::retained::Retained,
     settings::state::{live::LiveSettings, versions::SettingVersions},
     timers::state::timers::Timers,
+    topics::{
+        self,
+        state::{tails::Tails, topics::Topics},
+    },
     transactions::state::transactions::Transactions,
     users::state::records::Users,
 };
@@ -69,8 +62,6 @@ use dedupe::Dedupe;
 use delivery::subscriptions::Subscriptions;
 use mark::Marks;
 use table::Logged;
-use tails::Tails;
-use topics::Topics;
 
 /// Thresholds at which the store is flushed. They bound the replay after a crash, which must take
 /// well under 0.6 s even if the last flush did not complete.
@@ -429,7 +420,7 @@ impl State {
             let tail = self.tails.of(topic, queue).expect("it grew");
             let fresh = usize::try_from(head.max.0 - before.0).expect("they are in memory");
             let entries = tail.iter().skip(tail.len() - fresh);
-            consume_queue::put(&mut self.change.batch, topic, queue, before, entries);
+            topics::keys::consume_queue::put(&mut self.change.batch, topic, queue, before, entries);
             self.put_head(topic, queue);
         }
     }
@@ -439,7 +430,7 @@ impl State {
         let (batch, known) = (&mut self.change.batch, self.topics.get(topic));
         match known.lite().get(queue) {
             Some(lite) => lite::keys::put_queue(batch, topic, queue, lite),
-            None => queue_head::put(batch, topic, queue, known.any_head(queue)),
+            None => topics::keys::queue_head::put(batch, topic, queue, known.any_head(queue)),
         }
     }
 

@@ -16,13 +16,13 @@ use super::{
 };
 use crate::{
     command::{
-        Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, PutTopic, Release, Renew,
-        TopicConfig,
+        Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, Release, Renew,
         outcome::{AckOutcome, Effect, Granted, Outcome, RecallOutcome, ScheduleResult},
     },
     kv::memory::Memory,
     offsets::commands::{CommitOffset, ResetOffsets, ResetTo},
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
+    topics::commands::{PutTopic, TopicConfig},
     transactions::commands::{
         AppendHalf, CheckTransactions, EndTransaction, Orphan, Resolver, Verdict,
     },
@@ -99,7 +99,7 @@ pub(crate) fn pop(client: &str, picks: Vec<Pick>) -> Pop {
     }
 }
 
-pub(super) fn append(queue: u32, messages: &[NewMessage]) -> Command {
+pub(crate) fn append(queue: u32, messages: &[NewMessage]) -> Command {
     let (topic, queue, messages) = (topic(), QueueId(queue), messages.to_vec());
     Command::Append(Append { topic, queue, messages })
 }
@@ -173,11 +173,11 @@ impl Script {
     }
 
     /// Applies several commands in one entry.
-    pub(super) fn execute_all(&mut self, commands: Vec<Command>) -> Vec<Outcome> {
+    pub(crate) fn execute_all(&mut self, commands: Vec<Command>) -> Vec<Outcome> {
         self.applies(commands.into_iter().map(|command| command.encode()))
     }
 
-    pub(super) fn execute_added(&mut self, command: &Added) -> Outcome {
+    pub(crate) fn execute_added(&mut self, command: &Added) -> Outcome {
         self.applies([command.encode()]).remove(0)
     }
 

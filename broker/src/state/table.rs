@@ -12,14 +12,12 @@ use super::{ApplyContext, State};
 use crate::{
     clients::commands::QueueLocks,
     command::{
-        Ack, Append, ChangeInvisible, Pop, PutTopic, Release, Renew,
-        administration::{CloseQueues, DeleteTopic, RetireTopic},
+        Ack, Append, ChangeInvisible, Pop, Release, Renew,
         codec::{DecodeError, Encoding, Input},
         level::{LEVEL, RaiseLevel},
         mark::Mark,
         ordered::PopFifo,
         outcome::Outcome,
-        queues::{AddSubscriptions, PutQueues, RemoveDrainedTopic},
         requeue::Requeue,
     },
     dead_letters::commands::{
@@ -33,6 +31,10 @@ use crate::{
     retention::commands::{Expire, PutRetention, Relocate},
     settings::commands::{PutLiveSetting, PutSetting},
     timers::commands::{AppendDelayed, Fire, Recall},
+    topics::commands::{
+        AddSubscriptions, CloseQueues, DeleteTopic, PutQueues, PutTopic, RemoveDrainedTopic,
+        RetireTopic,
+    },
     transactions::commands::{
         AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, ParkTransactions,
     },
@@ -254,7 +256,7 @@ impl Logged {
         }
     }
 
-    pub(super) fn apply(self, state: &mut State, at: ApplyContext) -> Result<Outcome, kv::Error> {
+    pub(crate) fn apply(self, state: &mut State, at: ApplyContext) -> Result<Outcome, kv::Error> {
         match self {
             Self::Released(command) => command.apply(state, at),
             Self::Added(command) => command.apply(state, at),
@@ -267,10 +269,7 @@ mod tests {
     use proto::{Timestamp, v2};
 
     use super::*;
-    use crate::command::{
-        TopicConfig,
-        queues::{QueueCounts, Subscribe},
-    };
+    use crate::topics::commands::{QueueCounts, Subscribe, TopicConfig};
 
     #[test]
     fn golden() {

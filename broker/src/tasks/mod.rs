@@ -5,7 +5,6 @@ mod auto_renew;
 mod full_disk;
 mod in_flight_limits;
 mod level;
-pub(crate) mod subscriptions;
 
 pub use crate::compat::tasks::*;
 

@@ -4,16 +4,14 @@
 //! its input, and arbitrary bytes yield an error, never a panic. Message bytes come last and are
 //! copied neither when encoding nor when decoding.
 
-mod administration;
 mod classic;
 mod requeue;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
-use proto::{InvalidName, QueueId, QueueOffset, Timestamp, v2};
+use proto::{InvalidName, QueueId, QueueOffset, Timestamp};
 
 use super::{
-    Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, PutTopic, Redelivery, Release,
-    Renew, TopicConfig,
+    Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, Redelivery, Release, Renew,
 };
 
 /// Why bytes cannot be decoded as a command.
@@ -46,43 +44,6 @@ impl From<TryGetError> for DecodeError {
     fn from(_: TryGetError) -> Self {
         Self::Short
     }
-}
-
-/// Decodes the output of [`encode_topic_config`].
-pub(crate) fn decode_topic_config(bytes: Bytes) -> Result<TopicConfig, DecodeError> {
-    let mut input = Input(bytes);
-    let config = input.topic_config()?;
-    input.end(config)
-}
-
-impl Encoding for PutTopic {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-        out.put_u8(self.create_only.into());
-        encode_topic_config(out, &self.config);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let topic = input.name("topic")?;
-        let create_only = input.flag("create_only")?;
-        Ok(Self { topic, create_only, config: input.topic_config()? })
-    }
-}
-
-/// Encodes a topic's settings. Commands and the key-value store share this encoding.
-pub(crate) fn encode_topic_config(out: &mut BytesMut, c: &TopicConfig) {
-    out.put_u32(c.queues);
-    out.put_u8(enum_byte(c.permission.into()));
-    out.put_u8(count_u8(c.accepts.len()));
-    for accepted in &c.accepts {
-        out.put_u8(enum_byte((*accepted).into()));
-    }
-    out.put_u16(count_u16(c.placement.len()));
-    for (broker, queues) in &c.placement {
-        text(out, broker.as_str());
-        out.put_u32(*queues);
-    }
-    out.put_u64(c.version);
 }
 
 impl Encoding for Append {
@@ -269,7 +230,7 @@ pub(crate) fn text(out: &mut BytesMut, text: &str) {
     out.put_slice(text.as_bytes());
 }
 
-pub(super) fn enum_byte(value: i32) -> u8 {
+pub(crate) fn enum_byte(value: i32) -> u8 {
     u8::try_from(value).expect("the protocol's enums have small values")
 }
 
@@ -378,25 +339,6 @@ impl Input {
             items.push(item(self)?);
         }
         Ok(items)
-    }
-
-    pub(super) fn permission(&mut self) -> Result<v2::Permission, DecodeError> {
-        let value = self.u8()?;
-        v2::Permission::try_from(i32::from(value))
-            .map_err(|_| DecodeError::UnknownValue { field: "permission", value })
-    }
-
-    pub(super) fn topic_config(&mut self) -> Result<TopicConfig, DecodeError> {
-        let (queues, permission) = (self.u32()?, self.permission()?);
-        let accepts = (0..self.u8()?).map(|_| self.message_type()).collect::<Result<_, _>>()?;
-        let placement = self.list(6, |i| Ok((i.name("broker name")?, i.u32()?)))?;
-        Ok(TopicConfig { queues, permission, accepts, placement, version: self.u64()? })
-    }
-
-    fn message_type(&mut self) -> Result<v2::MessageType, DecodeError> {
-        let value = self.u8()?;
-        v2::MessageType::try_from(i32::from(value))
-            .map_err(|_| DecodeError::UnknownValue { field: "message type", value })
     }
 
     pub(crate) fn message_header(&mut self) -> Result<NewMessage, DecodeError> {

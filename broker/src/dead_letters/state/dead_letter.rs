@@ -5,16 +5,14 @@ use commitlog::position::LogOffset;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
 use crate::{
-    command::{
-        TopicConfig,
-        outcome::{Effect, Outcome, Rejection},
-    },
+    command::outcome::{Effect, Outcome, Rejection},
     dead_letters::{
         commands::{AppendDeadLetter, DeadLetter, dead_letter_placement, dead_letter_topic},
         keys::{self, dead_letter::Origin},
     },
-    kv::{self, consume_queue::Entry, ids::TopicId, in_flight::InFlightKey, topic},
-    state::{ApplyContext, State, entries::QueueEntry, limits},
+    kv::{self, ids::TopicId, in_flight::InFlightKey},
+    state::{ApplyContext, State, limits},
+    topics::{self, commands::TopicConfig, keys::consume_queue::Entry, state::entries::QueueEntry},
 };
 
 /// Dead letters of a broker group are in one queue, unless an administrator adds others.
@@ -161,7 +159,7 @@ impl State {
             config.version += more.len() as u64;
             config.placement.extend(more);
             config.placement.sort();
-            topic::put(&mut self.change.batch, id, &topic, &config);
+            topics::keys::topic::put(&mut self.change.batch, id, &topic, &config);
             self.topics.replace(id, config);
             self.topics_version += 1;
             self.change.effects.push(Effect::TopicChanged { topic });

@@ -13,8 +13,9 @@ use crate::{
             dead_letter::{EntryKey, Origin},
         },
     },
-    kv::{self, consume_queue::Entry, ids::ConsumerGroupId},
-    state::{ApplyContext, State, topics::TopicState},
+    kv::{self, ids::ConsumerGroupId},
+    state::{ApplyContext, State},
+    topics::{keys::consume_queue::Entry, state::topics::TopicState},
 };
 
 impl State {

@@ -15,8 +15,9 @@ use crate::{
         },
     },
     kv::{self, dedupe::DedupEntry, ids::TopicId},
-    state::{ApplyContext, State, digest::DigestHasher, entries::QueueEntry, limits},
+    state::{ApplyContext, State, digest::DigestHasher, limits},
     timers::{keys::timer::Timer, state::append::DELAYED},
+    topics::state::entries::QueueEntry,
 };
 
 impl State {

@@ -14,7 +14,8 @@ use crate::{
     Error,
     command::level,
     error::store,
-    state::{State, topics::TopicState, view::DueDelivery},
+    state::{State, view::DueDelivery},
+    topics::state::topics::TopicState,
 };
 
 /// The queues of one topic for one receive call. No command is applied while it lives.

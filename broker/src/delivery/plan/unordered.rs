@@ -18,7 +18,7 @@ use crate::{
     command::{Pick, Redelivery},
     delivery::lanes::{QueueReservation, ReservedOffsets},
     filter::sieve::{FilterState, Verdict},
-    state::entries::QueueEntry,
+    topics::state::entries::QueueEntry,
 };
 
 /// A message's entry in its queue.

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Error,
-    command::{TopicConfig, outcome::Rejection},
+    command::outcome::Rejection,
     delivery::{
         lanes::QueueReservation,
         long_poll::SubscriptionKey,
@@ -27,6 +27,7 @@ use crate::{
         consume::receive::{PendingPop, ReceiveRequest},
         view::View,
     },
+    topics::commands::TopicConfig,
 };
 
 enum ScanResult {

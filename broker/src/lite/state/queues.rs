@@ -8,11 +8,12 @@ use crate::{
         outcome::{Outcome, Rejection},
     },
     kv::{
-        self, consume_queue,
+        self,
         ids::{ConsumerGroupId, TopicId},
     },
     lite::{commands::LiteRejection, keys},
     state::{ApplyContext, State, limits},
+    topics,
 };
 
 impl State {
@@ -93,7 +94,7 @@ impl State {
         self.expire_exclusive(topic, queue, head.max);
         self.change.grown.remove(&(topic, queue));
         self.change.moved.retain(|(of, at, _), _| (*of, *at) != (topic, queue));
-        consume_queue::delete_all(&*self.kv, &mut self.change.batch, topic, queue)?;
+        topics::keys::consume_queue::delete_all(&*self.kv, &mut self.change.batch, topic, queue)?;
         keys::delete_queue(&mut self.change.batch, topic, queue);
         self.topics.remove_lite(topic, queue);
         Ok(())

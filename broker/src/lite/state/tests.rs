@@ -9,8 +9,7 @@ use proto::{
 use super::view::Expiry;
 use crate::{
     command::{
-        Append, TopicConfig,
-        administration::DeleteTopic,
+        Append,
         ordered::{FifoFresh, FifoPick, PopFifo},
         outcome::Outcome,
     },
@@ -23,6 +22,7 @@ use crate::{
         script::{Script, config, group, handle, message, put_topic, topic},
         table::Command,
     },
+    topics::commands::{DeleteTopic, TopicConfig},
 };
 
 /// A LITE topic, and a consumer group whose client subscribes to lite topic `a`.

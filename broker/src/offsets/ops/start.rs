@@ -13,8 +13,8 @@ use proto::{
 };
 
 use crate::{
-    Error, clients::ops::classic_registry::consumer, command::queues::Subscribe,
-    offsets::commands::CommitOffset, ops::Broker,
+    Error, clients::ops::classic_registry::consumer, offsets::commands::CommitOffset, ops::Broker,
+    topics::commands::Subscribe,
 };
 
 /// A queue is young while its first message ever is this close to the end of the log.

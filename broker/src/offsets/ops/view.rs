@@ -7,7 +7,8 @@ use crate::{
     error::store,
     offsets::{keys::reset::Reset, state::view::Backlog},
     ops::view::View,
-    state::{topics::TopicState, view::QueueProgress},
+    state::view::QueueProgress,
+    topics::state::topics::TopicState,
 };
 
 impl View {

@@ -13,13 +13,14 @@ use proto::{
 
 use crate::{
     Error,
-    command::{NewMessage, TopicConfig},
+    command::NewMessage,
     error::LiteError,
     ops::{
         Broker,
         send::{Sent, check_writable, new_message, priority_queue},
     },
     state::State,
+    topics::commands::TopicConfig,
 };
 
 impl Broker {
@@ -82,12 +83,6 @@ impl Broker {
             config.queues = queues.last_write.min(accepting);
         }
         Ok(Queue { topic, id: QueueId(queue.id.0 % queues.counts.read.max(1)) })
-    }
-
-    /// Maximum queues of an auto-created topic; 0 if auto-creation is disabled.
-    pub(crate) fn auto_create_queues(&self) -> u32 {
-        let tunables = self.tunables();
-        if tunables.auto_create_topics { tunables.auto_create_queues } else { 0 }
     }
 
     async fn classic_send(

@@ -22,7 +22,8 @@ use crate::{
         assemble::{Body, Packed},
     },
     quotas::ops::buckets::quota_targets,
-    state::{entries::QueueEntry, table::Command, topics::TopicState},
+    state::table::Command,
+    topics::state::{entries::QueueEntry, topics::TopicState},
 };
 
 /// Maximum entries scanned per step with a tag filter.

@@ -20,7 +20,7 @@ use proto::{
 use crate::{
     Error,
     command::{
-        Ack, Handle, Pop, TopicConfig,
+        Ack, Handle, Pop,
         outcome::{Granted, Outcome, Rejection},
     },
     delivery::{
@@ -43,6 +43,7 @@ use crate::{
     quotas::ops::buckets::quota_targets,
     sessions::handed_out::Outgoing,
     state::table::Command,
+    topics::commands::TopicConfig,
 };
 
 /// Delay until messages that could not be sent are visible again.

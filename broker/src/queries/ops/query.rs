@@ -16,7 +16,7 @@ use crate::{
     error::store,
     offsets::state::view::{Backlog, Consumption},
     ops::{Broker, ReadConsistency, view::View},
-    state::entries::QueueEntry,
+    topics::state::entries::QueueEntry,
 };
 
 /// Maximum messages per response.

@@ -5,12 +5,13 @@ use proto::{QueueId, QueueOffset, lite::is_lite};
 use crate::{
     command::outcome::{Effect, Outcome, Rejection},
     dead_letters::commands::{Retry, is_dead_letter_topic},
-    kv::{self, forget, ids::TopicId, progress, topic_standing},
+    kv::{self, forget, ids::TopicId, progress},
     retention::{
         commands::{Expire, PutRetention},
         keys::LiveRefs,
     },
-    state::{ApplyContext, State, entries::QueueEntry},
+    state::{ApplyContext, State},
+    topics::{self, state::entries::QueueEntry},
 };
 
 impl State {
@@ -106,7 +107,7 @@ impl State {
         };
         self.topics.set_retention(id, c.retention);
         self.change.effects.push(Effect::TopicChanged { topic: c.topic.clone() });
-        topic_standing::put(&mut self.change.batch, id, self.topics.get(id).metadata());
+        topics::keys::metadata::put(&mut self.change.batch, id, self.topics.get(id).metadata());
         Outcome::Done
     }
 }

@@ -6,9 +6,10 @@ use proto::{QueueId, QueueOffset};
 
 use crate::{
     command::outcome::Outcome,
-    kv::{self, consume_queue, ids::TopicId},
+    kv::{self, ids::TopicId},
     retention::commands::{Reference, Relocate},
-    state::{ApplyContext, State, entries::QueueEntry},
+    state::{ApplyContext, State},
+    topics::{self, state::entries::QueueEntry},
     transactions,
 };
 
@@ -126,7 +127,12 @@ impl State {
             let offsets: Vec<_> = of_queue.iter().map(|(_, moved)| *moved).collect();
             let mut left = &offsets[..];
             while !left.is_empty() {
-                let done = consume_queue::relocate(&*self.kv, &mut self.change.batch, place, left)?;
+                let done = topics::keys::consume_queue::relocate(
+                    &*self.kv,
+                    &mut self.change.batch,
+                    place,
+                    left,
+                )?;
                 left = &left[done..];
             }
         }
@@ -141,13 +147,14 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::{NewMessage, administration::DeleteTopic},
+        command::NewMessage,
         dead_letters::commands::DeadLetter,
         retention::commands::{Expire, RelocatedMessage},
         state::{
             script::{Script, delayed, group, handle, message, topic},
             table::Command,
         },
+        topics::commands::DeleteTopic,
         transactions::commands::Verdict,
     };
 

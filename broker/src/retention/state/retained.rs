@@ -20,10 +20,11 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, Timestamp};
 
 use crate::{
-    kv::{self, Batch, Kv, consume_queue, ids::TopicId},
+    kv::{self, Batch, Kv, ids::TopicId},
     retention::keys::{self, LiveRefs, RetentionCounters},
-    state::{digest::DigestHasher, topics::Topics},
+    state::digest::DigestHasher,
     timers::{self, commands::TimerId},
+    topics::{self, state::topics::Topics},
     transactions,
 };
 
@@ -76,7 +77,7 @@ impl Retained {
         for id in topics.ids() {
             let lite = topics.get(id).lite().iter().map(|(queue, lite)| (queue, &lite.head));
             for (queue, head) in (0..).map(QueueId).zip(topics.get(id).heads()).chain(lite) {
-                consume_queue::scan(kv, id, queue, head.min, |run| {
+                topics::keys::consume_queue::scan(kv, id, queue, head.min, |run| {
                     for (offset, entry) in run.entries_from(head.min) {
                         if offset < head.max {
                             self.add(id, entry.position, 1, entry.len.into());

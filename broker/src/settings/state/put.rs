@@ -51,7 +51,6 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::administration::DeleteTopic,
         groups::commands::{DeleteGroup, GroupConfig, PutGroup, SwitchGroup},
         quotas::commands::{PutQuota, QuotaTarget},
         retention::commands::{PutRetention, Retention},
@@ -59,6 +58,7 @@ mod tests {
             script::{Script, group, topic},
             table::Command,
         },
+        topics::commands::DeleteTopic,
     };
 
     fn put(version: u64, setting: Setting) -> Command {

@@ -249,12 +249,13 @@ pub(super) fn check_pick(
 mod tests {
     use super::*;
     use crate::{
-        command::{Redelivery, TopicConfig},
+        command::Redelivery,
         state::{
             limits,
             script::{Script, ack, config, group, handle, message, pick, pop, put_topic, topic},
             table::Command,
         },
+        topics::commands::TopicConfig,
     };
 
     fn offsets(granted: &[Granted]) -> Vec<u64> {

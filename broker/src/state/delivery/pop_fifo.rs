@@ -469,7 +469,7 @@ mod tests {
         let dlq = "%DLQ%audit".parse().unwrap();
         let dead = script.state.scan(&dlq, QueueId(0), QueueOffset(0), 9).unwrap();
         let alive = script.state.scan(&topic(), QueueId(0), QueueOffset(0), 1).unwrap();
-        let place = |e: &crate::state::entries::QueueEntry| (e.position, e.len);
+        let place = |e: &crate::topics::state::entries::QueueEntry| (e.position, e.len);
         assert_eq!(
             dead.iter().map(place).collect::<Vec<_>>(),
             alive.iter().map(place).collect::<Vec<_>>()

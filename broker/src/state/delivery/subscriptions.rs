@@ -18,10 +18,11 @@ use crate::{
         ids::{ConsumerGroupId, TopicId},
         in_flight::{self, Delivery, InFlightKey},
         offset_page::Page,
-        progress, subscription,
+        progress,
     },
     offsets::{self, keys::reset::Reset},
     state::limits,
+    topics,
 };
 
 /// A consumer group's progress in one queue.
@@ -129,7 +130,7 @@ pub(crate) struct Subscriptions {
 impl Subscriptions {
     pub(crate) fn load(kv: &dyn Kv, level: u32) -> Result<Self, kv::Error> {
         let mut all = Self::default();
-        subscription::load(kv, |group, topic, since| all.add(group, topic, since))?;
+        topics::keys::subscription::load(kv, |group, topic, since| all.add(group, topic, since))?;
         progress::load(kv, |(group, topic, queue), next| {
             all.set_next(group, topic, queue, next);
             Ok(())

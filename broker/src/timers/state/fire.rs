@@ -7,10 +7,11 @@ use proto::{QueueId, Topic};
 
 use crate::{
     command::outcome::{Effect, Outcome},
-    kv::{self, consume_queue::Entry},
+    kv,
     queries::keys::key_log::KeyIndexEntry,
     state::{ApplyContext, State},
     timers::{commands::Fire, keys::timer::Timer},
+    topics::keys::consume_queue::Entry,
 };
 
 impl State {
@@ -63,13 +64,13 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::{NewMessage, administration::DeleteTopic, outcome::RecallOutcome},
+        command::{NewMessage, outcome::RecallOutcome},
         state::{
-            entries::QueueEntry,
             script::{Script, config, delayed, message, put_topic, topic},
             table::Command,
         },
         timers::commands::AppendDelayed,
+        topics::{commands::DeleteTopic, state::entries::QueueEntry},
     };
 
     fn queue(script: &Script) -> Vec<QueueEntry> {

@@ -4,9 +4,9 @@ use commitlog::Bug;
 
 use crate::{
     command::outcome::{Effect, Outcome, Rejection},
-    kv::consume_queue::Entry,
     queries::keys::key_log::KeyIndexEntry,
     state::{ApplyContext, State},
+    topics::keys::consume_queue::Entry,
     transactions::{
         commands::{EndTransaction, Resolver, Verdict},
         keys::{self, half::Half, resolution::Resolution},
@@ -79,10 +79,10 @@ mod tests {
     use crate::{
         command::NewMessage,
         state::{
-            entries::QueueEntry,
             script::{Script, half, message, topic},
             table::Command,
         },
+        topics::state::entries::QueueEntry,
     };
 
     fn queue(script: &Script) -> Vec<QueueEntry> {

@@ -2,22 +2,22 @@
 
 use proto::Topic;
 
-use super::{State, limits};
 use crate::{
-    command::{
-        PutTopic, TopicConfig,
-        outcome::{Effect, Outcome, Rejection},
-    },
+    command::outcome::{Effect, Outcome, Rejection},
     kv::{
         self,
         ids::TopicId,
         next_ids::{self, NextIds},
-        topic, topic_standing,
+    },
+    state::{State, limits},
+    topics::{
+        commands::{PutTopic, TopicConfig},
+        keys,
     },
 };
 
 impl State {
-    pub(super) fn put_topic(&mut self, c: PutTopic) -> Result<Outcome, kv::Error> {
+    pub(crate) fn put_topic(&mut self, c: PutTopic) -> Result<Outcome, kv::Error> {
         let Some((id, known)) = self.topics.find(&c.topic) else {
             return Ok(self.create_topic(c));
         };
@@ -35,7 +35,7 @@ impl State {
             return Ok(Outcome::Rejected(Rejection::TooManyQueues { max: limits::QUEUES }));
         }
         let version = c.config.version;
-        topic::put(&mut self.change.batch, id, &c.topic, &c.config);
+        keys::topic::put(&mut self.change.batch, id, &c.topic, &c.config);
         self.topics.replace(id, c.config);
         self.close_drained(id)?;
         self.topics_version += 1;
@@ -59,8 +59,8 @@ impl State {
     pub(crate) fn add_topic(&mut self, name: Topic, config: TopicConfig) -> TopicId {
         let id = self.topics.add(name.clone(), config, self.change.command);
         let topic = self.topics.get(id);
-        topic::put(&mut self.change.batch, id, &name, topic.config());
-        topic_standing::put(&mut self.change.batch, id, topic.metadata());
+        keys::topic::put(&mut self.change.batch, id, &name, topic.config());
+        keys::metadata::put(&mut self.change.batch, id, topic.metadata());
         self.write_next_ids();
         self.topics_version += 1;
         self.change.effects.push(Effect::TopicChanged { topic: name });

@@ -11,8 +11,10 @@ use std::ops::ControlFlow;
 use bytes::{Buf, BufMut};
 use proto::{Timestamp, v2::Permission};
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
-use crate::command::queues::QueueCounts;
+use crate::{
+    kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix},
+    topics::commands::QueueCounts,
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct QueueConfig {

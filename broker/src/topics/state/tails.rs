@@ -8,7 +8,7 @@ use std::collections::{HashMap, VecDeque};
 use commitlog::position::LogOffset;
 use proto::QueueId;
 
-use crate::kv::{consume_queue::Entry, ids::TopicId};
+use crate::{kv::ids::TopicId, topics::keys::consume_queue::Entry};
 
 /// Entries cached after they are written to the store: 1 MiB, or several times that if each is in a
 /// different queue.
@@ -54,7 +54,7 @@ impl Tails {
     }
 
     /// Evicts the oldest entries beyond the limit. All entries must be in the store.
-    pub(super) fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         while self.len > MAX_ENTRIES {
             let (topic, queue, count) = self.order.pop_front().expect("entries have an order");
             let tail = self.queues.get_mut(&(topic, queue)).expect("its entries are here");

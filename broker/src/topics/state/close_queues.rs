@@ -3,17 +3,16 @@
 
 use proto::{QueueId, Topic};
 
-use super::{State, topics::TopicState};
+use super::topics::TopicState;
 use crate::{
-    command::{
-        administration::CloseQueues,
-        outcome::{Effect, Outcome, Rejection},
-    },
-    kv::{self, forget, ids::TopicId, queue_head, topic_standing},
+    command::outcome::{Effect, Outcome, Rejection},
+    kv::{self, forget, ids::TopicId},
+    state::State,
+    topics::{commands::CloseQueues, keys},
 };
 
 impl State {
-    pub(super) fn close_queues(&mut self, c: CloseQueues) -> Result<Outcome, kv::Error> {
+    pub(crate) fn close_queues(&mut self, c: CloseQueues) -> Result<Outcome, kv::Error> {
         let Some(id) = self.topics.id(&c.topic) else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
@@ -34,12 +33,12 @@ impl State {
             let kept = *self.topics.get(id).head(last).expect("it is readable");
             self.release_entries(id, last, kept.min, kept.max)?;
             let (queue, head) = self.topics.close_last(id);
-            queue_head::put(&mut self.change.batch, id, queue, &head);
+            keys::queue_head::put(&mut self.change.batch, id, queue, &head);
             forget::entries(&mut self.change.batch, id, queue, head.max);
             self.delete_origins(id, queue, head.max);
         }
         let topic = self.topics.get(id);
-        topic_standing::put(&mut self.change.batch, id, topic.metadata());
+        keys::metadata::put(&mut self.change.batch, id, topic.metadata());
         Ok(topic.readable() < before)
     }
 

@@ -12,7 +12,7 @@ use std::ops::ControlFlow;
 use bytes::Buf;
 use proto::Timestamp;
 
-use super::{
+use crate::kv::{
     Batch, Error, Family, Kv, corrupt,
     ids::{ConsumerGroupId, TopicId},
     prefix,

@@ -12,17 +12,13 @@ use proto::{
 };
 
 use crate::{
-    command::{TopicConfig, queues::QueueCounts},
-    kv::{
-        self, Kv,
-        ids::TopicId,
-        queue_config::{self, QueueConfig},
-        queue_head::{self, QueueHead},
-        topic,
-        topic_standing::{self, TopicMetadata},
-    },
+    kv::{self, Kv, ids::TopicId},
     lite::{self, keys::LiteQueue, state::lite_queues::LiteQueues},
     retention::commands::Retention,
+    topics::{
+        commands::{QueueCounts, TopicConfig},
+        keys::{self, metadata::TopicMetadata, queue_config::QueueConfig, queue_head::QueueHead},
+    },
 };
 
 /// A topic of this broker group.
@@ -76,7 +72,7 @@ impl TopicState {
         })
     }
 
-    pub(super) fn stored_queue_config(&self) -> Option<&QueueConfig> {
+    pub(crate) fn stored_queue_config(&self) -> Option<&QueueConfig> {
         self.queue_config.as_ref()
     }
 
@@ -114,7 +110,7 @@ impl TopicState {
     }
 
     /// The id of the command that created the topic.
-    pub(super) fn born(&self) -> u64 {
+    pub(crate) fn born(&self) -> u64 {
         self.metadata.born
     }
 
@@ -180,19 +176,19 @@ impl Topics {
     pub(crate) fn load(kv: &dyn Kv, next: TopicId) -> Result<Self, kv::Error> {
         let mut topics =
             Self { ids: HashMap::new(), by_id: BTreeMap::new(), next, queues: 0, lite_topics: 0 };
-        for (id, name, config) in topic::load(kv)? {
+        for (id, name, config) in keys::topic::load(kv)? {
             assert!(id < next, "the next topic id is higher than any that was given out");
             topics.insert(id, name, config);
         }
-        topic_standing::load(kv, |id, metadata| {
+        keys::metadata::load(kv, |id, metadata| {
             topics.by_id.get_mut(&id).ok_or("there is no such topic")?.metadata = metadata;
             Ok(())
         })?;
-        queue_config::load(kv, |id, config| {
+        keys::queue_config::load(kv, |id, config| {
             topics.by_id.get_mut(&id).ok_or("there is no such topic")?.queue_config = Some(config);
             Ok(())
         })?;
-        queue_head::load(kv, |id, queue, head| {
+        keys::queue_head::load(kv, |id, queue, head| {
             let topic = topics.by_id.get_mut(&id).ok_or("there is no such topic")?;
             let place = queue.0 as usize;
             if topic.heads.len() <= place {

@@ -4,15 +4,15 @@ use std::time::Instant;
 
 use proto::{Topic, queues};
 
+use super::admin::TopicSpec;
 use crate::{
     Error,
-    command::{
-        PutTopic, TopicConfig,
-        outcome::Outcome,
-        queues::{AddSubscriptions, PutQueues, QueueCounts, Subscribe},
-    },
-    ops::{Broker, admin::TopicSpec, unexpected},
+    command::outcome::Outcome,
+    ops::{Broker, unexpected},
     state::table::{Added, Command},
+    topics::commands::{
+        AddSubscriptions, PutQueues, PutTopic, QueueCounts, Subscribe, TopicConfig,
+    },
 };
 
 impl Broker {

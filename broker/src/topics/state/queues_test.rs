@@ -1,18 +1,18 @@
+//! Changes of queues, subscriptions, and the removal of drained topics.
+
 use commitlog::position::LogId;
 use proto::{QueueId, QueueOffset, Timestamp, queues::STALE_ROUTE, v2::Permission};
 use raft::{Entry, Payload};
 
 use crate::{
-    command::{
-        outcome::{Outcome, Rejection},
-        queues::{AddSubscriptions, PutQueues, QueueCounts, RemoveDrainedTopic, Subscribe},
-    },
+    command::outcome::{Outcome, Rejection},
     groups::commands::DeleteGroup,
     state::{
         limits,
         script::{Script, commit, config, group, handle, message, pick, pop, topic},
         table::{Added, Command},
     },
+    topics::commands::{AddSubscriptions, PutQueues, QueueCounts, RemoveDrainedTopic, Subscribe},
 };
 
 fn put(read: u32, write: u32, version: u64) -> Added {

@@ -1,19 +1,17 @@
 //! Applies `DeleteTopic`: removes a topic and all state that refers to it.
 
-use super::State;
 use crate::{
-    command::{
-        administration::DeleteTopic,
-        outcome::{Effect, Outcome, Rejection},
-    },
+    command::outcome::{Effect, Outcome, Rejection},
     kv::forget,
     quotas::commands::QuotaTarget,
     settings::commands::SettingKind,
+    state::State,
+    topics::commands::DeleteTopic,
     transactions,
 };
 
 impl State {
-    pub(super) fn delete_topic(&mut self, c: DeleteTopic) -> Outcome {
+    pub(crate) fn delete_topic(&mut self, c: DeleteTopic) -> Outcome {
         let Some(id) = self.topics.id(&c.topic) else {
             return Outcome::Rejected(Rejection::TopicNotFound);
         };
@@ -50,13 +48,14 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::{NewMessage, TopicConfig, outcome::AckOutcome},
+        command::{NewMessage, outcome::AckOutcome},
         quotas::commands::{PutQuota, Quota},
         state::{
             limits,
             script::{Script, ack, config, group, handle, message, pick, pop, put_topic, topic},
             table::Command,
         },
+        topics::commands::TopicConfig,
     };
 
     fn delete() -> Command {

@@ -2,13 +2,14 @@
 
 use proto::{ConsumerGroup, Timestamp, Topic};
 
+use super::topics::TopicState;
 use crate::{
-    command::{
-        outcome::{Outcome, Rejection},
-        queues::{AddSubscriptions, Subscribe},
+    command::outcome::{Outcome, Rejection},
+    state::State,
+    topics::{
+        commands::{AddSubscriptions, Subscribe},
+        keys,
     },
-    kv::subscription,
-    state::{State, topics::TopicState},
 };
 
 impl State {
@@ -20,7 +21,7 @@ impl State {
             match self.ensure_group(group) {
                 Ok(group) if self.subscriptions.get(group, topic).is_none() => {
                     self.subscriptions.add(group, topic, *since);
-                    subscription::put(&mut self.change.batch, group, topic, *since);
+                    keys::subscription::put(&mut self.change.batch, group, topic, *since);
                 }
                 Ok(_) => {}
                 Err(rejection) => outcome = Err(rejection),

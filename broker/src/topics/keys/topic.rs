@@ -6,17 +6,14 @@
 //! ```
 //! Written by PutTopic, deleted by DeleteTopic.
 
-pub use crate::compat::kv::topic::*;
-
 use std::ops::ControlFlow;
 
 use bytes::{Bytes, BytesMut};
 use proto::Topic;
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix, text};
-use crate::command::{
-    TopicConfig,
-    codec::{decode_topic_config, encode_topic_config},
+use crate::{
+    kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix, text},
+    topics::commands::{TopicConfig, decode_topic_config, encode_topic_config},
 };
 
 pub fn put(batch: &mut Batch, id: TopicId, name: &Topic, config: &TopicConfig) {

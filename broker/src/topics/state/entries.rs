@@ -5,11 +5,10 @@ use std::ops::ControlFlow;
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::State;
-use crate::kv::{
-    self,
-    consume_queue::{self, Entry},
-    ids::TopicId,
+use crate::{
+    kv::{self, ids::TopicId},
+    state::State,
+    topics::keys::{self, consume_queue::Entry},
 };
 
 /// One entry of a queue.
@@ -73,7 +72,7 @@ impl State {
         limit: usize,
         found: &mut Vec<QueueEntry>,
     ) -> Result<(), kv::Error> {
-        consume_queue::scan(&*self.kv, topic, queue, from, |run| {
+        keys::consume_queue::scan(&*self.kv, topic, queue, from, |run| {
             for (offset, entry) in run.entries_from(from) {
                 if found.len() == limit || offset == below {
                     return ControlFlow::Break(());

@@ -2,17 +2,16 @@
 
 use proto::QueueId;
 
-use super::{State, topics::TopicState};
+use super::topics::TopicState;
 use crate::{
-    command::{
-        administration::{DeleteTopic, RetireTopic},
-        outcome::{Outcome, Rejection},
-    },
+    command::outcome::{Outcome, Rejection},
     kv::ids::TopicId,
+    state::State,
+    topics::commands::{DeleteTopic, RetireTopic},
 };
 
 impl State {
-    pub(super) fn retire_topic(&mut self, c: RetireTopic) -> Outcome {
+    pub(crate) fn retire_topic(&mut self, c: RetireTopic) -> Outcome {
         let Some((id, topic)) = self.topics.find(&c.topic) else {
             return Outcome::Rejected(Rejection::TopicNotFound);
         };

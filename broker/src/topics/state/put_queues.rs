@@ -1,15 +1,12 @@
 //! Sets a topic's read count, write count and permission.
 
 use crate::{
-    command::{
-        outcome::{Effect, Outcome, Rejection},
-        queues::PutQueues,
-    },
-    kv::{
-        queue_config::{self, QueueConfig},
-        topic, topic_standing,
-    },
+    command::outcome::{Effect, Outcome, Rejection},
     state::{State, limits},
+    topics::{
+        commands::PutQueues,
+        keys::{self, queue_config::QueueConfig},
+    },
 };
 
 impl State {
@@ -52,11 +49,11 @@ impl State {
         if config.queues < topic.config().queues {
             (next.stale_write, next.closed) = (topic.accepting(now), now);
         }
-        topic::put(&mut self.change.batch, id, &name, &config);
-        queue_config::put(&mut self.change.batch, id, &next);
+        keys::topic::put(&mut self.change.batch, id, &name, &config);
+        keys::queue_config::put(&mut self.change.batch, id, &next);
         self.topics.replace(id, config);
         self.topics.set_queue_config(id, next);
-        topic_standing::put(&mut self.change.batch, id, self.topics.get(id).metadata());
+        keys::metadata::put(&mut self.change.batch, id, self.topics.get(id).metadata());
         self.topics_version += 1;
         self.change.effects.push(Effect::TopicChanged { topic: name });
         Ok(Outcome::TopicPut { created, version })

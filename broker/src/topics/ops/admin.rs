@@ -1,4 +1,4 @@
-//! Admin operations that create, change and list topics and consumer groups.
+//! Creates, lists, describes and deletes topics.
 
 use std::{collections::BTreeSet, time::Instant};
 
@@ -8,8 +8,12 @@ use proto::{
     v2::{MessageType, Permission},
 };
 
-use super::Broker;
-use crate::{Error, command::TopicConfig};
+use crate::{
+    Error,
+    ops::Broker,
+    state::table::Command,
+    topics::commands::{DeleteTopic, TopicConfig},
+};
 
 /// The requested configuration of a topic.
 #[derive(Debug, Clone)]
@@ -111,5 +115,18 @@ impl Broker {
         let config = self.view.topic(topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
         let range = |(queue, min, max)| QueueRange { queue, min, max };
         Ok((config, self.view.queue_ends(topic).into_iter().map(range).collect()))
+    }
+
+    /// Removes the topic with everything in it.
+    pub async fn delete_topic(&self, topic: Topic, deadline: Instant) -> Result<(), Error> {
+        self.administer(&Command::DeleteTopic(DeleteTopic { topic: topic.clone() }), deadline)
+            .await?;
+        tracing::info!(%topic, "topic deleted");
+        Ok(())
+    }
+
+    /// Removes the topic from this broker group, where it must be drained.
+    pub async fn retire_topic(&self, topic: Topic, deadline: Instant) -> Result<(), Error> {
+        self.remove_drained_topic(topic, deadline).await.map_err(|failure| failure.to_released())
     }
 }

@@ -12,12 +12,13 @@ use proto::{
 use crate::{
     Error,
     clients::ops::classic_registry::broadcasts,
-    command::{administration::RetireTopic, outcome::Rejection, queues::RemoveDrainedTopic},
+    command::outcome::Rejection,
     error::Failure,
     ops::Broker,
-    state::{
-        queues::remove::Undrained,
-        table::{Added, Command},
+    state::table::{Added, Command},
+    topics::{
+        commands::{RemoveDrainedTopic, RetireTopic},
+        state::remove::Undrained,
     },
 };
 

@@ -9,15 +9,13 @@
 //! a queue are contiguous. Run boundaries depend on how commands were batched, and are not
 //! observable.
 
-pub use crate::compat::kv::consume_queue::*;
-
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut};
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId};
 
 /// Maximum entries per record: 3.5 KiB, about one block of the store.
 pub const RUN_MAX: usize = 128;
@@ -149,7 +147,7 @@ pub fn relocate(
 }
 
 /// The key of the run that ends at this offset.
-pub(super) fn key(topic: TopicId, queue: QueueId, last: QueueOffset) -> [u8; 16] {
+pub(crate) fn key(topic: TopicId, queue: QueueId, last: QueueOffset) -> [u8; 16] {
     let mut key = [0; 16];
     key[..4].copy_from_slice(&topic.0.to_be_bytes());
     key[4..8].copy_from_slice(&queue.0.to_be_bytes());

@@ -4,13 +4,10 @@
 use proto::{ConsumerGroup, QueueId, Topic, queues::is_internal};
 
 use crate::{
-    command::{
-        administration::DeleteTopic,
-        outcome::{Outcome, Rejection},
-        queues::RemoveDrainedTopic,
-    },
+    command::outcome::{Outcome, Rejection},
     kv::ids::{ConsumerGroupId, TopicId},
     state::State,
+    topics::commands::{DeleteTopic, RemoveDrainedTopic},
 };
 
 /// The pending data that removing a topic would lose.

@@ -3,15 +3,17 @@
 use std::time::Instant;
 
 use proto::{
-    Topic,
+    Queue, Topic,
+    remoting::retrying_group,
     v2::{MessageType, Permission},
 };
 
-use super::{Broker, unexpected};
 use crate::{
     Error,
-    command::{PutTopic, TopicConfig, outcome::Outcome},
+    command::outcome::Outcome,
+    ops::{Broker, unexpected},
     state::table::Command,
+    topics::commands::{PutTopic, TopicConfig},
 };
 
 /// The message types that an auto-created topic accepts.
@@ -79,5 +81,27 @@ impl Broker {
             }
             other => unexpected(&other),
         }
+    }
+
+    pub(crate) async fn existing_topic(
+        &self,
+        topic: &Topic,
+        deadline: Instant,
+    ) -> Result<TopicConfig, Error> {
+        let found = self.look_up_topic(topic, deadline).await?;
+        found.ok_or_else(|| Error::TopicNotFound(topic.clone()))
+    }
+
+    /// Whether this is the queue of a retry topic that has not been needed yet. It counts as empty.
+    pub(crate) fn is_future_retry_queue(&self, queue: &Queue) -> bool {
+        queue.id.0 == 0
+            && retrying_group(&queue.topic).is_some()
+            && self.view.topic(&queue.topic).is_none()
+    }
+
+    /// Maximum queues of an auto-created topic; 0 if auto-creation is disabled.
+    pub(crate) fn auto_create_queues(&self) -> u32 {
+        let tunables = self.tunables();
+        if tunables.auto_create_topics { tunables.auto_create_queues } else { 0 }
     }
 }

@@ -8,14 +8,14 @@
 //! belong to an earlier topic of the same name. Readable queues start at id 0; those beyond the
 //! topic's queue count no longer accept messages.
 
-pub use crate::compat::kv::topic_standing::*;
-
 use std::ops::ControlFlow;
 
 use bytes::Buf;
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
-use crate::retention::commands::Retention;
+use crate::{
+    kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix},
+    retention::commands::Retention,
+};
 
 /// Topic metadata that is not part of its settings.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

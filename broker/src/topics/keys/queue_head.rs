@@ -7,14 +7,12 @@
 //! One per queue that ever held a message; rewritten when messages are appended. The digest covers
 //! every consume queue entry that the queue ever had, in order.
 
-pub use crate::compat::kv::queue_head::*;
-
 use std::ops::ControlFlow;
 
 use bytes::Buf;
 use proto::{QueueId, QueueOffset};
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
 
 /// The offset range `min..max` of a queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
