@@ -50,6 +50,7 @@ pub mod registration;
 pub mod restore;
 mod retention;
 mod security;
+mod send;
 pub mod server;
 pub mod sessions;
 mod settings;

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
 use super::{
-    Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, Redelivery, Release, Renew,
+    Ack, ChangeInvisible, Handle, Pick, Pop, Redelivery, Release, Renew,
     codec::DecodeError,
     level::RaiseLevel,
     mark::Mark,
@@ -18,6 +18,7 @@ use crate::{
     offsets::commands::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
     quotas::commands::{PutQuota, Quota, QuotaTarget},
     retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},
+    send::commands::{Append, NewMessage},
     settings::commands::{PutLiveSetting, PutSetting, Setting},
     state::table::{self, Command},
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},

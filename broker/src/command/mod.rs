@@ -16,43 +16,7 @@ pub(crate) mod requeue;
 
 pub use crate::compat::command::*;
 
-use bytes::Bytes;
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
-
-/// Appends messages to a queue, in order. Returns `Outcome::Appended`.
-///
-/// The messages are stored in the log entry that contains the command, and are not copied.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Append {
-    pub topic: Topic,
-    pub queue: QueueId,
-    /// At least one, at most [`Append::MAX_MESSAGES`].
-    pub messages: Vec<NewMessage>,
-}
-
-impl Append {
-    /// Maximum number of messages in one command.
-    pub const MAX_MESSAGES: usize = u16::MAX as usize;
-}
-
-/// A message to be appended.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NewMessage {
-    /// `proto::TagFilter::tag_hash` of its tag; 0 when it has none.
-    pub tag_hash: u64,
-    /// Hashes of its keys, for queries by key. At most [`NewMessage::MAX_KEYS`].
-    pub key_hashes: Vec<u64>,
-    /// Identifies the send across its retries. If the id was seen within the dedup window, the
-    /// message is not appended again and the first result is returned.
-    pub dedupe: Option<u128>,
-    /// The `v2.Message` as received.
-    pub bytes: Bytes,
-}
-
-impl NewMessage {
-    /// Maximum number of keys of one message.
-    pub const MAX_KEYS: usize = u8::MAX as usize;
-}
 
 /// Delivers messages to a client. Returns `Outcome::Popped` with those that were still available.
 ///

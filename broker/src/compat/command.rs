@@ -3,7 +3,7 @@
 pub use crate::{
     clients::commands::QueueLocks,
     command::{
-        Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, Redelivery, Release, Renew,
+        Ack, ChangeInvisible, Handle, Pick, Pop, Redelivery, Release, Renew,
         codec::DecodeError,
         level::RaiseLevel,
         mark::Mark,
@@ -23,6 +23,7 @@ pub use crate::{
     offsets::commands::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
     quotas::commands::{PutQuota, Quota, QuotaTarget},
     retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},
+    send::commands::{Append, NewMessage},
     settings::commands::{PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind},
     state::table::Command,
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},

@@ -31,7 +31,7 @@ pub mod dead_letter {
 }
 
 pub mod dedupe {
-    pub use crate::kv::dedupe::{DedupEntry, load, put, trim};
+    pub use crate::send::keys::{DedupEntry, load, put, trim};
 
     #[doc(hidden)]
     pub use self::DedupEntry as Seen;

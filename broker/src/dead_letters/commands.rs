@@ -3,12 +3,12 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::{BrokerName, ConsumerGroup, MessageId, QueueId, QueueOffset, Topic};
 
-use crate::command::{
-    Handle, NewMessage,
-    codec::{
-        DecodeError, Encoding, Input, count_u16, handle, put_dedupe_and_keys, put_message_header,
-        text,
+use crate::{
+    command::{
+        Handle,
+        codec::{DecodeError, Encoding, Input, count_u16, handle, text},
     },
+    send::commands::{NewMessage, put_dedupe_and_keys, put_message_header},
 };
 
 /// Moves a message to the consumer group's dead-letter queue at the consumer's request. Returns

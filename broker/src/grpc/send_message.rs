@@ -7,7 +7,7 @@ use proto::{
 };
 
 use super::{local::GrpcAdapter, status};
-use crate::ops::send::Sent;
+use crate::send::ops::append::Sent;
 
 impl GrpcAdapter {
     pub(super) async fn send(

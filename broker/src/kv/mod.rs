@@ -16,7 +16,6 @@
 //! `docs/protocol/keys.md` shows the record layouts. Integers must stay big-endian, so that keys
 //! sort numerically.
 
-pub mod dedupe;
 mod file_list;
 pub mod forget;
 pub mod frontier;

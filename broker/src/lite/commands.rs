@@ -6,9 +6,12 @@ use proto::{
     lite::{GroupAttributes, LiteTopic, TopicAttributes},
 };
 
-use crate::command::{
-    Append, ChangeInvisible,
-    codec::{DecodeError, Encoding, Input, count_u16, text},
+use crate::{
+    command::{
+        ChangeInvisible,
+        codec::{DecodeError, Encoding, Input, count_u16, text},
+    },
+    send::commands::Append,
 };
 
 /// A lite topic is a queue of its parent topic, so delivery, retention and dead letters use the

@@ -8,7 +8,8 @@ use proto::{
 
 use super::commands::{Attributes, LiteAction, LiteCommand, LiteStart, SyncLite};
 use crate::{
-    command::{Append, ChangeInvisible, Handle, NewMessage, codec::DecodeError},
+    command::{ChangeInvisible, Handle, codec::DecodeError},
+    send::commands::{Append, NewMessage},
     state::table::{self, Command},
 };
 

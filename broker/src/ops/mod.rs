@@ -7,12 +7,10 @@
 mod administration;
 pub(crate) mod alarm;
 pub(crate) mod assemble;
-pub(crate) mod classic;
+mod classic;
 pub(crate) mod consume;
 pub(crate) mod disk;
 mod runtime;
-pub(crate) mod send;
-pub(crate) mod sown;
 mod standing;
 pub(crate) mod view;
 
@@ -363,13 +361,13 @@ impl Broker {
         Ok(self.group.read_barrier(proposal_deadline(deadline)).await?)
     }
 
-    fn next_turn(&self, topic: &Topic) -> u32 {
+    pub(crate) fn next_turn(&self, topic: &Topic) -> u32 {
         let counter = crc32fast::hash(topic.as_str().as_bytes()) as usize % TURN_COUNTERS;
         self.turns[counter].fetch_add(1, Ordering::Relaxed)
     }
 }
 
-async fn propose(
+pub(crate) async fn propose(
     group: &Group<Outcome>,
     fault: &Fault,
     parts: Vec<Bytes>,

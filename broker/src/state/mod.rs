@@ -7,8 +7,6 @@
 //! Everything except consume queues, sealed message keys and timers of the far future is held in
 //! memory. Everything is written to the store, in one batch per call of `apply`.
 
-mod append;
-mod dedupe;
 pub(crate) mod delivery;
 pub(crate) mod digest;
 pub mod limits;
@@ -49,6 +47,7 @@ use crate::{
     },
     quotas::state::quotas::Quotas,
     retention::state::retained::Retained,
+    send::{self, state::dedupe::Dedupe},
     settings::state::{live::LiveSettings, versions::SettingVersions},
     timers::state::timers::Timers,
     topics::{
@@ -58,7 +57,6 @@ use crate::{
     transactions::state::transactions::Transactions,
     users::state::records::Users,
 };
-use dedupe::Dedupe;
 use delivery::subscriptions::Subscriptions;
 use mark::Marks;
 use table::Logged;
@@ -157,7 +155,7 @@ impl Unflushed {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ApplyContext {
     /// The entry that contains the command.
-    index: LogIndex,
+    pub(crate) index: LogIndex,
     /// Log time.
     pub(crate) stamp: Timestamp,
     /// Unique to the command, and the id of the deliveries that it makes.
@@ -390,7 +388,7 @@ impl State {
         self.tails.shrink();
         self.timers.written(&*self.kv)?;
         if let Some(number) = self.dedupe.forget(self.stamp) {
-            kv::dedupe::trim(&*self.kv, number)?;
+            send::keys::trim(&*self.kv, number)?;
         }
         if sealed {
             queries::keys::key_log::trim(&*self.kv, self.keys.counters().sealed)?;

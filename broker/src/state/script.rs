@@ -16,11 +16,12 @@ use super::{
 };
 use crate::{
     command::{
-        Ack, Append, ChangeInvisible, Handle, NewMessage, Pick, Pop, Release, Renew,
+        Ack, ChangeInvisible, Handle, Pick, Pop, Release, Renew,
         outcome::{AckOutcome, Effect, Granted, Outcome, RecallOutcome, ScheduleResult},
     },
     kv::memory::Memory,
     offsets::commands::{CommitOffset, ResetOffsets, ResetTo},
+    send::commands::{Append, NewMessage},
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
     topics::commands::{PutTopic, TopicConfig},
     transactions::commands::{

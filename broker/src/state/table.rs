@@ -12,7 +12,7 @@ use super::{ApplyContext, State};
 use crate::{
     clients::commands::QueueLocks,
     command::{
-        Ack, Append, ChangeInvisible, Pop, Release, Renew,
+        Ack, ChangeInvisible, Pop, Release, Renew,
         codec::{DecodeError, Encoding, Input},
         level::{LEVEL, RaiseLevel},
         mark::Mark,
@@ -29,6 +29,7 @@ use crate::{
     offsets::commands::{CommitOffset, FollowReset, ResetOffsets},
     quotas::commands::PutQuota,
     retention::commands::{Expire, PutRetention, Relocate},
+    send::commands::Append,
     settings::commands::{PutLiveSetting, PutSetting},
     timers::commands::{AppendDelayed, Fire, Recall},
     topics::commands::{

@@ -3,9 +3,9 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::{ClientId, QueueId, Topic};
 
-use crate::command::{
-    NewMessage,
-    codec::{DecodeError, Encoding, Input, count_u16, put_message_header, text},
+use crate::{
+    command::codec::{DecodeError, Encoding, Input, count_u16, text},
+    send::commands::{NewMessage, put_message_header},
 };
 
 /// Stores a half message, which is invisible to consumers until its transaction is committed.

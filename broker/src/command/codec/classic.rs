@@ -8,9 +8,10 @@ mod tests {
     use super::*;
     use crate::{
         clients::commands::QueueLocks,
-        command::{NewMessage, codec::DecodeError},
+        command::codec::DecodeError,
         dead_letters::commands::{AppendDeadLetter, Retry, SendBack},
         offsets::commands::CommitOffset,
+        send::commands::NewMessage,
         state::table::{self, Command},
     };
 

@@ -16,13 +16,11 @@ use raft::LogOffset;
 
 use crate::{
     Error,
-    command::{
-        NewMessage,
-        outcome::{Outcome, Rejection},
-    },
+    command::outcome::{Outcome, Rejection},
     dead_letters::commands::{AppendDeadLetter, Retry, SendBack, dead_letter_topic},
     error::store,
-    ops::{Broker, assemble::Packed, classic::send::new_messages, unexpected},
+    ops::{Broker, assemble::Packed, unexpected},
+    send::{commands::NewMessage, ops::classic::new_messages},
     state::table::Command,
 };
 

@@ -3,15 +3,13 @@
 use proto::{QueueId, QueueOffset, Timestamp, Topic, lite::LiteTopic, v2::MessageType};
 
 use crate::{
-    command::{
-        Append,
-        outcome::{Outcome, Rejection},
-    },
+    command::outcome::{Outcome, Rejection},
     kv::{
         self,
         ids::{ConsumerGroupId, TopicId},
     },
     lite::{commands::LiteRejection, keys},
+    send::commands::Append,
     state::{ApplyContext, State, limits},
     topics,
 };

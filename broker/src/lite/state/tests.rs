@@ -9,7 +9,6 @@ use proto::{
 use super::view::Expiry;
 use crate::{
     command::{
-        Append,
         ordered::{FifoFresh, FifoPick, PopFifo},
         outcome::Outcome,
     },
@@ -18,6 +17,7 @@ use crate::{
     kv::{Family, Kv},
     lite::commands::{Attributes, LiteAction, LiteCommand, SyncLite},
     retention::commands::Expire,
+    send::commands::Append,
     state::{
         script::{Script, config, group, handle, message, put_topic, topic},
         table::Command,

@@ -10,7 +10,8 @@ use crate::{
     Error,
     command::outcome::{Outcome, QueueReset, Rejection},
     offsets::commands::{CommitOffset, ResetOffsets, ResetTo},
-    ops::{Broker, sown, unexpected},
+    ops::{Broker, unexpected},
+    send::ops::injected_bugs,
     state::table::Command,
 };
 
@@ -58,7 +59,7 @@ impl Broker {
         self.view.queue(topic, queue)?;
         let committed = self.view.committed_offset(group, topic, queue).ok_or(Error::NoOffset)?;
         Ok(if Bug::B08.is_injected() {
-            sown::stale_offset(topic, queue, committed)
+            injected_bugs::stale_offset(topic, queue, committed)
         } else {
             committed
         })

@@ -4,7 +4,6 @@
 
 mod pop;
 mod pull;
-pub(crate) mod send;
 
 use super::Broker;
 use crate::{Error, command::level};

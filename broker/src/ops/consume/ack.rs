@@ -12,7 +12,8 @@ use crate::{
         outcome::{AckOutcome, Outcome},
     },
     delivery::long_poll::SubscriptionKey,
-    ops::{Broker, sown, unexpected},
+    ops::{Broker, unexpected},
+    send::ops::injected_bugs,
     state::table::Command,
 };
 
@@ -43,7 +44,7 @@ impl Broker {
         let subscription = SubscriptionKey { group: group.clone(), topic: topic.clone() };
         let command = Command::Ack(Ack { group, topic, handles: valid });
         if Bug::B15.is_injected() {
-            sown::propose_later(self, &command, deadline);
+            injected_bugs::propose_later(self, &command, deadline);
             return Ok(parsed.into_iter().map(|handle| handle.map(|_| ())).collect());
         }
         let outcomes = match self.propose(&command, deadline).await? {

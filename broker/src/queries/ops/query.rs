@@ -121,7 +121,9 @@ impl Broker {
                 let (view, query) = (self.view.clone(), query.clone());
                 off_thread(move || scan(&view, &query, most)).await?
             }
-            MessageQuery::Id(id) => self.candidates(query, crate::ops::send::id_hash(id))?,
+            MessageQuery::Id(id) => {
+                self.candidates(query, crate::send::ops::append::id_hash(id))?
+            }
             MessageQuery::Key(key) => self.candidates(query, proto::filter::tag_hash(key))?,
             MessageQuery::Offset(queue, offset) => {
                 let found = self.view.entry(&query.topic, *queue, *offset)?;

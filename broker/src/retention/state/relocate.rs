@@ -147,9 +147,9 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::NewMessage,
         dead_letters::commands::DeadLetter,
         retention::commands::{Expire, RelocatedMessage},
+        send::commands::NewMessage,
         state::{
             script::{Script, delayed, group, handle, message, topic},
             table::Command,

@@ -6,7 +6,8 @@ use proto::{RecallHandle, Timestamp, Topic};
 
 use crate::{
     Error,
-    ops::{Broker, send::id_of},
+    ops::Broker,
+    send::ops::append::id_of,
     timers::{commands::TimerId, state::view::PendingTimer},
 };
 

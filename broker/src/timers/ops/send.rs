@@ -9,14 +9,11 @@ use proto::{
 
 use crate::{
     Error,
-    command::{
-        NewMessage,
-        outcome::{Outcome, RecallOutcome, ScheduleResult},
-    },
-    ops::{
-        Broker,
-        send::{Sent, id_of},
-        unexpected,
+    command::outcome::{Outcome, RecallOutcome, ScheduleResult},
+    ops::{Broker, unexpected},
+    send::{
+        commands::NewMessage,
+        ops::append::{Sent, id_of},
     },
     state::table::Command,
     timers::commands::{AppendDelayed, DelayedMessage, Recall, TimerId},

@@ -5,7 +5,8 @@ use proto::{QueueId, QueueOffset, Timestamp};
 
 use crate::{
     command::outcome::{Effect, Outcome, Rejection, ScheduleResult},
-    kv::{dedupe::DedupEntry, ids::TopicId},
+    kv::ids::TopicId,
+    send::keys::DedupEntry,
     state::{ApplyContext, State, limits},
     timers::{
         commands::{AppendDelayed, DelayedMessage, TimerId},
@@ -98,7 +99,8 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::{Append, NewMessage, outcome::AppendResult},
+        command::outcome::AppendResult,
+        send::commands::{Append, NewMessage},
         state::{
             script::{Script, delayed, message, topic, waits},
             table::Command,

@@ -64,7 +64,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::{NewMessage, outcome::RecallOutcome},
+        command::outcome::RecallOutcome,
+        send::commands::NewMessage,
         state::{
             script::{Script, config, delayed, message, put_topic, topic},
             table::Command,

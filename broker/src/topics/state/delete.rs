@@ -48,8 +48,9 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::{NewMessage, outcome::AckOutcome},
+        command::outcome::AckOutcome,
         quotas::commands::{PutQuota, Quota},
+        send::commands::NewMessage,
         state::{
             limits,
             script::{Script, ack, config, group, handle, message, pick, pop, put_topic, topic},

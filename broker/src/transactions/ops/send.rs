@@ -10,8 +10,9 @@ use proto::{
 
 use crate::{
     Error,
-    command::{NewMessage, outcome::Outcome},
-    ops::{Broker, send::Sent, unexpected},
+    command::outcome::Outcome,
+    ops::{Broker, unexpected},
+    send::{commands::NewMessage, ops::append::Sent},
     state::table::Command,
     transactions::commands::AppendHalf,
 };

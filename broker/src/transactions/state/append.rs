@@ -7,7 +7,8 @@ use proto::{QueueId, QueueOffset};
 
 use crate::{
     command::outcome::{Effect, Outcome, Rejection},
-    kv::{dedupe::DedupEntry, ids::TopicId},
+    kv::ids::TopicId,
+    send::keys::DedupEntry,
     state::{ApplyContext, State, limits},
     transactions::{
         commands::AppendHalf,
@@ -77,7 +78,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::NewMessage,
+        send::commands::NewMessage,
         state::{
             script::{Script, half, message, topic},
             table::Command,

@@ -77,7 +77,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::NewMessage,
+        send::commands::NewMessage,
         state::{
             script::{Script, half, message, topic},
             table::Command,

@@ -11,15 +11,9 @@ use proto::{
     v2::{self, MessageType},
 };
 
+use super::append::{Sent, check_writable, new_message, priority_queue};
 use crate::{
-    Error,
-    command::NewMessage,
-    error::LiteError,
-    ops::{
-        Broker,
-        send::{Sent, check_writable, new_message, priority_queue},
-    },
-    state::State,
+    Error, error::LiteError, ops::Broker, send::commands::NewMessage, state::State,
     topics::commands::TopicConfig,
 };
 

@@ -3,14 +3,15 @@
 use commitlog::{Bug, position::LogOffset};
 use proto::{QueueId, QueueOffset, Timestamp, Topic, v2};
 
-use super::{ApplyContext, State, digest::DigestHasher};
 use crate::{
-    command::{
-        Append, NewMessage,
-        outcome::{AppendResult, Effect, Outcome, Rejection},
-    },
-    kv::{dedupe::DedupEntry, ids::TopicId},
+    command::outcome::{AppendResult, Effect, Outcome, Rejection},
+    kv::ids::TopicId,
     queries::keys::key_log::KeyIndexEntry,
+    send::{
+        commands::{Append, NewMessage},
+        keys::DedupEntry,
+    },
+    state::{ApplyContext, State, digest::DigestHasher},
     timers::state::append::DELAYED,
     topics::keys::consume_queue::Entry,
     transactions::state::append::HALF,

@@ -8,13 +8,11 @@ use std::{
 
 use proto::{QueueId, QueueOffset, Topic};
 
-use super::{Broker, unexpected};
 use crate::{
     Error,
-    command::{
-        Append, NewMessage,
-        outcome::{AppendResult, Outcome},
-    },
+    command::outcome::{AppendResult, Outcome},
+    ops::{Broker, unexpected},
+    send::commands::{Append, NewMessage},
     state::table::Command,
 };
 
@@ -38,13 +36,13 @@ pub(crate) fn stale_offset(topic: &Topic, queue: QueueId, committed: QueueOffset
 }
 
 /// B15: proposes the command only after the response was sent.
-pub(super) fn propose_later(broker: &Broker, command: &Command, deadline: Instant) {
+pub(crate) fn propose_later(broker: &Broker, command: &Command, deadline: Instant) {
     let (group, fault) = (broker.group.clone(), broker.settings.fault.clone());
     let parts = command.encode();
     tokio::spawn(async move {
         tokio::time::sleep(LATER).await;
         // The caller has already received a success response.
-        let _ = super::propose(&group, &fault, parts, deadline + LATER).await;
+        let _ = crate::ops::propose(&group, &fault, parts, deadline + LATER).await;
     });
 }
 

@@ -7,14 +7,12 @@
 //! Recorded sends are numbered consecutively within the broker group. A record holds the sends of
 //! one log entry; old records are trimmed.
 
-pub use crate::compat::kv::dedupe::*;
-
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut};
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::{Batch, Error, Family, Kv, corrupt, ids::TopicId};
+use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId};
 
 const ENTRY_BYTES: usize = 32;
 

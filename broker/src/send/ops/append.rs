@@ -1,4 +1,4 @@
-//! The send path: validates messages, chooses their queue and proposes them.
+//! What the sends of both protocols share: admission, keys and the proposal.
 
 use std::time::Instant;
 
@@ -6,22 +6,20 @@ use bytes::Bytes;
 use commitlog::Bug;
 use md5::{Digest, Md5};
 use proto::{
-    ClientId, InvalidMessage, QueueId, QueueOffset, RecallHandle, SendMessageRequest, Topic,
-    TransactionId, message, tag_hash,
+    ClientId, InvalidMessage, QueueId, QueueOffset, RecallHandle, Topic, TransactionId, message,
+    tag_hash,
     v2::{self, MessageType, Permission},
 };
 
-use super::{Broker, sown, unexpected};
+use super::injected_bugs;
 use crate::{
     Error,
-    command::{
-        Append, NewMessage,
-        outcome::{Outcome, Rejection},
-    },
+    command::outcome::Outcome,
     delivery::budget::Lease,
-    directory::route,
-    error::{Bound, LiteError},
+    error::Bound,
     lite::commands::LiteCommand,
+    ops::{Broker, unexpected},
+    send::commands::{Append, NewMessage},
     state::table::Command,
     topics::commands::TopicConfig,
 };
@@ -40,62 +38,6 @@ pub struct Sent {
 }
 
 impl Broker {
-    /// Atomically stores the messages of one request in one queue. Returns one result each, in
-    /// order.
-    pub async fn send(
-        &self,
-        client: Option<&ClientId>,
-        request: SendMessageRequest,
-        deadline: Instant,
-    ) -> Result<Vec<Sent>, Error> {
-        self.send_from(client, v2::Language::Unspecified, request, deadline).await
-    }
-
-    /// Like [`Self::send`], for a client whose library language is known.
-    pub(crate) async fn send_from(
-        &self,
-        client: Option<&ClientId>,
-        language: v2::Language,
-        request: SendMessageRequest,
-        deadline: Instant,
-    ) -> Result<Vec<Sent>, Error> {
-        self.store(client, language, request, deadline).await.map_err(|error| match error {
-            // The queue was chosen here, but closed before the command was applied.
-            Error::Rejected(Rejection::QueueNotFound { .. }) => Error::ClosedHere,
-            other => other,
-        })
-    }
-
-    async fn store(
-        &self,
-        client: Option<&ClientId>,
-        language: v2::Language,
-        request: SendMessageRequest,
-        deadline: Instant,
-    ) -> Result<Vec<Sent>, Error> {
-        self.leading()?;
-        let _lease = self.admit(&request.messages)?;
-        let messages = message::decode(&request)?;
-        let topic =
-            message::check_all(&messages, &self.tunables().rules, self.view.clock().wall())?;
-        let config = self.topic(&topic, deadline).await?;
-        check_topic(&topic, &config, &messages)?;
-
-        let queue = match order_key(&messages)? {
-            Some(key) => self.ordered_queue(&topic, &config, key)?,
-            None if config.queues == 0 => return Err(Error::ClosedHere),
-            None => priority_queue(&config, &messages)?
-                .unwrap_or_else(|| self.queue_for(language, &topic, &messages, config.queues)),
-        };
-        self.charge_send(client, &topic, &messages)?;
-        let new: Vec<NewMessage> = messages
-            .iter()
-            .zip(request.messages)
-            .map(|(message, bytes)| new_message(client, &topic, message, bytes))
-            .collect();
-        self.append(client, (topic, queue), messages, new, deadline).await
-    }
-
     /// Admits a send if the disks and `limits.send_bytes` have room. Its bytes count against that
     /// limit until the lease is dropped.
     pub(super) fn admit(&self, messages: &[Bytes]) -> Result<Lease, Error> {
@@ -127,7 +69,10 @@ impl Broker {
             return Box::pin(self.send_delayed((topic, queue), messages, new, deadline)).await;
         }
         let mut placed = match Bug::B27.is_injected() && new.len() > 1 {
-            true => Box::pin(sown::append_first(self, (&topic, queue), &mut new, deadline)).await?,
+            true => {
+                Box::pin(injected_bugs::append_first(self, (&topic, queue), &mut new, deadline))
+                    .await?
+            }
             false => Vec::new(),
         };
         let append = Append { topic: topic.clone(), queue, messages: new };
@@ -159,54 +104,13 @@ impl Broker {
             })
             .collect())
     }
-
-    /// The queue of a message group, chosen among the topic's queues in all broker groups. The
-    /// access point computes it from the same placement, so the two differ only while the placement
-    /// is changing.
-    fn ordered_queue(
-        &self,
-        topic: &Topic,
-        config: &TopicConfig,
-        message_group: &str,
-    ) -> Result<QueueId, Error> {
-        let route = route(topic.clone(), config.clone());
-        let (broker, queue) = gateway::fifo_queue(&route, message_group);
-        if *broker != self.settings.name || queue.0 >= config.queues {
-            return Err(Error::PlacedElsewhere(broker.clone()));
-        }
-        Ok(queue)
-    }
-
-    /// The queue that the client chose, if the topic has it here; otherwise round-robin.
-    fn queue_for(
-        &self,
-        language: v2::Language,
-        topic: &Topic,
-        messages: &[v2::Message],
-        queues: u32,
-    ) -> QueueId {
-        use v2::Language::{Golang, NodeJs, Python};
-        // These libraries leave the field unset, which reads as queue 0.
-        let lowest = u32::from(matches!(language, Golang | NodeJs | Python));
-        let hint = messages
-            .first()
-            .and_then(|message| message.system_properties.as_ref())
-            .and_then(|system| u32::try_from(system.queue_id).ok())
-            .filter(|id| (lowest..queues).contains(id));
-        QueueId(hint.unwrap_or_else(|| self.next_turn(topic) % queues))
-    }
 }
 
-/// The message group or lite topic of all messages of a request, which go to one queue together.
-fn order_key(messages: &[v2::Message]) -> Result<Option<&str>, Error> {
-    let (group, lite_topic) = (group_of(&messages[0]), lite_topic_of(&messages[0]));
-    if messages[1..].iter().any(|message| group_of(message) != group) {
-        return Err(Error::MixedMessageGroups);
+pub(super) fn check_writable(topic: &Topic, config: &TopicConfig) -> Result<(), Error> {
+    match config.permission {
+        Permission::Write | Permission::ReadWrite => Ok(()),
+        _ => Err(Error::NotWritable(topic.clone())),
     }
-    if messages[1..].iter().any(|message| lite_topic_of(message) != lite_topic) {
-        return Err(LiteError::MixedLiteTopics.into());
-    }
-    Ok(group.or(lite_topic))
 }
 
 /// The queue of the messages' priority in a PRIORITY topic. Priorities beyond the last queue share it.
@@ -227,35 +131,9 @@ pub(super) fn priority_queue(
     Ok(priority.map(|priority| QueueId(priority.min(config.queues.saturating_sub(1)))))
 }
 
-fn lite_topic_of(message: &v2::Message) -> Option<&str> {
+pub(super) fn lite_topic_of(message: &v2::Message) -> Option<&str> {
     let name = message.system_properties.as_ref()?.lite_topic.as_deref();
     name.filter(|_| message::message_type(message) == MessageType::Lite)
-}
-
-fn group_of(message: &v2::Message) -> Option<&str> {
-    message.system_properties.as_ref()?.message_group.as_deref()
-}
-
-pub(super) fn check_writable(topic: &Topic, config: &TopicConfig) -> Result<(), Error> {
-    match config.permission {
-        Permission::Write | Permission::ReadWrite => Ok(()),
-        _ => Err(Error::NotWritable(topic.clone())),
-    }
-}
-
-fn check_topic(topic: &Topic, config: &TopicConfig, messages: &[v2::Message]) -> Result<(), Error> {
-    check_writable(topic, config)?;
-    for message in messages {
-        message::check_type(message, &config.accepts)?;
-        // The log encodes a message's key count in one byte, and the id counts as a key.
-        let keys = message.system_properties.as_ref().map_or(0, |system| system.keys.len());
-        let max = NewMessage::MAX_KEYS - 1;
-        if keys > max {
-            let found = keys;
-            return Err(InvalidMessage::TooManyProperties { found, max }.into());
-        }
-    }
-    Ok(())
 }
 
 pub(super) fn new_message(

@@ -10,12 +10,10 @@ use commitlog::Bug;
 use hashbrown::{HashTable, hash_table::Entry};
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::{digest::DigestHasher, limits};
-use crate::kv::{
-    self, Batch, Kv,
-    dedupe::{self, DedupEntry},
-    frontier::Frontier,
-    ids::TopicId,
+use crate::{
+    kv::{self, Batch, Kv, frontier::Frontier, ids::TopicId},
+    send::keys::{self, DedupEntry},
+    state::{digest::DigestHasher, limits},
 };
 
 /// Maximum sends per store record, so that a record can be found from any number within it.
@@ -53,7 +51,7 @@ impl Dedupe {
             unwritten: frontier.dedupe_next,
             digest: frontier.dedupe_digest,
         };
-        dedupe::load(kv, oldest.saturating_sub(RECORD_MAX as u64), |first, stamp, sends| {
+        keys::load(kv, oldest.saturating_sub(RECORD_MAX as u64), |first, stamp, sends| {
             for (number, seen) in (first..).zip(sends).filter(|(number, _)| *number >= oldest) {
                 if all.sends.is_empty() {
                     all.first = number;
@@ -105,7 +103,7 @@ impl Dedupe {
         }
         let fresh: Vec<_> = self.sends.range(from..).copied().collect();
         for chunk in fresh.chunks(RECORD_MAX) {
-            dedupe::put(batch, self.unwritten, stamp, chunk);
+            keys::put(batch, self.unwritten, stamp, chunk);
             self.unwritten += chunk.len() as u64;
         }
     }

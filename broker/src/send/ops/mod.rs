@@ -1,0 +1,6 @@
+//! Stores the messages of gRPC and classic producers.
+
+pub(crate) mod append;
+pub(crate) mod classic;
+mod grpc;
+pub(crate) mod injected_bugs;

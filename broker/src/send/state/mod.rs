@@ -1,0 +1,4 @@
+//! Applies `Append`, once for each send.
+
+mod append;
+pub(crate) mod dedupe;
