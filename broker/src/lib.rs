@@ -32,7 +32,6 @@ pub mod delivery;
 pub mod directory;
 pub mod error;
 pub mod fault;
-pub mod filter;
 mod groups;
 pub mod grpc;
 pub mod inspect;
@@ -52,7 +51,6 @@ mod retention;
 mod security;
 mod send;
 pub mod server;
-pub mod sessions;
 mod settings;
 pub mod state;
 pub mod tasks;
@@ -61,6 +59,7 @@ mod topics;
 mod transactions;
 mod users;
 
+pub use compat::{filter, sessions};
 pub use error::{Error, ErrorOutcome};
 pub use raft::connections;
 

@@ -5,15 +5,13 @@ use commitlog::position::LogOffset;
 use proptest::prelude::*;
 use proto::{BrokerName, ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
-use super::{
-    Ack, ChangeInvisible, Handle, Pick, Pop, Redelivery, Release, Renew,
-    codec::DecodeError,
-    level::RaiseLevel,
-    mark::Mark,
-    requeue::{Requeue, RequeuedDelivery},
-};
+use super::{codec::DecodeError, level::RaiseLevel, mark::Mark};
 use crate::{
     dead_letters::commands::{DeadLetterExpired, Redrive, RedriveToGroup},
+    delivery::commands::{
+        in_flight::{Ack, ChangeInvisible, Handle, Release, Renew, Requeue, RequeuedDelivery},
+        pop::{Pick, Pop, Redelivery},
+    },
     groups::commands::{Backoff, DeleteGroup, GroupConfig, PutGroup, SwitchGroup},
     offsets::commands::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
     quotas::commands::{PutQuota, Quota, QuotaTarget},

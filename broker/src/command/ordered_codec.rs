@@ -1,80 +1,5 @@
-//! Binary encoding of the FIFO and dead-letter commands: [`PopFifo`], `DeadLetter`
+//! Binary encoding of the FIFO and dead-letter commands: `PopFifo`, `DeadLetter`
 //! and `Redrive`.
-
-use bytes::{BufMut, BytesMut};
-
-use super::{
-    codec::{DecodeError, Encoding, Input, count_u16, text},
-    ordered::{FifoFresh, FifoPick, FifoRedelivery, PopFifo},
-};
-
-impl Encoding for PopFifo {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        text(out, self.client.as_str());
-        out.put_u8(self.auto_renew.into());
-        out.put_u64(self.invisible_ms);
-        out.put_u8(self.attempt_id.is_some().into());
-        if let Some(attempt) = self.attempt_id {
-            out.put_u64(attempt);
-        }
-        out.put_u16(count_u16(self.picks.len()));
-        for pick in &self.picks {
-            out.put_u32(pick.queue.0);
-            out.put_u64(pick.from.0);
-            out.put_u64(pick.to.0);
-            out.put_u16(count_u16(pick.again.len()));
-            for again in &pick.again {
-                out.put_u64(again.offset.0);
-                out.put_u64(again.delivery);
-                out.put_u64(again.block);
-            }
-            out.put_u16(count_u16(pick.fresh.len()));
-            for fresh in &pick.fresh {
-                out.put_u64(fresh.offset.0);
-                out.put_u64(fresh.block);
-                out.put_u8(fresh.deliver.into());
-            }
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            client: input.name("client id")?,
-            auto_renew: input.flag("auto_renew")?,
-            invisible_ms: input.u64()?,
-            attempt_id: match input.flag("attempt_id")? {
-                true => Some(input.u64()?),
-                false => None,
-            },
-            picks: input.list(24, Input::fifo_pick)?,
-        })
-    }
-
-    fn work(&self) -> usize {
-        self.picks.iter().map(|p| 1 + p.fresh.len() + p.again.len()).sum()
-    }
-}
-
-impl Input {
-    fn fifo_pick(&mut self) -> Result<FifoPick, DecodeError> {
-        Ok(FifoPick {
-            queue: self.queue()?,
-            from: self.offset()?,
-            to: self.offset()?,
-            again: self.list(24, |i| {
-                Ok(FifoRedelivery { offset: i.offset()?, delivery: i.u64()?, block: i.u64()? })
-            })?,
-            fresh: self.list(17, |i| {
-                let (offset, block) = (i.offset()?, i.u64()?);
-                Ok(FifoFresh { offset, block, deliver: i.flag("deliver")? })
-            })?,
-        })
-    }
-}
 
 #[cfg(test)]
 mod tests {
@@ -84,8 +9,11 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::Handle,
         dead_letters::commands::{DeadLetter, Redrive},
+        delivery::commands::{
+            in_flight::Handle,
+            pop_fifo::{FifoFresh, FifoPick, FifoRedelivery, PopFifo},
+        },
         state::table::Command,
     };
 

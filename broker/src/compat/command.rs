@@ -3,20 +3,22 @@
 pub use crate::{
     clients::commands::QueueLocks,
     command::{
-        Ack, ChangeInvisible, Handle, Pick, Pop, Redelivery, Release, Renew,
         codec::DecodeError,
         level::RaiseLevel,
         mark::Mark,
-        ordered::{FifoFresh, FifoPick, FifoRedelivery, PopFifo},
         outcome::{
             AckOutcome, AppendResult, Effect, Granted, Outcome, QueueReset, RecallOutcome,
             Rejection, ScheduleResult,
         },
-        requeue::{Requeue, RequeuedDelivery},
     },
     dead_letters::commands::{
         AppendDeadLetter, DEAD_LETTER_PREFIX, DeadLetter, DeadLetterExpired, Redrive,
         RedriveToGroup, Retry, SendBack, dead_letter_topic, is_dead_letter_topic,
+    },
+    delivery::commands::{
+        in_flight::{Ack, ChangeInvisible, Handle, Release, Renew, Requeue, RequeuedDelivery},
+        pop::{Pick, Pop, Redelivery},
+        pop_fifo::{FifoFresh, FifoPick, FifoRedelivery, PopFifo},
     },
     groups::commands::{Backoff, DeleteGroup, GroupConfig, PutGroup, SwitchGroup},
     lite::commands::{Attributes, LiteAction, LiteCommand, LiteRejection, LiteStart, SyncLite},

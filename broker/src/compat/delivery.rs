@@ -2,10 +2,14 @@
 
 pub use crate::delivery::{
     budget::{Budget, Lease},
-    lanes::{QueueReservation, Reservation, ReservationTable, Reservations, ReservedOffsets},
-    long_poll::{LongPolls, SubscriptionKey, TooManyWaiters, WaitId},
-    readers::{PullWaiter, PullWaiters},
-    waiting::{ReceiveWaiter, ReceiveWaiters},
+    ops::reservations::{
+        QueueReservation, Reservation, ReservationTable, Reservations, ReservedOffsets,
+    },
+    polls::{
+        long_poll::{LongPolls, SubscriptionKey, TooManyWaiters, WaitId},
+        pull_waiters::{PullWaiter, PullWaiters},
+        receive_waiters::{ReceiveWaiter, ReceiveWaiters},
+    },
 };
 
 #[doc(hidden)]

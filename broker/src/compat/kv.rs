@@ -57,7 +57,7 @@ pub mod half {
 }
 
 pub mod in_flight {
-    pub use crate::kv::in_flight::{Delivery, InFlightKey, Order, delete, load, put};
+    pub use crate::delivery::keys::in_flight::{Delivery, InFlightKey, Order, delete, load, put};
 
     #[doc(hidden)]
     pub use self::InFlightKey as Place;
@@ -91,7 +91,7 @@ pub mod next_ids {
 }
 
 pub mod progress {
-    pub use crate::kv::progress::{ProgressKey, load, put};
+    pub use crate::delivery::keys::progress::{ProgressKey, load, put};
 
     #[doc(hidden)]
     pub use self::ProgressKey as Place;

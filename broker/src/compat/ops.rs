@@ -1,19 +1,18 @@
 //! The operations of a broker, with their requests and results.
 
 pub use crate::{
+    delivery::ops::{
+        ack::Acknowledged,
+        assemble::Packed,
+        pull::{InvalidPullOffset, Pulled, pulling_time},
+        receive::{Delivered, Delivery, PendingPop, invisible_duration, polling_time},
+        request::{Pull, ReceiveRequest},
+    },
     groups::ops::GroupSpec,
     offsets::ops::commit::OffsetSpec,
     ops::{
         Broker, LOOKUP_TIMEOUT, ReadConsistency, Settings,
         alarm::Alarm,
-        assemble::Packed,
-        consume::{
-            ack::Acknowledged,
-            pull::{InvalidPullOffset, Pull, Pulled, pulling_time},
-            receive::{
-                Delivered, Delivery, PendingPop, ReceiveRequest, invisible_duration, polling_time,
-            },
-        },
         disk::{Disk, DiskSettings, ReplicaDisk, Space},
         view::{Signals, View},
     },

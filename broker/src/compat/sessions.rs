@@ -5,7 +5,7 @@ pub use crate::{
         channels::{ClientChannels, DownSender, SessionId},
         registry::{CLIENT_TIMEOUT, Client, Clients, Conflict, Departed},
     },
-    sessions::handed_out::{DeliveryBatch, Outgoing, ResponseOutcome, UnconfirmedDeliveries},
+    delivery::ops::unconfirmed::{DeliveryBatch, Outgoing, ResponseOutcome, UnconfirmedDeliveries},
 };
 
 #[doc(hidden)]

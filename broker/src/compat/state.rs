@@ -1,14 +1,16 @@
 //! The deterministic state machine.
 
 pub use crate::{
+    delivery::state::{
+        in_flight_view::InFlightAt,
+        view::{DueDelivery, QueueProgress, RenewalCandidate},
+    },
     offsets::state::view::{Backlog, Consumption},
     retention::state::view::{MessageLocation, ReferenceCursor, RetentionStats},
     state::{
         Applied, Error, State,
-        delivery::in_flight_view::InFlightAt,
         digest::Digest,
         machine::{Machine, SharedState},
-        view::{DueDelivery, QueueProgress, RenewalCandidate},
     },
     timers::state::view::{PendingTimer, TimerPage},
     topics::state::{entries::QueueEntry, topics::TopicState},

@@ -1,10 +1,13 @@
-//! The leader's volatile delivery state: long polls, reservations and the selection of messages.
+//! Delivery: receive, pull, acknowledgement and invisible durations.
 
 pub(crate) mod budget;
-pub(crate) mod lanes;
-pub(crate) mod long_poll;
+pub(crate) mod commands;
+pub(crate) mod filter;
+pub(crate) mod keys;
+pub(crate) mod ops;
 pub(crate) mod plan;
-pub(crate) mod readers;
-pub(crate) mod waiting;
+pub(crate) mod polls;
+pub(crate) mod state;
+pub(crate) mod tasks;
 
 pub use crate::compat::delivery::*;

@@ -14,8 +14,8 @@ use proto::{
 
 use super::admin::{LocalAdmin, deadline};
 use crate::{
-    Error, config::Entry, metrics::rates::Flow, ops::Broker,
-    state::delivery::in_flight_view::InFlightAt,
+    Error, config::Entry, delivery::state::in_flight_view::InFlightAt, metrics::rates::Flow,
+    ops::Broker,
 };
 
 pub(super) fn stats(broker: &Broker) -> BrokerStatsResponse {

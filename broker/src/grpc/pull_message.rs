@@ -14,12 +14,15 @@ use tonic::Status;
 use super::{local::GrpcAdapter, status};
 use crate::{
     Error,
-    filter::cache::FilterCache,
-    metrics::Rpc,
-    ops::{
-        Broker,
-        consume::pull::{Pull, Pulled, pulling_time},
+    delivery::{
+        filter::cache::FilterCache,
+        ops::{
+            pull::{Pulled, pulling_time},
+            request::Pull,
+        },
     },
+    metrics::Rpc,
+    ops::Broker,
 };
 
 impl GrpcAdapter {

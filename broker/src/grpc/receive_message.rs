@@ -24,12 +24,13 @@ use tonic::Status;
 use super::{local::GrpcAdapter, status};
 use crate::{
     Error,
-    metrics::Rpc,
-    ops::{
-        Broker,
-        consume::receive::{Delivery, ReceiveRequest, invisible_duration, polling_time},
+    delivery::ops::{
+        receive::{Delivery, invisible_duration, polling_time},
+        request::ReceiveRequest,
+        unconfirmed::{DeliveryBatch, Outgoing, ResponseOutcome},
     },
-    sessions::handed_out::{DeliveryBatch, Outgoing, ResponseOutcome},
+    metrics::Rpc,
+    ops::Broker,
 };
 
 impl GrpcAdapter {

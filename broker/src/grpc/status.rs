@@ -42,7 +42,7 @@ pub fn no_new_message() -> v2::Status {
 }
 
 /// The status of a pull from an illegal offset.
-pub fn misplaced(why: crate::ops::consume::pull::InvalidPullOffset) -> v2::Status {
+pub fn misplaced(why: crate::delivery::ops::pull::InvalidPullOffset) -> v2::Status {
     v2::Status { code: Code::IllegalOffset.into(), message: why.to_string() }
 }
 

@@ -22,14 +22,11 @@ pub mod frontier;
 #[cfg(test)]
 mod golden_test;
 pub(crate) mod ids;
-pub mod in_flight;
 pub mod level;
 pub mod membership;
 pub(crate) mod memory;
 pub mod next_ids;
-pub(crate) mod offset_page;
 pub(crate) mod prefix;
-pub mod progress;
 pub(crate) mod rocks;
 pub(crate) mod text;
 

@@ -7,10 +7,8 @@ use proto::{
 };
 
 use crate::{
-    command::{
-        ChangeInvisible,
-        codec::{DecodeError, Encoding, Input, count_u16, text},
-    },
+    command::codec::{DecodeError, Encoding, Input, count_u16, text},
+    delivery::commands::in_flight::ChangeInvisible,
     send::commands::Append,
 };
 

@@ -8,7 +8,8 @@ use proto::{
 
 use super::commands::{Attributes, LiteAction, LiteCommand, LiteStart, SyncLite};
 use crate::{
-    command::{ChangeInvisible, Handle, codec::DecodeError},
+    command::codec::DecodeError,
+    delivery::commands::in_flight::{ChangeInvisible, Handle},
     send::commands::{Append, NewMessage},
     state::table::{self, Command},
 };

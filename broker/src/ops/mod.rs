@@ -6,9 +6,7 @@
 
 mod administration;
 pub(crate) mod alarm;
-pub(crate) mod assemble;
 mod classic;
-pub(crate) mod consume;
 pub(crate) mod disk;
 mod runtime;
 mod standing;
@@ -39,20 +37,20 @@ use crate::{
     command::outcome::Outcome,
     config::{EffectiveConfig, Loaded},
     delivery::{
-        budget::Budget, lanes::Reservations, plan::message_groups::MessageGroupCache,
-        readers::PullWaiters, waiting::ReceiveWaiters,
+        budget::Budget,
+        filter::cache::FilterCache,
+        ops::{cutoffs, reservations::Reservations, unconfirmed::UnconfirmedDeliveries},
+        plan::message_groups::MessageGroupCache,
+        polls::{pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters},
     },
     fault::Fault,
-    filter::cache::FilterCache,
     metrics::Metrics,
     offsets::ops::resumed,
     quotas::ops::buckets,
-    sessions::handed_out::UnconfirmedDeliveries,
     settings::ops::tunables::{self, Tunables},
     state::table::{Command, level_of},
     topics::ops::traffic,
 };
-use consume::doubt;
 use disk::{Disk, DiskSettings};
 use view::View;
 
@@ -61,7 +59,7 @@ const RESPONSE_MARGIN: Duration = Duration::from_millis(50);
 /// Timeout of a lookup. Callers have deadlines of a few seconds.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Stored bytes of a response with several messages: gRPC's default limit, less what delivery adds.
-const RESPONSE_BYTES: u64 = (4 << 20) - (128 << 10);
+pub(crate) const RESPONSE_BYTES: u64 = (4 << 20) - (128 << 10);
 /// Round-robin counters; a topic uses the one that its name hashes to.
 const TURN_COUNTERS: usize = 1024;
 /// Responses larger than this are read and digested off the request threads.
@@ -158,10 +156,10 @@ pub struct Broker {
     pub(crate) classic: ClassicClients,
     pub(crate) classic_traffic: traffic::ClassicTraffic,
     pub(crate) resumed: resumed::Resumed,
-    clients: Mutex<Clients>,
+    pub(crate) clients: Mutex<Clients>,
     pub(crate) announce_period: Mutex<announce_period::AnnouncePeriod>,
-    confirmation_cutoffs: Mutex<doubt::ConfirmationCutoffs>,
-    unconfirmed: Mutex<UnconfirmedDeliveries>,
+    pub(crate) confirmation_cutoffs: Mutex<cutoffs::ConfirmationCutoffs>,
+    pub(crate) unconfirmed: Mutex<UnconfirmedDeliveries>,
     pub(crate) role: watch::Receiver<Role>,
     /// Cached message groups of FIFO messages that await delivery.
     pub(crate) blocks: MessageGroupCache,
@@ -265,14 +263,14 @@ impl Broker {
     }
 
     /// Whether reading at `position` may need disk I/O, which must not block a request thread.
-    fn is_cold(&self, position: LogOffset) -> bool {
+    pub(crate) fn is_cold(&self, position: LogOffset) -> bool {
         let end = self.group.log_span().map_or(LogOffset(0), |span| span.end);
         end.0.saturating_sub(position.0) > WARM_BYTES
     }
 
     /// Reads the messages of a response: inline if they are small and in memory, else on another
     /// thread.
-    async fn read_response<T: Send + 'static>(
+    pub(crate) async fn read_response<T: Send + 'static>(
         &self,
         (first, bytes): (Option<LogOffset>, u64),
         read: impl FnOnce() -> T + Send + 'static,

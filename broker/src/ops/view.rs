@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use prost::Message as _;
-use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, lite::is_lite, v2};
+use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, lite::is_lite, v2};
 use raft::{LogClock, LogIndex, LogOffset, Reader};
 use tokio::sync::{broadcast, watch};
 
@@ -12,17 +12,12 @@ use super::alarm::Alarm;
 use crate::{
     Error,
     command::outcome::Effect,
-    delivery::{
-        long_poll::SubscriptionKey,
-        plan::{queues::QueueView, skipped::Skipped},
-        readers::PullWaiters,
-        waiting::ReceiveWaiters,
+    delivery::polls::{
+        long_poll::SubscriptionKey, pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters,
     },
     kv,
     lite::ops::subscribers::Subscribers,
-    state::{
-        State, delivery::in_flight_view::InFlightAt, machine::SharedState, view::RenewalCandidate,
-    },
+    state::{State, machine::SharedState},
     users::ops::view::UsersHook,
 };
 
@@ -33,7 +28,7 @@ const GROUP_CHANGES_CAPACITY: usize = 256;
 #[derive(Debug)]
 pub struct Signals {
     waiting: Arc<ReceiveWaiters>,
-    readers: Arc<PullWaiters>,
+    pub(crate) readers: Arc<PullWaiters>,
     pub(crate) subscribers: Subscribers,
     pub(crate) topics: watch::Sender<u64>,
     pub(crate) groups: broadcast::Sender<ConsumerGroup>,
@@ -140,50 +135,6 @@ impl View {
         query(&self.state.read())
     }
 
-    /// A group's unacknowledged deliveries, up to one more than `most`; `None` if the group does
-    /// not exist.
-    pub fn in_flight(
-        &self,
-        group: &ConsumerGroup,
-        topic: Option<&Topic>,
-        most: usize,
-    ) -> Option<Vec<InFlightAt>> {
-        self.state.read().in_flight(group, topic, most)
-    }
-
-    /// Whether a receive call would find a message.
-    pub fn has_available(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
-        let now = self.now();
-        self.state.read().has_available(group, topic, None, now)
-    }
-
-    /// When the group's next delivery in the topic expires.
-    pub fn next_due(&self, group: &ConsumerGroup, topic: &Topic) -> Option<Timestamp> {
-        self.state.read().next_due(group, topic)
-    }
-
-    /// Clients with confirmed auto-renewed deliveries that expire by `until`; see
-    /// [`State::renewal_candidates`].
-    pub fn renewal_candidates(
-        &self,
-        until: Timestamp,
-        most: usize,
-        trusted_since: impl Fn(&ClientId) -> Timestamp,
-    ) -> Vec<RenewalCandidate> {
-        self.state.read().renewal_candidates(until, most, trusted_since)
-    }
-
-    /// Whether a receive call with this attempt id would repeat an earlier call's deliveries.
-    pub fn is_repeated(
-        &self,
-        group: &ConsumerGroup,
-        topic: &Topic,
-        client: &ClientId,
-        attempt_id: u64,
-    ) -> bool {
-        self.state.read().is_repeated(group, topic, client, attempt_id)
-    }
-
     /// Log time: the stamp of the last entry applied here.
     pub fn log_time(&self) -> Timestamp {
         self.state.read().log_time()
@@ -198,23 +149,6 @@ impl View {
     /// The clock of the broker group.
     pub fn clock(&self) -> &LogClock {
         &self.clock
-    }
-
-    /// Runs a planner on a group's view of a topic's queues; `None` if the topic does not exist. It
-    /// blocks applying, so it must be short.
-    pub(crate) fn plan<T>(
-        &self,
-        group: &ConsumerGroup,
-        topic: &Topic,
-        skipped: &mut Skipped,
-        planner: impl FnOnce(&QueueView<'_>) -> Result<T, Error>,
-    ) -> Result<Option<T>, Error> {
-        let state = self.state.read();
-        if state.topic(topic).is_none() {
-            return Ok(None);
-        }
-        skipped.validate(state.topics_version());
-        planner(&QueueView { state: &state, group, topic, skipped }).map(Some)
     }
 
     /// Reads and decodes the message at a log position.
@@ -233,16 +167,6 @@ impl View {
     /// The digest as of the mark in this entry.
     pub fn digest_at(&self, index: LogIndex) -> Option<String> {
         Some(self.state.read().digest_at(index)?.to_string())
-    }
-
-    /// The pulls waiting at the ends of queues.
-    pub(super) fn readers(&self) -> Arc<PullWaiters> {
-        Arc::clone(&self.signals.readers)
-    }
-
-    /// Number of pulls waiting at the ends of queues.
-    pub fn pulls_waiting(&self) -> usize {
-        self.signals.readers.len()
     }
 
     /// Makes the applied state durable, so that the next start has nothing to replay.

@@ -47,7 +47,7 @@ use crate::{
     command::level,
     config::{Config, EffectiveConfig, Flush, Loaded, RouteMode},
     data_dir::{self, DataDir},
-    delivery::{readers::PullWaiters, waiting::ReceiveWaiters},
+    delivery::polls::{pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters},
     directory,
     grpc::{
         admin::LocalAdmin, backup::BackupService, guard::Guard, local::GrpcAdapter,

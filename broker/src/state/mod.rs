@@ -7,7 +7,6 @@
 //! Everything except consume queues, sealed message keys and timers of the far future is held in
 //! memory. Everything is written to the store, in one batch per call of `apply`.
 
-pub(crate) mod delivery;
 pub(crate) mod digest;
 pub mod limits;
 pub(crate) mod machine;
@@ -16,7 +15,6 @@ mod raise_level;
 #[cfg(test)]
 pub(crate) mod script;
 pub(crate) mod table;
-pub(crate) mod view;
 
 pub use crate::compat::state::*;
 
@@ -37,6 +35,7 @@ use crate::{
         outcome::{Effect, Outcome},
     },
     dead_letters::{self, commands::Retry},
+    delivery::state::subscriptions::Subscriptions,
     groups::state::groups::ConsumerGroups,
     kv::{self, Batch, Durable, Kv, frontier::Frontier, ids::TopicId, level, membership, next_ids},
     lite::{self, state::registry},
@@ -57,7 +56,6 @@ use crate::{
     transactions::state::transactions::Transactions,
     users::state::records::Users,
 };
-use delivery::subscriptions::Subscriptions;
 use mark::Marks;
 use table::Logged;
 

@@ -15,9 +15,10 @@ use super::{
     table::{Added, Command},
 };
 use crate::{
-    command::{
-        Ack, ChangeInvisible, Handle, Pick, Pop, Release, Renew,
-        outcome::{AckOutcome, Effect, Granted, Outcome, RecallOutcome, ScheduleResult},
+    command::outcome::{AckOutcome, Effect, Granted, Outcome, RecallOutcome, ScheduleResult},
+    delivery::commands::{
+        in_flight::{Ack, ChangeInvisible, Handle, Release, Renew},
+        pop::{Pick, Pop},
     },
     kv::memory::Memory,
     offsets::commands::{CommitOffset, ResetOffsets, ResetTo},
@@ -119,7 +120,7 @@ pub(crate) fn reset(queues: &[(u32, ResetTo)]) -> Command {
     Command::ResetOffsets(ResetOffsets { group: group(), topic: topic(), queues })
 }
 
-pub(super) fn renew(client: &str, queue: u32, invisible_ms: u64) -> Command {
+pub(crate) fn renew(client: &str, queue: u32, invisible_ms: u64) -> Command {
     let (group, topic, client) = (group(), topic(), client.parse().unwrap());
     let (queue, trusted_since) = (QueueId(queue), Timestamp(0));
     Command::Renew(Renew { group, topic, queue, client, trusted_since, invisible_ms })
@@ -260,7 +261,7 @@ impl Script {
         }
     }
 
-    pub(super) fn changes_invisible(&mut self, handle: Handle, invisible_ms: u64) -> Outcome {
+    pub(crate) fn changes_invisible(&mut self, handle: Handle, invisible_ms: u64) -> Outcome {
         let (group, topic) = (group(), topic());
         self.execute(Command::ChangeInvisible(ChangeInvisible {
             group,
@@ -270,7 +271,7 @@ impl Script {
         }))
     }
 
-    pub(super) fn releases(&mut self, client: &str, after_ms: u64) -> Outcome {
+    pub(crate) fn releases(&mut self, client: &str, after_ms: u64) -> Outcome {
         let (client, group) = (client.parse().unwrap(), group());
         self.execute(Command::Release(Release { client, group, after_ms }))
     }

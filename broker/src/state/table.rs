@@ -12,16 +12,18 @@ use super::{ApplyContext, State};
 use crate::{
     clients::commands::QueueLocks,
     command::{
-        Ack, ChangeInvisible, Pop, Release, Renew,
         codec::{DecodeError, Encoding, Input},
         level::{LEVEL, RaiseLevel},
         mark::Mark,
-        ordered::PopFifo,
         outcome::Outcome,
-        requeue::Requeue,
     },
     dead_letters::commands::{
         AppendDeadLetter, DeadLetter, DeadLetterExpired, Redrive, RedriveToGroup, SendBack,
+    },
+    delivery::commands::{
+        in_flight::{Ack, ChangeInvisible, Release, Renew, Requeue},
+        pop::Pop,
+        pop_fifo::PopFifo,
     },
     groups::commands::{DeleteGroup, PutGroup, SwitchGroup},
     kv,

@@ -5,12 +5,9 @@
 //! copied neither when encoding nor when decoding.
 
 mod classic;
-mod requeue;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
-use proto::{InvalidName, QueueId, QueueOffset, Timestamp};
-
-use super::{Ack, ChangeInvisible, Handle, Pick, Pop, Redelivery, Release, Renew};
+use proto::{InvalidName, QueueId, QueueOffset};
 
 /// Why bytes cannot be decoded as a command.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -42,131 +39,6 @@ impl From<TryGetError> for DecodeError {
     fn from(_: TryGetError) -> Self {
         Self::Short
     }
-}
-
-impl Encoding for Pop {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        text(out, self.client.as_str());
-        out.put_u8(self.auto_renew.into());
-        out.put_u64(self.invisible_ms);
-        out.put_u16(count_u16(self.picks.len()));
-        for pick in &self.picks {
-            out.put_u32(pick.queue.0);
-            out.put_u64(pick.from.0);
-            out.put_u64(pick.to.0);
-            out.put_u16(count_u16(pick.fresh.len()));
-            for offset in &pick.fresh {
-                out.put_u64(offset.0);
-            }
-            out.put_u16(count_u16(pick.again.len()));
-            for again in &pick.again {
-                out.put_u64(again.offset.0);
-                out.put_u64(again.delivery);
-            }
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            client: input.name("client id")?,
-            auto_renew: input.flag("auto_renew")?,
-            invisible_ms: input.u64()?,
-            picks: input.list(24, Input::pick)?,
-        })
-    }
-
-    fn work(&self) -> usize {
-        self.picks.iter().map(|p| 1 + p.fresh.len() + p.again.len()).sum()
-    }
-}
-
-impl Encoding for Ack {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u16(count_u16(self.handles.len()));
-        for h in &self.handles {
-            handle(out, h);
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            handles: input.list(20, Input::handle)?,
-        })
-    }
-
-    fn work(&self) -> usize {
-        self.handles.len()
-    }
-}
-
-impl Encoding for ChangeInvisible {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        handle(out, &self.handle);
-        out.put_u64(self.invisible_ms);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            handle: input.handle()?,
-            invisible_ms: input.u64()?,
-        })
-    }
-}
-
-impl Encoding for Renew {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        text(out, self.client.as_str());
-        out.put_u64(self.trusted_since.0);
-        out.put_u64(self.invisible_ms);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            queue: input.queue()?,
-            client: input.name("client id")?,
-            trusted_since: Timestamp(input.u64()?),
-            invisible_ms: input.u64()?,
-        })
-    }
-}
-
-impl Encoding for Release {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.client.as_str());
-        text(out, self.group.as_str());
-        out.put_u64(self.after_ms);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            client: input.name("client id")?,
-            group: input.name("consumer group")?,
-            after_ms: input.u64()?,
-        })
-    }
-}
-
-pub(crate) fn handle(out: &mut BytesMut, h: &Handle) {
-    out.put_u32(h.queue.0);
-    out.put_u64(h.offset.0);
-    out.put_u64(h.delivery);
 }
 
 pub(crate) fn text(out: &mut BytesMut, text: &str) {
@@ -283,19 +155,5 @@ impl Input {
             items.push(item(self)?);
         }
         Ok(items)
-    }
-
-    fn pick(&mut self) -> Result<Pick, DecodeError> {
-        Ok(Pick {
-            queue: self.queue()?,
-            from: self.offset()?,
-            to: self.offset()?,
-            fresh: self.list(8, Self::offset)?,
-            again: self.list(16, |i| Ok(Redelivery { offset: i.offset()?, delivery: i.u64()? }))?,
-        })
-    }
-
-    pub(crate) fn handle(&mut self) -> Result<Handle, DecodeError> {
-        Ok(Handle { queue: self.queue()?, offset: self.offset()?, delivery: self.u64()? })
     }
 }

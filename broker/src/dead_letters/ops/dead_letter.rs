@@ -8,7 +8,7 @@ use crate::{
     Error,
     command::outcome::{Outcome, Rejection},
     dead_letters::commands::{DeadLetter, Redrive, RedriveToGroup, dead_letter_topic},
-    delivery::long_poll::SubscriptionKey,
+    delivery::polls::long_poll::SubscriptionKey,
     error::store,
     ops::{Broker, unexpected, view::View},
     state::table::Command,

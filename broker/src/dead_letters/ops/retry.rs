@@ -18,8 +18,9 @@ use crate::{
     Error,
     command::outcome::{Outcome, Rejection},
     dead_letters::commands::{AppendDeadLetter, Retry, SendBack, dead_letter_topic},
+    delivery::ops::assemble::Packed,
     error::store,
-    ops::{Broker, assemble::Packed, unexpected},
+    ops::{Broker, unexpected},
     send::{commands::NewMessage, ops::classic::new_messages},
     state::table::Command,
 };

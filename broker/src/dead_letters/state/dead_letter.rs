@@ -10,7 +10,8 @@ use crate::{
         commands::{AppendDeadLetter, DeadLetter, dead_letter_placement, dead_letter_topic},
         keys::{self, dead_letter::Origin},
     },
-    kv::{self, ids::TopicId, in_flight::InFlightKey},
+    delivery::keys::in_flight::InFlightKey,
+    kv::{self, ids::TopicId},
     state::{ApplyContext, State, limits},
     topics::{self, commands::TopicConfig, keys::consume_queue::Entry, state::entries::QueueEntry},
 };
@@ -189,8 +190,12 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::{Handle, Pick, Redelivery, outcome::AckOutcome},
+        command::outcome::AckOutcome,
         dead_letters::commands::Redrive,
+        delivery::commands::{
+            in_flight::Handle,
+            pop::{Pick, Redelivery},
+        },
         groups::commands::{GroupConfig, PutGroup},
         state::{
             script::{Script, config, group, handle, pick, pop, put_topic, topic},

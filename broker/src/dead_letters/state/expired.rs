@@ -4,19 +4,15 @@
 use proto::{ConsumerGroup, Timestamp, Topic};
 
 use crate::{
-    command::{
-        Handle,
-        outcome::{Effect, Outcome, Rejection},
-    },
+    command::outcome::{Effect, Outcome, Rejection},
     dead_letters::commands::DeadLetterExpired,
-    kv::{
-        self,
-        in_flight::{Delivery, InFlightKey},
+    delivery::{
+        commands::in_flight::Handle,
+        keys::in_flight::{Delivery, InFlightKey},
+        state::{blocks::Block, requeue},
     },
-    state::{
-        ApplyContext, State,
-        delivery::{blocks::Block, requeue},
-    },
+    kv,
+    state::{ApplyContext, State},
 };
 
 impl State {

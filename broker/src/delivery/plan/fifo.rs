@@ -18,10 +18,12 @@ use super::{
 };
 use crate::{
     Error,
-    command::ordered::{FifoFresh, FifoPick, FifoRedelivery},
-    delivery::lanes::{QueueReservation, ReservedOffsets},
-    filter::sieve::Verdict,
-    state::view::DueDelivery,
+    delivery::{
+        commands::pop_fifo::{FifoFresh, FifoPick, FifoRedelivery},
+        filter::filter_state::Verdict,
+        ops::reservations::{QueueReservation, ReservedOffsets},
+        state::view::DueDelivery,
+    },
 };
 
 /// A message that was delivered before, or deferred behind its block.
@@ -285,7 +287,7 @@ mod tests {
     use std::{cell::Cell, sync::Arc};
 
     use super::*;
-    use crate::{delivery::lanes::ReservationTable, filter::sieve::FilterState};
+    use crate::delivery::{filter::filter_state::FilterState, ops::reservations::ReservationTable};
 
     /// One queue. A message's block is its tag hash, and all messages count as read.
     #[derive(Default)]

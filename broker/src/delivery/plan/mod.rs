@@ -4,6 +4,6 @@ pub(crate) mod fifo;
 pub(crate) mod message_groups;
 #[cfg(test)]
 mod priority_test;
-pub(crate) mod queues;
+pub(crate) mod queue_view;
 pub(crate) mod skipped;
 pub(crate) mod unordered;

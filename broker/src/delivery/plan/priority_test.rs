@@ -7,7 +7,10 @@ use proptest::prelude::*;
 use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::unordered::{Entry, HIGHEST_FIRST, Overdue, PickRequest, Queues, plan};
-use crate::{Error, delivery::lanes::ReservedOffsets, filter::sieve::FilterState};
+use crate::{
+    Error,
+    delivery::{filter::filter_state::FilterState, ops::reservations::ReservedOffsets},
+};
 
 /// For each priority, how many retries are due and how many messages are new. The retries have the
 /// first offsets.

@@ -15,9 +15,11 @@ use proto::{QueueId, QueueOffset, Timestamp};
 
 use crate::{
     Error,
-    command::{Pick, Redelivery},
-    delivery::lanes::{QueueReservation, ReservedOffsets},
-    filter::sieve::{FilterState, Verdict},
+    delivery::{
+        commands::pop::{Pick, Redelivery},
+        filter::filter_state::{FilterState, Verdict},
+        ops::reservations::{QueueReservation, ReservedOffsets},
+    },
     topics::state::entries::QueueEntry,
 };
 
@@ -268,7 +270,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::{delivery::lanes::ReservationTable, filter::sieve::Verdicts};
+    use crate::delivery::{filter::filter_state::Verdicts, ops::reservations::ReservationTable};
 
     /// Two queues of messages whose tag hash is their offset modulo 3.
     struct Fake {

@@ -8,12 +8,12 @@ use proto::{ClientId, QueueId, QueueOffset, Timestamp};
 use super::subscribers::Pending;
 use crate::{
     Error,
-    command::ordered::{FifoFresh, FifoPick, FifoRedelivery},
     delivery::{
-        lanes::ReservedOffsets,
+        commands::pop_fifo::{FifoFresh, FifoPick, FifoRedelivery},
+        ops::reservations::ReservedOffsets,
         plan::{
             fifo::OrderedQueues,
-            queues::QueueView,
+            queue_view::QueueView,
             unordered::{PickRequest, Plan, Queues},
         },
     },

@@ -15,18 +15,14 @@ use crate::{
     Error,
     command::outcome::Rejection,
     delivery::{
-        lanes::QueueReservation,
-        long_poll::SubscriptionKey,
+        filter::filter_state::FilterState,
+        ops::{receive::PendingPop, request::ReceiveRequest, reservations::QueueReservation},
         plan::{skipped::Skipped, unordered::Plan},
+        polls::long_poll::SubscriptionKey,
     },
     error::{Bound, LiteError},
-    filter::sieve::FilterState,
     lite::commands::LiteRejection,
-    ops::{
-        Broker,
-        consume::receive::{PendingPop, ReceiveRequest},
-        view::View,
-    },
+    ops::{Broker, view::View},
     topics::commands::TopicConfig,
 };
 

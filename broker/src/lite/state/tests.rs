@@ -8,11 +8,9 @@ use proto::{
 
 use super::view::Expiry;
 use crate::{
-    command::{
-        ordered::{FifoFresh, FifoPick, PopFifo},
-        outcome::Outcome,
-    },
+    command::outcome::Outcome,
     dead_letters::commands::{DeadLetter, Redrive, dead_letter_topic},
+    delivery::commands::pop_fifo::{FifoFresh, FifoPick, PopFifo},
     groups::commands::DeleteGroup,
     kv::{Family, Kv},
     lite::commands::{Attributes, LiteAction, LiteCommand, SyncLite},

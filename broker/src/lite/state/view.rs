@@ -12,10 +12,8 @@ use proto::{
 
 use super::{apply::BLOCK, registry::Group};
 use crate::{
-    command::outcome::Effect,
-    kv::ids::ConsumerGroupId,
-    lite::keys::LiteQueue,
-    state::{State, view::QueueProgress},
+    command::outcome::Effect, delivery::state::view::QueueProgress, kv::ids::ConsumerGroupId,
+    lite::keys::LiteQueue, state::State,
 };
 
 /// The next messages of a lite topic that are available to a subscriber.

@@ -11,11 +11,13 @@ use std::ops::ControlFlow;
 use bytes::Buf;
 use proto::{QueueId, QueueOffset};
 
-use crate::kv::{
-    Batch, Error, Family, Kv, corrupt,
-    ids::{ConsumerGroupId, TopicId},
-    prefix,
-    progress::ProgressKey,
+use crate::{
+    delivery::keys::progress::ProgressKey,
+    kv::{
+        Batch, Error, Family, Kv, corrupt,
+        ids::{ConsumerGroupId, TopicId},
+        prefix,
+    },
 };
 
 /// A reset of one queue.

@@ -10,8 +10,9 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
 use crate::{
     Error,
+    delivery::ops::request::Pull,
     offsets::commands::CommitOffset,
-    ops::{Broker, ReadConsistency, consume::pull::Pull},
+    ops::{Broker, ReadConsistency},
 };
 
 /// How long after a queue's first new message the positions of unknown groups are distrusted.

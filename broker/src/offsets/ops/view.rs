@@ -4,10 +4,10 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Topic, remoting, v2};
 
 use crate::{
     Error,
+    delivery::state::view::QueueProgress,
     error::store,
     offsets::{keys::reset::Reset, state::view::Backlog},
     ops::view::View,
-    state::view::QueueProgress,
     topics::state::topics::TopicState,
 };
 

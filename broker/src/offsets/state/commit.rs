@@ -4,7 +4,8 @@ use proto::QueueOffset;
 
 use crate::{
     command::outcome::{Effect, Outcome, Rejection},
-    kv::{ids::TopicId, progress},
+    delivery,
+    kv::ids::TopicId,
     offsets::{
         commands::{CommitOffset, FollowReset},
         keys,
@@ -25,7 +26,7 @@ impl State {
         if next < c.offset || !known {
             let next = next.max(c.offset);
             self.subscriptions.set_next(group, topic, c.queue, next);
-            progress::put(&mut self.change.batch, place, next);
+            delivery::keys::progress::put(&mut self.change.batch, place, next);
         }
         if ended > 0 {
             // This frees in-flight capacity and unblocks waiting messages, so wake the pops.
@@ -40,7 +41,10 @@ impl State {
     }
 
     /// The committed offset: every message below it is consumed by the group or has expired.
-    pub(crate) fn committed(&self, (group, topic, queue): progress::ProgressKey) -> QueueOffset {
+    pub(crate) fn committed(
+        &self,
+        (group, topic, queue): delivery::keys::progress::ProgressKey,
+    ) -> QueueOffset {
         let committed = self.subscriptions.get(group, topic).map(|s| s.committed(queue));
         let min = self.topics.get(topic).head(queue).map(|head| head.min);
         committed.max(min).unwrap_or_default()
@@ -64,7 +68,7 @@ impl State {
     /// Removes a queue's deliveries below an offset as if acknowledged, and returns their number.
     pub(crate) fn end_deliveries(
         &mut self,
-        place: progress::ProgressKey,
+        place: delivery::keys::progress::ProgressKey,
         below: QueueOffset,
     ) -> u32 {
         let ended = self.subscriptions.remove_below(place, below);

@@ -4,10 +4,8 @@ use proto::{QueueId, QueueOffset};
 
 use crate::{
     command::outcome::{Effect, Outcome, QueueReset, Rejection},
-    kv::{
-        ids::{ConsumerGroupId, TopicId},
-        progress,
-    },
+    delivery,
+    kv::ids::{ConsumerGroupId, TopicId},
     offsets::{
         commands::{CommitOffset, ResetOffsets, ResetTo},
         keys::{self, reset::Reset},
@@ -80,7 +78,7 @@ impl State {
     pub(crate) fn reset_queue(
         &mut self,
         at: ApplyContext,
-        place: progress::ProgressKey,
+        place: delivery::keys::progress::ProgressKey,
         to: QueueOffset,
         pending: bool,
     ) -> QueueReset {
@@ -89,7 +87,7 @@ impl State {
         let ended = self.end_deliveries(place, QueueOffset(u64::MAX));
         let reset = Reset { id: at.delivery, to, pending };
         self.subscriptions.reset_to(group, topic, queue, reset);
-        progress::put(&mut self.change.batch, place, to);
+        delivery::keys::progress::put(&mut self.change.batch, place, to);
         keys::reset::put(&mut self.change.batch, place, &reset);
         QueueReset { queue, from, to, ended }
     }

@@ -2,10 +2,7 @@
 
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use crate::{
-    offsets::keys::reset::Reset,
-    state::{State, view::QueueProgress},
-};
+use crate::{delivery::state::view::QueueProgress, offsets::keys::reset::Reset, state::State};
 
 /// A consumer group's backlog in a queue. Exact except for filters: messages that would be filtered
 /// out count until they are evaluated.

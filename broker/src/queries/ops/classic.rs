@@ -8,7 +8,8 @@ use super::query::Query;
 use crate::{
     Error,
     command::outcome::Rejection,
-    ops::{Broker, ReadConsistency, assemble::Body},
+    delivery::ops::assemble::Body,
+    ops::{Broker, ReadConsistency},
 };
 
 impl Broker {

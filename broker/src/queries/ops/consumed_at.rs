@@ -11,8 +11,8 @@ use raft::{LogIndex, Payload, ReadError, Reader};
 use tokio::sync::Semaphore;
 
 use crate::{
-    command::{Ack, Handle},
     dead_letters::commands::DeadLetter,
+    delivery::commands::in_flight::{Ack, Handle},
     offsets::commands::CommitOffset,
     state::table::{Command, tag_named},
 };

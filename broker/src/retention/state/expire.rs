@@ -5,7 +5,8 @@ use proto::{QueueId, QueueOffset, lite::is_lite};
 use crate::{
     command::outcome::{Effect, Outcome, Rejection},
     dead_letters::commands::{Retry, is_dead_letter_topic},
-    kv::{self, forget, ids::TopicId, progress},
+    delivery,
+    kv::{self, forget, ids::TopicId},
     retention::{
         commands::{Expire, PutRetention},
         keys::LiveRefs,
@@ -44,7 +45,7 @@ impl State {
             let (next, known) = self.subscriptions.next_and_known(group, topic, c.queue);
             if known && next < to {
                 self.subscriptions.set_next(group, topic, c.queue, to);
-                progress::put(&mut self.change.batch, place, to);
+                delivery::keys::progress::put(&mut self.change.batch, place, to);
             }
         }
         self.topics.get_mut(topic).head_mut(c.queue).expect("it was found").min = to;

@@ -1,0 +1,5 @@
+//! The commands of delivery, and their encoding.
+
+pub(crate) mod in_flight;
+pub(crate) mod pop;
+pub(crate) mod pop_fifo;

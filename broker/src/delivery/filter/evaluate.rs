@@ -1,0 +1,111 @@
+//! Evaluates an SQL filter on the next messages of the queues. It needs their properties, which are
+//! only in the log.
+//!
+//! Messages are read without holding a lock, and the results are used when the call plans its
+//! batch. A message that has not been evaluated by then is left to the next round.
+
+use std::sync::Arc;
+
+use commitlog::position::LogOffset;
+use gateway::off_thread;
+use proto::{QueueId, filter::Expression};
+
+use super::filter_state::Verdicts;
+use crate::{
+    Error,
+    delivery::{
+        ops::{request::ReceiveRequest, reservations::ReservedOffsets},
+        plan::{skipped::Skipped, unordered::Queues},
+        polls::long_poll::SubscriptionKey,
+    },
+    ops::{Broker, view::View},
+};
+
+/// Maximum messages read per round.
+const MAX_MESSAGES_EVALUATED: usize = 512;
+/// A round reads no further message once it has this many bytes.
+const MAX_BYTES_EVALUATED: u64 = 8 << 20;
+/// Larger reads run off the request threads.
+const INLINE_BYTES: u64 = 1 << 20;
+
+/// The location of a message in the log.
+#[derive(Debug, Clone, Copy)]
+struct Candidate {
+    position: LogOffset,
+    len: u32,
+}
+
+impl Broker {
+    /// Evaluates the expression on the group's next messages, starting at queue `first`. Stops when
+    /// enough match for one response, or at the limit of a round.
+    pub(crate) async fn evaluate_filter(
+        &self,
+        poll: &ReceiveRequest,
+        subscription: &SubscriptionKey,
+        first: QueueId,
+        expression: &Arc<Expression>,
+        skipped: &mut Skipped,
+    ) -> Result<Verdicts, Error> {
+        let (candidates, bytes) = {
+            let table = self.reservations.at(subscription);
+            let reserved = table.lock();
+            let found = self
+                .view
+                .plan(&poll.group, &poll.topic, skipped, |q| candidates(q, &reserved, first))?;
+            found.unwrap_or_default()
+        };
+        if bytes <= INLINE_BYTES {
+            return read(&self.view, &candidates, expression, poll.batch);
+        }
+        let (view, expression, enough) = (self.view.clone(), Arc::clone(expression), poll.batch);
+        off_thread(move || read(&view, &candidates, &expression, enough)).await
+    }
+}
+
+/// The next messages that are not reserved, and their total size.
+fn candidates(
+    queues: &impl Queues,
+    reserved: &ReservedOffsets,
+    first: QueueId,
+) -> Result<(Vec<Candidate>, u64), Error> {
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    for queue in queues.backlogged(first) {
+        let room = MAX_MESSAGES_EVALUATED - found.len();
+        if room == 0 {
+            break;
+        }
+        let from = reserved.fresh_from(queue, queues.next(queue));
+        for entry in queues.entries(queue, queues.skipped_to(queue, from), room)? {
+            found.push(Candidate { position: entry.position, len: entry.len });
+            bytes += u64::from(entry.len);
+            if bytes >= MAX_BYTES_EVALUATED {
+                return Ok((found, bytes));
+            }
+        }
+    }
+    Ok((found, bytes))
+}
+
+fn read(
+    view: &View,
+    candidates: &[Candidate],
+    expression: &Expression,
+    enough: usize,
+) -> Result<Verdicts, Error> {
+    let mut verdicts = Verdicts::default();
+    let mut wanted = 0;
+    for Candidate { position, len } in candidates {
+        let message = match view.message(*position, *len) {
+            // It expired or was relocated; the next round sees its new location.
+            Err(_) if view.is_gone(*position) => continue,
+            read => read?,
+        };
+        let matches = expression.matches(&message);
+        verdicts.add(*position, matches);
+        wanted += usize::from(matches);
+        if wanted == enough {
+            break;
+        }
+    }
+    Ok(verdicts)
+}

@@ -1,0 +1,95 @@
+//! Acknowledges deliveries.
+
+use std::{str::FromStr, time::Instant};
+
+use commitlog::Bug;
+use proto::{ConsumerGroup, ReceiptHandle, Topic, limits};
+
+use crate::{
+    Error,
+    command::outcome::{AckOutcome, Outcome},
+    delivery::{
+        commands::in_flight::{Ack, Handle},
+        polls::long_poll::SubscriptionKey,
+    },
+    ops::{Broker, unexpected},
+    send::ops::injected_bugs,
+    state::table::Command,
+};
+
+/// The result for each handle, in order.
+pub type Acknowledged = Vec<Result<(), Error>>;
+
+impl Broker {
+    /// Marks the deliveries as consumed, and returns one result per handle. Idempotent.
+    pub async fn ack(
+        &self,
+        group: ConsumerGroup,
+        topic: Topic,
+        handles: &[&str],
+        deadline: Instant,
+    ) -> Result<Acknowledged, Error> {
+        self.leading()?;
+        if handles.len() > limits::ACK_ENTRIES {
+            let (found, max) = (handles.len(), limits::ACK_ENTRIES);
+            return Err(Error::TooManyEntries { found, max });
+        }
+        let parsed: Vec<Result<Handle, Error>> =
+            handles.iter().map(|text| self.handle(text, &group, &topic)).collect();
+        let valid: Vec<Handle> =
+            parsed.iter().filter_map(|handle| handle.as_ref().ok().copied()).collect();
+        if valid.is_empty() {
+            return Ok(parsed.into_iter().map(|handle| handle.map(|_| ())).collect());
+        }
+        let subscription = SubscriptionKey { group: group.clone(), topic: topic.clone() };
+        let command = Command::Ack(Ack { group, topic, handles: valid });
+        if Bug::B15.is_injected() {
+            injected_bugs::propose_later(self, &command, deadline);
+            return Ok(parsed.into_iter().map(|handle| handle.map(|_| ())).collect());
+        }
+        let outcomes = match self.propose(&command, deadline).await? {
+            Outcome::Acked(outcomes) => outcomes,
+            other => unexpected(&other),
+        };
+        let acked = outcomes.iter().filter(|outcome| **outcome == AckOutcome::Acked).count();
+        self.metrics.acked(acked);
+        self.wake_if_available(&subscription);
+        let mut outcomes = outcomes.into_iter();
+        let mut next = || match outcomes.next().expect("one outcome for each handle") {
+            AckOutcome::Acked => Ok(()),
+            AckOutcome::InvalidHandle => Err(Error::StaleHandle),
+        };
+        Ok(parsed.into_iter().map(|handle| handle.and_then(|_| next())).collect())
+    }
+
+    /// Wakes a waiter if messages are available. A queue at its in-flight limit delivers nothing
+    /// until some deliveries are acknowledged.
+    pub(crate) fn wake_if_available(&self, subscription: &SubscriptionKey) {
+        if self.waiting.has_waiters(subscription)
+            && self.view.has_available(&subscription.group, &subscription.topic)
+        {
+            self.waiting.wake_next(subscription);
+        }
+    }
+
+    /// Parses a receipt handle, which must belong to this broker, group and topic.
+    pub(crate) fn handle(
+        &self,
+        text: &str,
+        group: &ConsumerGroup,
+        topic: &Topic,
+    ) -> Result<Handle, Error> {
+        let handle = ReceiptHandle::from_str(text)?;
+        if handle.broker != self.settings.name {
+            return Err(Error::ForeignHandle("broker"));
+        }
+        if !handle.is_of(group) {
+            return Err(Error::ForeignHandle("consumer group"));
+        }
+        if handle.topic != *topic {
+            return Err(Error::ForeignHandle("topic"));
+        }
+        let ReceiptHandle { queue, offset, delivery, .. } = handle;
+        Ok(Handle { queue, offset, delivery })
+    }
+}

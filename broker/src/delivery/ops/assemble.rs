@@ -1,0 +1,194 @@
+//! Builds the message that a consumer receives from the stored one.
+
+use bytes::Bytes;
+use md5::{Digest, Md5};
+use prost::Message as _;
+use proto::{
+    EncodedMessage, Filter, QueueId, QueueOffset, ReceiptHandle, TagFilter, Timestamp, Topic,
+    clock::to_wire, encoded_message::Malformed, receipt_handle::group_hash, v2,
+};
+
+use super::request::ReceiveRequest;
+use crate::{
+    Error, command::outcome::Granted, ops::Broker, topics::state::entries::QueueEntry,
+    transactions::state::view::Transaction,
+};
+
+/// An encoded message, ready to send.
+#[derive(Debug)]
+pub struct Packed {
+    /// The [`v2::Message`], encoded.
+    pub bytes: Bytes,
+    /// Bytes of its body.
+    pub body: usize,
+}
+
+/// How to deliver a body that a classic producer compressed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Body {
+    /// For gRPC clients, which do not know its formats.
+    Decompressed,
+    /// Decompressed, for a client that accepts a CRC-32 digest.
+    DecompressedWithCrc32,
+    AsSent,
+}
+
+/// Encodes the message with `known` and the digest of the body that it is delivered with.
+fn pack(
+    message: &EncodedMessage<'_>,
+    topic: &Topic,
+    known: v2::SystemProperties,
+    (digest, body): (fn(&[u8]) -> v2::Digest, Body),
+) -> Result<Packed, Malformed> {
+    let compression = if body == Body::AsSent { 0 } else { message.classic_compression() };
+    let plain = gateway::remoting::decompress(compression, message.body());
+    let replaced = plain.as_deref().map(|plain| message.with_body(plain));
+    let message = replaced.as_ref().unwrap_or(message);
+    // A classic record has a checksum of its own.
+    let body_digest = (body != Body::AsSent).then(|| digest(message.body()));
+    let known = v2::SystemProperties { body_digest, ..known };
+    Ok(Packed { bytes: message.with(topic, known)?, body: message.body().len() })
+}
+
+/// Adds the server's properties of the message and of this delivery. Everything else stays as the
+/// producer sent it.
+pub(super) fn assemble(
+    broker: &Broker,
+    poll: &ReceiveRequest,
+    granted: &Granted,
+    stamp: Option<Timestamp>,
+    message: &EncodedMessage<'_>,
+    body: Body,
+) -> Result<Packed, Malformed> {
+    let handle = ReceiptHandle {
+        broker: broker.settings.name.clone(),
+        topic: poll.topic.clone(),
+        queue: granted.queue,
+        offset: granted.offset,
+        delivery: granted.delivery,
+        group_hash: group_hash(&poll.group),
+    };
+    let known = v2::SystemProperties {
+        receipt_handle: Some(handle.to_string()),
+        invisible_duration: Some(to_wire(poll.invisible)),
+        delivery_attempt: Some(i32::try_from(granted.attempt).unwrap_or(i32::MAX)),
+        ..broker.location_properties(granted.queue, granted.offset, stamp)
+    };
+    let digest = if body == Body::Decompressed { md5 } else { crc32 };
+    pack(message, &poll.topic, known, (digest, body))
+}
+
+impl Broker {
+    /// A queue's message without delivery properties; `None` if it is no longer retained or does
+    /// not match the filter.
+    pub(crate) fn stored(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        entry: &QueueEntry,
+        filter: &Filter,
+        body: Body,
+    ) -> Result<Option<Packed>, Error> {
+        let QueueEntry { position, len, offset, .. } = *entry;
+        let Some(stored) = self.view.message_of((topic, queue, offset), (position, len))? else {
+            return Ok(None);
+        };
+        let pack = |message: EncodedMessage<'_>| {
+            pack(
+                &message,
+                topic,
+                self.location_properties(queue, offset, Some(entry.visible)),
+                (crc32, body),
+            )
+        };
+        let packed = filter.read_matching(&stored).and_then(|wanted| wanted.map(pack).transpose());
+        match packed.map_err(|error| Error::unreadable(position, len, &error))? {
+            Some(packed) if body == Body::AsSent => {
+                self.with_retry((topic, queue, offset), (position, len), packed, &stored)
+            }
+            packed => Ok(packed),
+        }
+    }
+
+    /// Like [`Self::stored`], but decoded and unfiltered, for operators.
+    pub(crate) fn decoded_message(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        entry: &QueueEntry,
+    ) -> Result<Option<v2::Message>, Error> {
+        let stored =
+            self.stored(topic, queue, entry, &Filter::Tags(TagFilter::ALL), Body::Decompressed)?;
+        let decoded = stored.map(|stored| v2::Message::decode(stored.bytes)).transpose();
+        decoded.map_err(|error| Error::unreadable(entry.position, entry.len, &error))
+    }
+
+    /// A half message, which is in no queue, as sent to its producer in a transaction check.
+    pub(crate) fn half(
+        &self,
+        half: &Transaction,
+        transaction_id: &str,
+    ) -> Result<v2::Message, Error> {
+        let stored = self.view.stored_at(half.position, half.len)?;
+        let show = || {
+            let message = EncodedMessage::read(&stored)?;
+            let known = v2::SystemProperties {
+                body_digest: Some(md5(message.body())),
+                // There is no delivery, but some clients require these fields and an offset.
+                delivery_attempt: Some(1),
+                receipt_handle: Some(transaction_id.to_owned()),
+                ..self.location_properties(half.queue, QueueOffset(0), Some(half.born))
+            };
+            Ok(v2::Message::decode(message.with(&half.topic, known)?)?)
+        };
+        show().map_err(|error: Malformed| Error::unreadable(half.position, half.len, &error))
+    }
+
+    /// Like [`Self::half`], for a classic producer.
+    pub(crate) fn half_as_sent(&self, half: &Transaction) -> Result<Bytes, Error> {
+        let stored = self.view.stored_at(half.position, half.len)?;
+        let known = self.location_properties(half.queue, QueueOffset(0), Some(half.born));
+        let decoded_message =
+            EncodedMessage::read(&stored).and_then(|read| read.with(&half.topic, known));
+        decoded_message.map_err(|error| Error::unreadable(half.position, half.len, &error))
+    }
+
+    /// The system properties for a message's queue, offset and store time.
+    fn location_properties(
+        &self,
+        queue: QueueId,
+        offset: QueueOffset,
+        stamp: Option<Timestamp>,
+    ) -> v2::SystemProperties {
+        v2::SystemProperties {
+            store_timestamp: stamp.map(Into::into),
+            store_host: self.settings.advertised.clone(),
+            queue_id: i32::try_from(queue.0).unwrap_or(i32::MAX),
+            queue_offset: Some(i64::try_from(offset.0).unwrap_or(i64::MAX)),
+            ..Default::default()
+        }
+    }
+}
+
+/// The only digest that all official clients support. It is the largest cost of a delivery.
+fn md5(body: &[u8]) -> v2::Digest {
+    let checksum = hex::encode_upper(Md5::digest(body));
+    v2::Digest { r#type: v2::DigestType::Md5.into(), checksum }
+}
+
+/// For calls that no official client makes. Costs a twentieth of MD5.
+fn crc32(body: &[u8]) -> v2::Digest {
+    let checksum = hex::encode_upper(crc32fast::hash(body).to_be_bytes());
+    v2::Digest { r#type: v2::DigestType::Crc32.into(), checksum }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn digests_are_32_upper_case_digits() {
+        let digest = md5(b"hello").checksum;
+        assert_eq!(digest, "5D41402ABC4B2A76B9719D911017C592");
+    }
+}

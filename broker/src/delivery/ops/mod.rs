@@ -1,0 +1,17 @@
+//! The leader's operations for consumers.
+
+pub(crate) mod ack;
+pub(crate) mod assemble;
+mod classic_pop;
+mod classic_pull;
+pub(crate) mod cutoffs;
+mod in_flight;
+mod invisible;
+pub(crate) mod pull;
+pub(crate) mod receive;
+mod receive_fifo;
+pub(crate) mod request;
+mod requeue;
+pub(crate) mod reservations;
+pub(crate) mod unconfirmed;
+mod view;

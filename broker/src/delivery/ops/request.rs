@@ -1,0 +1,67 @@
+//! The requests of consumers.
+
+use std::time::{Duration, Instant};
+
+use proto::{ClientId, ConsumerGroup, Filter, QueueId, QueueOffset, Topic, hop::CallId};
+
+/// Time that a call needs before its deadline to begin another proposal.
+pub(super) const PROPOSAL_RESERVE: Duration = Duration::from_millis(300);
+
+/// A receive call.
+#[derive(Debug, Clone)]
+pub struct ReceiveRequest {
+    /// The calling client.
+    pub client: ClientId,
+    /// The consumer group.
+    pub group: ConsumerGroup,
+    /// The topic.
+    pub topic: Topic,
+    /// The queue to scan first; all queues are scanned.
+    pub queue: Option<QueueId>,
+    /// Selects the messages.
+    pub filter: Filter,
+    /// Maximum number of messages; at least 1.
+    pub batch: usize,
+    /// The invisible duration of the deliveries.
+    pub invisible: Duration,
+    /// Whether the leader renews the deliveries while the client is alive.
+    pub auto_renew: bool,
+    /// Hash of the id that identifies the call across retries. Used for FIFO delivery.
+    pub attempt_id: Option<u64>,
+    /// The access point's id for the call, with which it reports the outcome of the response.
+    pub call: Option<CallId>,
+    /// When to stop waiting for a message.
+    pub wait_until: Instant,
+    /// The client's deadline.
+    pub deadline: Instant,
+}
+
+impl ReceiveRequest {
+    /// Whether there is time for another round of reading or proposing.
+    pub(crate) fn has_time(&self) -> bool {
+        Instant::now() < self.wait_until || Instant::now() + PROPOSAL_RESERVE < self.deadline
+    }
+}
+
+/// A pull call.
+#[derive(Debug, Clone)]
+pub struct Pull {
+    /// The calling client.
+    pub client: Option<ClientId>,
+    /// The consumer group. It need not exist, and a pull does not create it.
+    pub group: ConsumerGroup,
+    /// The topic.
+    pub topic: Topic,
+    /// The queue.
+    pub queue: QueueId,
+    /// The offset to start at.
+    pub offset: QueueOffset,
+    /// Selects the messages.
+    pub filter: Filter,
+    /// Maximum number of messages; at least 1.
+    pub batch: usize,
+    /// When to stop waiting for a message.
+    pub wait_until: Instant,
+    /// The client's deadline.
+    pub deadline: Instant,
+}

@@ -1,0 +1,163 @@
+//! Releases the messages of receive responses that did not reach their clients.
+
+use std::{
+    sync::{Arc, MutexGuard},
+    time::{Duration, Instant},
+};
+
+use proto::{ClientId, Timestamp, hop::CallId, session::Answer};
+use tracing::debug;
+
+use super::{
+    cutoffs::ConfirmationCutoffs,
+    unconfirmed::{DeliveryBatch, ResponseOutcome, UnconfirmedDeliveries},
+};
+use crate::{
+    clients::ops::channels::SessionId, command::outcome::Outcome,
+    delivery::commands::in_flight::Requeue, error::ErrorOutcome, ops::Broker,
+    state::table::Command,
+};
+
+/// Time limit for all attempts to release one batch.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Delay between attempts.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+impl Broker {
+    fn unconfirmed(&self) -> MutexGuard<'_, UnconfirmedDeliveries> {
+        self.unconfirmed.lock().expect("no holder panics")
+    }
+
+    /// Number of unconfirmed responses. At the limit no more messages are delivered.
+    pub fn unconfirmed_responses(&self) -> usize {
+        self.unconfirmed().len()
+    }
+
+    pub(super) fn has_too_many_unconfirmed(&self) -> bool {
+        self.unconfirmed().is_full()
+    }
+
+    /// Registers a response that is being sent to its access point.
+    pub fn track_response(self: &Arc<Self>, call: CallId, batch: DeliveryBatch) {
+        let early = self.unconfirmed().send(call, batch, Instant::now());
+        if let Some((batch, end)) = early {
+            self.release_batch(batch, end);
+        }
+    }
+
+    /// Handles an access point's report of the outcomes of responses.
+    pub fn confirm_responses(self: &Arc<Self>, access_point: u64, answers: &[Answer]) {
+        let now = Instant::now();
+        for answer in answers {
+            let passed = usize::try_from(answer.passed).unwrap_or(usize::MAX);
+            let end = ResponseOutcome { passed, read: answer.read };
+            let batch = self.unconfirmed().ended(access_point, answer.call, end, now);
+            if let Some(batch) = batch {
+                self.release_batch(batch, end);
+            }
+        }
+    }
+
+    /// Registers a new session of an access point.
+    pub fn access_point_opened(&self, access_point: u64, session: SessionId) {
+        self.unconfirmed().open(access_point, session, Instant::now());
+    }
+
+    /// Deregisters a session of an access point.
+    pub fn access_point_closed(&self, access_point: u64, session: SessionId) {
+        self.unconfirmed().close(access_point, session, Instant::now());
+    }
+
+    /// Releases the unconfirmed responses of access points that did not reconnect.
+    pub(crate) fn release_lost_responses(self: &Arc<Self>) {
+        let lost = self.unconfirmed().lost(Instant::now());
+        for batch in lost {
+            debug!(client = %batch.client, "an answer was lost with its access point");
+            self.release_batch(batch, ResponseOutcome::UNKNOWN);
+        }
+    }
+
+    /// The clients with a response that has been unconfirmed for `age`. None of their deliveries is
+    /// renewed for the first time: if this leader fails, it is unknown which ones they received.
+    pub(crate) fn clients_unconfirmed_for(
+        &self,
+        age: Duration,
+    ) -> std::collections::HashSet<proto::ClientId> {
+        match Instant::now().checked_sub(age) {
+            Some(then) => self.unconfirmed().clients_since(then),
+            None => Default::default(),
+        }
+    }
+
+    /// Forgets the unconfirmed responses on loss of leadership.
+    pub(crate) fn clear_unconfirmed(&self) {
+        self.unconfirmed().clear();
+    }
+
+    /// Makes the messages of a response that the client did not receive visible again.
+    pub fn release_batch(self: &Arc<Self>, batch: DeliveryBatch, end: ResponseOutcome) {
+        let deliveries = batch.to_release(end);
+        if deliveries.is_empty() {
+            return;
+        }
+        self.metrics.undelivered(deliveries.len());
+        let may_be_held = batch.may_be_held();
+        let DeliveryBatch { group, topic, client, .. } = batch;
+        if may_be_held {
+            // The client must retry the call; otherwise the deliveries expire.
+            self.mark_unconfirmed([client]);
+            return;
+        }
+        let command = Command::GiveBack(Requeue { group, topic, deliveries });
+        let broker = Arc::clone(self);
+        tokio::spawn(async move {
+            if !broker.propose_with_retry(&command).await {
+                // The deliveries then expire, provided that they are not renewed.
+                broker.mark_unconfirmed([client]);
+            }
+        });
+    }
+
+    /// Proposes until the command is applied or rejected. Returns false if the outcome stays
+    /// unknown.
+    async fn propose_with_retry(&self, command: &Command) -> bool {
+        let deadline = Instant::now() + RELEASE_TIMEOUT;
+        while Instant::now() < deadline {
+            match self.propose(command, deadline).await {
+                Ok(Outcome::GivenBack { .. }) => return true,
+                Ok(other) => crate::ops::unexpected(&other),
+                Err(error) => match error.outcome() {
+                    // The group or the topic was deleted.
+                    ErrorOutcome::Rejected => return true,
+                    ErrorOutcome::NotDone | ErrorOutcome::Unknown if self.leading().is_err() => {
+                        return false;
+                    }
+                    ErrorOutcome::NotDone | ErrorOutcome::Unknown => {
+                        tokio::time::sleep(RETRY_DELAY).await
+                    }
+                },
+            }
+        }
+        false
+    }
+
+    /// Marks all deliveries so far as unconfirmed, because another node was the leader.
+    pub fn mark_all_unconfirmed(&self) {
+        self.confirmation_cutoffs().of_all(self.view.log_time());
+    }
+
+    /// Marks the deliveries to these clients so far as unconfirmed: their responses may have been
+    /// lost.
+    pub fn mark_unconfirmed(&self, clients: impl IntoIterator<Item = ClientId>) {
+        self.confirmation_cutoffs().of(clients, self.view.log_time());
+    }
+
+    /// The time from which the client's deliveries count as confirmed.
+    pub fn trusted_since(&self, client: &ClientId) -> Timestamp {
+        self.confirmation_cutoffs().trusted_since(client)
+    }
+
+    fn confirmation_cutoffs(&self) -> std::sync::MutexGuard<'_, ConfirmationCutoffs> {
+        self.confirmation_cutoffs.lock().expect("no holder panics")
+    }
+}

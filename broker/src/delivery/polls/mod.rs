@@ -1,0 +1,5 @@
+//! Long polls and pulls that wait for messages.
+
+pub(crate) mod long_poll;
+pub(crate) mod pull_waiters;
+pub(crate) mod receive_waiters;

@@ -1,0 +1,88 @@
+//! The leader task that keeps the deliveries of live clients invisible, with one renewal per client
+//! and queue.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures::{StreamExt, stream};
+use proto::{ClientId, Timestamp, clock::millis, limits::AUTO_RENEW_INVISIBLE};
+use tracing::{debug, warn};
+
+use crate::{
+    clients::ops::registry::CLIENT_TIMEOUT,
+    command::outcome::Outcome,
+    delivery::{commands::in_flight::Renew, state::view::RenewalCandidate},
+    ops::Broker,
+    state::table::Command,
+};
+
+const INTERVAL: Duration = Duration::from_secs(5);
+/// Deliveries that expire within this time are renewed, which is after 15 s in flight. Several
+/// rounds may fail before they expire, and a delivery renewed once survives a leader change; see
+/// `ConfirmationCutoffs`.
+const RENEW_AHEAD: Duration = Duration::from_secs(45);
+/// No new delivery is renewed for a client that has left a response unread for this long; see
+/// `ConfirmationCutoffs`.
+const SLOW_RESPONSE: Duration = Duration::from_secs(5);
+/// Maximum renewals per round. The remainder comes first in the next round.
+const MAX_PER_ROUND: usize = 10_000;
+/// Maximum concurrent renewals.
+const MAX_CONCURRENT: usize = 64;
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+const _: () = assert!(RENEW_AHEAD.as_millis() >= 3 * INTERVAL.as_millis());
+const _: () = assert!(RENEW_AHEAD.as_millis() < AUTO_RENEW_INVISIBLE.as_millis());
+
+/// Renews until dropped.
+pub(crate) async fn run(broker: Arc<Broker>) {
+    let leading_since = Instant::now();
+    loop {
+        round(&broker, leading_since).await;
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+async fn round(broker: &Arc<Broker>, leading_since: Instant) {
+    let now = Instant::now();
+    // A new leader has not seen all clients yet.
+    let in_grace_period = now.saturating_duration_since(leading_since) < CLIENT_TIMEOUT;
+    let lives = |client: &ClientId| in_grace_period || broker.clients().is_alive(client, now);
+    renew_all(broker, broker.view().now().plus(RENEW_AHEAD), lives).await;
+}
+
+/// Renews the deliveries of live clients that expire by `until`.
+async fn renew_all(broker: &Arc<Broker>, until: Timestamp, lives: impl Fn(&ClientId) -> bool) {
+    let waiting = broker.clients_unconfirmed_for(SLOW_RESPONSE);
+    let trusted_since = |client: &ClientId| match waiting.contains(client) {
+        true => Timestamp(u64::MAX),
+        false => broker.trusted_since(client),
+    };
+    let held = broker.view().renewal_candidates(until, MAX_PER_ROUND, trusted_since);
+    if held.len() == MAX_PER_ROUND {
+        warn!(
+            most = MAX_PER_ROUND,
+            "renewals of invisible durations are behind; messages may be redelivered"
+        );
+    }
+    let living = held.into_iter().filter(|held| lives(&held.client));
+    stream::iter(living).for_each_concurrent(MAX_CONCURRENT, |held| renew(broker, held)).await;
+}
+
+async fn renew(broker: &Arc<Broker>, held: RenewalCandidate) {
+    let RenewalCandidate { group, topic, queue, client, trusted_since, .. } = held;
+    let invisible_ms = millis(AUTO_RENEW_INVISIBLE);
+    let renew = Command::Renew(Renew { group, topic, queue, client, trusted_since, invisible_ms });
+    match broker.propose(&renew, Instant::now() + PROPOSAL_TIMEOUT).await {
+        Ok(Outcome::Renewed { .. }) => (),
+        Ok(other) => crate::ops::unexpected(&other),
+        // The next round tries again.
+        Err(error) => debug!(%error, "renewal not done"),
+    }
+}
+
+/// Renews every delivery that expires by `until`, whether or not its client is alive.
+pub async fn renew_until(broker: &Arc<Broker>, until: Timestamp) {
+    renew_all(broker, until, |_| true).await;
+}

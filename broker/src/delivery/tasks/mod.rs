@@ -1,0 +1,5 @@
+//! The leader's tasks for messages in flight.
+
+pub(crate) mod auto_renew;
+pub(crate) mod in_flight_limits;
+pub(crate) mod lost_responses;
