@@ -8,7 +8,7 @@ use gateway::{GroupView, MemberView, RemoteDirectory, TopicRoute};
 use proto::Topic;
 use raft::Status;
 
-use crate::{ops::Broker, topics::commands::TopicConfig};
+use crate::{engine::Broker, topics::commands::TopicConfig};
 
 /// Poll interval, because members announce their client addresses asynchronously.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

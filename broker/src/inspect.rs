@@ -19,11 +19,9 @@ use serde_json::{Value, json};
 
 use crate::{
     data_dir::{LOCK_FILE, RAFT_DIR, STATE_DIR},
-    kv::{
-        self, Family, Kv,
-        frontier::Frontier,
-        prefix,
-        rocks::{Rocks, RocksConfig},
+    engine::{
+        keys::frontier::Frontier,
+        store::{self, Family, Kv, Rocks, RocksConfig},
     },
 };
 
@@ -115,7 +113,7 @@ impl Inspect {
         }
     }
 
-    fn open_state(&self, path: &Path) -> Result<Vec<Part>, kv::Error> {
+    fn open_state(&self, path: &Path) -> Result<Vec<Part>, store::Error> {
         let store = Rocks::open_read_only(&RocksConfig::new(path))?;
         let frontier = Frontier::load(&store)?;
         let applied = frontier.applied.map_or_else(|| "-".to_owned(), |id| id.to_string());
@@ -142,10 +140,13 @@ impl Inspect {
 }
 
 /// Records and bytes by kind.
-fn counts(store: &Rocks, family: Family) -> Result<BTreeMap<&'static str, (u64, u64)>, kv::Error> {
+fn counts(
+    store: &Rocks,
+    family: Family,
+) -> Result<BTreeMap<&'static str, (u64, u64)>, store::Error> {
     let mut counts: BTreeMap<&'static str, (u64, u64)> = BTreeMap::new();
     store.scan(family, &[], &[0xff; 32], &mut |key, value| {
-        let (records, bytes) = counts.entry(prefix::kind(family, key)).or_default();
+        let (records, bytes) = counts.entry(store::prefix::kind(family, key)).or_default();
         *records += 1;
         *bytes += (key.len() + value.len()) as u64;
         Ok(std::ops::ControlFlow::Continue(()))
@@ -153,7 +154,7 @@ fn counts(store: &Rocks, family: Family) -> Result<BTreeMap<&'static str, (u64, 
     Ok(counts)
 }
 
-fn reread(store: &Rocks, family: Family) -> Result<(), kv::Error> {
+fn reread(store: &Rocks, family: Family) -> Result<(), store::Error> {
     let mut from = Some(Vec::new());
     while let Some(at) = from {
         (_, from) = store.reread(family, &at, CHUNK_BYTES)?;

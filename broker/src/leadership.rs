@@ -11,7 +11,7 @@ use raft::Role;
 use tokio::{sync::watch, task::JoinSet};
 use tracing::info;
 
-use crate::{ops::Broker, tasks};
+use crate::{engine::Broker, tasks};
 
 /// Follows role changes until consensus stops.
 pub async fn follow(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {

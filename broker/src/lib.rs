@@ -23,19 +23,16 @@
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
 mod clients;
-pub mod command;
 mod compat;
 pub mod config;
 pub mod data_dir;
 mod dead_letters;
 pub mod delivery;
 pub mod directory;
-pub mod error;
-pub mod fault;
+mod engine;
 mod groups;
 pub mod grpc;
 pub mod inspect;
-pub mod kv;
 pub mod leadership;
 mod lite;
 mod lobby;
@@ -52,15 +49,14 @@ mod security;
 mod send;
 pub mod server;
 mod settings;
-pub mod state;
 pub mod tasks;
 mod timers;
 mod topics;
 mod transactions;
 mod users;
 
-pub use compat::{filter, sessions};
-pub use error::{Error, ErrorOutcome};
+pub use compat::{command, error, fault, filter, kv, sessions, state};
+pub use engine::error::{Error, ErrorOutcome};
 pub use raft::connections;
 
 #[doc(hidden)]

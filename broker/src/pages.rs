@@ -15,7 +15,10 @@ use proto::clock::millis;
 use raft::{Health, LogIndex, Status};
 use serde_json::json;
 
-use crate::{command::level, metrics::Sample, ops::Broker};
+use crate::{
+    engine::{Broker, commands::level},
+    metrics::Sample,
+};
 
 /// This node's HTTP endpoints.
 #[derive(Debug)]

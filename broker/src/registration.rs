@@ -27,7 +27,7 @@ use tokio::{
 use tonic::transport::{Channel, Endpoint};
 use tracing::{debug, info, warn};
 
-use crate::{ops::Broker, topics::commands::TopicConfig};
+use crate::{engine::Broker, topics::commands::TopicConfig};
 
 /// Interval between registrations without a change.
 const HEARTBEAT: Duration = Duration::from_secs(5);

@@ -3,7 +3,7 @@
 use bytes::{BufMut, BytesMut};
 use proto::{ClientId, ConsumerGroup, Queue};
 
-use crate::command::codec::{DecodeError, Encoding, Input, count_u16, text};
+use crate::engine::commands::codec::{DecodeError, Encoding, Input, count_u16, text};
 
 /// Queues that a client locks or unlocks for its consumer group. Both commands return
 /// `Outcome::Done`; read the state to learn which locks the client holds.

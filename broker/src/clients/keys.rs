@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use bytes::{Buf, BufMut};
 use proto::{ClientId, ConsumerGroup, Queue, QueueId, Timestamp};
 
-use crate::kv::{Batch, Error, Family, Kv, corrupt, prefix, text};
+use crate::engine::store::{self, Batch, Error, Family, Kv, corrupt};
 
 pub(crate) type Locked = (ConsumerGroup, Queue);
 
@@ -24,7 +24,7 @@ pub(crate) struct Lock {
 
 pub(crate) fn put(batch: &mut Batch, locked: &Locked, lock: &Lock) {
     let mut value = lock.until.0.to_be_bytes().to_vec();
-    text::put(&mut value, lock.client.as_str());
+    store::text::put(&mut value, lock.client.as_str());
     batch.put(Family::State, &key(locked), &value);
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn delete(batch: &mut Batch, locked: &Locked) {
 }
 
 pub(crate) fn load(kv: &dyn Kv, mut visit: impl FnMut(Locked, Lock)) -> Result<(), Error> {
-    let (from, below) = ([prefix::QUEUE_LOCK], [prefix::QUEUE_LOCK + 1]);
+    let (from, below) = ([store::prefix::QUEUE_LOCK], [store::prefix::QUEUE_LOCK + 1]);
     kv.scan(Family::State, &from, &below, &mut |key, value| {
         let parsed = parse(&key[1..], value);
         let (locked, lock) = parsed.map_err(|problem| corrupt("queue lock", problem, key))?;
@@ -43,16 +43,16 @@ pub(crate) fn load(kv: &dyn Kv, mut visit: impl FnMut(Locked, Lock)) -> Result<(
 }
 
 fn key((group, queue): &Locked) -> Vec<u8> {
-    let mut key = vec![prefix::QUEUE_LOCK];
-    text::put(&mut key, group.as_str());
-    text::put(&mut key, queue.topic.as_str());
+    let mut key = vec![store::prefix::QUEUE_LOCK];
+    store::text::put(&mut key, group.as_str());
+    store::text::put(&mut key, queue.topic.as_str());
     key.put_u32(queue.id.0);
     key
 }
 
 fn parse(mut key: &[u8], mut value: &[u8]) -> Result<(Locked, Lock), &'static str> {
-    let (group, topic) = (text::name(&mut key)?, text::name(&mut key)?);
+    let (group, topic) = (store::text::name(&mut key)?, store::text::name(&mut key)?);
     let id = QueueId(key.try_get_u32().map_err(|_| "key is too short")?);
     let until = Timestamp(value.try_get_u64().map_err(|_| "value is too short")?);
-    Ok(((group, Queue { topic, id }), Lock { until, client: text::name(&mut value)? }))
+    Ok(((group, Queue { topic, id }), Lock { until, client: store::text::name(&mut value)? }))
 }

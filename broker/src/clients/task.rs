@@ -7,7 +7,7 @@ use std::{
 
 use tracing::info;
 
-use crate::ops::Broker;
+use crate::engine::Broker;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 

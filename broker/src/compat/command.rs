@@ -2,15 +2,6 @@
 
 pub use crate::{
     clients::commands::QueueLocks,
-    command::{
-        codec::DecodeError,
-        level::RaiseLevel,
-        mark::Mark,
-        outcome::{
-            AckOutcome, AppendResult, Effect, Granted, Outcome, QueueReset, RecallOutcome,
-            Rejection, ScheduleResult,
-        },
-    },
     dead_letters::commands::{
         AppendDeadLetter, DEAD_LETTER_PREFIX, DeadLetter, DeadLetterExpired, Redrive,
         RedriveToGroup, Retry, SendBack, dead_letter_topic, is_dead_letter_topic,
@@ -20,6 +11,16 @@ pub use crate::{
         pop::{Pick, Pop, Redelivery},
         pop_fifo::{FifoFresh, FifoPick, FifoRedelivery, PopFifo},
     },
+    engine::commands::{
+        codec::DecodeError,
+        level::RaiseLevel,
+        mark::Mark,
+        outcome::{
+            AckOutcome, AppendResult, Effect, Granted, Outcome, QueueReset, RecallOutcome,
+            Rejection, ScheduleResult,
+        },
+        table::Command,
+    },
     groups::commands::{Backoff, DeleteGroup, GroupConfig, PutGroup, SwitchGroup},
     lite::commands::{Attributes, LiteAction, LiteCommand, LiteRejection, LiteStart, SyncLite},
     offsets::commands::{CommitOffset, FollowReset, ResetOffsets, ResetTo},
@@ -27,7 +28,6 @@ pub use crate::{
     retention::commands::{Expire, PutRetention, Reference, Relocate, RelocatedMessage, Retention},
     send::commands::{Append, NewMessage},
     settings::commands::{PutLiveSetting, PutSetting, Setting, SettingKey, SettingKind},
-    state::table::Command,
     timers::commands::{AppendDelayed, DelayedMessage, Fire, Recall, TimerId},
     topics::commands::{CloseQueues, DeleteTopic, PutTopic, RetireTopic, TopicConfig},
     transactions::commands::{
@@ -46,7 +46,9 @@ pub use self::{
 };
 
 pub mod level {
-    pub use crate::command::level::{LEVEL, RaiseLevel, override_supported_level, supported_level};
+    pub use crate::engine::commands::level::{
+        LEVEL, RaiseLevel, override_supported_level, supported_level,
+    };
 
     #[doc(hidden)]
     pub use self::{override_supported_level as pretend, supported_level as understood};

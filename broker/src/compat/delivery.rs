@@ -1,15 +1,17 @@
 //! Long polls, reservations and byte budgets on the leader.
 
-pub use crate::delivery::{
-    budget::{Budget, Lease},
-    ops::reservations::{
-        QueueReservation, Reservation, ReservationTable, Reservations, ReservedOffsets,
+pub use crate::{
+    delivery::{
+        ops::reservations::{
+            QueueReservation, Reservation, ReservationTable, Reservations, ReservedOffsets,
+        },
+        polls::{
+            long_poll::{LongPolls, SubscriptionKey, TooManyWaiters, WaitId},
+            pull_waiters::{PullWaiter, PullWaiters},
+            receive_waiters::{ReceiveWaiter, ReceiveWaiters},
+        },
     },
-    polls::{
-        long_poll::{LongPolls, SubscriptionKey, TooManyWaiters, WaitId},
-        pull_waiters::{PullWaiter, PullWaiters},
-        receive_waiters::{ReceiveWaiter, ReceiveWaiters},
-    },
+    engine::budget::{Budget, Lease},
 };
 
 #[doc(hidden)]

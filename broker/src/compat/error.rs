@@ -1,6 +1,6 @@
 //! The errors of operations.
 
-pub use crate::error::{Bound, Error, ErrorOutcome, LiteError};
+pub use crate::engine::error::{Bound, Error, ErrorOutcome, LiteError};
 
 #[doc(hidden)]
 pub use self::ErrorOutcome as Fate;

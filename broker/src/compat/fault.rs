@@ -1,3 +1,3 @@
 //! Fault hooks for tests.
 
-pub use crate::fault::{Fault, Hold};
+pub use crate::engine::fault::{Fault, Hold};

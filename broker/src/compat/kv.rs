@@ -1,12 +1,14 @@
 //! The key-value store and its records.
 
-pub use crate::kv::{
-    Batch, CheckpointVisitor, Durable, Error, Family, Hex, Kv, ScanVisitor,
-    frontier::Frontier,
-    ids::{ConsumerGroupId, TopicId},
-    memory::Memory,
-    prefix::kind,
-    rocks::{Rocks, RocksConfig},
+pub use crate::engine::{
+    keys::frontier::Frontier,
+    store::{
+        ids::{ConsumerGroupId, TopicId},
+        kv::{Batch, CheckpointVisitor, Durable, Error, Family, Hex, Kv, ScanVisitor},
+        memory::Memory,
+        prefix::kind,
+        rocks::{Rocks, RocksConfig},
+    },
 };
 
 #[doc(hidden)]
@@ -38,11 +40,11 @@ pub mod dedupe {
 }
 
 pub mod forget {
-    pub use crate::kv::forget::{entries, group, origins, subscription, topic};
+    pub use crate::engine::keys::purge::{entries, group, origins, subscription, topic};
 }
 
 pub mod frontier {
-    pub use crate::kv::frontier::Frontier;
+    pub use crate::engine::keys::frontier::Frontier;
 }
 
 pub mod group_standing {
@@ -71,7 +73,7 @@ pub mod key_log {
 }
 
 pub mod level {
-    pub use crate::kv::level::{load, put};
+    pub use crate::engine::keys::level::{load, put};
 }
 
 pub mod live_setting {
@@ -79,7 +81,7 @@ pub mod live_setting {
 }
 
 pub mod membership {
-    pub use crate::kv::membership::{load, put};
+    pub use crate::engine::keys::membership::{load, put};
 }
 
 pub mod message_key {
@@ -87,7 +89,7 @@ pub mod message_key {
 }
 
 pub mod next_ids {
-    pub use crate::kv::next_ids::{NextIds, load, put};
+    pub use crate::engine::keys::next_ids::{NextIds, load, put};
 }
 
 pub mod progress {

@@ -21,7 +21,6 @@ use crate::{
         channels::{ClientChannels, SessionId},
         registry::Clients,
     },
-    command::outcome::Effect,
     data_dir::DataDir,
     delivery::{
         commands::in_flight::RequeuedDelivery,
@@ -37,13 +36,16 @@ use crate::{
         },
         state::view::RenewalCandidate,
     },
-    error::ErrorOutcome,
-    kv::{self, rocks::Rocks},
-    metrics::{Metrics, Rpc, rates::Rates, standing::BrokerGroupStats},
-    ops::{
-        Broker, ReadConsistency,
-        view::{Signals, View},
+    engine::{
+        broker::{Broker, ReadConsistency},
+        commands::outcome::Effect,
+        error::ErrorOutcome,
+        signals::Signals,
+        state::replicated::State,
+        store::{self, rocks::Rocks},
+        view::View,
     },
+    metrics::{Metrics, Rpc, rates::Rates, standing::BrokerGroupStats},
     retention::{
         commands::Retention,
         keys::LiveRefs,
@@ -51,7 +53,6 @@ use crate::{
         state::view::{MessageLocation, ReferenceCursor, RetentionStats},
     },
     settings::commands::SettingKind,
-    state::State,
     topics::state::entries::QueueEntry,
     transactions::{ops::check::CheckResult, state::view::Transaction},
 };
@@ -190,7 +191,7 @@ impl Error {
     }
 }
 
-impl crate::kv::Error {
+impl crate::engine::store::kv::Error {
     #[doc(hidden)]
     pub fn is_damage(&self) -> bool {
         self.is_corruption()
@@ -357,7 +358,7 @@ impl State {
         base: LogOffset,
         from: ReferenceCursor,
         most: usize,
-    ) -> Result<(Vec<MessageLocation>, ReferenceCursor), kv::Error> {
+    ) -> Result<(Vec<MessageLocation>, ReferenceCursor), store::kv::Error> {
         self.references_in(base, from, most)
     }
 

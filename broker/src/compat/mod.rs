@@ -1,16 +1,16 @@
 //! The released module paths and names. Nothing is defined here, and the crate does not import
 //! from here.
 
-pub(crate) mod command;
+pub mod command;
 pub(crate) mod data_dir;
 pub(crate) mod delivery;
 pub(crate) mod directory;
-pub(crate) mod error;
-pub(crate) mod fault;
+pub mod error;
+pub mod fault;
 pub mod filter;
 pub(crate) mod grpc;
 pub(crate) mod inspect;
-pub(crate) mod kv;
+pub mod kv;
 pub(crate) mod leadership;
 mod methods;
 pub(crate) mod metrics;
@@ -20,5 +20,5 @@ pub(crate) mod registration;
 pub(crate) mod restore;
 pub(crate) mod server;
 pub mod sessions;
-pub(crate) mod state;
+pub mod state;
 pub(crate) mod tasks;

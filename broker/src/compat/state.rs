@@ -5,13 +5,16 @@ pub use crate::{
         in_flight_view::InFlightAt,
         view::{DueDelivery, QueueProgress, RenewalCandidate},
     },
+    engine::{
+        machine::{Machine, SharedState},
+        state::{
+            apply::{Applied, Error},
+            hasher::Digest,
+            replicated::State,
+        },
+    },
     offsets::state::view::{Backlog, Consumption},
     retention::state::view::{MessageLocation, ReferenceCursor, RetentionStats},
-    state::{
-        Applied, Error, State,
-        digest::Digest,
-        machine::{Machine, SharedState},
-    },
     timers::state::view::{PendingTimer, TimerPage},
     topics::state::{entries::QueueEntry, topics::TopicState},
     transactions::state::view::{Transaction, Unresolved},
@@ -24,7 +27,7 @@ pub use self::{
 };
 
 pub mod limits {
-    pub use crate::state::limits::{
+    pub use crate::engine::state::limits::{
         CONSUMER_GROUPS, DEDUPE_SENDS, DEDUPE_WINDOW, IN_FLIGHT, IN_FLIGHT_PER_GROUP,
         IN_FLIGHT_PER_QUEUE, IN_FLIGHT_RESERVE, LITE_SUBSCRIPTIONS, LITE_SUBSCRIPTIONS_PER_GROUP,
         LITE_TOPICS, LIVE_SETTINGS, QUEUE_LOCK, QUEUE_LOCKS, QUEUES, QUOTAS, RECALL_WINDOW,

@@ -4,8 +4,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use proto::{BrokerName, ConsumerGroup, MessageId, QueueId, QueueOffset, Topic};
 
 use crate::{
-    command::codec::{DecodeError, Encoding, Input, count_u16, text},
     delivery::commands::in_flight::{Handle, handle},
+    engine::commands::codec::{DecodeError, Encoding, Input, count_u16, text},
     send::commands::{NewMessage, put_dedupe_and_keys, put_message_header},
 };
 

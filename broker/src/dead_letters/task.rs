@@ -8,7 +8,7 @@ use std::{
 use futures::{StreamExt, stream};
 use tracing::debug;
 
-use crate::{ops::Broker, state::table::Command};
+use crate::engine::{Broker, Command};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const MESSAGES_PER_COMMAND: usize = 512;

@@ -1,6 +1,5 @@
 //! Delivery: receive, pull, acknowledgement and invisible durations.
 
-pub(crate) mod budget;
 pub(crate) mod commands;
 pub(crate) mod filter;
 pub(crate) mod keys;

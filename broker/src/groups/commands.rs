@@ -3,7 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::ConsumerGroup;
 
-use crate::command::codec::{DecodeError, Encoding, Input, count_u8, text};
+use crate::engine::commands::codec::{DecodeError, Encoding, Input, count_u8, text};
 
 /// Creates a consumer group, or replaces its settings. Returns `Outcome::Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -13,9 +13,8 @@ use tokio::sync::broadcast;
 use super::commands::{Backoff, DeleteGroup, GroupConfig, PutGroup, SwitchGroup};
 use crate::{
     Error,
-    ops::{Broker, view::View},
+    engine::{Broker, Command, View},
     settings::commands::Setting,
-    state::table::Command,
 };
 
 impl Broker {

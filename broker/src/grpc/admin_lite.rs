@@ -13,9 +13,8 @@ use proto::{
 use super::admin::deadline;
 use crate::{
     Error,
-    error::LiteError,
+    engine::{Broker, error::LiteError},
     lite::{commands::Attributes, state::view::LiteTopicStats},
-    ops::Broker,
 };
 
 pub(super) async fn put_attributes(broker: &Broker, wire: admin::Attributes) -> Result<(), Error> {

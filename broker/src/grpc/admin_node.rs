@@ -14,8 +14,8 @@ use proto::{
 
 use super::admin::{LocalAdmin, deadline};
 use crate::{
-    Error, config::Entry, delivery::state::in_flight_view::InFlightAt, metrics::rates::Flow,
-    ops::Broker,
+    Error, config::Entry, delivery::state::in_flight_view::InFlightAt, engine::Broker,
+    metrics::rates::Flow,
 };
 
 pub(super) fn stats(broker: &Broker) -> BrokerStatsResponse {

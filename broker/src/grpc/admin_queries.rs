@@ -15,12 +15,11 @@ use proto::{
 use super::admin::{LocalAdmin, deadline};
 use crate::{
     Error,
-    command::outcome,
+    engine::{ReadConsistency, commands::outcome},
     offsets::{
         ops::commit::OffsetSpec,
         state::view::{Backlog, Consumption},
     },
-    ops::ReadConsistency,
     queries::ops::query::{Found, MessageQuery, Query, Track},
     timers::{
         commands::TimerId,

@@ -13,7 +13,7 @@ use proto::{
 
 use crate::{
     Error,
-    ops::Broker,
+    engine::Broker,
     topics::{
         commands::{QueueCounts, Subscribe},
         state::topics::TopicState,

@@ -6,9 +6,7 @@ use proto::admin::{self, ChangeRequest, LimitedKind, change_request::Change};
 
 use crate::{
     Error,
-    command::outcome::Rejection,
-    error::Failure,
-    ops::Broker,
+    engine::{Broker, Rejection, error::Failure},
     quotas::commands::{Quota, QuotaTarget},
     retention::commands::Retention,
     settings::commands::PutLiveSetting,

@@ -20,7 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 
 use super::local::miss;
-use crate::{Error, ops::Broker};
+use crate::{Error, engine::Broker};
 
 /// Minimum and maximum bytes per chunk.
 const CHUNK: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 20;

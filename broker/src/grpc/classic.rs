@@ -20,9 +20,9 @@ use super::{local::GrpcAdapter, status};
 use crate::{
     Error,
     clients::commands::QueueLocks,
+    engine::Broker,
     metrics::Rpc,
     offsets::commands::CommitOffset,
-    ops::Broker,
     queries::ops::query::{MessageQuery, Query},
     transactions::commands::Verdict,
 };

@@ -24,9 +24,8 @@ use super::{admin_queues, status};
 use crate::{
     Error,
     directory::route,
-    error::ErrorOutcome,
+    engine::{Broker, broker::LOOKUP_TIMEOUT, error::ErrorOutcome},
     metrics::Rpc,
-    ops::{Broker, LOOKUP_TIMEOUT},
 };
 
 /// Adapts the broker to the gateway.

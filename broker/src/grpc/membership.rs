@@ -13,7 +13,7 @@ use proto::{
 use raft::{Change, ChangeError, ChangeRefusal, Member, MemberProgress, NodeId, Replication};
 
 use super::admin::deadline;
-use crate::ops::Broker;
+use crate::engine::Broker;
 
 /// This node is not the leader; another may be able to serve the call.
 pub(super) struct NotLeaderError;

@@ -21,8 +21,8 @@ use crate::{
             request::Pull,
         },
     },
+    engine::Broker,
     metrics::Rpc,
-    ops::Broker,
 };
 
 impl GrpcAdapter {

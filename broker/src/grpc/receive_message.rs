@@ -29,8 +29,8 @@ use crate::{
         request::ReceiveRequest,
         unconfirmed::{DeliveryBatch, Outgoing, ResponseOutcome},
     },
+    engine::Broker,
     metrics::Rpc,
-    ops::Broker,
 };
 
 impl GrpcAdapter {

@@ -18,11 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::admin::deadline;
-use crate::{
-    command::{mark::Mark, outcome::Outcome},
-    ops::{Broker, unexpected},
-    state::table::Command,
-};
+use crate::engine::{Broker, Command, Outcome, commands::mark::Mark, unexpected};
 
 /// Timeout for a replica to apply the log up to the mark.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);

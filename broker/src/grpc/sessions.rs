@@ -22,7 +22,7 @@ use super::local::miss;
 use crate::{
     Error,
     clients::ops::channels::SessionId,
-    ops::{Broker, LOOKUP_TIMEOUT},
+    engine::{Broker, broker::LOOKUP_TIMEOUT},
 };
 
 /// Maximum messages queued for an access point that is not reading.

@@ -9,7 +9,11 @@ use proto::{
     v2::{self, Code},
 };
 
-use crate::{Error, command::outcome::Rejection, error::LiteError, lite::commands::LiteRejection};
+use crate::{
+    Error,
+    engine::{Rejection, error::LiteError},
+    lite::commands::LiteRejection,
+};
 
 /// The status for the client. Returns `Err` for errors that the gateway handles, by trying another
 /// node or reporting an unknown outcome.
@@ -190,7 +194,7 @@ mod tests {
     use proto::InvalidRecallHandle;
 
     use super::*;
-    use crate::error::{Bound, ErrorOutcome};
+    use crate::engine::error::{Bound, ErrorOutcome};
 
     fn make_status(error: &Error) -> i32 {
         for_client(error).expect("an answer").code

@@ -21,7 +21,10 @@ use super::{
     admin::{deadline, to_wire_error},
     sessions::refuse,
 };
-use crate::{Error, command::outcome::Rejection, ops::Broker};
+use crate::{
+    Error,
+    engine::{Broker, Rejection},
+};
 
 #[derive(Debug)]
 pub(crate) struct UserRecordService(Arc<Broker>);

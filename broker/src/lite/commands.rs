@@ -7,8 +7,8 @@ use proto::{
 };
 
 use crate::{
-    command::codec::{DecodeError, Encoding, Input, count_u16, text},
     delivery::commands::in_flight::ChangeInvisible,
+    engine::commands::codec::{DecodeError, Encoding, Input, count_u16, text},
     send::commands::Append,
 };
 

@@ -8,10 +8,12 @@ use proto::{
 
 use super::commands::{Attributes, LiteAction, LiteCommand, LiteStart, SyncLite};
 use crate::{
-    command::codec::DecodeError,
     delivery::commands::in_flight::{ChangeInvisible, Handle},
+    engine::{
+        Command,
+        commands::{codec::DecodeError, table},
+    },
     send::commands::{Append, NewMessage},
-    state::table::{self, Command},
 };
 
 fn check(command: LiteCommand, expected: &str) {

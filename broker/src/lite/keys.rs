@@ -15,11 +15,7 @@ use proto::{ClientId, QueueId, QueueOffset, Timestamp, lite::LiteTopic};
 
 use super::commands::{Attributes, decode_attributes, encode_attributes};
 use crate::{
-    kv::{
-        Batch, Error, Family, Kv, corrupt,
-        ids::{ConsumerGroupId, TopicId},
-        prefix, text,
-    },
+    engine::store::{self, Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt},
     topics::keys::queue_head::QueueHead,
 };
 
@@ -63,7 +59,7 @@ pub(crate) fn load_queues(
     kv: &dyn Kv,
     mut visit: impl FnMut(TopicId, QueueId, LiteQueue) -> Parsed,
 ) -> Result<(), Error> {
-    load(kv, prefix::LITE_TOPIC, |id, mut key, mut value| {
+    load(kv, store::prefix::LITE_TOPIC, |id, mut key, mut value| {
         let mut word = || value.try_get_u64().map_err(|_| SHORT);
         let head =
             QueueHead { min: QueueOffset(word()?), max: QueueOffset(word()?), digest: word()? };
@@ -74,14 +70,14 @@ pub(crate) fn load_queues(
 }
 
 pub(crate) fn put_next_queue(batch: &mut Batch, topic: TopicId, next: QueueId) {
-    batch.put(Family::State, &key(prefix::LITE_NEXT_QUEUE, topic.0), &next.0.to_be_bytes());
+    batch.put(Family::State, &key(store::prefix::LITE_NEXT_QUEUE, topic.0), &next.0.to_be_bytes());
 }
 
 pub(crate) fn load_next_queues(
     kv: &dyn Kv,
     mut visit: impl FnMut(TopicId, QueueId) -> Parsed,
 ) -> Result<(), Error> {
-    load(kv, prefix::LITE_NEXT_QUEUE, |id, _, mut value| {
+    load(kv, store::prefix::LITE_NEXT_QUEUE, |id, _, mut value| {
         visit(TopicId(id), QueueId(value.try_get_u32().map_err(|_| SHORT)?))
     })
 }
@@ -92,8 +88,8 @@ pub(crate) fn set_subscription(
     (group, client, name): (ConsumerGroupId, &ClientId, &LiteTopic),
     subscribed: bool,
 ) {
-    let mut key = key(prefix::LITE_SUBSCRIPTION, group.0);
-    text::put(&mut key, client.as_str());
+    let mut key = key(store::prefix::LITE_SUBSCRIPTION, group.0);
+    store::text::put(&mut key, client.as_str());
     key.put_slice(name.as_str().as_bytes());
     match subscribed {
         true => batch.put(Family::State, &key, &[]),
@@ -105,16 +101,16 @@ pub(crate) fn load_subscriptions(
     kv: &dyn Kv,
     mut visit: impl FnMut(ConsumerGroupId, ClientId, LiteTopic) -> Parsed,
 ) -> Result<(), Error> {
-    load(kv, prefix::LITE_SUBSCRIPTION, |id, mut key, _| {
-        visit(ConsumerGroupId(id), text::name(&mut key)?, name(key)?)
+    load(kv, store::prefix::LITE_SUBSCRIPTION, |id, mut key, _| {
+        visit(ConsumerGroupId(id), store::text::name(&mut key)?, name(key)?)
     })
 }
 
 /// `id` is that of the topic or consumer group.
 pub(crate) fn put_attributes(batch: &mut Batch, id: u32, version: u64, attributes: &Attributes) {
     let prefix = match attributes {
-        Attributes::Topic(..) => prefix::TOPIC_ATTRIBUTES,
-        Attributes::Group(..) => prefix::GROUP_ATTRIBUTES,
+        Attributes::Topic(..) => store::prefix::TOPIC_ATTRIBUTES,
+        Attributes::Group(..) => store::prefix::GROUP_ATTRIBUTES,
     };
     let mut value = BytesMut::new();
     encode_attributes(&mut value, version, attributes);
@@ -125,14 +121,17 @@ pub(crate) fn load_attributes(
     kv: &dyn Kv,
     mut visit: impl FnMut(u32, u64, Attributes),
 ) -> Result<(), Error> {
-    [prefix::TOPIC_ATTRIBUTES, prefix::GROUP_ATTRIBUTES].into_iter().try_for_each(|prefix| {
-        load(kv, prefix, |id, _, value| {
-            let decoded = decode_attributes(Bytes::copy_from_slice(value));
-            let (version, attributes) = decoded.map_err(|_| "the attributes cannot be decoded")?;
-            visit(id, version, attributes);
-            Ok(())
-        })
-    })
+    [store::prefix::TOPIC_ATTRIBUTES, store::prefix::GROUP_ATTRIBUTES].into_iter().try_for_each(
+        |prefix| {
+            load(kv, prefix, |id, _, value| {
+                let decoded = decode_attributes(Bytes::copy_from_slice(value));
+                let (version, attributes) =
+                    decoded.map_err(|_| "the attributes cannot be decoded")?;
+                visit(id, version, attributes);
+                Ok(())
+            })
+        },
+    )
 }
 
 /// Visits the records under a prefix: the id, the rest of the key, and the value.
@@ -146,7 +145,7 @@ fn load(
         let id = rest.try_get_u32().map_err(|_| SHORT);
         let parsed = id.and_then(|id| visit(id, rest, value));
         parsed.map_err(|problem| {
-            corrupt(crate::kv::prefix::kind(Family::State, key), problem, key)
+            corrupt(crate::engine::store::prefix::kind(Family::State, key), problem, key)
         })?;
         Ok(ControlFlow::Continue(()))
     })
@@ -160,7 +159,7 @@ fn key(prefix: u8, id: u32) -> Vec<u8> {
 }
 
 fn queue_key(topic: TopicId, queue: QueueId) -> Vec<u8> {
-    let mut key = key(prefix::LITE_TOPIC, topic.0);
+    let mut key = key(store::prefix::LITE_TOPIC, topic.0);
     key.put_u32(queue.0);
     key
 }

@@ -26,7 +26,7 @@ use proto::{ConsumerGroup, Timestamp, Topic, clock::millis, v2::MessageType};
 use raft::MaintenanceStats;
 
 use crate::{
-    command::outcome::RecallOutcome,
+    engine::commands::outcome::RecallOutcome,
     retention::state::view::RetentionStats,
     transactions::{commands::Verdict, state::view::Unresolved},
 };

@@ -3,7 +3,7 @@
 use bytes::{BufMut, BytesMut};
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use crate::command::codec::{DecodeError, Encoding, Input, count_u16, text};
+use crate::engine::commands::codec::{DecodeError, Encoding, Input, count_u16, text};
 
 /// Marks all messages of a queue below `offset` as consumed by the group. Returns
 /// `Outcome::OffsetCommitted`.

@@ -2,8 +2,10 @@
 
 use proto::clock::wall_now;
 
-use super::Broker;
-use crate::metrics::rates::{Rates, Windows};
+use crate::{
+    engine::Broker,
+    metrics::rates::{Rates, Windows},
+};
 
 impl Broker {
     /// Message rates.

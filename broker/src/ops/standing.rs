@@ -8,10 +8,10 @@ use proto::{
     v2::{ClientType, MessageType},
 };
 
-use super::Broker;
 use crate::{
     Error,
     dead_letters::commands::dead_letter_topic,
+    engine::Broker,
     metrics::standing::{BrokerGroupStats, ClientLibrary, Lag, TypeStats},
 };
 

@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::{BufMut, BytesMut};
 use proto::{ClientId, ConsumerGroup, Topic};
 
-use crate::command::codec::{DecodeError, Encoding, Input, text};
+use crate::engine::commands::codec::{DecodeError, Encoding, Input, text};
 
 /// Sets a rate limit. Returns `Outcome::Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]

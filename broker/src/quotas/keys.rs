@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::commands::{Quota, QuotaTarget, decode_quota_target, encode_quota_target};
-use crate::kv::{Batch, Error, Family, Kv, corrupt, prefix};
+use crate::engine::store::{self, Batch, Error, Family, Kv, corrupt};
 
 pub fn put(batch: &mut Batch, of: &QuotaTarget, quota: &Quota) {
     batch.put(Family::State, &key(of), &value(quota));
@@ -26,7 +26,7 @@ pub fn delete(batch: &mut Batch, of: &QuotaTarget) {
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv, mut visit: impl FnMut(QuotaTarget, Quota)) -> Result<(), Error> {
-    let range = ([prefix::QUOTA], [prefix::QUOTA + 1]);
+    let range = ([store::prefix::QUOTA], [store::prefix::QUOTA + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {
         let invalid = |problem| corrupt("quota", problem, key);
         let of = parse_key(key).ok_or_else(|| invalid("key is not readable"))?;
@@ -38,7 +38,7 @@ pub fn load(kv: &dyn Kv, mut visit: impl FnMut(QuotaTarget, Quota)) -> Result<()
 
 fn key(of: &QuotaTarget) -> BytesMut {
     let mut key = BytesMut::with_capacity(64);
-    key.put_u8(prefix::QUOTA);
+    key.put_u8(store::prefix::QUOTA);
     encode_quota_target(&mut key, of);
     key
 }

@@ -5,7 +5,7 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use crate::{
-    command::codec::{DecodeError, Encoding, Input, count_u16, text},
+    engine::commands::codec::{DecodeError, Encoding, Input, count_u16, text},
     timers::commands::TimerId,
 };
 

@@ -16,7 +16,7 @@ use bytes::Buf;
 use commitlog::position::LogOffset;
 use proto::Timestamp;
 
-use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::engine::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
 /// The live references into a segment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub fn put_counters(batch: &mut Batch, mark: &RetentionCounters) {
     value[..8].copy_from_slice(&mark.segment.to_be_bytes());
     value[8..16].copy_from_slice(&mark.end.0.to_be_bytes());
     value[16..].copy_from_slice(&mark.carried.to_be_bytes());
-    batch.put(Family::State, &[prefix::RETENTION_COUNTERS], &value);
+    batch.put(Family::State, &[store::prefix::RETENTION_COUNTERS], &value);
 }
 
 /// Loads the counters; `None` if references were never counted in this store.
@@ -66,7 +66,7 @@ pub fn put_counters(batch: &mut Batch, mark: &RetentionCounters) {
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
 pub fn load_counters(kv: &dyn Kv) -> Result<Option<RetentionCounters>, Error> {
-    let key = [prefix::RETENTION_COUNTERS];
+    let key = [store::prefix::RETENTION_COUNTERS];
     let Some(value) = kv.get(Family::State, &key)? else { return Ok(None) };
     let value: [u8; 24] =
         value.try_into().map_err(|_| corrupt("retained mark", "value has a wrong length", &key))?;
@@ -83,7 +83,7 @@ pub fn load_counters(kv: &dyn Kv) -> Result<Option<RetentionCounters>, Error> {
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv, mut visit: impl FnMut(TopicId, LogOffset, LiveRefs)) -> Result<(), Error> {
-    let range = ([prefix::RETAINED], [prefix::RETAINED + 1]);
+    let range = ([store::prefix::RETAINED], [store::prefix::RETAINED + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let invalid = |problem| corrupt("retained", problem, key);
         let (topic, base) = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
@@ -99,7 +99,7 @@ pub fn load(kv: &dyn Kv, mut visit: impl FnMut(TopicId, LogOffset, LiveRefs)) ->
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
 pub fn load_starts(kv: &dyn Kv, mut visit: impl FnMut(LogOffset, Timestamp)) -> Result<(), Error> {
-    let range = ([prefix::SEGMENT_START], [prefix::SEGMENT_START + 1]);
+    let range = ([store::prefix::SEGMENT_START], [store::prefix::SEGMENT_START + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let invalid = |problem| corrupt("segment start", problem, key);
         let base = key.get(1..).and_then(|k| k.try_into().ok());
@@ -111,7 +111,7 @@ pub fn load_starts(kv: &dyn Kv, mut visit: impl FnMut(LogOffset, Timestamp)) -> 
 }
 
 fn key(topic: TopicId, base: LogOffset) -> [u8; 13] {
-    let mut key = [prefix::RETAINED; 13];
+    let mut key = [store::prefix::RETAINED; 13];
     key[1..5].copy_from_slice(&topic.0.to_be_bytes());
     key[5..].copy_from_slice(&base.0.to_be_bytes());
     key
@@ -124,7 +124,7 @@ fn parse_key(key: &[u8]) -> Option<(TopicId, LogOffset)> {
 }
 
 fn start_key(base: LogOffset) -> [u8; 9] {
-    let mut key = [prefix::SEGMENT_START; 9];
+    let mut key = [store::prefix::SEGMENT_START; 9];
     key[1..].copy_from_slice(&base.0.to_be_bytes());
     key
 }
@@ -147,7 +147,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::kv::memory::Memory;
+    use crate::engine::store::memory::Memory;
 
     proptest! {
         #[test]

@@ -12,8 +12,7 @@ use super::{
 };
 use crate::{
     Error,
-    error::store,
-    ops::{Broker, view::View},
+    engine::{Broker, View, error::store},
     settings::commands::Setting,
     topics::state::topics::TopicState,
 };

@@ -3,7 +3,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use proto::{QueueId, Topic};
 
-use crate::command::codec::{DecodeError, Encoding, Input, count_u8, count_u16, text};
+use crate::engine::commands::codec::{DecodeError, Encoding, Input, count_u8, count_u16, text};
 
 /// Appends messages to a queue, in order. Returns `Outcome::Appended`.
 ///

@@ -12,7 +12,7 @@ use std::ops::ControlFlow;
 use bytes::{Buf, BufMut};
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId};
+use crate::engine::store::{Batch, Error, Family, Kv, TopicId, corrupt};
 
 const ENTRY_BYTES: usize = 32;
 

@@ -5,7 +5,7 @@ use std::{io, path::PathBuf, sync::Arc};
 use gateway::{SecurityError, listener, transport::TransportError};
 use proto::operator::SecretError;
 
-use crate::{data_dir::DataDirError, kv};
+use crate::{data_dir::DataDirError, engine::store};
 
 /// The broker could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -51,7 +51,7 @@ pub enum ServerError {
         /// Its directory.
         path: PathBuf,
         /// The underlying error.
-        source: kv::Error,
+        source: store::Error,
     },
     /// The state is corrupt and cannot be removed.
     #[error("remove the corrupt state in {path}")]

@@ -44,28 +44,24 @@ use tokio::{
 use tracing::{info, warn};
 
 use crate::{
-    command::level,
     config::{Config, EffectiveConfig, Flush, Loaded, RouteMode},
     data_dir::{self, DataDir},
     delivery::polls::{pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters},
     directory,
+    engine::{
+        Broker, View, broker::Settings, commands::level, machine::Machine, signals::Signals, store,
+    },
     grpc::{
         admin::LocalAdmin, backup::BackupService, guard::Guard, local::GrpcAdapter,
         replicas::ReplicaService, sessions::SessionService, user_records::UserRecordService,
     },
-    kv::{self, rocks},
     leadership,
     lobby::StartupEndpoints,
     metrics::{Metrics, rates, rocketmq::NodeLabels},
-    ops::{
-        Broker, Settings,
-        disk::{ReplicaDisk, Space},
-        view::{Signals, View},
-    },
+    ops::disk::{ReplicaDisk, Space},
     pages::NodeEndpoints,
     registration::Registration,
     security::peers::SecuredPlatform,
-    state::machine::Machine,
     topics,
     users::{ops::publish, task::UserSync},
 };
@@ -98,7 +94,7 @@ pub struct Server {
     stop_serving: oneshot::Sender<()>,
     serving: JoinHandle<Result<(), tonic::transport::Error>>,
     leadership: JoinHandle<()>,
-    store: Weak<rocks::Rocks>,
+    store: Weak<store::Rocks>,
     damaged: watch::Receiver<bool>,
     _tasks: JoinSet<()>,
     _registering: JoinSet<()>,
@@ -365,7 +361,7 @@ impl Server {
 }
 
 /// Waits until the last user of the store is gone, so that it can be opened again.
-async fn closed(store: &Weak<rocks::Rocks>) {
+async fn closed(store: &Weak<store::Rocks>) {
     let start = Instant::now();
     while store.strong_count() > 0 && start.elapsed() < STORE_CLOSE_TIMEOUT {
         tokio::time::sleep(STORE_CLOSE_POLL_INTERVAL).await;
@@ -399,7 +395,7 @@ async fn transfer_leadership(broker: &Broker) -> bool {
 /// The opened state machine and its store.
 struct OpenedState {
     machine: Machine,
-    store: Weak<rocks::Rocks>,
+    store: Weak<store::Rocks>,
     damaged: watch::Receiver<bool>,
 }
 
@@ -431,8 +427,8 @@ fn try_open_state(
     path: &Path,
     segment: u64,
     signals: &Arc<Signals>,
-) -> Result<OpenedState, kv::Error> {
-    let rocks = Arc::new(rocks::Rocks::open(&rocks::RocksConfig::new(path))?);
+) -> Result<OpenedState, store::Error> {
+    let rocks = Arc::new(store::Rocks::open(&store::RocksConfig::new(path))?);
     let (store, damaged) = (Arc::downgrade(&rocks), rocks.corruption_detected());
     let signals = Arc::clone(signals);
     let machine = Machine::open(rocks, segment, move |effects| signals.notify(effects))?;

@@ -3,7 +3,7 @@
 use bytes::{BufMut, BytesMut};
 
 use crate::{
-    command::codec::{DecodeError, Encoding, Input, text},
+    engine::commands::codec::{DecodeError, Encoding, Input, text},
     groups::commands::{PutGroup, SwitchGroup},
     quotas::commands::{PutQuota, QuotaTarget},
     retention::commands::PutRetention,

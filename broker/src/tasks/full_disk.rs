@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use tracing::{debug, info};
 
-use crate::ops::Broker;
+use crate::engine::Broker;
 
 /// Interval between checks.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -1,7 +1,6 @@
 //! Starts the leader's background tasks, each of which reads the state, proposes and sleeps.
 
 mod full_disk;
-mod level;
 
 pub use crate::compat::tasks::*;
 
@@ -12,7 +11,7 @@ use tokio::task::JoinSet;
 use crate::{
     clients, dead_letters,
     delivery::tasks::{auto_renew, in_flight_limits, lost_responses},
-    ops::Broker,
+    engine::{Broker, level_task},
     retention, timers, transactions,
 };
 
@@ -24,7 +23,7 @@ pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
     leader_tasks.spawn(full_disk::run(Arc::clone(broker)));
     leader_tasks.spawn(dead_letters::task::run(Arc::clone(broker)));
     leader_tasks.spawn(in_flight_limits::run(Arc::clone(broker)));
-    leader_tasks.spawn(level::run(Arc::clone(broker)));
+    leader_tasks.spawn(level_task::run(Arc::clone(broker)));
     leader_tasks.spawn(crate::lite::tasks::clients::run(Arc::clone(broker)));
     leader_tasks.spawn(transactions::task::run(Arc::clone(broker)));
     leader_tasks.spawn(timers::task::run(Arc::clone(broker)));

@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use proto::{QueueId, Timestamp, Topic};
 
 use crate::{
-    command::codec::{DecodeError, Encoding, Input, count_u16, text},
+    engine::commands::codec::{DecodeError, Encoding, Input, count_u16, text},
     send::commands::{NewMessage, put_message_header},
 };
 

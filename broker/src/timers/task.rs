@@ -12,11 +12,7 @@ use commitlog::Bug;
 use tracing::{debug, warn};
 
 use super::commands::Fire;
-use crate::{
-    command::outcome::Outcome,
-    ops::{Broker, unexpected},
-    state::table::Command,
-};
+use crate::engine::{Broker, Command, Outcome, unexpected};
 
 /// Maximum messages per command, which takes well under a millisecond to apply.
 const MAX_PER_COMMAND: u32 = 500;

@@ -6,7 +6,9 @@ use proto::{
     v2::{self, Permission},
 };
 
-use crate::command::codec::{DecodeError, Encoding, Input, count_u8, count_u16, enum_byte, text};
+use crate::engine::commands::codec::{
+    DecodeError, Encoding, Input, count_u8, count_u16, enum_byte, text,
+};
 
 /// Creates a topic, or replaces its settings. Returns `Outcome::TopicPut`.
 ///

@@ -16,7 +16,7 @@ use proto::{
 };
 use tracing::debug;
 
-use crate::{ops::Broker, state::State};
+use crate::engine::{Broker, State};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);

@@ -14,7 +14,7 @@ use proto::{Timestamp, Topic};
 use tracing::debug;
 
 use super::{ops::check::CheckFailure, state::view::Transaction};
-use crate::{Error, ops::Broker};
+use crate::{Error, engine::Broker};
 
 /// Maximum transactions per round. The remainder comes first in the next round.
 const MAX_PER_ROUND: usize = 256;

@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use prost::Message;
 use proto::users::Record;
 
-use crate::command::codec::{DecodeError, Encoding, Input};
+use crate::engine::commands::codec::{DecodeError, Encoding, Input};
 
 /// Stores a user, or a tombstone for a deleted one. Returns `Outcome::Done`.
 ///

@@ -11,28 +11,33 @@ use std::ops::ControlFlow;
 use prost::Message;
 use proto::users::Record;
 
-use crate::kv::{Batch, Error, Family, Kv, corrupt, prefix};
+use crate::engine::store::{self, Batch, Error, Family, Kv, corrupt};
 
 pub(crate) fn put(batch: &mut Batch, record: &Record) {
-    let key = [&[prefix::USER], record.name.as_bytes()].concat();
+    let key = [&[store::prefix::USER], record.name.as_bytes()].concat();
     batch.put(Family::State, &key, &record.encode_to_vec());
 }
 
 pub(crate) fn load(kv: &dyn Kv) -> Result<Vec<Record>, Error> {
     let mut records = Vec::new();
-    kv.scan(Family::State, &[prefix::USER], &[prefix::USER + 1], &mut |key, value| {
-        records.push(
-            Record::decode(value).map_err(|_| corrupt("user", "value is not readable", key))?,
-        );
-        Ok(ControlFlow::Continue(()))
-    })?;
+    kv.scan(
+        Family::State,
+        &[store::prefix::USER],
+        &[store::prefix::USER + 1],
+        &mut |key, value| {
+            records.push(
+                Record::decode(value).map_err(|_| corrupt("user", "value is not readable", key))?,
+            );
+            Ok(ControlFlow::Continue(()))
+        },
+    )?;
     Ok(records)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::memory::Memory;
+    use crate::engine::store::memory::Memory;
 
     #[test]
     fn golden() {

@@ -10,7 +10,7 @@ use gateway::{Directory, RemoteDirectory, auth::Authorizer};
 use proto::users::Record;
 use tracing::{debug, info, warn};
 
-use crate::{error::ErrorOutcome, ops::Broker};
+use crate::engine::{Broker, error::ErrorOutcome};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@ use std::time::Instant;
 use proto::{ClientId, ConsumerGroup, Topic};
 use raft::Term;
 
-use crate::{Error, ops::Broker};
+use crate::{Error, engine::Broker};
 
 impl Broker {
     /// Starts the period in which access points announce their clients to this new leader.

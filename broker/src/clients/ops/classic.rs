@@ -13,7 +13,10 @@ use proto::{
 use super::classic_registry::consumer;
 use crate::{
     Error,
-    ops::{Broker, CLIENT_RESERVE, RESPONSE_RESERVE},
+    engine::{
+        Broker,
+        broker::{CLIENT_RESERVE, RESPONSE_RESERVE},
+    },
     transactions::state::view::Transaction,
 };
 

@@ -4,7 +4,11 @@ use std::time::Instant;
 
 use proto::Queue;
 
-use crate::{Error, clients::commands::QueueLocks, ops::Broker, state::table::Command};
+use crate::{
+    Error,
+    clients::commands::QueueLocks,
+    engine::{Broker, Command},
+};
 
 impl Broker {
     /// Takes or renews locks on the queues that exist. Returns those that the client holds now.

@@ -7,7 +7,11 @@ use std::{
 
 use proto::{ClientId, ConsumerGroup, clock::millis};
 
-use crate::{Error, delivery::commands::in_flight::Release, ops::Broker, state::table::Command};
+use crate::{
+    Error,
+    delivery::commands::in_flight::Release,
+    engine::{Broker, Command},
+};
 
 /// Delay until the deliveries of a departed client are visible again.
 const RELEASE_DELAY: Duration = Duration::from_secs(1);

@@ -7,8 +7,7 @@ use crate::{
         commands::QueueLocks,
         keys::{self, Lock, Locked},
     },
-    command::outcome::Outcome,
-    state::{ApplyContext, State, limits},
+    engine::{ApplyContext, Outcome, State, state::limits},
 };
 
 impl State {

@@ -7,8 +7,10 @@ use proto::Timestamp;
 
 use crate::{
     clients::keys::{self, Lock, Locked},
-    kv::{self, Kv},
-    state::digest::DigestHasher,
+    engine::{
+        state::hasher::DigestHasher,
+        store::{self, Kv},
+    },
 };
 
 #[derive(Debug, Default)]
@@ -18,7 +20,7 @@ pub(crate) struct Locks {
 }
 
 impl Locks {
-    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, store::Error> {
         let mut locks = Self::default();
         keys::load(kv, |locked, lock| locks.insert(locked, lock))?;
         Ok(locks)

@@ -10,7 +10,7 @@
 use bytes::{Buf, BufMut};
 use proto::{QueueId, QueueOffset};
 
-use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::engine::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
 /// One entry of a queue.
 pub type EntryKey = (TopicId, QueueId, QueueOffset);
@@ -41,7 +41,7 @@ pub fn get(kv: &dyn Kv, place: EntryKey) -> Result<Option<Origin>, Error> {
 }
 
 pub(crate) fn key((topic, queue, offset): EntryKey) -> [u8; 17] {
-    let mut key = [prefix::DEAD_LETTER; 17];
+    let mut key = [store::prefix::DEAD_LETTER; 17];
     key[1..5].copy_from_slice(&topic.0.to_be_bytes());
     key[5..9].copy_from_slice(&queue.0.to_be_bytes());
     key[9..].copy_from_slice(&offset.0.to_be_bytes());

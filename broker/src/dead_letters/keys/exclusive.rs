@@ -11,11 +11,7 @@ use bytes::{Buf, TryGetError};
 use proto::{QueueId, QueueOffset};
 
 use super::dead_letter::{self, EntryKey};
-use crate::kv::{
-    Batch, Error, Family, Kv, corrupt,
-    ids::{ConsumerGroupId, TopicId},
-    prefix,
-};
+use crate::engine::store::{self, Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt};
 
 /// The end of each range and its consumer group, by its first message.
 pub(crate) type Ranges = BTreeMap<EntryKey, (QueueOffset, ConsumerGroupId)>;
@@ -36,8 +32,8 @@ pub(crate) fn load(kv: &dyn Kv) -> Result<Ranges, Error> {
     let mut ranges = Ranges::new();
     kv.scan(
         Family::State,
-        &[prefix::EXCLUSIVE],
-        &[prefix::EXCLUSIVE + 1],
+        &[store::prefix::EXCLUSIVE],
+        &[store::prefix::EXCLUSIVE + 1],
         &mut |key, mut value| {
             let mut parse = |mut key: &[u8]| {
                 let first = (
@@ -60,7 +56,7 @@ pub(crate) fn load(kv: &dyn Kv) -> Result<Ranges, Error> {
 
 fn key(first: EntryKey) -> [u8; 17] {
     let mut key = dead_letter::key(first);
-    key[0] = prefix::EXCLUSIVE;
+    key[0] = store::prefix::EXCLUSIVE;
     key
 }
 
@@ -70,7 +66,7 @@ mod tests {
 
     #[test]
     fn golden() {
-        let (kv, mut batch) = (crate::kv::memory::Memory::new(), Batch::default());
+        let (kv, mut batch) = (crate::engine::store::memory::Memory::new(), Batch::default());
         put(
             &mut batch,
             (TopicId(1), QueueId(2), QueueOffset(3)),

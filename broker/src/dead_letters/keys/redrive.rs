@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use bytes::Buf;
 use proto::{QueueId, QueueOffset};
 
-use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::engine::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
 pub fn put(batch: &mut Batch, topic: TopicId, queue: QueueId, next: QueueOffset) {
     batch.put(Family::State, &key(topic, queue), &next.0.to_be_bytes());
@@ -22,7 +22,7 @@ pub fn put(batch: &mut Batch, topic: TopicId, queue: QueueId, next: QueueOffset)
 /// # Errors
 /// The store cannot be read, or holds a corrupt record.
 pub fn load(kv: &dyn Kv) -> Result<BTreeMap<(TopicId, QueueId), QueueOffset>, Error> {
-    let range = ([prefix::REDRIVE], [prefix::REDRIVE + 1]);
+    let range = ([store::prefix::REDRIVE], [store::prefix::REDRIVE + 1]);
     let mut all = BTreeMap::new();
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let invalid = |problem| corrupt("redrive", problem, key);
@@ -35,7 +35,7 @@ pub fn load(kv: &dyn Kv) -> Result<BTreeMap<(TopicId, QueueId), QueueOffset>, Er
 }
 
 fn key(topic: TopicId, queue: QueueId) -> [u8; 9] {
-    let mut key = [prefix::REDRIVE; 9];
+    let mut key = [store::prefix::REDRIVE; 9];
     key[1..5].copy_from_slice(&topic.0.to_be_bytes());
     key[5..].copy_from_slice(&queue.0.to_be_bytes());
     key

@@ -12,7 +12,7 @@ use bytes::{Buf, BufMut};
 use super::dead_letter::{self, EntryKey};
 use crate::{
     dead_letters::commands::Retry,
-    kv::{Batch, Error, Family, Kv, corrupt, prefix, text},
+    engine::store::{self, Batch, Error, Family, Kv, corrupt},
 };
 
 pub(crate) fn put(batch: &mut Batch, place: EntryKey, retry: &Retry) {
@@ -31,17 +31,20 @@ pub(crate) fn get(kv: &dyn Kv, place: EntryKey) -> Result<Option<Retry>, Error> 
 
 pub(crate) fn key(place: EntryKey) -> [u8; 17] {
     let mut key = dead_letter::key(place);
-    key[0] = prefix::RETRY;
+    key[0] = store::prefix::RETRY;
     key
 }
 
 pub(crate) fn put_value(out: &mut Vec<u8>, retry: &Retry) {
     out.put_u32(retry.reconsume_times);
-    text::put(out, retry.origin_id.as_str());
+    store::text::put(out, retry.origin_id.as_str());
 }
 
 pub(crate) fn take_value(input: &mut &[u8]) -> Option<Retry> {
-    Some(Retry { reconsume_times: input.try_get_u32().ok()?, origin_id: text::name(input).ok()? })
+    Some(Retry {
+        reconsume_times: input.try_get_u32().ok()?,
+        origin_id: store::text::name(input).ok()?,
+    })
 }
 
 #[cfg(test)]
@@ -49,7 +52,7 @@ mod tests {
     use proto::{QueueId, QueueOffset};
 
     use super::*;
-    use crate::kv::ids::TopicId;
+    use crate::engine::store::TopicId;
 
     #[test]
     fn golden() {

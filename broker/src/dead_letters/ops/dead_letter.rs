@@ -6,12 +6,9 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
 use crate::{
     Error,
-    command::outcome::{Outcome, Rejection},
     dead_letters::commands::{DeadLetter, Redrive, RedriveToGroup, dead_letter_topic},
     delivery::polls::long_poll::SubscriptionKey,
-    error::store,
-    ops::{Broker, unexpected, view::View},
-    state::table::Command,
+    engine::{Broker, Command, Outcome, Rejection, View, error::store, unexpected},
 };
 
 /// Maximum messages redriven per command.

@@ -16,13 +16,10 @@ use raft::LogOffset;
 
 use crate::{
     Error,
-    command::outcome::{Outcome, Rejection},
     dead_letters::commands::{AppendDeadLetter, Retry, SendBack, dead_letter_topic},
     delivery::ops::assemble::Packed,
-    error::store,
-    ops::{Broker, unexpected},
+    engine::{Broker, Command, Outcome, Rejection, error::store, unexpected},
     send::{commands::NewMessage, ops::classic::new_messages},
-    state::table::Command,
 };
 
 /// The delay level of the first retry; each further one has the next.

@@ -5,14 +5,16 @@ use commitlog::position::LogOffset;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
     dead_letters::{
         commands::{AppendDeadLetter, DeadLetter, dead_letter_placement, dead_letter_topic},
         keys::{self, dead_letter::Origin},
     },
     delivery::keys::in_flight::InFlightKey,
-    kv::{self, ids::TopicId},
-    state::{ApplyContext, State, limits},
+    engine::{
+        ApplyContext, Effect, Outcome, Rejection, State,
+        state::limits,
+        store::{self, TopicId},
+    },
     topics::{self, commands::TopicConfig, keys::consume_queue::Entry, state::entries::QueueEntry},
 };
 
@@ -24,7 +26,7 @@ impl State {
         &mut self,
         at: ApplyContext,
         c: &DeadLetter,
-    ) -> Result<Outcome, kv::Error> {
+    ) -> Result<Outcome, store::Error> {
         let Some(topic) = self.topics.id(&c.topic) else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
@@ -90,7 +92,7 @@ impl State {
         group: &ConsumerGroup,
         place: &InFlightKey,
         attempts: u32,
-    ) -> Result<bool, kv::Error> {
+    ) -> Result<bool, store::Error> {
         let InFlightKey { topic, queue, offset, .. } = *place;
         let found = self.entries_at(topic, queue, &[offset])?[0];
         let origin = Origin { topic, queue, offset, attempts };
@@ -190,17 +192,17 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::outcome::AckOutcome,
         dead_letters::commands::Redrive,
         delivery::commands::{
             in_flight::Handle,
             pop::{Pick, Redelivery},
         },
-        groups::commands::{GroupConfig, PutGroup},
-        state::{
-            script::{Script, config, group, handle, pick, pop, put_topic, topic},
-            table::Command,
+        engine::{
+            Command,
+            commands::outcome::AckOutcome,
+            state::script::{Script, config, group, handle, pick, pop, put_topic, topic},
         },
+        groups::commands::{GroupConfig, PutGroup},
     };
 
     fn dlq() -> Topic {
@@ -255,7 +257,7 @@ mod tests {
         let config = GroupConfig { max_attempts: 2, ..GroupConfig::default() };
         script.execute(Command::PutGroup(PutGroup { group: group(), config }));
         let mut last = script.pops_range(0..1);
-        let again = |of: &crate::command::outcome::Granted| {
+        let again = |of: &crate::engine::commands::outcome::Granted| {
             let again = vec![Redelivery { offset: of.offset, delivery: of.delivery }];
             pop("worker", vec![Pick { again, ..pick(0, 0..0, &[]) }])
         };
@@ -298,7 +300,7 @@ mod tests {
         let held = script.pops_range(0..1);
         dead_letters(&mut script, handle(&held[0]));
         script.execute(put_topic("orders", wide));
-        script.appends(0, &[crate::state::script::message("more")]);
+        script.appends(0, &[crate::engine::state::script::message("more")]);
         let held = script.pops_range(1..2);
         dead_letters(&mut script, handle(&held[0]));
         let config = script.state.topic(&dlq()).unwrap().config().clone();

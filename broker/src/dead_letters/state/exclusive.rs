@@ -4,8 +4,10 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
 use crate::{
     dead_letters::keys::{self, dead_letter::EntryKey},
-    kv::ids::{ConsumerGroupId, TopicId},
-    state::State,
+    engine::{
+        State,
+        store::{ConsumerGroupId, TopicId},
+    },
 };
 
 impl State {

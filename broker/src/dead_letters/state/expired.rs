@@ -4,15 +4,13 @@
 use proto::{ConsumerGroup, Timestamp, Topic};
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
     dead_letters::commands::DeadLetterExpired,
     delivery::{
         commands::in_flight::Handle,
         keys::in_flight::{Delivery, InFlightKey},
         state::{blocks::Block, requeue},
     },
-    kv,
-    state::{ApplyContext, State},
+    engine::{ApplyContext, Effect, Outcome, Rejection, State, store},
 };
 
 impl State {
@@ -20,7 +18,7 @@ impl State {
         &mut self,
         at: ApplyContext,
         c: &DeadLetterExpired,
-    ) -> Result<Outcome, kv::Error> {
+    ) -> Result<Outcome, store::Error> {
         let Some((group, topic)) = self.groups.id(&c.group).zip(self.topics.id(&c.topic)) else {
             return Ok(Outcome::Done);
         };
@@ -35,7 +33,7 @@ impl State {
             }
             if !self.move_to_dlq(at.stamp, &c.group, &place, delivery.attempt)? {
                 return Ok(Outcome::Rejected(Rejection::TooManyTopics {
-                    max: crate::state::limits::TOPICS,
+                    max: crate::engine::state::limits::TOPICS,
                 }));
             }
             // An ordered consumer stops at the first failure, so the next message was not tried.

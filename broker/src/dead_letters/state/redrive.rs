@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic, lite::is_lite};
 
 use crate::{
-    command::outcome::{Outcome, Rejection},
     dead_letters::{
         commands::{Redrive, RedriveToGroup},
         keys::{
@@ -13,8 +12,10 @@ use crate::{
             dead_letter::{EntryKey, Origin},
         },
     },
-    kv::{self, ids::ConsumerGroupId},
-    state::{ApplyContext, State},
+    engine::{
+        ApplyContext, Outcome, Rejection, State,
+        store::{self, ConsumerGroupId},
+    },
     topics::{keys::consume_queue::Entry, state::topics::TopicState},
 };
 
@@ -24,7 +25,7 @@ impl State {
         at: ApplyContext,
         c: &Redrive,
         only: Option<ConsumerGroupId>,
-    ) -> Result<Outcome, kv::Error> {
+    ) -> Result<Outcome, store::Error> {
         let Some((topic, dlq)) = self.topics.find(&c.topic) else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
@@ -53,7 +54,7 @@ impl State {
         &mut self,
         at: ApplyContext,
         c: &RedriveToGroup,
-    ) -> Result<Outcome, kv::Error> {
+    ) -> Result<Outcome, store::Error> {
         match self.groups.id(&c.group) {
             Some(group) => self.redrive(at, &c.redrive, Some(group)),
             None => Ok(Outcome::Rejected(Rejection::GroupNotFound)),
@@ -61,7 +62,10 @@ impl State {
     }
 
     /// The consumer groups that consume the topics to which `c` would return messages.
-    pub(crate) fn redrive_recipients(&self, c: &Redrive) -> Result<Vec<ConsumerGroup>, kv::Error> {
+    pub(crate) fn redrive_recipients(
+        &self,
+        c: &Redrive,
+    ) -> Result<Vec<ConsumerGroup>, store::Error> {
         let Some(letters) = self.topics.id(&c.topic) else { return Ok(Vec::new()) };
         let from =
             self.topics.get(letters).head(c.queue).map_or(c.from, |head| head.min.max(c.from));
@@ -82,7 +86,7 @@ impl State {
         at: ApplyContext,
         place: EntryKey,
         only: Option<ConsumerGroupId>,
-    ) -> Result<bool, kv::Error> {
+    ) -> Result<bool, store::Error> {
         let Some(Origin { topic, queue, .. }) = self.origin(place)? else {
             return Ok(false);
         };
@@ -108,7 +112,7 @@ impl State {
         Ok(true)
     }
 
-    fn origin(&self, place: EntryKey) -> Result<Option<Origin>, kv::Error> {
+    fn origin(&self, place: EntryKey) -> Result<Option<Origin>, store::Error> {
         match self.change.origins.get(&place) {
             Some(origin) => Ok(Some(*origin)),
             None => keys::dead_letter::get(&*self.kv, place),

@@ -6,7 +6,6 @@ use std::time::Duration;
 use proto::{QueueId, QueueOffset, Topic, remoting};
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
     dead_letters::{
         commands::{Retry, SendBack, dead_letter_topic},
         keys::{
@@ -14,9 +13,12 @@ use crate::{
             dead_letter::{EntryKey, Origin},
         },
     },
-    kv::{self, ids::TopicId},
+    engine::{
+        ApplyContext, Effect, Outcome, Rejection, State,
+        state::{hasher::DigestHasher, limits},
+        store::{self, TopicId},
+    },
     send::keys::DedupEntry,
-    state::{ApplyContext, State, digest::DigestHasher, limits},
     timers::{keys::timer::Timer, state::append::DELAYED},
     topics::state::entries::QueueEntry,
 };
@@ -26,7 +28,7 @@ impl State {
         &mut self,
         at: ApplyContext,
         c: SendBack,
-    ) -> Result<Outcome, kv::Error> {
+    ) -> Result<Outcome, store::Error> {
         let retries = remoting::retry_topic(&c.group);
         // A retried request may have the other destination, if the group's limit changed in
         // between.
@@ -123,14 +125,14 @@ impl State {
     }
 
     /// Copies the retry record at `from`, if any, to the entry that was just added at `to`.
-    pub(super) fn copy_retry(&mut self, from: EntryKey, to: EntryKey) -> Result<(), kv::Error> {
+    pub(super) fn copy_retry(&mut self, from: EntryKey, to: EntryKey) -> Result<(), store::Error> {
         if let Some(retry) = self.retry_at(from)? {
             self.put_retry(to, retry);
         }
         Ok(())
     }
 
-    fn retry_at(&self, place: EntryKey) -> Result<Option<Retry>, kv::Error> {
+    fn retry_at(&self, place: EntryKey) -> Result<Option<Retry>, store::Error> {
         if !Retry::may_be_in(self.topics.get(place.0).name()) {
             return Ok(None);
         }
@@ -149,7 +151,7 @@ impl State {
         topic: &Topic,
         queue: QueueId,
         offset: QueueOffset,
-    ) -> Result<Result<Option<Retry>, Rejection>, kv::Error> {
+    ) -> Result<Result<Option<Retry>, Rejection>, store::Error> {
         match self.check_retained(topic, queue, offset) {
             Ok(topic) => self.retry_at((topic, queue, offset)).map(Ok),
             Err(rejection) => Ok(Err(rejection)),

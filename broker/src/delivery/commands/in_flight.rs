@@ -3,7 +3,7 @@
 use bytes::{BufMut, BytesMut};
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use crate::command::codec::{DecodeError, Encoding, Input, count_u16, text};
+use crate::engine::commands::codec::{DecodeError, Encoding, Input, count_u16, text};
 
 /// Identifies one delivery of one message within a consumer group and a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

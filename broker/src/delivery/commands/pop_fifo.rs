@@ -3,7 +3,7 @@
 use bytes::{BufMut, BytesMut};
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use crate::command::codec::{DecodeError, Encoding, Input, count_u16, text};
+use crate::engine::commands::codec::{DecodeError, Encoding, Input, count_u16, text};
 
 /// Delivers messages in message group order. Returns `Outcome::Popped`, with each message
 /// group's messages in order.

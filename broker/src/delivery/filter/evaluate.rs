@@ -18,7 +18,7 @@ use crate::{
         plan::{skipped::Skipped, unordered::Queues},
         polls::long_poll::SubscriptionKey,
     },
-    ops::{Broker, view::View},
+    engine::{Broker, View},
 };
 
 /// Maximum messages read per round.

@@ -15,11 +15,7 @@ use bytes::{Buf, BufMut};
 use proto::{ClientId, QueueId, QueueOffset, Timestamp};
 
 use super::offset_page::Page;
-use crate::kv::{
-    Batch, Error, Family, Kv, corrupt,
-    ids::{ConsumerGroupId, TopicId},
-    prefix,
-};
+use crate::engine::store::{self, Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt};
 
 /// Identifies an in-flight message of a consumer group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -123,7 +119,7 @@ pub(crate) fn load_records(
     kv: &dyn Kv,
     mut visit: impl FnMut(InFlightKey, u64, Delivery, ClientId) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
-    let range = ([prefix::IN_FLIGHT], [prefix::IN_FLIGHT + 1]);
+    let range = ([store::prefix::IN_FLIGHT], [store::prefix::IN_FLIGHT + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {
         let invalid = |problem| corrupt("in-flight", problem, key);
         let place = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
@@ -140,7 +136,7 @@ pub(crate) fn load_records(
 }
 
 fn key(place: &InFlightKey) -> [u8; 21] {
-    let mut key = [prefix::IN_FLIGHT; 21];
+    let mut key = [store::prefix::IN_FLIGHT; 21];
     key[1..5].copy_from_slice(&place.group.0.to_be_bytes());
     key[5..9].copy_from_slice(&place.topic.0.to_be_bytes());
     key[9..13].copy_from_slice(&place.queue.0.to_be_bytes());

@@ -12,11 +12,7 @@ use std::ops::ControlFlow;
 use bytes::Buf;
 use proto::{QueueId, QueueOffset};
 
-use crate::kv::{
-    Batch, Error, Family, Kv, corrupt,
-    ids::{ConsumerGroupId, TopicId},
-    prefix,
-};
+use crate::engine::store::{self, Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt};
 
 /// Identifies a queue as consumed by one consumer group.
 pub type ProgressKey = (ConsumerGroupId, TopicId, QueueId);
@@ -37,7 +33,7 @@ pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(ProgressKey, QueueOffset) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
-    let range = ([prefix::PROGRESS], [prefix::PROGRESS + 1]);
+    let range = ([store::prefix::PROGRESS], [store::prefix::PROGRESS + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let invalid = |problem| corrupt("progress", problem, key);
         let place = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
@@ -48,7 +44,7 @@ pub fn load(
 }
 
 fn key((group, topic, queue): ProgressKey) -> [u8; 13] {
-    let mut key = [prefix::PROGRESS; 13];
+    let mut key = [store::prefix::PROGRESS; 13];
     key[1..5].copy_from_slice(&group.0.to_be_bytes());
     key[5..9].copy_from_slice(&topic.0.to_be_bytes());
     key[9..].copy_from_slice(&queue.0.to_be_bytes());

@@ -7,14 +7,12 @@ use proto::{ConsumerGroup, ReceiptHandle, Topic, limits};
 
 use crate::{
     Error,
-    command::outcome::{AckOutcome, Outcome},
     delivery::{
         commands::in_flight::{Ack, Handle},
         polls::long_poll::SubscriptionKey,
     },
-    ops::{Broker, unexpected},
+    engine::{Broker, Command, Outcome, commands::outcome::AckOutcome, unexpected},
     send::ops::injected_bugs,
-    state::table::Command,
 };
 
 /// The result for each handle, in order.

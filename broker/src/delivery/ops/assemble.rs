@@ -10,7 +10,9 @@ use proto::{
 
 use super::request::ReceiveRequest;
 use crate::{
-    Error, command::outcome::Granted, ops::Broker, topics::state::entries::QueueEntry,
+    Error,
+    engine::{Broker, commands::outcome::Granted},
+    topics::state::entries::QueueEntry,
     transactions::state::view::Transaction,
 };
 

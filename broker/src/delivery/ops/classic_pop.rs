@@ -14,7 +14,7 @@ use proto::{
 use super::{
     assemble::Body, pull::pulling_time, receive::invisible_duration, request::ReceiveRequest,
 };
-use crate::{Error, ops::Broker};
+use crate::{Error, engine::Broker};
 
 /// Java asks for as little as 5 s, which is below the default of `limits.invisible_min`.
 const INVISIBLE_MIN: Duration = Duration::from_secs(1);

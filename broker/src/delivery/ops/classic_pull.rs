@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     Error,
-    ops::{Broker, RESPONSE_BYTES},
+    engine::{Broker, broker::RESPONSE_BYTES},
 };
 
 /// How long a pull waits for the heartbeat that carries its subscription.

@@ -5,7 +5,9 @@ use std::time::Instant;
 use proto::{ConsumerGroup, Topic};
 
 use crate::{
-    Error, command::outcome::Rejection, delivery::state::in_flight_view::InFlightAt, ops::Broker,
+    Error,
+    delivery::state::in_flight_view::InFlightAt,
+    engine::{Broker, Rejection},
 };
 
 /// Maximum deliveries per response.

@@ -6,11 +6,9 @@ use proto::{ConsumerGroup, Topic, clock::millis, limits, lite::is_lite};
 
 use crate::{
     Error,
-    command::outcome::Outcome,
     delivery::commands::in_flight::{ChangeInvisible, Handle},
+    engine::{Broker, Command, Outcome, unexpected},
     lite::commands::LiteCommand,
-    ops::{Broker, unexpected},
-    state::table::Command,
 };
 
 /// The back-off after the last attempt: long enough for the request to be repeated.
@@ -75,7 +73,7 @@ impl Broker {
         match self.propose(command, deadline).await {
             Ok(Outcome::InvisibleChanged { .. }) => Ok(()),
             Ok(other) => unexpected(&other),
-            Err(Error::Rejected(crate::command::outcome::Rejection::InvalidHandle)) => {
+            Err(Error::Rejected(crate::engine::Rejection::InvalidHandle)) => {
                 Err(Error::StaleHandle)
             }
             Err(error) => Err(error),

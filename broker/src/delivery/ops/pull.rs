@@ -13,14 +13,15 @@ use super::{
 };
 use crate::{
     Error,
-    command::outcome::Rejection,
-    delivery::budget::Lease,
-    error::Bound,
+    engine::{
+        Broker, Command, ReadConsistency, Rejection,
+        broker::{CLIENT_RESERVE, RESPONSE_BYTES, RESPONSE_RESERVE},
+        budget::Lease,
+        error::Bound,
+    },
     metrics::rates::Tally,
     offsets::{commands::FollowReset, ops::restore_fence::Protocol},
-    ops::{Broker, CLIENT_RESERVE, RESPONSE_BYTES, RESPONSE_RESERVE, ReadConsistency},
     quotas::ops::buckets::quota_targets,
-    state::table::Command,
     topics::state::{entries::QueueEntry, topics::TopicState},
 };
 

@@ -24,9 +24,7 @@ use super::{
 };
 use crate::{
     Error,
-    command::outcome::{Granted, Outcome, Rejection},
     delivery::{
-        budget::Lease,
         commands::{
             in_flight::{Ack, Handle},
             pop::Pop,
@@ -38,11 +36,16 @@ use crate::{
         },
         polls::long_poll::SubscriptionKey,
     },
-    error::{Bound, ErrorOutcome},
+    engine::{
+        Broker, Command, Outcome, Rejection,
+        broker::{CLIENT_RESERVE, RESPONSE_BYTES, RESPONSE_RESERVE},
+        budget::Lease,
+        commands::outcome::Granted,
+        error::{Bound, ErrorOutcome},
+        unexpected,
+    },
     metrics::rates::Tally,
-    ops::{Broker, CLIENT_RESERVE, RESPONSE_BYTES, RESPONSE_RESERVE, unexpected},
     quotas::ops::buckets::quota_targets,
-    state::table::Command,
     topics::commands::TopicConfig,
 };
 
@@ -341,7 +344,9 @@ impl Broker {
     fn proposal(&self, command: &Command, deadline: Instant) -> Proposal {
         let group = self.group.clone();
         let (fault, parts) = (self.settings.fault.clone(), command.encode());
-        Box::pin(async move { crate::ops::propose(&group, &fault, parts, deadline).await })
+        Box::pin(
+            async move { crate::engine::propose::propose(&group, &fault, parts, deadline).await },
+        )
     }
 
     /// Waits for the proposal and reads the granted messages. Empty if other calls won them, or if

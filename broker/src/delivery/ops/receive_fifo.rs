@@ -26,8 +26,7 @@ use crate::{
         },
         polls::long_poll::SubscriptionKey,
     },
-    ops::{Broker, view::View},
-    state::table::Command,
+    engine::{Broker, Command, View},
 };
 
 /// Maximum rounds of reading before a call proposes the messages it has found.

@@ -13,9 +13,9 @@ use super::{
     unconfirmed::{DeliveryBatch, ResponseOutcome, UnconfirmedDeliveries},
 };
 use crate::{
-    clients::ops::channels::SessionId, command::outcome::Outcome,
-    delivery::commands::in_flight::Requeue, error::ErrorOutcome, ops::Broker,
-    state::table::Command,
+    clients::ops::channels::SessionId,
+    delivery::commands::in_flight::Requeue,
+    engine::{Broker, Command, Outcome, error::ErrorOutcome},
 };
 
 /// Time limit for all attempts to release one batch.
@@ -125,7 +125,7 @@ impl Broker {
         while Instant::now() < deadline {
             match self.propose(command, deadline).await {
                 Ok(Outcome::GivenBack { .. }) => return true,
-                Ok(other) => crate::ops::unexpected(&other),
+                Ok(other) => crate::engine::unexpected(&other),
                 Err(error) => match error.outcome() {
                     // The group or the topic was deleted.
                     ErrorOutcome::Rejected => return true,

@@ -11,7 +11,7 @@ use crate::{
         polls::pull_waiters::PullWaiters,
         state::{in_flight_view::InFlightAt, view::RenewalCandidate},
     },
-    ops::view::View,
+    engine::View,
 };
 
 impl View {

@@ -11,7 +11,9 @@ use super::{
     unordered::{Entry, HIGHEST_FIRST, Overdue, Queues},
 };
 use crate::{
-    Error, command::level, delivery::state::view::DueDelivery, error::store, state::State,
+    Error,
+    delivery::state::view::DueDelivery,
+    engine::{State, commands::level, error::store},
     topics::state::topics::TopicState,
 };
 

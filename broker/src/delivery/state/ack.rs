@@ -3,13 +3,15 @@
 use proto::QueueId;
 
 use crate::{
-    command::outcome::{AckOutcome, Effect, Outcome, Rejection},
     delivery::{
         commands::in_flight::{Ack, Handle},
         keys::in_flight::InFlightKey,
     },
-    kv::ids::{ConsumerGroupId, TopicId},
-    state::{ApplyContext, State},
+    engine::{
+        ApplyContext, Effect, Outcome, Rejection, State,
+        commands::outcome::AckOutcome,
+        store::{ConsumerGroupId, TopicId},
+    },
 };
 
 impl State {
@@ -93,11 +95,11 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::outcome::AckOutcome::{Acked, InvalidHandle},
         delivery::commands::pop::Pick,
-        state::{
-            script::{Script, ack, group, handle, message, topic},
-            table::Command,
+        engine::{
+            Command,
+            commands::outcome::AckOutcome::{Acked, InvalidHandle},
+            state::script::{Script, ack, group, handle, message, topic},
         },
     };
 
@@ -126,8 +128,9 @@ mod tests {
             offset: QueueOffset(1),
             delivery: first[1].delivery,
         };
-        let repeat = Pick { again: vec![again], ..crate::state::script::pick(0, 0..0, &[]) };
-        let second = script.pops(crate::state::script::pop("other", vec![repeat]));
+        let repeat =
+            Pick { again: vec![again], ..crate::engine::state::script::pick(0, 0..0, &[]) };
+        let second = script.pops(crate::engine::state::script::pop("other", vec![repeat]));
         assert_eq!(script.acks(&[handle(&first[1]), handle(&second[0])]), [InvalidHandle, Acked]);
         // Once the message is consumed, an ack with an old handle succeeds too.
         assert_eq!(script.acks(&[handle(&first[1])]), [Acked]);

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
     delivery::{
         commands::in_flight::ChangeInvisible,
         keys::in_flight::{InFlightKey, SUSPENDED},
     },
-    state::{ApplyContext, State},
+    engine::{ApplyContext, Effect, Outcome, Rejection, State},
 };
 
 impl State {
@@ -65,14 +64,14 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::outcome::AckOutcome,
         delivery::commands::{
             in_flight::Handle,
             pop::{Pick, Pop, Redelivery},
         },
-        state::{
-            script::{Script, group, handle, pick, pop, renew, topic},
-            table::Command,
+        engine::{
+            Command,
+            commands::outcome::AckOutcome,
+            state::script::{Script, group, handle, pick, pop, renew, topic},
         },
     };
 

@@ -2,7 +2,7 @@
 
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use crate::{delivery::keys::in_flight::Delivery, state::State};
+use crate::{delivery::keys::in_flight::Delivery, engine::State};
 
 /// An in-flight message: its location, client and delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::script::{Script, group, handle, topic};
+    use crate::engine::state::script::{Script, group, handle, topic};
 
     #[test]
     fn what_is_held_is_listed_until_it_is_acknowledged() {

@@ -7,7 +7,6 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
 use super::{clients::ClientSlot, in_flight::Record};
 use crate::{
-    command::outcome::{Effect, Granted, Outcome, Rejection},
     delivery::{
         commands::pop::{Pick, Pop},
         keys::{
@@ -15,11 +14,11 @@ use crate::{
             in_flight::{Delivery, InFlightKey, Order},
         },
     },
-    kv::{
-        self,
-        ids::{ConsumerGroupId, TopicId},
+    engine::{
+        ApplyContext, Effect, Outcome, Rejection, State,
+        commands::outcome::Granted,
+        store::{self, ConsumerGroupId, TopicId},
     },
-    state::{ApplyContext, State},
 };
 
 /// A granted message whose log position is not resolved yet.
@@ -41,7 +40,7 @@ pub(super) struct Receiver {
 }
 
 impl State {
-    pub(crate) fn pop(&mut self, at: ApplyContext, c: &Pop) -> Result<Outcome, kv::Error> {
+    pub(crate) fn pop(&mut self, at: ApplyContext, c: &Pop) -> Result<Outcome, store::Error> {
         let accepted = self.readable(c).and_then(|topic| Ok((topic, self.enabled(&c.group)?)));
         let (topic, group) = match accepted {
             Ok(ids) => ids,
@@ -111,7 +110,7 @@ impl State {
         to: Receiver,
         c: &Pop,
         pick: &Pick,
-    ) -> Result<Vec<Grant>, kv::Error> {
+    ) -> Result<Vec<Grant>, store::Error> {
         let mut grants = Vec::with_capacity(pick.again.len() + pick.fresh.len());
         for again in &pick.again {
             let place = to.place(pick.queue, again.offset);
@@ -200,7 +199,7 @@ impl State {
         queue: QueueId,
         grants: &[Grant],
         granted: &mut Vec<Granted>,
-    ) -> Result<(), kv::Error> {
+    ) -> Result<(), store::Error> {
         let offsets: Vec<_> = grants.iter().map(|grant| grant.offset).collect();
         let entries = self.entries_at(to.topic, queue, &offsets)?;
         granted.extend(grants.iter().zip(entries).map(|(grant, entry)| Granted {
@@ -252,10 +251,14 @@ mod tests {
     use super::*;
     use crate::{
         delivery::commands::pop::Redelivery,
-        state::{
-            limits,
-            script::{Script, ack, config, group, handle, message, pick, pop, put_topic, topic},
-            table::Command,
+        engine::{
+            Command,
+            state::{
+                limits,
+                script::{
+                    Script, ack, config, group, handle, message, pick, pop, put_topic, topic,
+                },
+            },
         },
         topics::commands::TopicConfig,
     };

@@ -13,20 +13,22 @@ use super::{
     pop::{Grant, Receiver},
 };
 use crate::{
-    command::outcome::{Effect, Granted, Outcome},
     delivery::{
         commands::pop_fifo::{FifoFresh, FifoPick, FifoRedelivery, PopFifo},
         keys::in_flight::{Delivery, InFlightKey, Order},
     },
-    kv::{self, ids},
-    state::{ApplyContext, State},
+    engine::{ApplyContext, Effect, Outcome, State, commands::outcome::Granted, store},
 };
 
 /// The blocks that a command delivers, with the last message of each.
 type Taken = BTreeMap<(QueueId, u64), QueueOffset>;
 
 impl State {
-    pub(crate) fn pop_fifo(&mut self, at: ApplyContext, c: &PopFifo) -> Result<Outcome, kv::Error> {
+    pub(crate) fn pop_fifo(
+        &mut self,
+        at: ApplyContext,
+        c: &PopFifo,
+    ) -> Result<Outcome, store::Error> {
         let accepted = self.readable_fifo(c).and_then(|topic| {
             let group = self.enabled(&c.group)?;
             Ok((topic, group))
@@ -64,10 +66,7 @@ impl State {
         Ok(Outcome::Popped { granted })
     }
 
-    fn readable_fifo(
-        &self,
-        c: &PopFifo,
-    ) -> Result<ids::TopicId, crate::command::outcome::Rejection> {
+    fn readable_fifo(&self, c: &PopFifo) -> Result<store::TopicId, crate::engine::Rejection> {
         let (topic, queues) = self.readable_topic(&c.topic)?;
         for pick in &c.picks {
             let fresh = pick.fresh.iter().map(|fresh| fresh.offset);
@@ -84,7 +83,7 @@ impl State {
         at: ApplyContext,
         to: Receiver,
         c: &PopFifo,
-    ) -> Result<Vec<Granted>, kv::Error> {
+    ) -> Result<Vec<Granted>, store::Error> {
         let subscription = self.subscriptions.get(to.group, to.topic);
         let (Some(attempt), Some(subscription)) = (c.attempt_id, subscription) else {
             return Ok(vec![]);
@@ -118,7 +117,7 @@ impl State {
         to: Receiver,
         c: &PopFifo,
         pick: &FifoPick,
-    ) -> Result<Vec<Grant>, kv::Error> {
+    ) -> Result<Vec<Grant>, store::Error> {
         let mut taken = Taken::new();
         let mut grants = Vec::new();
         for again in &pick.again {
@@ -266,12 +265,12 @@ fn order(block: u64, c: &PopFifo) -> Order {
 mod tests {
     use super::*;
     use crate::{
-        command::outcome::{AckOutcome, Rejection},
-        groups::commands::{Backoff, GroupConfig, PutGroup},
-        state::{
-            script::{Script, group, handle, message, put_topic, topic},
-            table::Command,
+        engine::{
+            Command, Rejection,
+            commands::outcome::AckOutcome,
+            state::script::{Script, group, handle, message, put_topic, topic},
         },
+        groups::commands::{Backoff, GroupConfig, PutGroup},
     };
 
     /// A FIFO group, and one queue of messages.
@@ -481,7 +480,7 @@ mod tests {
         let bad = FifoPick { to: QueueOffset(0), ..fresh(0, &[1]) };
         let outcome = script.execute(Command::PopFifo(pop("a", None, bad)));
         assert_eq!(outcome, Outcome::Rejected(Rejection::BadPick));
-        script.execute(put_topic("bills", crate::state::script::config(1, 1)));
+        script.execute(put_topic("bills", crate::engine::state::script::config(1, 1)));
         script.appends(0, &[message("x")]);
         let elsewhere = FifoPick { queue: QueueId(7), ..fresh(0, &[]) };
         let outcome = script.execute(Command::PopFifo(pop("a", None, elsewhere)));

@@ -3,9 +3,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
     delivery::{commands::in_flight::Release, keys::in_flight::InFlightKey},
-    state::{ApplyContext, State},
+    engine::{ApplyContext, Effect, Outcome, Rejection, State},
 };
 
 impl State {
@@ -49,9 +48,9 @@ mod tests {
     use super::*;
     use crate::{
         delivery::commands::pop::Pop,
-        state::{
-            script::{Script, group, message, pick, pop, topic},
-            table::Command,
+        engine::{
+            Command,
+            state::script::{Script, group, message, pick, pop, topic},
         },
     };
 

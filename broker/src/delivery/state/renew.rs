@@ -5,9 +5,8 @@ use std::time::Duration;
 use proto::limits::AUTO_RENEW_TOTAL;
 
 use crate::{
-    command::outcome::{Outcome, Rejection},
     delivery::{commands::in_flight::Renew, keys::in_flight::InFlightKey},
-    state::{ApplyContext, State},
+    engine::{ApplyContext, Outcome, Rejection, State},
 };
 
 impl State {
@@ -51,11 +50,11 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::outcome::AckOutcome,
         delivery::commands::pop::Pop,
-        state::{
-            script::{Script, group, handle, message, pick, pop, renew, topic},
-            table::Command,
+        engine::{
+            Command,
+            commands::outcome::AckOutcome,
+            state::script::{Script, group, handle, message, pick, pop, renew, topic},
         },
     };
 

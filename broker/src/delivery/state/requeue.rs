@@ -8,12 +8,11 @@ use std::collections::BTreeSet;
 use proto::{QueueId, Timestamp};
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
     delivery::{
         commands::in_flight::{Requeue, RequeuedDelivery},
         keys::in_flight::{Delivery, InFlightKey},
     },
-    state::{ApplyContext, State},
+    engine::{ApplyContext, Effect, Outcome, Rejection, State},
 };
 
 impl State {
@@ -66,16 +65,16 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::outcome::{AckOutcome, Granted},
         delivery::commands::{
             pop::{Pick, Pop, Redelivery},
             pop_fifo::{FifoFresh, FifoPick, FifoRedelivery, PopFifo},
         },
-        groups::commands::{Backoff, GroupConfig, PutGroup},
-        state::{
-            script::{Script, ack, group, handle, pick, pop, topic},
-            table::Command,
+        engine::{
+            Command,
+            commands::outcome::{AckOutcome, Granted},
+            state::script::{Script, ack, group, handle, pick, pop, topic},
         },
+        groups::commands::{Backoff, GroupConfig, PutGroup},
     };
 
     fn returned(granted: &Granted, attempt: u32) -> RequeuedDelivery {

@@ -5,20 +5,22 @@ use std::ops::Range;
 use proto::{QueueId, QueueOffset};
 
 use crate::{
-    command::{
-        level::{self, RaiseLevel},
-        outcome::{AckOutcome, Outcome},
-    },
     delivery::{
         commands::pop_fifo::{FifoFresh, FifoPick, PopFifo},
         keys,
     },
-    groups::commands::{GroupConfig, PutGroup},
-    state::{
-        limits,
-        script::{Script, group, handle, message, topic},
-        table::Command,
+    engine::{
+        Command, Outcome,
+        commands::{
+            level::{self, RaiseLevel},
+            outcome::AckOutcome,
+        },
+        state::{
+            limits,
+            script::{Script, group, handle, message, topic},
+        },
     },
+    groups::commands::{GroupConfig, PutGroup},
 };
 
 fn raise(script: &mut Script) {

@@ -12,18 +12,17 @@ use super::{
     in_flight::{Entry, InFlight, Record},
 };
 use crate::{
-    command::level,
     delivery::keys::{
         self,
         in_flight::{Delivery, InFlightKey},
         offset_page::Page,
     },
-    kv::{
-        self, Kv,
-        ids::{ConsumerGroupId, TopicId},
+    engine::{
+        commands::level,
+        state::limits,
+        store::{self, ConsumerGroupId, Kv, TopicId},
     },
     offsets::{self, keys::reset::Reset},
-    state::limits,
     topics,
 };
 
@@ -130,7 +129,7 @@ pub(crate) struct Subscriptions {
 }
 
 impl Subscriptions {
-    pub(crate) fn load(kv: &dyn Kv, level: u32) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv, level: u32) -> Result<Self, store::Error> {
         let mut all = Self::default();
         topics::keys::subscription::load(kv, |group, topic, since| all.add(group, topic, since))?;
         keys::progress::load(kv, |(group, topic, queue), next| {
@@ -173,7 +172,7 @@ impl Subscriptions {
     }
 
     /// Adds the net changes of the in-flight records to `batch`.
-    pub(crate) fn write(&mut self, batch: &mut kv::Batch) {
+    pub(crate) fn write(&mut self, batch: &mut store::Batch) {
         for (((group, topic, queue), page), dirty) in std::mem::take(&mut self.dirty) {
             // Otherwise its records were deleted by range.
             let Some(subscription) = self.get(group, topic) else { continue };
@@ -249,7 +248,7 @@ impl Subscriptions {
     /// Removes a consumer group's progress in a lite topic of which it has nothing in flight.
     pub(crate) fn remove_lite_progress(
         &mut self,
-        batch: &mut kv::Batch,
+        batch: &mut store::Batch,
         place: keys::progress::ProgressKey,
     ) {
         let (group, topic, queue) = place;

@@ -4,8 +4,10 @@ use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
 use super::{blocks::Block, in_flight::Record, subscriptions::Subscription};
 use crate::{
-    kv::ids::{ConsumerGroupId, TopicId},
-    state::State,
+    engine::{
+        State,
+        store::{ConsumerGroupId, TopicId},
+    },
     topics::state::topics::TopicState,
 };
 

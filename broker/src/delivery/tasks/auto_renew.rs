@@ -12,10 +12,8 @@ use tracing::{debug, warn};
 
 use crate::{
     clients::ops::registry::CLIENT_TIMEOUT,
-    command::outcome::Outcome,
     delivery::{commands::in_flight::Renew, state::view::RenewalCandidate},
-    ops::Broker,
-    state::table::Command,
+    engine::{Broker, Command, Outcome},
 };
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -76,7 +74,7 @@ async fn renew(broker: &Arc<Broker>, held: RenewalCandidate) {
     let renew = Command::Renew(Renew { group, topic, queue, client, trusted_since, invisible_ms });
     match broker.propose(&renew, Instant::now() + PROPOSAL_TIMEOUT).await {
         Ok(Outcome::Renewed { .. }) => (),
-        Ok(other) => crate::ops::unexpected(&other),
+        Ok(other) => crate::engine::unexpected(&other),
         // The next round tries again.
         Err(error) => debug!(%error, "renewal not done"),
     }

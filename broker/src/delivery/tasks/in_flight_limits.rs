@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tracing::{info, warn};
 
-use crate::{ops::Broker, state::limits};
+use crate::engine::{Broker, state::limits};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 

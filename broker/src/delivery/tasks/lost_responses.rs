@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::ops::Broker;
+use crate::engine::Broker;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 

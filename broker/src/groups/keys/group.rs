@@ -12,8 +12,8 @@ use bytes::{Bytes, BytesMut};
 use proto::ConsumerGroup;
 
 use crate::{
+    engine::store::{self, Batch, ConsumerGroupId, Error, Family, Kv, corrupt},
     groups::commands::{GroupConfig, decode_group_config, encode_group_config},
-    kv::{Batch, Error, Family, Kv, corrupt, ids::ConsumerGroupId, prefix, text},
 };
 
 pub fn put(batch: &mut Batch, id: ConsumerGroupId, name: &ConsumerGroup, config: &GroupConfig) {
@@ -27,7 +27,7 @@ pub fn put(batch: &mut Batch, id: ConsumerGroupId, name: &ConsumerGroup, config:
 pub fn load(kv: &dyn Kv) -> Result<Vec<(ConsumerGroupId, ConsumerGroup, GroupConfig)>, Error> {
     const RECORD: &str = "consumer group";
     let mut groups = Vec::new();
-    let range = ([prefix::CONSUMER_GROUP], [prefix::CONSUMER_GROUP + 1]);
+    let range = ([store::prefix::CONSUMER_GROUP], [store::prefix::CONSUMER_GROUP + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let id = parse_key(key).ok_or_else(|| corrupt(RECORD, "key has a wrong length", key))?;
         let (name, config) = parse_value(value).map_err(|p| corrupt(RECORD, p, key))?;
@@ -38,7 +38,7 @@ pub fn load(kv: &dyn Kv) -> Result<Vec<(ConsumerGroupId, ConsumerGroup, GroupCon
 }
 
 fn key(id: ConsumerGroupId) -> [u8; 5] {
-    let mut key = [prefix::CONSUMER_GROUP; 5];
+    let mut key = [store::prefix::CONSUMER_GROUP; 5];
     key[1..].copy_from_slice(&id.0.to_be_bytes());
     key
 }
@@ -49,7 +49,7 @@ fn parse_key(key: &[u8]) -> Option<ConsumerGroupId> {
 
 fn value(name: &ConsumerGroup, config: &GroupConfig) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
-    text::put(&mut out, name.as_str());
+    store::text::put(&mut out, name.as_str());
     let mut settings = BytesMut::new();
     encode_group_config(&mut settings, config);
     out.extend_from_slice(&settings);
@@ -57,7 +57,7 @@ fn value(name: &ConsumerGroup, config: &GroupConfig) -> Vec<u8> {
 }
 
 fn parse_value(mut value: &[u8]) -> Result<(ConsumerGroup, GroupConfig), &'static str> {
-    let name = text::name(&mut value)?;
+    let name = store::text::name(&mut value)?;
     let config = decode_group_config(Bytes::copy_from_slice(value));
     Ok((name, config.map_err(|_| "settings are not readable")?))
 }

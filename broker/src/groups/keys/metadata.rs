@@ -9,7 +9,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::ConsumerGroupId, prefix};
+use crate::engine::store::{self, Batch, ConsumerGroupId, Error, Family, Kv, corrupt};
 
 /// Consumer group metadata that is not part of its settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(ConsumerGroupId, GroupMetadata) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
-    let range = ([prefix::GROUP_METADATA], [prefix::GROUP_METADATA + 1]);
+    let range = ([store::prefix::GROUP_METADATA], [store::prefix::GROUP_METADATA + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {
         let invalid = |problem| corrupt("consumer group standing", problem, key);
         let group = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
@@ -42,7 +42,7 @@ pub fn load(
 }
 
 fn key(group: ConsumerGroupId) -> [u8; 5] {
-    let mut key = [prefix::GROUP_METADATA; 5];
+    let mut key = [store::prefix::GROUP_METADATA; 5];
     key[1..].copy_from_slice(&group.0.to_be_bytes());
     key
 }

@@ -1,15 +1,13 @@
 //! Applies `DeleteGroup` and `SwitchGroup`.
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
+    engine::{self, Effect, Outcome, Rejection, State},
     groups::{
         commands::{DeleteGroup, SwitchGroup},
         keys,
     },
-    kv::forget,
     quotas::commands::QuotaTarget,
     settings::commands::SettingKind,
-    state::State,
 };
 
 impl State {
@@ -27,7 +25,7 @@ impl State {
         }
         self.lite.remove_group(id);
         self.groups.remove(id);
-        forget::group(&mut self.change.batch, id);
+        engine::keys::purge::group(&mut self.change.batch, id);
         self.change.effects.push(Effect::GroupChanged { group: c.group });
         Outcome::Done
     }
@@ -49,12 +47,10 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        command::outcome::AckOutcome,
-        state::{
-            script::{Script, ack, group, handle, pick, pop},
-            table::Command,
-        },
+    use crate::engine::{
+        Command,
+        commands::outcome::AckOutcome,
+        state::script::{Script, ack, group, handle, pick, pop},
     };
 
     #[test]

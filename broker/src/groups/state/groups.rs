@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, HashMap};
 use proto::ConsumerGroup;
 
 use crate::{
+    engine::store::{self, ConsumerGroupId, Kv},
     groups::{
         commands::GroupConfig,
         keys::{self, metadata::GroupMetadata},
     },
-    kv::{self, Kv, ids::ConsumerGroupId},
 };
 
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub(crate) struct ConsumerGroups {
 
 impl ConsumerGroups {
     /// `next` is the id that the next group gets.
-    pub(crate) fn load(kv: &dyn Kv, next: ConsumerGroupId) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv, next: ConsumerGroupId) -> Result<Self, store::Error> {
         let mut groups = Self { ids: HashMap::new(), by_id: BTreeMap::new(), next };
         for (id, name, config) in keys::group::load(kv)? {
             assert!(id < next, "the next consumer group id is higher than any that was given out");

@@ -3,13 +3,11 @@
 use proto::ConsumerGroup;
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
+    engine::{Effect, Outcome, Rejection, State, state::limits, store::ConsumerGroupId},
     groups::{
         commands::{GroupConfig, PutGroup},
         keys,
     },
-    kv::ids::ConsumerGroupId,
-    state::{State, limits},
 };
 
 impl State {
@@ -60,11 +58,11 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        groups::commands::Backoff,
-        state::{
-            script::{Script, group, pick, pop},
-            table::Command,
+        engine::{
+            Command,
+            state::script::{Script, group, pick, pop},
         },
+        groups::commands::Backoff,
     };
 
     fn config(max_attempts: u32) -> GroupConfig {

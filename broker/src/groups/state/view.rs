@@ -2,7 +2,7 @@
 
 use proto::ConsumerGroup;
 
-use crate::{groups::commands::GroupConfig, state::State};
+use crate::{engine::State, groups::commands::GroupConfig};
 
 impl State {
     /// The settings of a consumer group, if it exists.

@@ -6,11 +6,9 @@ use proto::{ConsumerGroup, Topic, clock::wall_now, lite::is_lite};
 
 use crate::{
     Error,
-    error::store,
+    engine::{Broker, Command, View, error::store},
     lite::commands::{Attributes, LiteCommand},
     offsets::state::view::Backlog,
-    ops::{Broker, view::View},
-    state::table::Command,
 };
 
 /// Subscribed lite topics scanned per lock of the state, which blocks applying.

@@ -13,16 +13,17 @@ use super::{
 };
 use crate::{
     Error,
-    command::outcome::Rejection,
     delivery::{
         filter::filter_state::FilterState,
         ops::{receive::PendingPop, request::ReceiveRequest, reservations::QueueReservation},
         plan::{skipped::Skipped, unordered::Plan},
         polls::long_poll::SubscriptionKey,
     },
-    error::{Bound, LiteError},
+    engine::{
+        Broker, Rejection, View,
+        error::{Bound, LiteError},
+    },
     lite::commands::LiteRejection,
-    ops::{Broker, view::View},
     topics::commands::TopicConfig,
 };
 

@@ -15,11 +15,9 @@ use tracing::debug;
 
 use crate::{
     Error,
-    command::outcome::{Outcome, Rejection},
     directory::route,
+    engine::{Broker, Command, Outcome, Rejection, unexpected},
     lite::commands::{LiteAction, LiteCommand, LiteRejection, SyncLite},
-    ops::{Broker, unexpected},
-    state::table::Command,
 };
 
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);

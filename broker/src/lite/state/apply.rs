@@ -1,10 +1,8 @@
 //! Applies a `LiteCommand`.
 
 use crate::{
-    command::outcome::{Outcome, Rejection},
-    kv,
+    engine::{ApplyContext, Outcome, Rejection, State, store},
     lite::commands::{LiteCommand, LiteRejection},
-    state::{ApplyContext, State},
 };
 
 /// The block of every message of a lite topic.
@@ -21,7 +19,7 @@ impl State {
         &mut self,
         at: ApplyContext,
         command: LiteCommand,
-    ) -> Result<Outcome, kv::Error> {
+    ) -> Result<Outcome, store::Error> {
         let outcome = match command {
             LiteCommand::Append { lite_topic, append } => self.append_lite(at, lite_topic, append),
             LiteCommand::Sync(c) => return self.sync_lite(at, &c),

@@ -6,9 +6,8 @@ use proto::{
 };
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
+    engine::{Effect, Outcome, Rejection, State},
     lite::{commands::Attributes, keys},
-    state::State,
 };
 
 impl State {

@@ -3,14 +3,13 @@
 use proto::{QueueId, QueueOffset, Timestamp, Topic, lite::LiteTopic, v2::MessageType};
 
 use crate::{
-    command::outcome::{Outcome, Rejection},
-    kv::{
-        self,
-        ids::{ConsumerGroupId, TopicId},
+    engine::{
+        ApplyContext, Outcome, Rejection, State,
+        state::limits,
+        store::{self, ConsumerGroupId, TopicId},
     },
     lite::{commands::LiteRejection, keys},
     send::commands::Append,
-    state::{ApplyContext, State, limits},
     topics,
 };
 
@@ -60,7 +59,7 @@ impl State {
         topic: &Topic,
         queues: &[QueueId],
         idle_before: Timestamp,
-    ) -> Result<Outcome, kv::Error> {
+    ) -> Result<Outcome, store::Error> {
         let Some(topic) = self.topics.id(topic) else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
@@ -81,7 +80,7 @@ impl State {
         topic: TopicId,
         queue: QueueId,
         groups: &[ConsumerGroupId],
-    ) -> Result<(), kv::Error> {
+    ) -> Result<(), store::Error> {
         let head = *self.topics.get(topic).head(queue).expect("it exists");
         self.release_entries(topic, queue, head.min, head.max)?;
         for group in groups {

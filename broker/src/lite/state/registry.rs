@@ -8,12 +8,12 @@ use proto::{
 };
 
 use crate::{
-    kv::{
-        self, Batch, Kv, forget,
-        ids::{ConsumerGroupId, TopicId},
+    engine::{
+        self,
+        state::hasher::DigestHasher,
+        store::{self, Batch, ConsumerGroupId, Kv, TopicId},
     },
     lite::{commands::Attributes, keys},
-    state::digest::DigestHasher,
 };
 
 /// A consumer group that has attributes. `by_client` and `by_name` hold the same pairs, and no
@@ -49,7 +49,7 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, store::Error> {
         let mut all = Self::default();
         keys::load_attributes(kv, |id, version, new| all.set_attributes(id, version, new))?;
         keys::load_subscriptions(kv, |group, client, name| {
@@ -152,7 +152,7 @@ impl Registry {
         self.subscriptions -= std::mem::take(&mut group.subscriptions);
         group.by_client.clear();
         group.by_name.clear();
-        forget::lite_subscriptions(batch, id);
+        engine::keys::purge::lite_subscriptions(batch, id);
     }
 
     pub(crate) fn fold_subscriptions(&self, mut fold: DigestHasher) -> DigestHasher {

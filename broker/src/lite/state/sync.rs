@@ -6,13 +6,12 @@ use proto::{ClientId, QueueOffset, lite::LiteTopic, v2::MessageType};
 
 use super::registry::Group;
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
-    kv::{
-        self,
-        ids::{ConsumerGroupId, TopicId},
+    engine::{
+        ApplyContext, Effect, Outcome, Rejection, State,
+        state::limits,
+        store::{self, ConsumerGroupId, TopicId},
     },
     lite::commands::{LiteAction, LiteRejection, LiteStart, SyncLite},
-    state::{ApplyContext, State, limits},
 };
 
 /// The subscription changes of one command.
@@ -60,7 +59,7 @@ impl State {
         &mut self,
         at: ApplyContext,
         c: &SyncLite,
-    ) -> Result<Outcome, kv::Error> {
+    ) -> Result<Outcome, store::Error> {
         let (group, topic, diff) = match self.check_sync(c) {
             Ok(checked) => checked,
             Err(rejection) => return Ok(Outcome::Rejected(rejection)),
@@ -141,7 +140,7 @@ impl State {
         (group, topic): (ConsumerGroupId, Option<TopicId>),
         name: &LiteTopic,
         start: LiteStart,
-    ) -> Result<(), kv::Error> {
+    ) -> Result<(), store::Error> {
         let Some(topic) = topic else { return Ok(()) };
         let parent = self.topics.get(topic);
         let Some(queue) = parent.lite().id(name) else { return Ok(()) };

@@ -8,18 +8,17 @@ use proto::{
 
 use super::view::Expiry;
 use crate::{
-    command::outcome::Outcome,
     dead_letters::commands::{DeadLetter, Redrive, dead_letter_topic},
     delivery::commands::pop_fifo::{FifoFresh, FifoPick, PopFifo},
+    engine::{
+        Command, Outcome,
+        state::script::{Script, config, group, handle, message, put_topic, topic},
+        store::{Family, Kv},
+    },
     groups::commands::DeleteGroup,
-    kv::{Family, Kv},
     lite::commands::{Attributes, LiteAction, LiteCommand, SyncLite},
     retention::commands::Expire,
     send::commands::Append,
-    state::{
-        script::{Script, config, group, handle, message, put_topic, topic},
-        table::Command,
-    },
     topics::commands::{DeleteTopic, TopicConfig},
 };
 
@@ -75,7 +74,7 @@ fn kinds(script: &Script) -> Vec<&'static str> {
     let mut kinds = Vec::new();
     for family in [Family::State, Family::Queue] {
         let scanned = script.kv().scan(family, &[], &[u8::MAX], &mut |key, _| {
-            kinds.push(crate::kv::prefix::kind(family, key));
+            kinds.push(crate::engine::store::prefix::kind(family, key));
             Ok(std::ops::ControlFlow::Continue(()))
         });
         scanned.unwrap();

@@ -12,8 +12,9 @@ use proto::{
 
 use super::{apply::BLOCK, registry::Group};
 use crate::{
-    command::outcome::Effect, delivery::state::view::QueueProgress, kv::ids::ConsumerGroupId,
-    lite::keys::LiteQueue, state::State,
+    delivery::state::view::QueueProgress,
+    engine::{Effect, State, store::ConsumerGroupId},
+    lite::keys::LiteQueue,
 };
 
 /// The next messages of a lite topic that are available to a subscriber.

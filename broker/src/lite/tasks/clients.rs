@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{clients::ops::registry::CLIENT_TIMEOUT, ops::Broker};
+use crate::{clients::ops::registry::CLIENT_TIMEOUT, engine::Broker};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 

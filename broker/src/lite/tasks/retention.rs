@@ -6,15 +6,13 @@ use proto::{QueueOffset, Timestamp, Topic, lite::FIRST_QUEUE};
 
 use crate::{
     Error,
-    error::store,
+    engine::{Broker, Command, error::store},
     lite::commands::LiteCommand,
     metrics::evictions::EvictionCause,
-    ops::Broker,
     retention::task::{
         evictions::Eviction,
         expire::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, expire},
     },
-    state::table::Command,
 };
 
 /// `bounds` are those of the parent's retention, or of an eviction with a `cause`. Returns whether

@@ -13,11 +13,7 @@ use proto::{QueueId, QueueOffset};
 
 use crate::{
     delivery::keys::progress::ProgressKey,
-    kv::{
-        Batch, Error, Family, Kv, corrupt,
-        ids::{ConsumerGroupId, TopicId},
-        prefix,
-    },
+    engine::store::{self, Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt},
 };
 
 /// A reset of one queue.
@@ -47,7 +43,7 @@ pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(ProgressKey, Reset) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
-    let range = ([prefix::RESET], [prefix::RESET + 1]);
+    let range = ([store::prefix::RESET], [store::prefix::RESET + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {
         let invalid = |problem| corrupt("reset", problem, key);
         let place = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
@@ -58,7 +54,7 @@ pub fn load(
 }
 
 fn key((group, topic, queue): ProgressKey) -> [u8; 13] {
-    let mut key = [prefix::RESET; 13];
+    let mut key = [store::prefix::RESET; 13];
     key[1..5].copy_from_slice(&group.0.to_be_bytes());
     key[5..9].copy_from_slice(&topic.0.to_be_bytes());
     key[9..].copy_from_slice(&queue.0.to_be_bytes());

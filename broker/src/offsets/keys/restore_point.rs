@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use bytes::Buf;
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::engine::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RestorePoint {
@@ -26,14 +26,14 @@ pub(crate) struct RestorePoint {
 pub(crate) type RestorePoints = BTreeMap<(TopicId, QueueId), RestorePoint>;
 
 pub(crate) fn put(batch: &mut Batch, (topic, queue): (TopicId, QueueId), point: RestorePoint) {
-    let key = [&[prefix::RESTORE_POINT][..], &topic.0.to_be_bytes(), &queue.0.to_be_bytes()];
+    let key = [&[store::prefix::RESTORE_POINT][..], &topic.0.to_be_bytes(), &queue.0.to_be_bytes()];
     let value = [point.end.0.to_be_bytes(), point.time.0.to_be_bytes()];
     batch.put(Family::State, &key.concat(), &value.concat());
 }
 
 pub(crate) fn load(kv: &dyn Kv) -> Result<RestorePoints, Error> {
     let mut points = RestorePoints::new();
-    let range = ([prefix::RESTORE_POINT], [prefix::RESTORE_POINT + 1]);
+    let range = ([store::prefix::RESTORE_POINT], [store::prefix::RESTORE_POINT + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, mut value| {
         if (key.len(), value.len()) != (9, 16) {
             return Err(corrupt("restore point", "key or value has a wrong length", key));
@@ -49,7 +49,7 @@ pub(crate) fn load(kv: &dyn Kv) -> Result<RestorePoints, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::memory::Memory;
+    use crate::engine::store::memory::Memory;
 
     #[test]
     fn golden() {

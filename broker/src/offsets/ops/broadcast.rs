@@ -12,9 +12,8 @@ use proto::{
 use crate::{
     Error,
     clients::ops::classic_registry::{broadcasts, consumer},
-    command::outcome::QueueReset,
+    engine::{Broker, commands::outcome::QueueReset},
     offsets::commands::ResetTo,
-    ops::Broker,
 };
 
 const RESET_CONSUMER_CLIENT_OFFSET: i32 = 220;

@@ -10,8 +10,9 @@ use proto::{
 
 use super::restore_fence::Protocol;
 use crate::{
-    Error, command::outcome::Rejection, offsets::commands::CommitOffset, ops::Broker,
-    state::table::Command,
+    Error,
+    engine::{Broker, Command, Rejection},
+    offsets::commands::CommitOffset,
 };
 
 impl Broker {

@@ -8,11 +8,9 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 use super::restore_fence::Protocol;
 use crate::{
     Error,
-    command::outcome::{Outcome, QueueReset, Rejection},
+    engine::{Broker, Command, Outcome, Rejection, commands::outcome::QueueReset, unexpected},
     offsets::commands::{CommitOffset, ResetOffsets, ResetTo},
-    ops::{Broker, unexpected},
     send::ops::injected_bugs,
-    state::table::Command,
 };
 
 /// Specifies an offset in a queue.

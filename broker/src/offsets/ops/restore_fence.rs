@@ -11,8 +11,8 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 use crate::{
     Error,
     delivery::ops::request::Pull,
+    engine::{Broker, ReadConsistency},
     offsets::commands::CommitOffset,
-    ops::{Broker, ReadConsistency},
 };
 
 /// How long after a queue's first new message the positions of unknown groups are distrusted.

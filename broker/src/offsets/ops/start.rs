@@ -13,8 +13,8 @@ use proto::{
 };
 
 use crate::{
-    Error, clients::ops::classic_registry::consumer, offsets::commands::CommitOffset, ops::Broker,
-    topics::commands::Subscribe,
+    Error, clients::ops::classic_registry::consumer, engine::Broker,
+    offsets::commands::CommitOffset, topics::commands::Subscribe,
 };
 
 /// A queue is young while its first message ever is this close to the end of the log.

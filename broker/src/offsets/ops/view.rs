@@ -5,9 +5,8 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Topic, remoting, v2};
 use crate::{
     Error,
     delivery::state::view::QueueProgress,
-    error::store,
+    engine::{View, error::store},
     offsets::{keys::reset::Reset, state::view::Backlog},
-    ops::view::View,
     topics::state::topics::TopicState,
 };
 

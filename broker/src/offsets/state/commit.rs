@@ -3,14 +3,12 @@
 use proto::QueueOffset;
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
     delivery,
-    kv::ids::TopicId,
+    engine::{ApplyContext, Effect, Outcome, Rejection, State, store::TopicId},
     offsets::{
         commands::{CommitOffset, FollowReset},
         keys,
     },
-    state::{ApplyContext, State},
 };
 
 impl State {
@@ -98,12 +96,10 @@ mod tests {
     use proto::QueueId;
 
     use super::*;
-    use crate::{
-        command::outcome::AckOutcome,
-        state::{
-            script::{Script, commit, group, handle, topic},
-            table::Command,
-        },
+    use crate::engine::{
+        Command,
+        commands::outcome::AckOutcome,
+        state::script::{Script, commit, group, handle, topic},
     };
 
     fn committed(outcome: &Outcome) -> u64 {

@@ -3,14 +3,16 @@
 use proto::{QueueId, QueueOffset};
 
 use crate::{
-    command::outcome::{Effect, Outcome, QueueReset, Rejection},
     delivery,
-    kv::ids::{ConsumerGroupId, TopicId},
+    engine::{
+        ApplyContext, Effect, Outcome, Rejection, State,
+        commands::outcome::QueueReset,
+        store::{ConsumerGroupId, TopicId},
+    },
     offsets::{
         commands::{CommitOffset, ResetOffsets, ResetTo},
         keys::{self, reset::Reset},
     },
-    state::{ApplyContext, State},
 };
 
 impl State {
@@ -97,12 +99,12 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::outcome::AckOutcome,
-        offsets::commands::FollowReset,
-        state::{
-            script::{Script, commit, group, handle, message, pick, pop, reset, topic},
-            table::Command,
+        engine::{
+            Command,
+            commands::outcome::AckOutcome,
+            state::script::{Script, commit, group, handle, message, pick, pop, reset, topic},
         },
+        offsets::commands::FollowReset,
     };
 
     fn done(outcome: Outcome) -> Vec<(u32, u64, u64, u32)> {

@@ -4,8 +4,8 @@ use commitlog::position::LogId;
 use proto::{QueueId, Topic};
 
 use crate::{
+    engine::State,
     offsets::keys::{self, restore_point::RestorePoint},
-    state::State,
 };
 
 impl State {

@@ -2,7 +2,7 @@
 
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use crate::{delivery::state::view::QueueProgress, offsets::keys::reset::Reset, state::State};
+use crate::{delivery::state::view::QueueProgress, engine::State, offsets::keys::reset::Reset};
 
 /// A consumer group's backlog in a queue. Exact except for filters: messages that would be filtered
 /// out count until they are evaluated.
@@ -88,7 +88,7 @@ impl State {
         topic: &Topic,
         queue: QueueId,
         now: Timestamp,
-    ) -> Result<Option<Backlog>, crate::kv::Error> {
+    ) -> Result<Option<Backlog>, crate::engine::store::Error> {
         let Some(progress) = self.progress(group, topic, queue) else { return Ok(None) };
         let ids = self.groups.id(group).zip(self.topics.id(topic));
         let subscription = ids.and_then(|(group, topic)| self.subscriptions.get(group, topic));
@@ -150,7 +150,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::script::{Script, commit, group, handle, topic};
+    use crate::engine::state::script::{Script, commit, group, handle, topic};
 
     #[test]
     fn a_backlog_is_what_is_ready_and_what_is_in_flight() {
@@ -178,7 +178,7 @@ mod tests {
         let mut script = Script::with_messages(1);
         assert!(script.state.may_consume(&group()));
         let stop = crate::groups::commands::SwitchGroup { group: group(), enabled: false };
-        script.execute(crate::state::table::Command::SwitchGroup(stop));
+        script.execute(crate::engine::Command::SwitchGroup(stop));
         assert!(!script.state.may_consume(&group()));
     }
 

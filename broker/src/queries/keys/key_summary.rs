@@ -12,7 +12,7 @@ use std::ops::ControlFlow;
 use bytes::{Buf, BufMut};
 
 use super::message_key::{self, SUMMARY_TOPIC};
-use crate::kv::{Batch, Error, Family, Kv, ids::TopicId};
+use crate::engine::store::{Batch, Error, Family, Kv, TopicId};
 
 /// Blocks that one summary covers.
 pub(crate) const RUN: u32 = 32;

@@ -18,7 +18,7 @@ use bytes::{Buf, BufMut};
 use proto::{QueueId, QueueOffset};
 
 use super::key_log::KeyIndexEntry;
-use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId};
+use crate::engine::store::{Batch, Error, Family, Kv, TopicId, corrupt};
 
 /// Keys in one record: 2.5 KiB.
 pub const CHUNK_MAX: usize = 128;
@@ -156,7 +156,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::kv::memory::Memory;
+    use crate::engine::store::memory::Memory;
 
     proptest! {
         /// Uses few distinct hashes, so that equal ones span chunks.
@@ -208,7 +208,7 @@ mod tests {
             KeyIndexEntry { topic: TopicId(2), hash: 3, queue: QueueId(4), offset: QueueOffset(5) };
         put(&mut batch, 1, &[keyed]);
         let (family, edit) = batch.changes().next().unwrap();
-        let crate::kv::Edit::Put { key, value } = edit else { panic!("{edit:?}") };
+        let crate::engine::store::kv::Edit::Put { key, value } = edit else { panic!("{edit:?}") };
         assert_eq!(family, Family::Keys);
         let mut expected = vec![0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 2];
         expected.extend([0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0]);

@@ -7,9 +7,8 @@ use proto::{Filter, Queue, QueueOffset, TagFilter, Topic, classic::Stored, remot
 use super::query::Query;
 use crate::{
     Error,
-    command::outcome::Rejection,
     delivery::ops::assemble::Body,
-    ops::{Broker, ReadConsistency},
+    engine::{Broker, ReadConsistency, Rejection},
 };
 
 impl Broker {

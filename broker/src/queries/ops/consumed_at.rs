@@ -13,8 +13,8 @@ use tokio::sync::Semaphore;
 use crate::{
     dead_letters::commands::DeadLetter,
     delivery::commands::in_flight::{Ack, Handle},
+    engine::{Command, commands::table::tag_named},
     offsets::commands::CommitOffset,
-    state::table::{Command, tag_named},
 };
 
 /// Maximum bytes of the log searched after a message: a second or two of disk reads.

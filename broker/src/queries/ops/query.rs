@@ -13,9 +13,8 @@ use tokio::time::timeout_at;
 use super::consumed_at::{SEARCHES, SearchTarget, first_consumed_at};
 use crate::{
     Error,
-    error::store,
+    engine::{Broker, ReadConsistency, View, error::store},
     offsets::state::view::{Backlog, Consumption},
-    ops::{Broker, ReadConsistency, view::View},
     topics::state::entries::QueueEntry,
 };
 
@@ -214,10 +213,8 @@ impl Broker {
         self.catch_up(deadline).await?;
         let range = self.view.queue(topic, queue)?;
         let entry = self.view.entry(topic, queue, offset)?;
-        let out_of_range = crate::command::outcome::Rejection::OffsetOutOfRange {
-            min: range.start,
-            max: range.end,
-        };
+        let out_of_range =
+            crate::engine::Rejection::OffsetOutOfRange { min: range.start, max: range.end };
         let entry = entry.ok_or(Error::Rejected(out_of_range))?;
         let message = self.decoded_message(topic, queue, &entry)?;
         let message = message.ok_or(Error::Rejected(out_of_range))?;

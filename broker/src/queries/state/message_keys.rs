@@ -8,7 +8,10 @@ use std::collections::BTreeSet;
 use proto::{QueueId, QueueOffset};
 
 use crate::{
-    kv::{self, Batch, Kv, frontier::Frontier, ids::TopicId},
+    engine::{
+        keys::frontier::Frontier,
+        store::{self, Batch, Kv, TopicId},
+    },
     queries::keys::{self, key_log::KeyIndexEntry, key_summary::RUN},
 };
 
@@ -61,7 +64,7 @@ pub(crate) struct KeyCounters {
 }
 
 impl MessageKeys {
-    pub(crate) fn load(kv: &dyn Kv, frontier: &Frontier) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv, frontier: &Frontier) -> Result<Self, store::Error> {
         let open = keys::key_log::load(kv, frontier.keys_sealed)?;
         let counters = KeyCounters {
             next: frontier.keys_next,
@@ -143,7 +146,7 @@ impl MessageKeys {
         kv: &dyn Kv,
         batch: &mut Batch,
         kept: impl Fn(&KeyIndexEntry) -> bool,
-    ) -> Result<(), kv::Error> {
+    ) -> Result<(), store::Error> {
         // Skip the newest block, which is still in the batch and too recent to compact.
         let end = self.counters.blocks.saturating_sub(1);
         let end = end - u64::from(self.summaries.contains(&end));
@@ -208,7 +211,7 @@ impl MessageKeys {
         hash: u64,
         limit: usize,
         wanted: &dyn Fn(QueueId, QueueOffset) -> bool,
-    ) -> Result<Vec<(QueueId, QueueOffset)>, kv::Error> {
+    ) -> Result<Vec<(QueueId, QueueOffset)>, store::Error> {
         let open = self.open.iter().rev().filter(|k| k.topic == topic && k.hash == hash);
         let open = open.filter(|k| wanted(k.queue, k.offset));
         let mut found: Vec<_> = open.map(|k| (k.queue, k.offset)).take(limit).collect();
@@ -230,7 +233,7 @@ impl MessageKeys {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::memory::Memory;
+    use crate::engine::store::memory::Memory;
 
     fn keyed(hash: u64, offset: u64) -> KeyIndexEntry {
         KeyIndexEntry { topic: TopicId(1), hash, queue: QueueId(0), offset: QueueOffset(offset) }

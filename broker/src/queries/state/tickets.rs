@@ -5,7 +5,7 @@ use proto::{
     remoting::{EntryTicket, Ticket},
 };
 
-use crate::{kv::ids::TopicId, state::State};
+use crate::engine::{State, store::TopicId};
 
 impl State {
     /// Returns a function that creates tickets for a queue's entries. Tickets of a deleted topic

@@ -2,7 +2,7 @@
 
 use proto::{QueueId, QueueOffset, Topic};
 
-use crate::{kv, state::State};
+use crate::engine::{State, store};
 
 impl State {
     /// Up to `limit` retained messages of a topic that have a key with this hash, newest range of
@@ -15,7 +15,7 @@ impl State {
         topic: &Topic,
         key_hash: u64,
         limit: usize,
-    ) -> Result<Vec<(QueueId, QueueOffset)>, kv::Error> {
+    ) -> Result<Vec<(QueueId, QueueOffset)>, store::Error> {
         match self.topics.id(topic) {
             Some(id) => {
                 let kept = |queue, offset| self.topics.holds(id, queue, offset);

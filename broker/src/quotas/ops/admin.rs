@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use crate::{
     Error,
-    ops::{Broker, view::View},
+    engine::{Broker, View},
     quotas::commands::{PutQuota, Quota, QuotaTarget},
     settings::commands::Setting,
 };

@@ -5,7 +5,7 @@ use std::time::Instant;
 use proto::{ClientId, Topic, v2};
 
 use super::buckets::Load;
-use crate::{Error, ops::Broker, quotas::commands::QuotaTarget};
+use crate::{Error, engine::Broker, quotas::commands::QuotaTarget};
 
 impl Broker {
     /// Fails if a target's bucket is in debt. Deliveries are charged only afterwards.

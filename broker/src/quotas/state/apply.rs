@@ -1,13 +1,12 @@
 //! Applies `PutQuota`, and answers queries about quotas.
 
 use crate::{
-    command::outcome::{Outcome, Rejection},
+    engine::{Outcome, Rejection, State, state::limits},
     quotas::{
         commands::{PutQuota, Quota, QuotaTarget},
         keys,
     },
     settings::commands::SettingKey,
-    state::{State, limits},
 };
 
 impl State {
@@ -49,11 +48,11 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        retention::commands::{PutRetention, Retention},
-        state::{
-            script::{Script, topic},
-            table::Command,
+        engine::{
+            Command,
+            state::script::{Script, topic},
         },
+        retention::commands::{PutRetention, Retention},
     };
 
     #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    kv::{self, Kv},
+    engine::store::{self, Kv},
     quotas::{
         commands::{Quota, QuotaTarget},
         keys,
@@ -15,7 +15,7 @@ use crate::{
 pub(crate) struct Quotas(pub(crate) BTreeMap<QuotaTarget, Quota>);
 
 impl Quotas {
-    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, store::Error> {
         let mut quotas = BTreeMap::new();
         keys::load(kv, |of, quota| {
             quotas.insert(of, quota);

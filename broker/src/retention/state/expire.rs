@@ -3,22 +3,23 @@
 use proto::{QueueId, QueueOffset, lite::is_lite};
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
     dead_letters::commands::{Retry, is_dead_letter_topic},
     delivery,
-    kv::{self, forget, ids::TopicId},
+    engine::{
+        self, ApplyContext, Effect, Outcome, Rejection, State,
+        store::{self, TopicId},
+    },
     retention::{
         commands::{Expire, PutRetention},
         keys::LiveRefs,
     },
-    state::{ApplyContext, State},
     topics::{self, state::entries::QueueEntry},
 };
 
 impl State {
     /// Deliveries below the new minimum offset count as acknowledged, and groups that are below it
     /// continue at the first retained message.
-    pub(crate) fn expire(&mut self, at: ApplyContext, c: &Expire) -> Result<Outcome, kv::Error> {
+    pub(crate) fn expire(&mut self, at: ApplyContext, c: &Expire) -> Result<Outcome, store::Error> {
         let Some((topic, state)) = self.topics.find(&c.topic) else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
@@ -54,7 +55,7 @@ impl State {
             self.topics.get_mut(topic).lite_mut(c.queue).expect("it was found").first = first;
         }
         self.put_head(topic, c.queue);
-        forget::entries(&mut self.change.batch, topic, c.queue, to);
+        engine::keys::purge::entries(&mut self.change.batch, topic, c.queue, to);
         self.delete_origins(topic, c.queue, to);
         self.expire_exclusive(topic, c.queue, to);
         Ok(Outcome::Done)
@@ -63,10 +64,10 @@ impl State {
     /// Deletes the origins of the dead letters and retries below `to`.
     pub(crate) fn delete_origins(&mut self, topic: TopicId, queue: QueueId, to: QueueOffset) {
         if Retry::may_be_in(self.topics.get(topic).name()) {
-            forget::retries(&mut self.change.batch, topic, queue, to);
+            engine::keys::purge::retries(&mut self.change.batch, topic, queue, to);
         }
         if is_dead_letter_topic(self.topics.get(topic).name()) {
-            forget::origins(&mut self.change.batch, topic, queue, to);
+            engine::keys::purge::origins(&mut self.change.batch, topic, queue, to);
             self.change
                 .origins
                 .retain(|(of, at, offset), _| (*of, *at) != (topic, queue) || to <= *offset);
@@ -81,7 +82,7 @@ impl State {
         queue: QueueId,
         from: QueueOffset,
         to: QueueOffset,
-    ) -> Result<(), kv::Error> {
+    ) -> Result<(), store::Error> {
         /// Maximum entries loaded at a time.
         const PAGE: u64 = 4096;
         let mut next = from;
@@ -116,12 +117,10 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        command::outcome::AckOutcome,
-        state::{
-            script::{Script, group, handle, message, topic},
-            table::Command,
-        },
+    use crate::engine::{
+        Command,
+        commands::outcome::AckOutcome,
+        state::script::{Script, group, handle, message, topic},
     };
 
     fn expire(to: u64) -> Command {

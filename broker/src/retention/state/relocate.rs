@@ -5,10 +5,11 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset};
 
 use crate::{
-    command::outcome::Outcome,
-    kv::{self, ids::TopicId},
+    engine::{
+        ApplyContext, Outcome, State,
+        store::{self, TopicId},
+    },
     retention::commands::{Reference, Relocate},
-    state::{ApplyContext, State},
     topics::{self, state::entries::QueueEntry},
     transactions,
 };
@@ -18,7 +19,7 @@ impl State {
         &mut self,
         at: ApplyContext,
         c: &Relocate,
-    ) -> Result<Outcome, kv::Error> {
+    ) -> Result<Outcome, store::Error> {
         let bytes: u64 = c.messages.iter().map(|m| m.bytes.len() as u64).sum();
         let mut to = LogOffset(at.end.0 - bytes);
         let (mut references, mut carried) = (0, 0);
@@ -50,7 +51,7 @@ impl State {
         reference: &Reference,
         from: (LogOffset, u32),
         to: LogOffset,
-    ) -> Result<Option<TopicId>, kv::Error> {
+    ) -> Result<Option<TopicId>, store::Error> {
         match reference {
             Reference::Entry { topic, queue, offset } => {
                 let Some(topic) = self.topics.id(topic) else { return Ok(None) };
@@ -79,7 +80,7 @@ impl State {
         (topic, queue, offset): (TopicId, QueueId, QueueOffset),
         from: (LogOffset, u32),
         to: LogOffset,
-    ) -> Result<Option<TopicId>, kv::Error> {
+    ) -> Result<Option<TopicId>, store::Error> {
         let head = self.topics.get(topic).head(queue).copied();
         let Some(head) = head.filter(|head| head.min <= offset && offset < head.max) else {
             return Ok(None);
@@ -112,7 +113,7 @@ impl State {
 
     /// Rewrites relocated entries that are already in the store. The others are written with their
     /// queue's new entries.
-    pub(crate) fn write_moved_entries(&mut self) -> Result<(), kv::Error> {
+    pub(crate) fn write_moved_entries(&mut self) -> Result<(), store::Error> {
         let mut moved: Vec<_> = Vec::with_capacity(self.change.moved.len());
         for ((topic, queue, offset), to) in &self.change.moved {
             // The topic exists, but the queue may have been closed and the entry may have expired.
@@ -148,12 +149,12 @@ mod tests {
     use super::*;
     use crate::{
         dead_letters::commands::DeadLetter,
+        engine::{
+            Command,
+            state::script::{Script, delayed, group, handle, message, topic},
+        },
         retention::commands::{Expire, RelocatedMessage},
         send::commands::NewMessage,
-        state::{
-            script::{Script, delayed, group, handle, message, topic},
-            table::Command,
-        },
         topics::commands::DeleteTopic,
         transactions::commands::Verdict,
     };

@@ -20,9 +20,11 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, Timestamp};
 
 use crate::{
-    kv::{self, Batch, Kv, ids::TopicId},
+    engine::{
+        state::hasher::DigestHasher,
+        store::{self, Batch, Kv, TopicId},
+    },
     retention::keys::{self, LiveRefs, RetentionCounters},
-    state::digest::DigestHasher,
     timers::{self, commands::TimerId},
     topics::{self, state::topics::Topics},
     transactions,
@@ -43,7 +45,7 @@ pub(crate) struct Retained {
 impl Retained {
     /// # Panics
     /// If `segment` is 0.
-    pub(crate) fn load(kv: &dyn Kv, topics: &Topics, segment: u64) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv, topics: &Topics, segment: u64) -> Result<Self, store::Error> {
         assert!(segment > 0, "a segment has bytes");
         let found = keys::load_counters(kv)?.filter(|mark| mark.segment == segment);
         let empty = RetentionCounters { segment, ..RetentionCounters::default() };
@@ -73,7 +75,7 @@ impl Retained {
     }
 
     /// Recounts all references, for a store that was never counted or used another segment size.
-    fn count(&mut self, kv: &dyn Kv, topics: &Topics) -> Result<(), kv::Error> {
+    fn count(&mut self, kv: &dyn Kv, topics: &Topics) -> Result<(), store::Error> {
         for id in topics.ids() {
             let lite = topics.get(id).lite().iter().map(|(queue, lite)| (queue, &lite.head));
             for (queue, head) in (0..).map(QueueId).zip(topics.get(id).heads()).chain(lite) {

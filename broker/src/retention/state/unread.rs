@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic, lite::is_lite};
 
-use crate::state::State;
+use crate::engine::State;
 
 impl State {
     /// For each consumer group of a topic, how many messages below an offset in each queue it has
@@ -43,7 +43,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::script::{Script, group, handle, topic};
+    use crate::engine::state::script::{Script, group, handle, topic};
 
     #[test]
     fn undelivered_and_unacknowledged_messages_are_unread() {

@@ -9,9 +9,11 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use crate::{
-    kv::{self, ids::TopicId},
+    engine::{
+        State,
+        store::{self, TopicId},
+    },
     retention::{commands::Reference, keys::LiveRefs},
-    state::State,
     timers::{self, commands::TimerId},
 };
 
@@ -117,7 +119,7 @@ impl State {
         queue: QueueId,
         since: Timestamp,
         most: u64,
-    ) -> Result<Option<QueueOffset>, kv::Error> {
+    ) -> Result<Option<QueueOffset>, store::Error> {
         let Some((id, known)) = self.topics.find(topic) else { return Ok(None) };
         let Some(head) = known.head(queue) else { return Ok(None) };
         let (mut low, mut high) = (head.min.0, head.max.0.min(head.min.0.saturating_add(most)));
@@ -142,7 +144,7 @@ impl State {
         topic: &Topic,
         excess: u64,
         most: usize,
-    ) -> Result<Vec<(QueueId, QueueOffset)>, kv::Error> {
+    ) -> Result<Vec<(QueueId, QueueOffset)>, store::Error> {
         /// Entries read from a queue at a time.
         const PAGE: usize = 64;
         const LITE_TOPICS: usize = 1024;
@@ -218,7 +220,7 @@ impl State {
         base: LogOffset,
         from: ReferenceCursor,
         most: usize,
-    ) -> Result<(Vec<MessageLocation>, ReferenceCursor), kv::Error> {
+    ) -> Result<(Vec<MessageLocation>, ReferenceCursor), store::Error> {
         let mut found = Vec::new();
         let next = match from {
             ReferenceCursor::Half(after) => self.halves_in(base, after, most, &mut found),
@@ -271,7 +273,7 @@ impl State {
         (id, queue, offset): (TopicId, QueueId, QueueOffset),
         most: usize,
         found: &mut Vec<MessageLocation>,
-    ) -> Result<ReferenceCursor, kv::Error> {
+    ) -> Result<ReferenceCursor, store::Error> {
         let after = |id: TopicId| self.next_topic(base, TopicId(id.0.saturating_add(1)));
         let Some(topic) = self.topics.find_id(id) else { return Ok(after(id)) };
         let Some(head) = topic.head(queue) else {
@@ -303,7 +305,7 @@ impl State {
         from: TimerId,
         most: usize,
         found: &mut Vec<MessageLocation>,
-    ) -> Result<ReferenceCursor, kv::Error> {
+    ) -> Result<ReferenceCursor, store::Error> {
         let (mut left, mut next) = (most, ReferenceCursor::Done);
         timers::keys::timer::scan(&*self.kv, from, |id, timer| {
             if left == 0 {
@@ -325,7 +327,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::script::{Script, delayed, message, topic};
+    use crate::engine::state::script::{Script, delayed, message, topic};
 
     #[test]
     fn the_oldest_go_first_whatever_their_queue() {

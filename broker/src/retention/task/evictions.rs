@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 use tracing::warn;
 
-use crate::{metrics::evictions::EvictionCause, ops::Broker};
+use crate::{engine::Broker, metrics::evictions::EvictionCause};
 
 /// The messages that an eviction deletes from one topic.
 #[derive(Debug, Default)]

@@ -8,8 +8,10 @@ use tracing::debug;
 
 use super::evictions::Eviction;
 use crate::{
-    Error, metrics::evictions::EvictionCause, ops::Broker, retention::commands::Expire,
-    state::table::Command,
+    Error,
+    engine::{Broker, Command},
+    metrics::evictions::EvictionCause,
+    retention::commands::Expire,
 };
 
 /// Maximum messages expired per command, which takes about a millisecond to apply.

@@ -24,10 +24,9 @@ use tracing::{debug, info, warn};
 use super::{commands::Retention, ops::Head};
 use crate::{
     Error,
+    engine::{Broker, Command},
     lite::tasks::retention,
     metrics::evictions::EvictionCause,
-    ops::Broker,
-    state::table::Command,
     transactions::commands::{CheckTransactions, ExpireTransactions},
 };
 use expire::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, QUEUES_AT_A_TIME, expire};

@@ -12,13 +12,11 @@ use tracing::info;
 use super::expire::PROPOSAL_TIMEOUT;
 use crate::{
     Error,
-    command::outcome::Outcome,
-    ops::{Broker, unexpected},
+    engine::{Broker, Command, Outcome, unexpected},
     retention::{
         commands::{Relocate, RelocatedMessage},
         state::view::{MessageLocation, ReferenceCursor},
     },
-    state::table::Command,
 };
 
 /// A segment is relocated when less than `1 / SHARE` of it is retained.

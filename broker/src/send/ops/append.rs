@@ -14,13 +14,9 @@ use proto::{
 use super::injected_bugs;
 use crate::{
     Error,
-    command::outcome::Outcome,
-    delivery::budget::Lease,
-    error::Bound,
+    engine::{Broker, Command, Outcome, budget::Lease, error::Bound, unexpected},
     lite::commands::LiteCommand,
-    ops::{Broker, unexpected},
     send::commands::{Append, NewMessage},
-    state::table::Command,
     topics::commands::TopicConfig,
 };
 

@@ -13,7 +13,9 @@ use proto::{
 
 use super::append::{Sent, check_writable, new_message, priority_queue};
 use crate::{
-    Error, error::LiteError, ops::Broker, send::commands::NewMessage, state::State,
+    Error,
+    engine::{Broker, State, error::LiteError},
+    send::commands::NewMessage,
     topics::commands::TopicConfig,
 };
 

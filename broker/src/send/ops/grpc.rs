@@ -6,8 +6,11 @@ use proto::{ClientId, InvalidMessage, QueueId, SendMessageRequest, Topic, messag
 
 use super::append::{Sent, check_writable, lite_topic_of, new_message, priority_queue};
 use crate::{
-    Error, command::outcome::Rejection, directory::route, error::LiteError, ops::Broker,
-    send::commands::NewMessage, topics::commands::TopicConfig,
+    Error,
+    directory::route,
+    engine::{Broker, Rejection, error::LiteError},
+    send::commands::NewMessage,
+    topics::commands::TopicConfig,
 };
 
 impl Broker {

@@ -10,10 +10,8 @@ use proto::{QueueId, QueueOffset, Topic};
 
 use crate::{
     Error,
-    command::outcome::{AppendResult, Outcome},
-    ops::{Broker, unexpected},
+    engine::{Broker, Command, Outcome, commands::outcome::AppendResult, unexpected},
     send::commands::{Append, NewMessage},
-    state::table::Command,
 };
 
 /// How long an ack exists only in the leader's memory.
@@ -42,7 +40,7 @@ pub(crate) fn propose_later(broker: &Broker, command: &Command, deadline: Instan
     tokio::spawn(async move {
         tokio::time::sleep(LATER).await;
         // The caller has already received a success response.
-        let _ = crate::ops::propose(&group, &fault, parts, deadline + LATER).await;
+        let _ = crate::engine::propose::propose(&group, &fault, parts, deadline + LATER).await;
     });
 }
 

@@ -4,14 +4,15 @@ use commitlog::{Bug, position::LogOffset};
 use proto::{QueueId, QueueOffset, Timestamp, Topic, v2};
 
 use crate::{
-    command::outcome::{AppendResult, Effect, Outcome, Rejection},
-    kv::ids::TopicId,
+    engine::{
+        ApplyContext, Effect, Outcome, Rejection, State, commands::outcome::AppendResult,
+        state::hasher::DigestHasher, store::TopicId,
+    },
     queries::keys::key_log::KeyIndexEntry,
     send::{
         commands::{Append, NewMessage},
         keys::DedupEntry,
     },
-    state::{ApplyContext, State, digest::DigestHasher},
     timers::state::append::DELAYED,
     topics::keys::consume_queue::Entry,
     transactions::state::append::HALF,
@@ -121,7 +122,7 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        state::script::{Script, config, message, put_topic, topic},
+        engine::state::script::{Script, config, message, put_topic, topic},
         topics::commands::TopicConfig,
     };
 

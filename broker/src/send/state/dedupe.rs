@@ -11,9 +11,12 @@ use hashbrown::{HashTable, hash_table::Entry};
 use proto::{QueueId, QueueOffset, Timestamp};
 
 use crate::{
-    kv::{self, Batch, Kv, frontier::Frontier, ids::TopicId},
+    engine::{
+        keys::frontier::Frontier,
+        state::{hasher::DigestHasher, limits},
+        store::{self, Batch, Kv, TopicId},
+    },
     send::keys::{self, DedupEntry},
-    state::{digest::DigestHasher, limits},
 };
 
 /// Maximum sends per store record, so that a record can be found from any number within it.
@@ -41,7 +44,7 @@ pub(crate) struct Dedupe {
 }
 
 impl Dedupe {
-    pub(crate) fn load(kv: &dyn Kv, frontier: &Frontier) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv, frontier: &Frontier) -> Result<Self, store::Error> {
         let oldest = frontier.dedupe_next.saturating_sub(limits::DEDUPE_SENDS);
         let mut all = Self {
             first: oldest,
@@ -207,7 +210,7 @@ fn shard(id: u128) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::memory::Memory;
+    use crate::engine::store::memory::Memory;
 
     const TOPIC: TopicId = TopicId(3);
 

@@ -9,7 +9,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::kv::{Batch, Error, Family, Kv, corrupt, prefix};
+use crate::engine::store::{self, Batch, Error, Family, Kv, corrupt};
 
 /// A value and its version.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub fn put(batch: &mut Batch, key: &str, setting: &LiveSetting) {
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv, mut visit: impl FnMut(String, LiveSetting)) -> Result<(), Error> {
-    let range = ([prefix::LIVE_SETTING], [prefix::LIVE_SETTING + 1]);
+    let range = ([store::prefix::LIVE_SETTING], [store::prefix::LIVE_SETTING + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let invalid = |problem| corrupt("live setting", problem, key);
         let name = parse_key(key).ok_or_else(|| invalid("key is not readable"))?;
@@ -39,7 +39,7 @@ pub fn load(kv: &dyn Kv, mut visit: impl FnMut(String, LiveSetting)) -> Result<(
 }
 
 fn key_bytes(key: &str) -> Vec<u8> {
-    [&[prefix::LIVE_SETTING], key.as_bytes()].concat()
+    [&[store::prefix::LIVE_SETTING], key.as_bytes()].concat()
 }
 
 fn parse_key(key: &[u8]) -> Option<String> {

@@ -11,7 +11,7 @@
 use std::ops::ControlFlow;
 
 use crate::{
-    kv::{Batch, Error, Family, Kv, corrupt, prefix},
+    engine::store::{self, Batch, Error, Family, Kv, corrupt},
     settings::commands::{SettingKey, SettingKind},
 };
 
@@ -28,7 +28,7 @@ pub fn delete(batch: &mut Batch, of: &SettingKey) {
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv, mut visit: impl FnMut(SettingKey, u64)) -> Result<(), Error> {
-    let range = ([prefix::SETTING], [prefix::SETTING + 1]);
+    let range = ([store::prefix::SETTING], [store::prefix::SETTING + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let invalid = |problem| corrupt("setting", problem, key);
         let of = parse_key(key).ok_or_else(|| invalid("key is not readable"))?;
@@ -39,7 +39,7 @@ pub fn load(kv: &dyn Kv, mut visit: impl FnMut(SettingKey, u64)) -> Result<(), E
 }
 
 fn key(of: &SettingKey) -> Vec<u8> {
-    let mut key = vec![prefix::SETTING, of.kind as u8];
+    let mut key = vec![store::prefix::SETTING, of.kind as u8];
     key.extend_from_slice(of.name.as_bytes());
     key
 }

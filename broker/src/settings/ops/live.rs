@@ -14,11 +14,9 @@ use tracing::{info, warn};
 use super::tunables::{Tunables, tunables};
 use crate::{
     Error,
-    command::outcome::Outcome,
     config::Entry,
-    ops::{Broker, unexpected, view::View},
+    engine::{Broker, Command, Outcome, View, unexpected},
     settings::commands::PutLiveSetting,
-    state::table::Command,
 };
 
 /// Poll interval for settings that arrive in a snapshot, which sends no notification.

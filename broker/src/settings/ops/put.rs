@@ -6,9 +6,8 @@ use proto::clock::wall_now;
 
 use crate::{
     Error,
-    ops::{Broker, view::View},
+    engine::{Broker, Command, View},
     settings::commands::{PutSetting, Setting, SettingKey},
-    state::table::Command,
 };
 
 impl Broker {

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    kv::{self, Kv},
+    engine::{
+        state::hasher::DigestHasher,
+        store::{self, Kv},
+    },
     settings::keys::{self, live_setting::LiveSetting},
-    state::digest::DigestHasher,
 };
 
 /// Live settings by key.
@@ -13,7 +15,7 @@ use crate::{
 pub(crate) struct LiveSettings(pub(crate) BTreeMap<String, LiveSetting>);
 
 impl LiveSettings {
-    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, store::Error> {
         let mut all = BTreeMap::new();
         keys::live_setting::load(kv, |key, setting| {
             all.insert(key, setting);

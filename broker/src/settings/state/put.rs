@@ -1,13 +1,12 @@
 //! Applies `PutSetting`: versioned settings, of which the higher version wins.
 
 use crate::{
-    command::outcome::{Outcome, Rejection},
+    engine::{Outcome, Rejection, State},
     quotas::commands::Quota,
     settings::{
         commands::{PutSetting, Setting, SettingKey, SettingKind},
         keys,
     },
-    state::State,
 };
 
 impl State {
@@ -51,13 +50,13 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
+        engine::{
+            Command,
+            state::script::{Script, group, topic},
+        },
         groups::commands::{DeleteGroup, GroupConfig, PutGroup, SwitchGroup},
         quotas::commands::{PutQuota, QuotaTarget},
         retention::commands::{PutRetention, Retention},
-        state::{
-            script::{Script, group, topic},
-            table::Command,
-        },
         topics::commands::DeleteTopic,
     };
 

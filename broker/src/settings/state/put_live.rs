@@ -1,12 +1,11 @@
 //! Applies `PutLiveSetting`, and answers queries about live settings.
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
+    engine::{Effect, Outcome, Rejection, State, state::limits},
     settings::{
         commands::PutLiveSetting,
         keys::{self, live_setting::LiveSetting},
     },
-    state::{State, limits},
 };
 
 impl State {
@@ -45,7 +44,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::{script::Script, table::Command};
+    use crate::engine::{Command, state::script::Script};
 
     fn put(version: u64, key: &str, value: Option<&str>) -> Command {
         let (key, value) = (key.to_owned(), value.map(str::to_owned));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    kv::{self, Kv},
+    engine::store::{self, Kv},
     settings::{commands::SettingKey, keys},
 };
 
@@ -13,7 +13,7 @@ use crate::{
 pub(crate) struct SettingVersions(pub(crate) BTreeMap<SettingKey, u64>);
 
 impl SettingVersions {
-    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, store::Error> {
         let mut versions = BTreeMap::new();
         keys::setting::load(kv, |of, version| {
             versions.insert(of, version);

@@ -12,18 +12,18 @@ use proto::Timestamp;
 
 use super::timer::{id_bytes, parse_key};
 use crate::{
-    kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix},
+    engine::store::{self, Batch, Error, Family, Kv, TopicId, corrupt},
     timers::commands::TimerId,
 };
 
 const RECORD: &str = "recalled timer";
 
 pub fn put(batch: &mut Batch, id: TimerId, topic: TopicId) {
-    batch.put(Family::State, &id_bytes(prefix::RECALLED, id), &topic.0.to_be_bytes());
+    batch.put(Family::State, &id_bytes(store::prefix::RECALLED, id), &topic.0.to_be_bytes());
 }
 
 pub fn delete(batch: &mut Batch, id: TimerId) {
-    batch.delete(Family::State, &id_bytes(prefix::RECALLED, id));
+    batch.delete(Family::State, &id_bytes(store::prefix::RECALLED, id));
 }
 
 /// The topic of a recalled message.
@@ -31,7 +31,7 @@ pub fn delete(batch: &mut Batch, id: TimerId) {
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
 pub fn get(kv: &dyn Kv, id: TimerId) -> Result<Option<TopicId>, Error> {
-    let key = id_bytes(prefix::RECALLED, id);
+    let key = id_bytes(store::prefix::RECALLED, id);
     let read = |value: Vec<u8>| match value.try_into() {
         Ok(bytes) => Ok(TopicId(u32::from_be_bytes(bytes))),
         Err(_) => Err(corrupt(RECORD, "value has a wrong length", &key)),
@@ -45,8 +45,8 @@ pub fn get(kv: &dyn Kv, id: TimerId) -> Result<Option<TopicId>, Error> {
 /// The store cannot be read or holds a corrupt record.
 pub fn due_before(kv: &dyn Kv, time: Timestamp, limit: usize) -> Result<Vec<TimerId>, Error> {
     let mut found = Vec::with_capacity(limit);
-    let below = id_bytes(prefix::RECALLED, TimerId { due: time, number: 0 });
-    kv.scan(Family::State, &[prefix::RECALLED], &below, &mut |key, _| {
+    let below = id_bytes(store::prefix::RECALLED, TimerId { due: time, number: 0 });
+    kv.scan(Family::State, &[store::prefix::RECALLED], &below, &mut |key, _| {
         if found.len() == limit {
             return Ok(ControlFlow::Break(()));
         }
@@ -59,7 +59,7 @@ pub fn due_before(kv: &dyn Kv, time: Timestamp, limit: usize) -> Result<Vec<Time
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Edit, memory::Memory};
+    use crate::engine::store::{kv::Edit, memory::Memory};
 
     fn id(due: u64, number: u64) -> TimerId {
         TimerId { due: Timestamp(due), number }

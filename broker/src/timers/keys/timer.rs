@@ -16,7 +16,7 @@ use proto::{QueueId, Timestamp};
 
 use crate::{
     dead_letters::{self, commands::Retry},
-    kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix},
+    engine::store::{self, Batch, Error, Family, Kv, TopicId, corrupt},
     timers::commands::TimerId,
 };
 
@@ -71,7 +71,7 @@ pub fn scan(
     from: TimerId,
     mut visit: impl FnMut(TimerId, Timer) -> ControlFlow<()>,
 ) -> Result<(), Error> {
-    kv.scan(Family::State, &key(from), &[prefix::TIMER + 1], &mut |key, bytes| {
+    kv.scan(Family::State, &key(from), &[store::prefix::TIMER + 1], &mut |key, bytes| {
         let invalid = |problem| corrupt(RECORD, problem, key);
         let id = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
         let timer = parse_value(bytes).ok_or_else(|| invalid("value has a wrong length"))?;
@@ -94,7 +94,7 @@ pub(super) fn parse_key(key: &[u8]) -> Option<TimerId> {
 }
 
 fn key(id: TimerId) -> [u8; 17] {
-    id_bytes(prefix::TIMER, id)
+    id_bytes(store::prefix::TIMER, id)
 }
 
 fn value(timer: &Timer) -> Vec<u8> {
@@ -143,7 +143,7 @@ mod tests {
     fn timer(n: [u64; 3], m: [u32; 3], keys: &[u64]) -> Timer {
         Timer {
             topic: TopicId(m[0]),
-            queue: QueueId(m[1] % crate::state::limits::QUEUES),
+            queue: QueueId(m[1] % crate::engine::state::limits::QUEUES),
             position: LogOffset(n[0]),
             len: m[2],
             tag_hash: n[1],

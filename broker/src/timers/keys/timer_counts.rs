@@ -11,9 +11,9 @@
 
 use std::ops::ControlFlow;
 
-use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::engine::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
-const COUNTERS: [u8; 1] = [prefix::TIMER_COUNTERS];
+const COUNTERS: [u8; 1] = [store::prefix::TIMER_COUNTERS];
 
 /// Timer counters of the broker group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub fn put_pending(batch: &mut Batch, topic: TopicId, pending: u64) {
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
 pub fn load_pending(kv: &dyn Kv, mut visit: impl FnMut(TopicId, u64)) -> Result<(), Error> {
-    let range = ([prefix::TIMER_COUNT], [prefix::TIMER_COUNT + 1]);
+    let range = ([store::prefix::TIMER_COUNT], [store::prefix::TIMER_COUNT + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let invalid = |problem| corrupt("timer count", problem, key);
         let topic = parse_pending_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
@@ -74,7 +74,7 @@ fn word(bytes: &[u8]) -> Option<u64> {
 }
 
 fn pending_key(topic: TopicId) -> [u8; 5] {
-    let mut key = [prefix::TIMER_COUNT; 5];
+    let mut key = [store::prefix::TIMER_COUNT; 5];
     key[1..].copy_from_slice(&topic.0.to_be_bytes());
     key
 }
@@ -87,7 +87,7 @@ fn parse_pending_key(key: &[u8]) -> Option<TopicId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Edit, memory::Memory};
+    use crate::engine::store::{kv::Edit, memory::Memory};
 
     #[test]
     fn counts_survive_the_store() {

@@ -6,7 +6,7 @@ use proto::{RecallHandle, Timestamp, Topic};
 
 use crate::{
     Error,
-    ops::Broker,
+    engine::Broker,
     send::ops::append::id_of,
     timers::{commands::TimerId, state::view::PendingTimer},
 };

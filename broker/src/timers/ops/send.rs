@@ -9,13 +9,15 @@ use proto::{
 
 use crate::{
     Error,
-    command::outcome::{Outcome, RecallOutcome, ScheduleResult},
-    ops::{Broker, unexpected},
+    engine::{
+        Broker, Command, Outcome,
+        commands::outcome::{RecallOutcome, ScheduleResult},
+        unexpected,
+    },
     send::{
         commands::NewMessage,
         ops::append::{Sent, id_of},
     },
-    state::table::Command,
     timers::commands::{AppendDelayed, DelayedMessage, Recall, TimerId},
 };
 

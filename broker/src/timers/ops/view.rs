@@ -4,8 +4,7 @@ use proto::{Timestamp, Topic};
 
 use crate::{
     Error,
-    error::store,
-    ops::{alarm::Alarm, view::View},
+    engine::{View, alarm::Alarm, error::store},
     timers::{commands::TimerId, state::view::TimerPage},
 };
 

@@ -4,10 +4,11 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection, ScheduleResult},
-    kv::ids::TopicId,
+    engine::{
+        ApplyContext, Effect, Outcome, Rejection, State, commands::outcome::ScheduleResult,
+        state::limits, store::TopicId,
+    },
     send::keys::DedupEntry,
-    state::{ApplyContext, State, limits},
     timers::{
         commands::{AppendDelayed, DelayedMessage, TimerId},
         keys::timer::Timer,
@@ -99,12 +100,12 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::outcome::AppendResult,
-        send::commands::{Append, NewMessage},
-        state::{
-            script::{Script, delayed, message, topic, waits},
-            table::Command,
+        engine::{
+            Command,
+            commands::outcome::AppendResult,
+            state::script::{Script, delayed, message, topic, waits},
         },
+        send::commands::{Append, NewMessage},
     };
 
     fn queue_end(script: &Script) -> u64 {

@@ -6,16 +6,14 @@ use commitlog::Bug;
 use proto::{QueueId, Topic};
 
 use crate::{
-    command::outcome::{Effect, Outcome},
-    kv,
+    engine::{ApplyContext, Effect, Outcome, State, store},
     queries::keys::key_log::KeyIndexEntry,
-    state::{ApplyContext, State},
     timers::{commands::Fire, keys::timer::Timer},
     topics::keys::consume_queue::Entry,
 };
 
 impl State {
-    pub(crate) fn fire(&mut self, at: ApplyContext, c: Fire) -> Result<Outcome, kv::Error> {
+    pub(crate) fn fire(&mut self, at: ApplyContext, c: Fire) -> Result<Outcome, store::Error> {
         let (mut due, mut dropped) = (Vec::new(), 0);
         let mut reached = BTreeSet::new();
         let now = if Bug::B12.is_injected() { proto::clock::wall_now() } else { at.stamp };
@@ -64,12 +62,12 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::outcome::RecallOutcome,
-        send::commands::NewMessage,
-        state::{
-            script::{Script, config, delayed, message, put_topic, topic},
-            table::Command,
+        engine::{
+            Command,
+            commands::outcome::RecallOutcome,
+            state::script::{Script, config, delayed, message, put_topic, topic},
         },
+        send::commands::NewMessage,
         timers::commands::AppendDelayed,
         topics::{commands::DeleteTopic, state::entries::QueueEntry},
     };

@@ -2,9 +2,10 @@
 
 use super::timers::RecallLookup;
 use crate::{
-    command::outcome::{Outcome, RecallOutcome, Rejection},
-    kv,
-    state::{ApplyContext, State, limits},
+    engine::{
+        ApplyContext, Outcome, Rejection, State, commands::outcome::RecallOutcome, state::limits,
+        store,
+    },
     timers::{commands::Recall, keys},
 };
 
@@ -12,7 +13,7 @@ use crate::{
 const PURGED_PER_RECALL: usize = 2;
 
 impl State {
-    pub(crate) fn recall(&mut self, at: ApplyContext, c: &Recall) -> Result<Outcome, kv::Error> {
+    pub(crate) fn recall(&mut self, at: ApplyContext, c: &Recall) -> Result<Outcome, store::Error> {
         let Some(topic) = self.topics.id(&c.topic) else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
@@ -48,10 +49,10 @@ mod tests {
 
     use super::*;
     use crate::{
-        kv::{Family, Kv as _},
-        state::{
-            script::{Script, config, delayed, message, put_topic, topic},
-            table::Command,
+        engine::{
+            Command,
+            state::script::{Script, config, delayed, message, put_topic, topic},
+            store::{Family, Kv as _},
         },
         timers::commands::TimerId,
     };

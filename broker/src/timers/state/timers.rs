@@ -12,8 +12,10 @@ use commitlog::{Bug, position::LogOffset};
 use proto::Timestamp;
 
 use crate::{
-    kv::{self, Batch, Kv, ids::TopicId},
-    state::digest::DigestHasher,
+    engine::{
+        state::hasher::DigestHasher,
+        store::{self, Batch, Kv, TopicId},
+    },
     timers::{
         commands::TimerId,
         keys::{self, timer::Timer, timer_counts::Counters},
@@ -57,7 +59,7 @@ pub(crate) enum RecallLookup {
 }
 
 impl Timers {
-    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, store::Error> {
         let mut all = Self {
             near: BTreeMap::new(),
             horizon: Some(TimerId { due: Timestamp(0), number: 0 }),
@@ -118,7 +120,7 @@ impl Timers {
         kv: &dyn Kv,
         batch: &mut Batch,
         now: Timestamp,
-    ) -> Result<Option<(TimerId, Timer)>, kv::Error> {
+    ) -> Result<Option<(TimerId, Timer)>, store::Error> {
         self.fetch_if_none(kv)?;
         match self.near.first_entry() {
             Some(first) if first.key().due <= now => {
@@ -137,7 +139,7 @@ impl Timers {
         batch: &mut Batch,
         id: TimerId,
         topic: TopicId,
-    ) -> Result<RecallLookup, kv::Error> {
+    ) -> Result<RecallLookup, store::Error> {
         let timer = match self.find(kv, id)? {
             None => return Ok(RecallLookup::NotPending),
             Some(timer) if timer.topic != topic => return Ok(RecallLookup::OtherTopic),
@@ -152,7 +154,7 @@ impl Timers {
     }
 
     /// The timer, if it is pending.
-    fn find(&self, kv: &dyn Kv, id: TimerId) -> Result<Option<Timer>, kv::Error> {
+    fn find(&self, kv: &dyn Kv, id: TimerId) -> Result<Option<Timer>, store::Error> {
         Ok(match (self.is_near(id), self.unwritten.get(&id)) {
             (true, _) => self.near.get(&id).cloned(),
             (false, Some(unwritten)) => unwritten.clone(),
@@ -169,7 +171,7 @@ impl Timers {
         id: TimerId,
         from: (LogOffset, u32),
         to: LogOffset,
-    ) -> Result<Option<TopicId>, kv::Error> {
+    ) -> Result<Option<TopicId>, store::Error> {
         let found = self.find(kv, id)?.filter(|timer| (timer.position, timer.len) == from);
         let Some(mut timer) = found else { return Ok(None) };
         self.counters.digest = self.counters.digest.wrapping_sub(digest(id, &timer));
@@ -193,7 +195,11 @@ impl Timers {
     }
 
     /// The topic of a message that was recalled, or dropped with its topic.
-    pub(super) fn recalled(&self, kv: &dyn Kv, id: TimerId) -> Result<Option<TopicId>, kv::Error> {
+    pub(super) fn recalled(
+        &self,
+        kv: &dyn Kv,
+        id: TimerId,
+    ) -> Result<Option<TopicId>, store::Error> {
         match self.recalled.get(&id) {
             Some(topic) => Ok(Some(*topic)),
             None => keys::recalled::get(kv, id),
@@ -212,7 +218,7 @@ impl Timers {
     }
 
     /// Called after the batch is written: evicts or loads timers as needed.
-    pub(crate) fn written(&mut self, kv: &dyn Kv) -> Result<(), kv::Error> {
+    pub(crate) fn written(&mut self, kv: &dyn Kv) -> Result<(), store::Error> {
         self.unwritten.clear();
         self.recalled.clear();
         if self.near.len() > NEAR_MAX {
@@ -249,12 +255,12 @@ impl Timers {
         self.touched.insert(timer.topic);
     }
 
-    fn fetch_if_none(&mut self, kv: &dyn Kv) -> Result<(), kv::Error> {
+    fn fetch_if_none(&mut self, kv: &dyn Kv) -> Result<(), store::Error> {
         if self.near.is_empty() && self.total > 0 { self.fetch(kv) } else { Ok(()) }
     }
 
     /// Advances the horizon by loading the next timers from the store.
-    fn fetch(&mut self, kv: &dyn Kv) -> Result<(), kv::Error> {
+    fn fetch(&mut self, kv: &dyn Kv) -> Result<(), store::Error> {
         let Some(from) = self.horizon.take() else {
             return Ok(());
         };
@@ -299,7 +305,7 @@ mod tests {
     use proto::QueueId;
 
     use super::*;
-    use crate::kv::memory::Memory;
+    use crate::engine::store::memory::Memory;
 
     const TOPIC: TopicId = TopicId(1);
 

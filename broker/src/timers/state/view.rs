@@ -6,8 +6,7 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, Timestamp, Topic};
 
 use crate::{
-    kv,
-    state::State,
+    engine::{State, store},
     timers::{commands::TimerId, keys},
 };
 
@@ -63,7 +62,7 @@ impl State {
         from: TimerId,
         most: usize,
         scanned: usize,
-    ) -> Result<TimerPage, kv::Error> {
+    ) -> Result<TimerPage, store::Error> {
         let Some(wanted) = self.topics.id(topic) else {
             return Ok(TimerPage::default());
         };

@@ -15,7 +15,7 @@ use bytes::{Buf, BufMut};
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId};
+use crate::engine::store::{Batch, Error, Family, Kv, TopicId, corrupt};
 
 /// Maximum entries per record: 3.5 KiB, about one block of the store.
 pub const RUN_MAX: usize = 128;
@@ -186,7 +186,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::kv::memory::Memory;
+    use crate::engine::store::memory::Memory;
 
     fn entry(n: u64) -> Entry {
         let len = u32::try_from(n % 1000).unwrap();

@@ -13,7 +13,7 @@ use std::ops::ControlFlow;
 use bytes::Buf;
 
 use crate::{
-    kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix},
+    engine::store::{self, Batch, Error, Family, Kv, TopicId, corrupt},
     retention::commands::Retention,
 };
 
@@ -37,7 +37,7 @@ pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(TopicId, TopicMetadata) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
-    let range = ([prefix::TOPIC_METADATA], [prefix::TOPIC_METADATA + 1]);
+    let range = ([store::prefix::TOPIC_METADATA], [store::prefix::TOPIC_METADATA + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {
         let invalid = |problem| corrupt("topic standing", problem, key);
         let topic = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
@@ -48,7 +48,7 @@ pub fn load(
 }
 
 fn key(topic: TopicId) -> [u8; 5] {
-    let mut key = [prefix::TOPIC_METADATA; 5];
+    let mut key = [store::prefix::TOPIC_METADATA; 5];
     key[1..].copy_from_slice(&topic.0.to_be_bytes());
     key
 }

@@ -12,7 +12,7 @@ use bytes::{Buf, BufMut};
 use proto::{Timestamp, v2::Permission};
 
 use crate::{
-    kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix},
+    engine::store::{self, Batch, Error, Family, Kv, TopicId, corrupt},
     topics::commands::QueueCounts,
 };
 
@@ -37,7 +37,7 @@ pub(crate) fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(TopicId, QueueConfig) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
-    let range = ([prefix::QUEUE_CONFIG], [prefix::QUEUE_CONFIG + 1]);
+    let range = ([store::prefix::QUEUE_CONFIG], [store::prefix::QUEUE_CONFIG + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {
         let invalid = |problem| corrupt("queue config", problem, key);
         let id = key[1..].try_into().map_err(|_| invalid("key has a wrong length"))?;
@@ -48,7 +48,7 @@ pub(crate) fn load(
 }
 
 fn key(topic: TopicId) -> [u8; 5] {
-    let mut key = [prefix::QUEUE_CONFIG; 5];
+    let mut key = [store::prefix::QUEUE_CONFIG; 5];
     key[1..].copy_from_slice(&topic.0.to_be_bytes());
     key
 }

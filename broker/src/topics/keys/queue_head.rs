@@ -12,7 +12,7 @@ use std::ops::ControlFlow;
 use bytes::Buf;
 use proto::{QueueId, QueueOffset};
 
-use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::engine::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
 /// The offset range `min..max` of a queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(TopicId, QueueId, QueueHead) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
-    let range = ([prefix::QUEUE_HEAD], [prefix::QUEUE_HEAD + 1]);
+    let range = ([store::prefix::QUEUE_HEAD], [store::prefix::QUEUE_HEAD + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {
         let invalid = |problem| corrupt("queue head", problem, key);
         let (topic, queue) = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
@@ -46,7 +46,7 @@ pub fn load(
 }
 
 fn key(topic: TopicId, queue: QueueId) -> [u8; 9] {
-    let mut key = [prefix::QUEUE_HEAD; 9];
+    let mut key = [store::prefix::QUEUE_HEAD; 9];
     key[1..5].copy_from_slice(&topic.0.to_be_bytes());
     key[5..].copy_from_slice(&queue.0.to_be_bytes());
     key

@@ -12,14 +12,10 @@ use std::ops::ControlFlow;
 use bytes::Buf;
 use proto::Timestamp;
 
-use crate::kv::{
-    Batch, Error, Family, Kv, corrupt,
-    ids::{ConsumerGroupId, TopicId},
-    prefix,
-};
+use crate::engine::store::{self, Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt};
 
 pub(crate) fn put(batch: &mut Batch, group: ConsumerGroupId, topic: TopicId, since: Timestamp) {
-    let key = [&[prefix::SUBSCRIPTION][..], &group.0.to_be_bytes(), &topic.0.to_be_bytes()];
+    let key = [&[store::prefix::SUBSCRIPTION][..], &group.0.to_be_bytes(), &topic.0.to_be_bytes()];
     batch.put(Family::State, &key.concat(), &since.0.to_be_bytes());
 }
 
@@ -27,7 +23,7 @@ pub(crate) fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(ConsumerGroupId, TopicId, Timestamp),
 ) -> Result<(), Error> {
-    let range = ([prefix::SUBSCRIPTION], [prefix::SUBSCRIPTION + 1]);
+    let range = ([store::prefix::SUBSCRIPTION], [store::prefix::SUBSCRIPTION + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, mut value| {
         if (key.len(), value.len()) != (9, 8) {
             return Err(corrupt("subscription", "key or value has a wrong length", key));
@@ -41,7 +37,7 @@ pub(crate) fn load(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::memory::Memory;
+    use crate::engine::store::memory::Memory;
 
     #[test]
     fn golden() {

@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 use proto::Topic;
 
 use crate::{
-    kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix, text},
+    engine::store::{self, Batch, Error, Family, Kv, TopicId, corrupt},
     topics::commands::{TopicConfig, decode_topic_config, encode_topic_config},
 };
 
@@ -26,7 +26,7 @@ pub fn put(batch: &mut Batch, id: TopicId, name: &Topic, config: &TopicConfig) {
 /// The store cannot be read or holds a corrupt record.
 pub fn load(kv: &dyn Kv) -> Result<Vec<(TopicId, Topic, TopicConfig)>, Error> {
     let mut topics = Vec::new();
-    let range = ([prefix::TOPIC], [prefix::TOPIC + 1]);
+    let range = ([store::prefix::TOPIC], [store::prefix::TOPIC + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let id = parse_key(key).ok_or_else(|| corrupt("topic", "key has a wrong length", key))?;
         let (name, config) = parse_value(value).map_err(|p| corrupt("topic", p, key))?;
@@ -37,7 +37,7 @@ pub fn load(kv: &dyn Kv) -> Result<Vec<(TopicId, Topic, TopicConfig)>, Error> {
 }
 
 fn key(id: TopicId) -> [u8; 5] {
-    let mut key = [prefix::TOPIC; 5];
+    let mut key = [store::prefix::TOPIC; 5];
     key[1..].copy_from_slice(&id.0.to_be_bytes());
     key
 }
@@ -48,7 +48,7 @@ fn parse_key(key: &[u8]) -> Option<TopicId> {
 
 fn value(name: &Topic, config: &TopicConfig) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
-    text::put(&mut out, name.as_str());
+    store::text::put(&mut out, name.as_str());
     let mut settings = BytesMut::new();
     encode_topic_config(&mut settings, config);
     out.extend_from_slice(&settings);
@@ -56,7 +56,7 @@ fn value(name: &Topic, config: &TopicConfig) -> Vec<u8> {
 }
 
 fn parse_value(mut value: &[u8]) -> Result<(Topic, TopicConfig), &'static str> {
-    let name = text::name(&mut value)?;
+    let name = store::text::name(&mut value)?;
     let config = decode_topic_config(Bytes::copy_from_slice(value));
     Ok((name, config.map_err(|_| "settings are not readable")?))
 }

@@ -10,8 +10,7 @@ use proto::{
 
 use crate::{
     Error,
-    ops::Broker,
-    state::table::Command,
+    engine::{Broker, Command},
     topics::commands::{DeleteTopic, TopicConfig},
 };
 

@@ -10,9 +10,7 @@ use proto::{
 
 use crate::{
     Error,
-    command::outcome::Outcome,
-    ops::{Broker, unexpected},
-    state::table::Command,
+    engine::{Broker, Command, Outcome, unexpected},
     topics::commands::{PutTopic, TopicConfig},
 };
 

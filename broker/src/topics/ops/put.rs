@@ -7,9 +7,7 @@ use proto::{Topic, queues};
 use super::admin::TopicSpec;
 use crate::{
     Error,
-    command::outcome::Outcome,
-    ops::{Broker, unexpected},
-    state::table::{Added, Command},
+    engine::{Added, Broker, Command, Outcome, unexpected},
     topics::commands::{
         AddSubscriptions, PutQueues, PutTopic, QueueCounts, Subscribe, TopicConfig,
     },

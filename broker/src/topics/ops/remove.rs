@@ -12,10 +12,7 @@ use proto::{
 use crate::{
     Error,
     clients::ops::classic_registry::broadcasts,
-    command::outcome::Rejection,
-    error::Failure,
-    ops::Broker,
-    state::table::{Added, Command},
+    engine::{Added, Broker, Command, Rejection, error::Failure},
     topics::{
         commands::{RemoveDrainedTopic, RetireTopic},
         state::remove::Undrained,

@@ -7,10 +7,7 @@ use tokio::sync::watch;
 
 use crate::{
     Error,
-    command::outcome::Rejection,
-    error::store,
-    ops::view::View,
-    state::State,
+    engine::{Rejection, State, View, error::store},
     topics::{commands::TopicConfig, state::entries::QueueEntry},
 };
 

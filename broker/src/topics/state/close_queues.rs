@@ -5,14 +5,15 @@ use proto::{QueueId, Topic};
 
 use super::topics::TopicState;
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
-    kv::{self, forget, ids::TopicId},
-    state::State,
+    engine::{
+        self, Effect, Outcome, Rejection, State,
+        store::{self, TopicId},
+    },
     topics::{commands::CloseQueues, keys},
 };
 
 impl State {
-    pub(crate) fn close_queues(&mut self, c: CloseQueues) -> Result<Outcome, kv::Error> {
+    pub(crate) fn close_queues(&mut self, c: CloseQueues) -> Result<Outcome, store::Error> {
         let Some(id) = self.topics.id(&c.topic) else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
@@ -25,7 +26,7 @@ impl State {
 
     /// Makes drained queues beyond the topic's queue count unreadable, from the last one down to
     /// the first that is not drained. Returns whether any was closed.
-    pub(super) fn close_drained(&mut self, id: TopicId) -> Result<bool, kv::Error> {
+    pub(super) fn close_drained(&mut self, id: TopicId) -> Result<bool, store::Error> {
         let before = self.topics.get(id).readable();
         while let Some(last) = surplus(self.topics.get(id))
             && self.is_drained(id, last)
@@ -34,7 +35,7 @@ impl State {
             self.release_entries(id, last, kept.min, kept.max)?;
             let (queue, head) = self.topics.close_last(id);
             keys::queue_head::put(&mut self.change.batch, id, queue, &head);
-            forget::entries(&mut self.change.batch, id, queue, head.max);
+            engine::keys::purge::entries(&mut self.change.batch, id, queue, head.max);
             self.delete_origins(id, queue, head.max);
         }
         let topic = self.topics.get(id);
@@ -79,9 +80,9 @@ fn surplus(topic: &TopicState) -> Option<QueueId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::{
-        script::{Script, append, config, handle, message, pick, pop, put_topic, topic},
-        table::Command,
+    use crate::engine::{
+        Command,
+        state::script::{Script, append, config, handle, message, pick, pop, put_topic, topic},
     };
 
     fn put(queues: u32, version: u64) -> Command {

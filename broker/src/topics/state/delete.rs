@@ -1,11 +1,9 @@
 //! Applies `DeleteTopic`: removes a topic and all state that refers to it.
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
-    kv::forget,
+    engine::{self, Effect, Outcome, Rejection, State},
     quotas::commands::QuotaTarget,
     settings::commands::SettingKind,
-    state::State,
     topics::commands::DeleteTopic,
     transactions,
 };
@@ -17,7 +15,7 @@ impl State {
         };
         for group in self.subscriptions.groups_of(id) {
             self.subscriptions.end(group, id);
-            forget::subscription(&mut self.change.batch, group, id);
+            engine::keys::purge::subscription(&mut self.change.batch, group, id);
         }
         // Unresolved transactions are dropped, and no longer checked.
         for number in self.transactions.of_topic(id) {
@@ -35,7 +33,7 @@ impl State {
         self.restore_points.retain(|(topic, _), _| *topic != id);
         self.lite.topics.remove(&id);
         self.topics.remove(id);
-        forget::topic(&mut self.change.batch, id);
+        engine::keys::purge::topic(&mut self.change.batch, id);
         self.topics_version += 1;
         self.change.effects.push(Effect::TopicChanged { topic: c.topic });
         Outcome::Done
@@ -48,14 +46,18 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::outcome::AckOutcome,
+        engine::{
+            Command,
+            commands::outcome::AckOutcome,
+            state::{
+                limits,
+                script::{
+                    Script, ack, config, group, handle, message, pick, pop, put_topic, topic,
+                },
+            },
+        },
         quotas::commands::{PutQuota, Quota},
         send::commands::NewMessage,
-        state::{
-            limits,
-            script::{Script, ack, config, group, handle, message, pick, pop, put_topic, topic},
-            table::Command,
-        },
         topics::commands::TopicConfig,
     };
 
@@ -133,7 +135,7 @@ mod tests {
     #[test]
     fn an_append_and_a_deletion_in_one_go_leave_nothing() {
         let mut script = Script::with_queues(1);
-        let append = crate::state::script::append(0, &[message("m")]);
+        let append = crate::engine::state::script::append(0, &[message("m")]);
         script.execute_all(vec![
             append.clone(),
             delete(),

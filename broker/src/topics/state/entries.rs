@@ -6,8 +6,10 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
 
 use crate::{
-    kv::{self, ids::TopicId},
-    state::State,
+    engine::{
+        State,
+        store::{self, TopicId},
+    },
     topics::keys::{self, consume_queue::Entry},
 };
 
@@ -39,7 +41,7 @@ impl State {
         queue: QueueId,
         from: QueueOffset,
         limit: usize,
-    ) -> Result<Vec<QueueEntry>, kv::Error> {
+    ) -> Result<Vec<QueueEntry>, store::Error> {
         let Some(head) = self.topics.get(topic).head(queue) else {
             return Ok(vec![]);
         };
@@ -71,7 +73,7 @@ impl State {
         below: QueueOffset,
         limit: usize,
         found: &mut Vec<QueueEntry>,
-    ) -> Result<(), kv::Error> {
+    ) -> Result<(), store::Error> {
         keys::consume_queue::scan(&*self.kv, topic, queue, from, |run| {
             for (offset, entry) in run.entries_from(from) {
                 if found.len() == limit || offset == below {
@@ -93,7 +95,7 @@ impl State {
         topic: TopicId,
         queue: QueueId,
         offsets: &[QueueOffset],
-    ) -> Result<Vec<QueueEntry>, kv::Error> {
+    ) -> Result<Vec<QueueEntry>, store::Error> {
         let mut found = Vec::with_capacity(offsets.len());
         let mut rest = offsets;
         while let Some(first) = rest.first() {

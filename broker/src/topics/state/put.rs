@@ -3,13 +3,12 @@
 use proto::Topic;
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
-    kv::{
-        self,
-        ids::TopicId,
-        next_ids::{self, NextIds},
+    engine::{
+        self, Effect, Outcome, Rejection, State,
+        keys::next_ids::NextIds,
+        state::limits,
+        store::{self, TopicId},
     },
-    state::{State, limits},
     topics::{
         commands::{PutTopic, TopicConfig},
         keys,
@@ -17,7 +16,7 @@ use crate::{
 };
 
 impl State {
-    pub(crate) fn put_topic(&mut self, c: PutTopic) -> Result<Outcome, kv::Error> {
+    pub(crate) fn put_topic(&mut self, c: PutTopic) -> Result<Outcome, store::Error> {
         let Some((id, known)) = self.topics.find(&c.topic) else {
             return Ok(self.create_topic(c));
         };
@@ -69,7 +68,7 @@ impl State {
 
     pub(crate) fn write_next_ids(&mut self) {
         let next = NextIds { topic: self.topics.next_id(), group: self.groups.next_id() };
-        next_ids::put(&mut self.change.batch, next);
+        engine::keys::next_ids::put(&mut self.change.batch, next);
     }
 }
 
@@ -78,9 +77,9 @@ mod tests {
     use proto::{QueueId, QueueOffset};
 
     use super::*;
-    use crate::state::{
-        script::{Script, config, message, put_topic, topic},
-        table::Command,
+    use crate::engine::{
+        Command,
+        state::script::{Script, config, message, put_topic, topic},
     };
 
     fn put(queues: u32, version: u64) -> Command {

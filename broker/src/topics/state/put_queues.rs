@@ -1,8 +1,7 @@
 //! Sets a topic's read count, write count and permission.
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
-    state::{State, limits},
+    engine::{Effect, Outcome, Rejection, State, state::limits},
     topics::{
         commands::PutQueues,
         keys::{self, queue_config::QueueConfig},

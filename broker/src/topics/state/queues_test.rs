@@ -5,13 +5,14 @@ use proto::{QueueId, QueueOffset, Timestamp, queues::STALE_ROUTE, v2::Permission
 use raft::{Entry, Payload};
 
 use crate::{
-    command::outcome::{Outcome, Rejection},
-    groups::commands::DeleteGroup,
-    state::{
-        limits,
-        script::{Script, commit, config, group, handle, message, pick, pop, topic},
-        table::{Added, Command},
+    engine::{
+        Added, Command, Outcome, Rejection,
+        state::{
+            limits,
+            script::{Script, commit, config, group, handle, message, pick, pop, topic},
+        },
     },
+    groups::commands::DeleteGroup,
     topics::commands::{AddSubscriptions, PutQueues, QueueCounts, RemoveDrainedTopic, Subscribe},
 };
 

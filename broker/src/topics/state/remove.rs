@@ -4,9 +4,10 @@
 use proto::{ConsumerGroup, QueueId, Topic, queues::is_internal};
 
 use crate::{
-    command::outcome::{Outcome, Rejection},
-    kv::ids::{ConsumerGroupId, TopicId},
-    state::State,
+    engine::{
+        Outcome, Rejection, State,
+        store::{ConsumerGroupId, TopicId},
+    },
     topics::commands::{DeleteTopic, RemoveDrainedTopic},
 };
 

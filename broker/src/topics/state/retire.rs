@@ -4,9 +4,7 @@ use proto::QueueId;
 
 use super::topics::TopicState;
 use crate::{
-    command::outcome::{Outcome, Rejection},
-    kv::ids::TopicId,
-    state::State,
+    engine::{Outcome, Rejection, State, store::TopicId},
     topics::commands::{DeleteTopic, RetireTopic},
 };
 
@@ -39,9 +37,9 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        state::{
-            script::{Script, config, delayed, handle, message, put_topic, topic},
-            table::Command,
+        engine::{
+            Command,
+            state::script::{Script, config, delayed, handle, message, put_topic, topic},
         },
         timers::commands::{AppendDelayed, Fire},
     };

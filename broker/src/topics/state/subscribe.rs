@@ -4,8 +4,7 @@ use proto::{ConsumerGroup, Timestamp, Topic};
 
 use super::topics::TopicState;
 use crate::{
-    command::outcome::{Outcome, Rejection},
-    state::State,
+    engine::{Outcome, Rejection, State},
     topics::{
         commands::{AddSubscriptions, Subscribe},
         keys,

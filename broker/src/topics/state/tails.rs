@@ -8,7 +8,7 @@ use std::collections::{HashMap, VecDeque};
 use commitlog::position::LogOffset;
 use proto::QueueId;
 
-use crate::{kv::ids::TopicId, topics::keys::consume_queue::Entry};
+use crate::{engine::store::TopicId, topics::keys::consume_queue::Entry};
 
 /// Entries cached after they are written to the store: 1 MiB, or several times that if each is in a
 /// different queue.

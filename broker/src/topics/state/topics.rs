@@ -12,7 +12,7 @@ use proto::{
 };
 
 use crate::{
-    kv::{self, Kv, ids::TopicId},
+    engine::store::{self, Kv, TopicId},
     lite::{self, keys::LiteQueue, state::lite_queues::LiteQueues},
     retention::commands::Retention,
     topics::{
@@ -173,7 +173,7 @@ pub(crate) struct Topics {
 
 impl Topics {
     /// `next` is the id that the next topic gets.
-    pub(crate) fn load(kv: &dyn Kv, next: TopicId) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv, next: TopicId) -> Result<Self, store::Error> {
         let mut topics =
             Self { ids: HashMap::new(), by_id: BTreeMap::new(), next, queues: 0, lite_topics: 0 };
         for (id, name, config) in keys::topic::load(kv)? {

@@ -3,7 +3,7 @@
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use super::{entries::QueueEntry, topics::TopicState};
-use crate::{kv, state::State};
+use crate::engine::{State, store};
 
 impl State {
     /// A topic, if it exists.
@@ -34,7 +34,7 @@ impl State {
         queue: QueueId,
         from: QueueOffset,
         limit: usize,
-    ) -> Result<Vec<QueueEntry>, kv::Error> {
+    ) -> Result<Vec<QueueEntry>, store::Error> {
         match self.topics.id(topic) {
             Some(id) => self.entries(id, queue, from, limit),
             None => Ok(vec![]),
@@ -50,7 +50,7 @@ impl State {
         topic: &Topic,
         queue: QueueId,
         offset: QueueOffset,
-    ) -> Result<Option<QueueEntry>, kv::Error> {
+    ) -> Result<Option<QueueEntry>, store::Error> {
         let found = self.scan(topic, queue, offset, 1)?;
         Ok(found.first().copied().filter(|entry| entry.offset == offset))
     }
@@ -65,7 +65,7 @@ impl State {
         topic: &Topic,
         queue: QueueId,
         time: Timestamp,
-    ) -> Result<Option<QueueOffset>, kv::Error> {
+    ) -> Result<Option<QueueOffset>, store::Error> {
         let Some((id, state)) = self.topics.find(topic) else {
             return Ok(None);
         };

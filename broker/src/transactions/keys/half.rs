@@ -14,7 +14,7 @@ use bytes::{Buf, BufMut, TryGetError};
 use commitlog::position::LogOffset;
 use proto::{ClientId, QueueId, Timestamp};
 
-use crate::kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix};
+use crate::engine::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
 /// The stored message of an unresolved transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(u64, Half) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
-    let range = ([prefix::HALF], [prefix::HALF + 1]);
+    let range = ([store::prefix::HALF], [store::prefix::HALF + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let invalid = |problem| corrupt("half message", problem, key);
         let transaction = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
@@ -65,7 +65,7 @@ pub fn load(
 }
 
 fn key(transaction: u64) -> [u8; 9] {
-    let mut key = [prefix::HALF; 9];
+    let mut key = [store::prefix::HALF; 9];
     key[1..].copy_from_slice(&transaction.to_be_bytes());
     key
 }

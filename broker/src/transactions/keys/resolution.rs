@@ -12,7 +12,7 @@ use bytes::Buf;
 use proto::Timestamp;
 
 use crate::{
-    kv::{Batch, Error, Family, Kv, corrupt, ids::TopicId, prefix},
+    engine::store::{self, Batch, Error, Family, Kv, TopicId, corrupt},
     transactions::commands::{Verdict, decode_verdict, encode_verdict},
 };
 
@@ -41,7 +41,7 @@ pub fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(u64, Resolution) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
-    let range = ([prefix::RESOLUTION], [prefix::RESOLUTION + 1]);
+    let range = ([store::prefix::RESOLUTION], [store::prefix::RESOLUTION + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let invalid = |problem| corrupt("resolution", problem, key);
         let (at, transaction) = parse_key(key).ok_or_else(|| invalid("key has a wrong length"))?;
@@ -53,7 +53,7 @@ pub fn load(
 }
 
 fn key(at: Timestamp, transaction: u64) -> [u8; 17] {
-    let mut key = [prefix::RESOLUTION; 17];
+    let mut key = [store::prefix::RESOLUTION; 17];
     key[1..9].copy_from_slice(&at.0.to_be_bytes());
     key[9..].copy_from_slice(&transaction.to_be_bytes());
     key

@@ -20,9 +20,7 @@ use tracing::{debug, info};
 
 use crate::{
     Error,
-    command::outcome::Outcome,
-    ops::{Broker, LOOKUP_TIMEOUT, unexpected},
-    state::table::Command,
+    engine::{Broker, Command, Outcome, broker::LOOKUP_TIMEOUT, unexpected},
     transactions::{
         commands::{CheckTransactions, Orphan, ParkTransactions},
         state::view::Transaction,

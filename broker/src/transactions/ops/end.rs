@@ -6,9 +6,7 @@ use proto::{Topic, TransactionId, v2};
 
 use crate::{
     Error,
-    command::outcome::Outcome,
-    ops::{Broker, unexpected},
-    state::table::Command,
+    engine::{Broker, Command, Outcome, unexpected},
     transactions::{
         commands::{EndTransaction, Resolver, Verdict},
         state::view::Transaction,

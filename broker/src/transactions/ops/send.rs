@@ -10,10 +10,8 @@ use proto::{
 
 use crate::{
     Error,
-    command::outcome::Outcome,
-    ops::{Broker, unexpected},
+    engine::{Broker, Command, Outcome, unexpected},
     send::{commands::NewMessage, ops::append::Sent},
-    state::table::Command,
     transactions::commands::AppendHalf,
 };
 

@@ -3,7 +3,7 @@
 use proto::{Timestamp, Topic};
 
 use crate::{
-    ops::{alarm::Alarm, view::View},
+    engine::{View, alarm::Alarm},
     transactions::state::view::{Transaction, Unresolved},
 };
 

@@ -6,10 +6,8 @@ use commitlog::{Bug, position::LogOffset};
 use proto::{QueueId, QueueOffset};
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
-    kv::ids::TopicId,
+    engine::{ApplyContext, Effect, Outcome, Rejection, State, state::limits, store::TopicId},
     send::keys::DedupEntry,
-    state::{ApplyContext, State, limits},
     transactions::{
         commands::AppendHalf,
         keys::{self, half::Half},
@@ -78,11 +76,11 @@ mod tests {
 
     use super::*;
     use crate::{
-        send::commands::NewMessage,
-        state::{
-            script::{Script, half, message, topic},
-            table::Command,
+        engine::{
+            Command,
+            state::script::{Script, half, message, topic},
         },
+        send::commands::NewMessage,
     };
 
     #[test]
@@ -102,7 +100,12 @@ mod tests {
 
         assert_eq!(state.scan(&topic(), QueueId(0), QueueOffset(0), 9).unwrap(), []);
         assert_eq!(state.find_by_key(&topic(), 5, 9).unwrap(), []);
-        assert!(!state.has_available(&crate::state::script::group(), &topic(), None, script.now()));
+        assert!(!state.has_available(
+            &crate::engine::state::script::group(),
+            &topic(),
+            None,
+            script.now()
+        ));
     }
 
     #[test]

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    command::outcome::Outcome,
-    state::{ApplyContext, State},
+    engine::{ApplyContext, Outcome, State},
     transactions::{
         commands::{CheckTransactions, Orphan, ParkTransactions},
         keys,
@@ -61,10 +60,9 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::outcome::Rejection,
-        state::{
-            script::{Script, message, topic},
-            table::Command,
+        engine::{
+            Command, Rejection,
+            state::script::{Script, message, topic},
         },
         transactions::commands::{EndTransaction, Resolver, Verdict},
     };

@@ -3,9 +3,8 @@
 use commitlog::Bug;
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
+    engine::{ApplyContext, Effect, Outcome, Rejection, State},
     queries::keys::key_log::KeyIndexEntry,
-    state::{ApplyContext, State},
     topics::keys::consume_queue::Entry,
     transactions::{
         commands::{EndTransaction, Resolver, Verdict},
@@ -77,11 +76,11 @@ mod tests {
 
     use super::*;
     use crate::{
-        send::commands::NewMessage,
-        state::{
-            script::{Script, half, message, topic},
-            table::Command,
+        engine::{
+            Command,
+            state::script::{Script, half, message, topic},
         },
+        send::commands::NewMessage,
         topics::state::entries::QueueEntry,
     };
 

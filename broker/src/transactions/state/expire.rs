@@ -1,8 +1,7 @@
 //! Applies `ExpireTransactions`: deletes parked transactions.
 
 use crate::{
-    command::outcome::Outcome,
-    state::State,
+    engine::{Outcome, State},
     transactions::{commands::ExpireTransactions, keys},
 };
 
@@ -27,10 +26,9 @@ impl State {
 mod tests {
     use super::*;
     use crate::{
-        command::outcome::Rejection,
-        state::{
-            script::{Script, message},
-            table::Command,
+        engine::{
+            Command, Rejection,
+            state::script::{Script, message},
         },
         transactions::commands::{Orphan, ParkTransactions, Verdict},
     };

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::Timestamp;
 
 use crate::{
-    kv::{self, Kv, ids::TopicId},
-    state::{digest::DigestHasher, limits},
+    engine::{
+        state::{hasher::DigestHasher, limits},
+        store::{self, Kv, TopicId},
+    },
     transactions::{
         commands::encode_verdict,
         keys::{self, half::Half, resolution::Resolution},
@@ -25,7 +27,7 @@ pub(crate) struct Transactions {
 }
 
 impl Transactions {
-    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, store::Error> {
         let mut all = Self::default();
         keys::half::load(kv, |number, half| {
             all.insert(number, half);

@@ -3,7 +3,7 @@
 use commitlog::position::LogOffset;
 use proto::{ClientId, QueueId, Timestamp, Topic};
 
-use crate::{state::State, topics::state::topics::TopicState, transactions::keys::half::Half};
+use crate::{engine::State, topics::state::topics::TopicState, transactions::keys::half::Half};
 
 /// An unresolved transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,4 +2,4 @@
 
 pub(crate) mod publish;
 mod put;
-pub(crate) mod view;
+mod view;

@@ -6,9 +6,7 @@ use proto::users::Record;
 
 use crate::{
     Error,
-    command::outcome::Outcome,
-    ops::{Broker, unexpected},
-    state::table::Command,
+    engine::{Broker, Command, Outcome, unexpected},
     users::commands::PutUser,
 };
 

@@ -1,26 +1,11 @@
 //! The users in this node's state.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use proto::users::Record;
 use tokio::sync::watch;
 
-use crate::{ops::view::View, state::State};
-
-/// See [`View::on_users`].
-pub(crate) struct UsersHook(pub(crate) Box<dyn Fn() + Send + Sync>);
-
-impl UsersHook {
-    pub(crate) fn run(&self) {
-        self.0();
-    }
-}
-
-impl fmt::Debug for UsersHook {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("UsersHook")
-    }
-}
+use crate::engine::{State, View, signals::UsersHook};
 
 fn records(state: &State) -> Vec<Arc<Record>> {
     state.users().values().cloned().collect()

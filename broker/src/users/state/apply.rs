@@ -6,8 +6,7 @@ use prost::Message;
 use proto::{limits::ALL_USERS_BYTES, users::Record};
 
 use crate::{
-    command::outcome::{Effect, Outcome, Rejection},
-    state::State,
+    engine::{Effect, Outcome, Rejection, State},
     users::{commands::PutUser, keys},
 };
 
@@ -46,7 +45,7 @@ mod tests {
     use proto::users::{Account, Secret};
 
     use super::*;
-    use crate::state::{script::Script, table::Command};
+    use crate::engine::{Command, state::script::Script};
 
     fn put(name: &str, (base_version, version): (u64, u64), key_bytes: Option<usize>) -> Command {
         let secret = |bytes| Some(Secret { key: "k".repeat(bytes) });

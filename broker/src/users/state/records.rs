@@ -6,8 +6,10 @@ use prost::Message;
 use proto::users::Record;
 
 use crate::{
-    kv::{self, Kv},
-    state::digest::DigestHasher,
+    engine::{
+        state::hasher::DigestHasher,
+        store::{self, Kv},
+    },
     users::keys,
 };
 
@@ -19,7 +21,7 @@ pub(crate) struct Users {
 }
 
 impl Users {
-    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, kv::Error> {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, store::Error> {
         let records = keys::load(kv)?;
         let bytes = records.iter().map(Message::encoded_len).sum();
         let by_name = records.into_iter().map(|record| (record.name.clone(), Arc::new(record)));

@@ -1,0 +1,291 @@
+//! One replica of a broker group: the components that operations share, and its role.
+
+use std::{
+    sync::{
+        Arc, Mutex, MutexGuard, RwLock,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
+
+use proto::{BrokerName, Topic};
+use raft::{Group, LogOffset, Role};
+use tokio::sync::{Semaphore, watch};
+
+use super::{budget::Budget, commands::outcome::Outcome, fault::Fault, view::View};
+use crate::{
+    Error,
+    clients::ops::{
+        announce_period, channels::ClientChannels, classic_registry::ClassicClients,
+        registry::Clients,
+    },
+    config::{EffectiveConfig, Loaded},
+    delivery::{
+        filter::cache::FilterCache,
+        ops::{cutoffs, reservations::Reservations, unconfirmed::UnconfirmedDeliveries},
+        plan::message_groups::MessageGroupCache,
+        polls::{pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters},
+    },
+    metrics::Metrics,
+    offsets::ops::resumed,
+    ops::disk::{Disk, DiskSettings},
+    quotas::ops::buckets,
+    settings::ops::tunables::{self, Tunables},
+    topics::ops::traffic,
+};
+
+/// Timeout of a lookup. Callers have deadlines of a few seconds.
+pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// Stored bytes of a response with several messages: gRPC's default limit, less what delivery adds.
+pub(crate) const RESPONSE_BYTES: u64 = (4 << 20) - (128 << 10);
+/// Round-robin counters; a topic uses the one that its name hashes to.
+const TURN_COUNTERS: usize = 1024;
+/// Responses larger than this are read and digested off the request threads.
+const INLINE_BYTES: u64 = 1 << 18;
+/// Size of the log's tail that is assumed to be in memory.
+const WARM_BYTES: u64 = 64 << 20;
+/// Maximum concurrent reads of responses from older parts of the log. Each occupies a thread, which
+/// retains a few MiB.
+const COLD_READS: usize = 8;
+/// Half of the request timeout that clients add to their polling time.
+pub(crate) const CLIENT_RESERVE: Duration = Duration::from_millis(1500);
+/// Margin that lets an empty response arrive before the deadline.
+pub(crate) const RESPONSE_RESERVE: Duration = Duration::from_millis(100);
+/// Maximum responses with messages that no access point has confirmed yet. Each takes about 40
+/// bytes per message.
+const MAX_UNCONFIRMED_RESPONSES: usize = 32_768;
+
+/// Settings of the operations.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// The group's name.
+    pub name: BrokerName,
+    /// This node's advertised address.
+    pub advertised: String,
+    /// The node's full configuration, on which live settings are overlaid.
+    pub book: EffectiveConfig,
+    /// Disk usage thresholds.
+    pub disk: DiskSettings,
+    /// Maximum number of waiting long polls.
+    pub long_polls: usize,
+    /// Bytes of sends in progress.
+    pub send_bytes: usize,
+    /// Bytes of deliveries in progress.
+    pub receive_bytes: usize,
+    /// Clients registered.
+    pub clients: usize,
+    /// For tests.
+    pub fault: Fault,
+}
+
+impl Settings {
+    /// Derives the settings from a node's configuration and its `advertised` address.
+    pub fn new(loaded: Loaded, advertised: String) -> Self {
+        let config = &loaded.config;
+        Settings {
+            name: config.broker_name.parse().expect("validated"),
+            advertised,
+            disk: DiskSettings {
+                high: config.log.disk_high,
+                full: config.log.disk_full,
+                reserve: config.log.disk_reserve.0,
+            },
+            long_polls: config.limits.long_polls,
+            send_bytes: config.limits.send_bytes.bytes(),
+            receive_bytes: config.limits.receive_bytes.bytes(),
+            clients: config.limits.clients,
+            fault: Fault::holding(config.hold().expect("validated")),
+            book: EffectiveConfig::new(loaded),
+        }
+    }
+}
+
+/// The consistency of a read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadConsistency {
+    /// Linearizable: sees everything stored before the read began.
+    Latest,
+    /// Sees what this replica has applied, which may be stale.
+    Applied,
+}
+
+/// One replica of a broker group: the entry point for all operations.
+#[derive(Debug)]
+pub struct Broker {
+    pub(crate) settings: Settings,
+    pub(crate) group: Group<Outcome>,
+    pub(crate) view: View,
+    pub(crate) waiting: Arc<ReceiveWaiters>,
+    pub(crate) readers: Arc<PullWaiters>,
+    pub(crate) reservations: Reservations,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) disk: Disk,
+    pub(crate) send_budget: Arc<Budget>,
+    pub(crate) receive_budget: Arc<Budget>,
+    cold_reads: Arc<Semaphore>,
+    pub(crate) filters: FilterCache,
+    pub(crate) buckets: buckets::Buckets,
+    pub(crate) client_channels: ClientChannels,
+    pub(crate) classic: ClassicClients,
+    pub(crate) classic_traffic: traffic::ClassicTraffic,
+    pub(crate) resumed: resumed::Resumed,
+    pub(crate) clients: Mutex<Clients>,
+    pub(crate) announce_period: Mutex<announce_period::AnnouncePeriod>,
+    pub(crate) confirmation_cutoffs: Mutex<cutoffs::ConfirmationCutoffs>,
+    pub(crate) unconfirmed: Mutex<UnconfirmedDeliveries>,
+    pub(crate) role: watch::Receiver<Role>,
+    /// Cached message groups of FIFO messages that await delivery.
+    pub(crate) blocks: MessageGroupCache,
+    turns: Box<[AtomicU32]>,
+    pub(crate) tunables: RwLock<Arc<Tunables>>,
+    stopping: watch::Sender<bool>,
+}
+
+impl Broker {
+    /// Creates a broker from its dependencies.
+    pub fn new(
+        settings: Settings,
+        group: Group<Outcome>,
+        view: View,
+        waiting: Arc<ReceiveWaiters>,
+        metrics: Arc<Metrics>,
+    ) -> Arc<Self> {
+        Arc::new(Broker {
+            disk: Disk::new(settings.disk),
+            send_budget: Budget::new(settings.send_bytes),
+            receive_budget: Budget::new(settings.receive_bytes),
+            cold_reads: Arc::new(Semaphore::new(COLD_READS)),
+            clients: Mutex::new(Clients::new(settings.clients)),
+            announce_period: Mutex::default(),
+            confirmation_cutoffs: Mutex::default(),
+            unconfirmed: Mutex::new(UnconfirmedDeliveries::new(MAX_UNCONFIRMED_RESPONSES)),
+            role: group.role(),
+            readers: view.readers(),
+            reservations: Reservations::default(),
+            filters: FilterCache::default(),
+            buckets: buckets::Buckets::default(),
+            client_channels: ClientChannels::default(),
+            classic: ClassicClients::default(),
+            classic_traffic: traffic::ClassicTraffic::default(),
+            resumed: resumed::Resumed::default(),
+            blocks: MessageGroupCache::default(),
+            turns: (0..TURN_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
+            tunables: RwLock::new(Arc::new(tunables::tunables(
+                &settings.book.merge(&view.live_settings()).config,
+            ))),
+            stopping: watch::Sender::new(false),
+            settings,
+            group,
+            view,
+            waiting,
+            metrics,
+        })
+    }
+
+    /// The group's name.
+    pub fn name(&self) -> &BrokerName {
+        &self.settings.name
+    }
+
+    /// Watches this node's role.
+    pub fn role(&self) -> watch::Receiver<Role> {
+        self.role.clone()
+    }
+
+    /// The replicated state, as far as this node has applied it.
+    pub fn view(&self) -> &View {
+        &self.view
+    }
+
+    /// The disk usage monitor.
+    pub fn disk(&self) -> &Disk {
+        &self.disk
+    }
+
+    /// The registry of connected clients.
+    pub fn clients(&self) -> MutexGuard<'_, Clients> {
+        self.clients.lock().expect("no holder panics")
+    }
+
+    /// `Ok` while this node is the leader.
+    pub fn leading(&self) -> Result<(), Error> {
+        if self.role.borrow().is_leader() { Ok(()) } else { Err(self.not_leader()) }
+    }
+
+    /// The consistency with which this node may serve reads. Fails unless it is the leader, or
+    /// knows a leader and has follower reads enabled.
+    pub fn reading(&self) -> Result<ReadConsistency, Error> {
+        self.read_consistency_with(None)
+    }
+
+    /// Like [`Self::reading`], but the caller may choose the consistency.
+    pub fn read_consistency_with(
+        &self,
+        asked: Option<ReadConsistency>,
+    ) -> Result<ReadConsistency, Error> {
+        let role = *self.role.borrow();
+        let follower_reads = || self.tunables().follower_reads;
+        let applied = asked.map_or_else(follower_reads, |asked| asked == ReadConsistency::Applied);
+        if role.is_leader() {
+            Ok(ReadConsistency::Latest)
+        } else if applied && role.leader.is_some() {
+            Ok(ReadConsistency::Applied)
+        } else {
+            Err(self.not_leader())
+        }
+    }
+
+    /// Whether reading at `position` may need disk I/O, which must not block a request thread.
+    pub(crate) fn is_cold(&self, position: LogOffset) -> bool {
+        let end = self.group.log_span().map_or(LogOffset(0), |span| span.end);
+        end.0.saturating_sub(position.0) > WARM_BYTES
+    }
+
+    /// Reads the messages of a response: inline if they are small and in memory, else on another
+    /// thread.
+    pub(crate) async fn read_response<T: Send + 'static>(
+        &self,
+        (first, bytes): (Option<LogOffset>, u64),
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let permit = match first.is_some_and(|position| self.is_cold(position)) {
+            true => Arc::clone(&self.cold_reads).acquire_owned().await.ok(),
+            false if bytes <= INLINE_BYTES => return read(),
+            false => None,
+        };
+        gateway::off_thread(move || (read(), permit).0).await
+    }
+
+    /// Ends all long polls with an empty response, and prevents new ones from waiting. Closes the
+    /// sessions with access points.
+    pub fn end_waits(&self) {
+        self.stopping.send_replace(true);
+        self.waiting.wake_all();
+        self.readers.wake_all();
+    }
+
+    /// True once [`Broker::end_waits`] was called.
+    pub fn stopping(&self) -> watch::Receiver<bool> {
+        self.stopping.subscribe()
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        *self.stopping.borrow()
+    }
+
+    pub(crate) fn not_leader(&self) -> Error {
+        let status = self.group.status();
+        let leader = status
+            .members
+            .iter()
+            .find(|member| Some(member.node_id) == status.leader)
+            .map(|member| member.client_addr.clone())
+            .filter(|address| !address.is_empty());
+        Error::NotLeader { leader }
+    }
+
+    pub(crate) fn next_turn(&self, topic: &Topic) -> u32 {
+        let counter = crc32fast::hash(topic.as_str().as_bytes()) as usize % TURN_COUNTERS;
+        self.turns[counter].fetch_add(1, Ordering::Relaxed)
+    }
+}

@@ -1,0 +1,19 @@
+//! The deterministic state machine: the result of a broker group's replicated log.
+//!
+//! `State::apply` takes committed entries and nothing else: no clock, randomness or network.
+//! Unordered maps are looked up, never iterated. So replicas that applied the same entries return
+//! the same outcomes and have equal digests, whatever the batching and the restarts.
+//!
+//! All state is in memory, except consume queues, sealed message keys and distant timers. Each call
+//! of `apply` writes its changes to the store in one batch.
+
+pub(crate) mod apply;
+mod digest;
+pub(crate) mod hasher;
+pub(crate) mod limits;
+mod mark;
+mod marks;
+mod raise_level;
+pub(crate) mod replicated;
+#[cfg(test)]
+pub(crate) mod script;

@@ -1,0 +1,333 @@
+//! The fields of the state, and how it is loaded from the store and written to it.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use bytes::Bytes;
+use commitlog::{
+    Bug,
+    position::{LogId, LogIndex, LogOffset},
+};
+use proto::{QueueId, QueueOffset, Timestamp};
+
+use super::marks::Marks;
+use crate::{
+    clients::state::locks,
+    dead_letters::{self, commands::Retry},
+    delivery::state::subscriptions::Subscriptions,
+    engine::{
+        commands::{level, outcome::Effect},
+        keys::{self, frontier::Frontier},
+        store::{self, Batch, Durable, Kv, TopicId},
+    },
+    groups::state::groups::ConsumerGroups,
+    lite::{self, state::registry},
+    offsets,
+    queries::{
+        self,
+        state::message_keys::{KeyCounters, MessageKeys},
+    },
+    quotas::state::quotas::Quotas,
+    retention::state::retained::Retained,
+    send::{self, state::dedupe::Dedupe},
+    settings::state::{live::LiveSettings, versions::SettingVersions},
+    timers::state::timers::Timers,
+    topics::{
+        self,
+        state::{tails::Tails, topics::Topics},
+    },
+    transactions::state::transactions::Transactions,
+    users::state::records::Users,
+};
+
+/// Thresholds at which the store is flushed. They bound the replay after a crash, which must take
+/// well under 0.6 s even if the last flush did not complete.
+mod flush_after {
+    /// Messages appended, delivered or acknowledged.
+    pub(super) const WORK: usize = 65_536;
+    /// Bytes of commands that a replay has to read.
+    pub(super) const LOG_BYTES: usize = 64 << 20;
+    /// Bytes written to the store, which stay in memory until the flush.
+    pub(super) const STORE_BYTES: usize = 12 << 20;
+    /// The limit on unflushed store bytes while the disk has no space for a flush. Including the
+    /// store's per-record overhead, it stays below the size at which the store flushes on its own.
+    pub(super) const MAX_STORE_BYTES: usize = 2 * STORE_BYTES;
+}
+
+/// The state of one broker group as of [`State::applied`].
+#[derive(Debug)]
+pub struct State {
+    pub(crate) kv: Arc<dyn Kv>,
+    pub(crate) applied: Option<LogId>,
+    pub(crate) membership: Option<Bytes>,
+    /// Log time.
+    pub(crate) stamp: Timestamp,
+    pub(crate) topics_version: u64,
+    pub(crate) topics: Topics,
+    pub(crate) groups: ConsumerGroups,
+    pub(crate) tails: Tails,
+    pub(crate) subscriptions: Subscriptions,
+    pub(crate) dedupe: Dedupe,
+    pub(crate) keys: MessageKeys,
+    /// The next offset to redrive in each dead-letter queue.
+    pub(crate) redriven: BTreeMap<(TopicId, QueueId), QueueOffset>,
+    /// Dead letters that were redriven to one consumer group.
+    pub(crate) exclusive: dead_letters::keys::exclusive::Ranges,
+    pub(crate) locks: locks::Locks,
+    pub(crate) restore_points: offsets::keys::restore_point::RestorePoints,
+    pub(crate) lite: registry::Registry,
+    pub(crate) transactions: Transactions,
+    pub(crate) quotas: Quotas,
+    pub(crate) settings: SettingVersions,
+    pub(crate) live_settings: LiveSettings,
+    pub(crate) users: Users,
+    /// The feature level, see `command::level`.
+    pub(crate) level: u32,
+    pub(crate) timers: Timers,
+    pub(crate) retained: Retained,
+    /// The changes of the current call of `apply` so far.
+    pub(crate) change: Change,
+    /// The amount written since the last flush.
+    pub(crate) unflushed: Unflushed,
+    pub(super) marks: Marks,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Change {
+    pub(crate) batch: Batch,
+    pub(crate) effects: Vec<Effect>,
+    /// The id of the command that is being applied.
+    pub(crate) command: u64,
+    /// Queues that grew, with their previous end offsets.
+    pub(crate) grown: BTreeMap<(TopicId, QueueId), QueueOffset>,
+    /// Origins of new dead letters, which the store does not have yet.
+    pub(crate) origins: BTreeMap<
+        dead_letters::keys::dead_letter::EntryKey,
+        dead_letters::keys::dead_letter::Origin,
+    >,
+    /// Retry records of new entries, which the store does not have yet.
+    pub(crate) retries: BTreeMap<dead_letters::keys::dead_letter::EntryKey, Retry>,
+    /// New positions of relocated entries, which the store does not have yet.
+    pub(crate) moved: BTreeMap<(TopicId, QueueId, QueueOffset), LogOffset>,
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+pub(crate) struct Unflushed {
+    pub(crate) work: usize,
+    pub(super) log_bytes: usize,
+    pub(crate) store_bytes: usize,
+}
+
+impl Unflushed {
+    fn needs_flush(self) -> bool {
+        self.work >= flush_after::WORK
+            || self.log_bytes >= flush_after::LOG_BYTES
+            || self.store_bytes >= flush_after::STORE_BYTES
+    }
+
+    fn exceeds_limit(self) -> bool {
+        self.store_bytes >= flush_after::MAX_STORE_BYTES
+    }
+}
+
+/// The log index, time and id of the command that is being applied.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ApplyContext {
+    /// The entry that contains the command.
+    pub(crate) index: LogIndex,
+    /// Log time.
+    pub(crate) stamp: Timestamp,
+    /// Unique to the command, and the id of the deliveries that it makes.
+    pub(crate) delivery: u64,
+    /// Where its bytes end in the log. Its messages come last.
+    pub(crate) end: LogOffset,
+}
+
+impl State {
+    /// Loads the state from a store; an empty store yields an empty broker group. `segment` is the
+    /// log's segment size in bytes, which is equal on all replicas.
+    ///
+    /// # Errors
+    /// The store cannot be read, is corrupt, or was written by a version that this one cannot read.
+    ///
+    /// # Panics
+    /// `segment` is 0.
+    pub fn open(kv: Arc<dyn Kv>, segment: u64) -> Result<Self, store::Error> {
+        let frontier = Frontier::load(&*kv)?;
+        let level = keys::level::load(&*kv, level::supported_level())?;
+        let next = keys::next_ids::load(&*kv)?;
+        let topics = Topics::load(&*kv, next.topic)?;
+        let retained = Retained::load(&*kv, &topics, segment)?;
+        Ok(Self {
+            applied: frontier.applied,
+            membership: keys::membership::load(&*kv)?,
+            stamp: frontier.stamp,
+            topics_version: frontier.topics_version,
+            topics,
+            groups: ConsumerGroups::load(&*kv, next.group)?,
+            tails: Tails::default(),
+            subscriptions: Subscriptions::load(&*kv, level)?,
+            exclusive: dead_letters::keys::exclusive::load(&*kv)?,
+            locks: locks::Locks::load(&*kv)?,
+            restore_points: offsets::keys::restore_point::load(&*kv)?,
+            lite: registry::Registry::load(&*kv)?,
+            dedupe: Dedupe::load(&*kv, &frontier)?,
+            keys: MessageKeys::load(&*kv, &frontier)?,
+            redriven: dead_letters::keys::redrive::load(&*kv)?,
+            transactions: Transactions::load(&*kv)?,
+            quotas: Quotas::load(&*kv)?,
+            settings: SettingVersions::load(&*kv)?,
+            live_settings: LiveSettings::load(&*kv)?,
+            users: Users::load(&*kv)?,
+            level,
+            timers: Timers::load(&*kv)?,
+            retained,
+            change: Change::default(),
+            unflushed: Unflushed::default(),
+            marks: Marks::default(),
+            kv,
+        })
+    }
+
+    /// The last entry applied.
+    #[must_use]
+    pub fn applied(&self) -> Option<LogId> {
+        self.applied
+    }
+
+    /// The log's segment size in bytes.
+    pub(crate) fn segment(&self) -> u64 {
+        self.retained.segment()
+    }
+
+    /// The key-value store that holds the state.
+    pub(crate) fn store(&self) -> Arc<dyn Kv> {
+        self.kv.clone()
+    }
+
+    /// The last membership applied, as the `raft` crate encoded it.
+    #[must_use]
+    pub fn membership(&self) -> Option<&Bytes> {
+        self.membership.as_ref()
+    }
+
+    /// Log time: the stamp of the last entry applied. The leader's clock is at or past it, or will
+    /// be soon.
+    #[must_use]
+    pub fn log_time(&self) -> Timestamp {
+        self.stamp
+    }
+
+    /// Whether applying must pause until the store has disk space for a flush.
+    #[must_use]
+    pub fn must_flush(&self) -> bool {
+        self.unflushed.exceeds_limit()
+    }
+
+    /// Makes everything applied so far durable, so that a restart replays nothing.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn flush(&mut self) -> Result<(), store::Error> {
+        self.write(Some(Durable::Now))
+    }
+
+    /// Starts a background flush of everything applied so far, if there is disk space for it.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn flush_soon(&mut self) -> Result<(), store::Error> {
+        let when = self.kv.has_room().then_some(Durable::Soon);
+        self.write(when)
+    }
+
+    /// Writes the changes of this call of `apply` atomically, and flushes if requested or due.
+    pub(crate) fn write(&mut self, flush: Option<Durable>) -> Result<(), store::Error> {
+        self.write_moved_entries()?;
+        self.write_grown_queues();
+        self.subscriptions.write(&mut self.change.batch);
+        if Bug::B07.is_injected() {
+            self.inject_early_frontier()?;
+        }
+        self.unflushed.store_bytes += self.change.batch.size();
+        // A flush that runs out of space stops the store, so it stays due until there is space.
+        let due = self.unflushed.needs_flush() && self.kv.has_room();
+        let flush = flush.or(due.then_some(Durable::Soon));
+        let sealed = self.keys.write(&mut self.change.batch, flush.is_some());
+        if sealed {
+            let topics = &self.topics;
+            let kept = |key: &queries::keys::key_log::KeyIndexEntry| {
+                topics.holds(key.topic, key.queue, key.offset)
+            };
+            self.keys.compact(&*self.kv, &mut self.change.batch, kept)?;
+        }
+        self.timers.write(&mut self.change.batch);
+        self.retained.write(&mut self.change.batch);
+        self.frontier().put(&mut self.change.batch);
+        self.kv.write(&self.change.batch)?;
+        self.change.batch.clear();
+        self.change.origins.clear();
+        self.change.retries.clear();
+        self.change.moved.clear();
+
+        self.tails.shrink();
+        self.timers.written(&*self.kv)?;
+        if let Some(number) = self.dedupe.forget(self.stamp) {
+            send::keys::trim(&*self.kv, number)?;
+        }
+        if sealed {
+            queries::keys::key_log::trim(&*self.kv, self.keys.counters().sealed)?;
+        }
+        if let Some(when) = flush {
+            self.kv.flush(when)?;
+            self.unflushed = Unflushed::default();
+        }
+        Ok(())
+    }
+
+    /// Only for the injected bug [`Bug::B07`].
+    fn inject_early_frontier(&self) -> Result<(), store::Error> {
+        let mut early = Batch::default();
+        let stored = Frontier::load(&*self.kv)?;
+        Frontier { applied: self.applied, ..stored }.put(&mut early);
+        self.kv.write(&early)?;
+        self.kv.flush(Durable::Now)
+    }
+
+    /// Writes new consume queue entries in runs: the entries that one call of `apply` appended to a
+    /// queue form one record.
+    fn write_grown_queues(&mut self) {
+        for ((topic, queue), before) in std::mem::take(&mut self.change.grown) {
+            // The queue may have been closed since, but its head must still be written.
+            let head = self.topics.get(topic).any_head(queue);
+            let tail = self.tails.of(topic, queue).expect("it grew");
+            let fresh = usize::try_from(head.max.0 - before.0).expect("they are in memory");
+            let entries = tail.iter().skip(tail.len() - fresh);
+            topics::keys::consume_queue::put(&mut self.change.batch, topic, queue, before, entries);
+            self.put_head(topic, queue);
+        }
+    }
+
+    /// Writes a queue's head record.
+    pub(crate) fn put_head(&mut self, topic: TopicId, queue: QueueId) {
+        let (batch, known) = (&mut self.change.batch, self.topics.get(topic));
+        match known.lite().get(queue) {
+            Some(lite) => lite::keys::put_queue(batch, topic, queue, lite),
+            None => topics::keys::queue_head::put(batch, topic, queue, known.any_head(queue)),
+        }
+    }
+
+    fn frontier(&self) -> Frontier {
+        let (dedupe_next, dedupe_digest) = self.dedupe.counters();
+        let KeyCounters { next, sealed, blocks } = self.keys.counters();
+        Frontier {
+            applied: self.applied,
+            stamp: self.stamp,
+            topics_version: self.topics_version,
+            dedupe_next,
+            dedupe_digest,
+            keys_next: next,
+            keys_sealed: sealed,
+            key_blocks: blocks,
+        }
+    }
+}

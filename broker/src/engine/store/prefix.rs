@@ -1,0 +1,69 @@
+//! The first byte of each key in [`Family::State`].
+
+use super::kv::Family;
+
+/// Defines each prefix, and its name in `broker inspect`.
+macro_rules! prefixes {
+    ($($prefix:ident = $byte:literal, $name:literal;)*) => {
+        $(pub(crate) const $prefix: u8 = $byte;)*
+
+        #[deny(unreachable_patterns, reason = "two records have the same prefix")]
+        fn name(prefix: u8) -> Option<&'static str> {
+            match prefix {
+                $($prefix => Some($name),)*
+                _ => None,
+            }
+        }
+    };
+}
+
+// Prefixes are persisted: never reuse one.
+prefixes! {
+    FRONTIER = 0x00, "frontier";
+    MEMBERSHIP = 0x01, "membership";
+    TOPIC = 0x02, "topic";
+    CONSUMER_GROUP = 0x03, "consumer-group";
+    QUEUE_HEAD = 0x04, "queue-head";
+    PROGRESS = 0x05, "progress";
+    IN_FLIGHT = 0x06, "in-flight";
+    DEAD_LETTER = 0x10, "dead-letter";
+    REDRIVE = 0x11, "redrive";
+    EXCLUSIVE = 0x12, "exclusive-range";
+    RETRY = 0x13, "retry";
+    TIMER = 0x18, "timer";
+    TIMER_COUNTERS = 0x19, "timer-counters";
+    TIMER_COUNT = 0x1a, "timer-count";
+    RECALLED = 0x1b, "recalled";
+    HALF = 0x20, "half";
+    RESOLUTION = 0x21, "resolution";
+    RESET = 0x28, "reset";
+    QUEUE_LOCK = 0x29, "queue-lock";
+    TOPIC_METADATA = 0x30, "topic-standing";
+    GROUP_METADATA = 0x31, "group-standing";
+    NEXT_IDS = 0x32, "next-ids";
+    QUOTA = 0x33, "quota";
+    QUEUE_CONFIG = 0x34, "queue-config";
+    SUBSCRIPTION = 0x35, "subscription";
+    RESTORE_POINT = 0x36, "restore-point";
+    RETAINED = 0x3c, "retained";
+    SEGMENT_START = 0x3d, "segment-start";
+    RETENTION_COUNTERS = 0x3e, "retained-mark";
+    SETTING = 0x44, "setting";
+    LIVE_SETTING = 0x45, "live-setting";
+    USER = 0x46, "user";
+    LITE_TOPIC = 0x48, "lite-topic";
+    LITE_NEXT_QUEUE = 0x49, "lite-next-queue";
+    LITE_SUBSCRIPTION = 0x4a, "lite-subscription";
+    TOPIC_ATTRIBUTES = 0x4b, "topic-attributes";
+    GROUP_ATTRIBUTES = 0x4c, "group-attributes";
+    LEVEL = 0x5f, "level";
+}
+
+/// The name of the kind of record that has this key.
+#[must_use]
+pub fn kind(family: Family, key: &[u8]) -> &'static str {
+    match family {
+        Family::State => key.first().copied().and_then(name).unwrap_or("unknown"),
+        _ => family.name(),
+    }
+}

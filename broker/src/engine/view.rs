@@ -1,0 +1,118 @@
+//! Read access to this node's state and log.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message as _;
+use proto::{QueueId, QueueOffset, Timestamp, Topic, v2};
+use raft::{LogClock, LogIndex, LogOffset, Reader};
+
+use super::{machine::SharedState, signals::Signals, state::replicated::State, store};
+use crate::Error;
+
+/// The state of this node and the log that it points into.
+#[derive(Debug, Clone)]
+pub struct View {
+    pub(crate) state: SharedState,
+    log: Reader,
+    pub(crate) signals: Arc<Signals>,
+    clock: Arc<LogClock>,
+}
+
+impl View {
+    /// Creates a view of `state`, whose positions refer to `log`, whose times are those of `clock`,
+    /// and whose changes are reported to `signals`.
+    pub fn new(
+        state: SharedState,
+        log: Reader,
+        clock: Arc<LogClock>,
+        signals: Arc<Signals>,
+    ) -> Self {
+        View { state, log, signals, clock }
+    }
+
+    /// Runs a query. It blocks applying, so it must be short.
+    pub(crate) fn read<T>(&self, query: impl FnOnce(&State) -> T) -> T {
+        query(&self.state.read())
+    }
+
+    /// Log time: the stamp of the last entry applied here.
+    pub fn log_time(&self) -> Timestamp {
+        self.state.read().log_time()
+    }
+
+    /// The current log time, extrapolated from the last stamp. On the leader, anything due by it is
+    /// also due for the next entry.
+    pub fn now(&self) -> Timestamp {
+        self.clock.now(self.log_time())
+    }
+
+    /// The clock of the broker group.
+    pub fn clock(&self) -> &LogClock {
+        &self.clock
+    }
+
+    /// Reads and decodes the message at a log position.
+    pub fn message(&self, position: LogOffset, len: u32) -> Result<v2::Message, Error> {
+        let bytes = self.stored_at(position, len)?;
+        v2::Message::decode(bytes).map_err(|error| Error::unreadable(position, len, &error))
+    }
+
+    /// Index of the last entry applied, and the digest of the state then.
+    pub fn digest(&self) -> (u64, String) {
+        let state = self.state.read();
+        let applied = state.applied().map_or(0, |log_id| log_id.index.0);
+        (applied, state.digest().to_string())
+    }
+
+    /// The digest as of the mark in this entry.
+    pub fn digest_at(&self, index: LogIndex) -> Option<String> {
+        Some(self.state.read().digest_at(index)?.to_string())
+    }
+
+    /// Makes the applied state durable, so that the next start has nothing to replay.
+    pub fn flush(&self) -> Result<(), store::Error> {
+        self.state.flush()
+    }
+
+    /// Starts a flush without waiting for the disk.
+    pub fn flush_soon(&self) -> Result<(), store::Error> {
+        self.state.flush_soon()
+    }
+
+    /// The feature level of the group.
+    pub fn level(&self) -> u32 {
+        self.state.read().level()
+    }
+
+    /// Reads the encoded message of an entry last seen at `position`, following it if it was
+    /// relocated since. `None` if it is no longer retained.
+    pub fn message_of(
+        &self,
+        (topic, queue, offset): (&Topic, QueueId, QueueOffset),
+        (position, len): (LogOffset, u32),
+    ) -> Result<Option<Bytes>, Error> {
+        let failed = match self.stored_at(position, len) {
+            Ok(message) => return Ok(Some(message)),
+            Err(error) => error,
+        };
+        match self.entry(topic, queue, offset)? {
+            None => Ok(None),
+            Some(now) if now.position != position => {
+                self.stored_at(now.position, now.len).map(Some)
+            }
+            Some(_) => Err(failed),
+        }
+    }
+
+    /// Whether `position` is below the floor. Nothing refers to it any more, so the caller must
+    /// look the message up again.
+    pub fn is_gone(&self, position: LogOffset) -> bool {
+        position < self.state.read().floor()
+    }
+
+    /// Reads bytes from the log.
+    pub fn stored_at(&self, position: LogOffset, len: u32) -> Result<Bytes, Error> {
+        self.log.bytes(position, len).map_err(|error| Error::unreadable(position, len, &error))
+    }
+}
