@@ -22,6 +22,7 @@
 //! - only [`grpc::status`] names a RocketMQ code.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
+mod api;
 mod clients;
 mod compat;
 pub mod config;
@@ -31,7 +32,6 @@ pub mod delivery;
 pub mod directory;
 mod engine;
 mod groups;
-pub mod grpc;
 pub mod inspect;
 pub mod leadership;
 mod lite;
@@ -55,7 +55,7 @@ mod topics;
 mod transactions;
 mod users;
 
-pub use compat::{command, error, fault, filter, kv, sessions, state};
+pub use compat::{command, error, fault, filter, grpc, kv, sessions, state};
 pub use engine::error::{Error, ErrorOutcome};
 pub use raft::connections;
 

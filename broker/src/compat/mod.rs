@@ -8,7 +8,7 @@ pub(crate) mod directory;
 pub mod error;
 pub mod fault;
 pub mod filter;
-pub(crate) mod grpc;
+pub mod grpc;
 pub(crate) mod inspect;
 pub mod kv;
 pub(crate) mod leadership;

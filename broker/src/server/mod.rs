@@ -44,16 +44,16 @@ use tokio::{
 use tracing::{info, warn};
 
 use crate::{
+    api::{
+        admin::{backup::BackupService, guard::Guard, local::LocalAdmin, replicas::ReplicaService},
+        grpc::{adapter::GrpcAdapter, sessions::SessionService, user_records::UserRecordService},
+    },
     config::{Config, EffectiveConfig, Flush, Loaded, RouteMode},
     data_dir::{self, DataDir},
     delivery::polls::{pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters},
     directory,
     engine::{
         Broker, View, broker::Settings, commands::level, machine::Machine, signals::Signals, store,
-    },
-    grpc::{
-        admin::LocalAdmin, backup::BackupService, guard::Guard, local::GrpcAdapter,
-        replicas::ReplicaService, sessions::SessionService, user_records::UserRecordService,
     },
     leadership,
     lobby::StartupEndpoints,

@@ -10,9 +10,10 @@ use proto::{
     },
 };
 
-use super::{local::GrpcAdapter, status};
+use super::adapter::GrpcAdapter;
 use crate::{
     Error,
+    api::status,
     lite::commands::{LiteAction, LiteStart, SyncLite},
 };
 

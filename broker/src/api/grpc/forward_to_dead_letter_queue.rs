@@ -6,7 +6,8 @@ use proto::{
     v2::{ForwardMessageToDeadLetterQueueRequest, ForwardMessageToDeadLetterQueueResponse},
 };
 
-use super::{local::GrpcAdapter, status};
+use super::adapter::GrpcAdapter;
+use crate::api::status;
 
 impl GrpcAdapter {
     pub(super) async fn forward_to_dead_letter_queue(

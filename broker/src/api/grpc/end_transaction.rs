@@ -8,11 +8,11 @@ use proto::{
     v2::{EndTransactionRequest, EndTransactionResponse, TransactionResolution},
 };
 
-use super::{local::GrpcAdapter, status};
-use crate::{Error, metrics::Rpc, transactions::commands::Verdict};
+use super::adapter::GrpcAdapter;
+use crate::{Error, api::status, metrics::Rpc, transactions::commands::Verdict};
 
 impl GrpcAdapter {
-    pub(super) async fn end(
+    pub(crate) async fn end(
         &self,
         caller: &Caller,
         request: EndTransactionRequest,

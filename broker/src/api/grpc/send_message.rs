@@ -6,11 +6,11 @@ use proto::{
     v2::{Code, SendMessageResponse, SendResultEntry, Status},
 };
 
-use super::{local::GrpcAdapter, status};
-use crate::send::ops::append::Sent;
+use super::adapter::GrpcAdapter;
+use crate::{api::status, send::ops::append::Sent};
 
 impl GrpcAdapter {
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &self,
         caller: &Caller,
         request: SendMessageRequest,

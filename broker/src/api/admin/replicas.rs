@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::admin::deadline;
+use super::local::deadline;
 use crate::engine::{Broker, Command, Outcome, commands::mark::Mark, unexpected};
 
 /// Timeout for a replica to apply the log up to the mark.

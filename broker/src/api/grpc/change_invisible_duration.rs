@@ -8,11 +8,11 @@ use proto::{
     v2::{ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse},
 };
 
-use super::{local::GrpcAdapter, status};
-use crate::Error;
+use super::adapter::GrpcAdapter;
+use crate::{Error, api::status};
 
 impl GrpcAdapter {
-    pub(super) async fn change_invisible(
+    pub(crate) async fn change_invisible(
         &self,
         caller: &Caller,
         request: ChangeInvisibleDurationRequest,

@@ -12,7 +12,7 @@ use proto::{
     clock::millis,
 };
 
-use super::admin::{LocalAdmin, deadline};
+use super::local::{LocalAdmin, deadline};
 use crate::{
     Error, config::Entry, delivery::state::in_flight_view::InFlightAt, engine::Broker,
     metrics::rates::Flow,

@@ -11,9 +11,10 @@ use proto::{
 };
 use tonic::Status;
 
-use super::{local::GrpcAdapter, status};
+use super::adapter::GrpcAdapter;
 use crate::{
     Error,
+    api::status,
     delivery::{
         filter::cache::FilterCache,
         ops::{
@@ -31,7 +32,7 @@ impl GrpcAdapter {
         caller: &Caller,
         request: &PullMessageRequest,
     ) -> Result<PullStream, Miss> {
-        self.broker.reading().map_err(|error| super::local::miss(&error))?;
+        self.broker.reading().map_err(|error| super::adapter::miss(&error))?;
         let start = Instant::now();
         let broker = Arc::clone(&self.broker);
         let pull = parse(&broker.filters, caller, request, start);

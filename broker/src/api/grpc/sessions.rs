@@ -18,7 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{debug, warn};
 
-use super::local::miss;
+use super::adapter::miss;
 use crate::{
     Error,
     clients::ops::channels::SessionId,

@@ -8,8 +8,8 @@ use proto::{
     v2::{RecallMessageRequest, RecallMessageResponse},
 };
 
-use super::{local::GrpcAdapter, status};
-use crate::metrics::Rpc;
+use super::adapter::GrpcAdapter;
+use crate::{api::status, metrics::Rpc};
 
 impl GrpcAdapter {
     pub(super) async fn recall(

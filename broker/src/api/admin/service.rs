@@ -1,9 +1,6 @@
 //! The admin service of this node's broker group. The gateway routes each call to the right leader.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::Instant;
 
 use gateway::Caller;
 use proto::{
@@ -35,86 +32,19 @@ use raft::NodeId;
 use tonic::{Request, Response, Status};
 
 use super::{
-    admin_lite, admin_node, admin_queues,
-    admin_topics::{placement_to, spec_of, topic_info},
-    administration,
-    local::miss,
-    membership, status,
+    changes, lite,
+    local::{LocalAdmin, deadline, to_wire_error},
+    membership, node, queues,
+    topics::{placement_to, spec_of, topic_info},
 };
 use crate::{
-    Error,
     clients::ops::registry::Client,
     directory,
-    engine::{Broker, error::ErrorOutcome},
     groups::{self, ops::GroupSpec},
     metrics::Rpc,
-    retention,
     settings::commands::{SettingKey, SettingKind},
     transactions::{self, ops::end::ListedTransaction},
 };
-
-/// Timeout of an admin call, longer than a producer's.
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// This node's admin service.
-#[derive(Debug, Clone)]
-pub struct LocalAdmin {
-    broker: Arc<Broker>,
-    cluster: String,
-    /// The flush mode, for status reports.
-    flush: &'static str,
-}
-
-impl LocalAdmin {
-    /// Creates the service for `broker`, a member of `cluster`.
-    pub fn new(broker: Arc<Broker>, cluster: String, flush: &'static str) -> Self {
-        LocalAdmin { broker, cluster, flush }
-    }
-
-    pub(super) fn broker(&self) -> &Arc<Broker> {
-        &self.broker
-    }
-
-    /// A topic's retention setting and its version.
-    fn retention(&self, topic: &Topic) -> (retention::commands::Retention, u64) {
-        let version = self.version(SettingKind::Retention, topic.as_str());
-        (self.broker.view().retention(topic), version)
-    }
-
-    fn version(&self, kind: SettingKind, name: &str) -> u64 {
-        self.broker.view().setting_version(&SettingKey { kind, name: name.to_owned() })
-    }
-
-    /// The status for a call during which this node lost leadership.
-    fn not_leader(&self) -> Status {
-        match self.leading() {
-            Err(status) => status,
-            Ok(()) => gateway::status::refusal(&miss(&Error::NotLeader { leader: None })),
-        }
-    }
-
-    /// Fails unless this node is the leader, with a status that the calling node understands.
-    fn leading(&self) -> Result<(), Status> {
-        self.broker.leading().map_err(|error| gateway::status::refusal(&miss(&error)))
-    }
-}
-
-/// Converts an error for the response. Returns `Err` if another node may be able to serve the call.
-pub(super) fn to_wire_error(error: &Error) -> Result<WireError, Status> {
-    if let Err(missed) = status::for_client(error) {
-        return Err(gateway::status::refusal(&missed));
-    }
-    let fate = match error.outcome() {
-        ErrorOutcome::Rejected => WireFate::Rejected,
-        ErrorOutcome::NotDone => WireFate::NotDone,
-        ErrorOutcome::Unknown => WireFate::Unknown,
-    };
-    Ok(WireError { fate: fate.into(), message: error.to_string() })
-}
-
-pub(super) fn deadline() -> Instant {
-    Instant::now() + CALL_TIMEOUT
-}
 
 fn connection(id: &proto::ClientId, client: &Client, now: Instant) -> Connection {
     let topics = client.topics.iter().map(|(topic, filter)| {
@@ -179,7 +109,7 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let outcome = async {
             let request = request.into_inner();
-            let counts = admin_queues::counts(&request)?;
+            let counts = queues::counts(&request)?;
             let spec = spec_of(request.route.unwrap_or_default())?;
             self.broker.put_queues(spec, Some(counts), deadline()).await
         };
@@ -194,7 +124,7 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<ListQueueConfigsResponse>, Status> {
         self.leading()?;
         let mut response = ListQueueConfigsResponse::default();
-        match admin_queues::list(&self.broker, request.get_ref(), deadline()).await {
+        match queues::list(&self.broker, request.get_ref(), deadline()).await {
             Ok(listed) => response = listed,
             Err(error) => response.error = Some(to_wire_error(&error)?),
         }
@@ -206,7 +136,7 @@ impl Admin for LocalAdmin {
         request: Request<AddSubscriptionsRequest>,
     ) -> Result<Response<AddSubscriptionsResponse>, Status> {
         self.leading()?;
-        let added = admin_queues::add_subscriptions(&self.broker, request.into_inner(), deadline());
+        let added = queues::add_subscriptions(&self.broker, request.into_inner(), deadline());
         let mut response = AddSubscriptionsResponse::default();
         response.error = added.await.err().as_ref().map(to_wire_error).transpose()?;
         Ok(Response::new(response))
@@ -345,7 +275,7 @@ impl Admin for LocalAdmin {
         };
         let name = self.broker.name();
         let queue = |(topic, backlog): (Topic, crate::offsets::state::view::Backlog)| {
-            super::admin_queries::progress(name, &topic, &backlog)
+            super::queries::progress(name, &topic, &backlog)
         };
         Ok(Response::new(match outcome.await {
             Ok(queues) => GroupProgressResponse {
@@ -386,7 +316,7 @@ impl Admin for LocalAdmin {
         request: Request<ChangeRequest>,
     ) -> Result<Response<ChangeResponse>, Status> {
         self.leading()?;
-        let changed = administration::change(&self.broker, request.into_inner(), deadline());
+        let changed = changes::change(&self.broker, request.into_inner(), deadline());
         Ok(Response::new(match changed.await {
             Ok(changed) => ChangeResponse { error: None, absent: !changed },
             Err(failure) => {
@@ -405,7 +335,7 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<ListQuotasResponse>, Status> {
         let versioned = |(of, quota)| {
             let version = self.broker.view().setting_version(&SettingKey::quota(&of));
-            administration::quota((of, quota), version)
+            changes::quota((of, quota), version)
         };
         Ok(Response::new(match self.broker.list_quotas(deadline()).await {
             Ok(quotas) => ListQuotasResponse {
@@ -427,7 +357,7 @@ impl Admin for LocalAdmin {
         let clients = self.broker.clients();
         let mut connections: Vec<Connection> =
             clients.iter().map(|(id, client)| connection(id, client, now)).collect();
-        connections.extend(super::classic::connections(&self.broker));
+        connections.extend(crate::api::classic::connections(&self.broker));
         connections.sort_by(|a, b| a.client_id.cmp(&b.client_id));
         let conflicts = clients.conflicts().iter().map(ToString::to_string).collect();
         Ok(Response::new(ListConnectionsResponse { error: None, connections, conflicts }))
@@ -599,21 +529,21 @@ impl Admin for LocalAdmin {
         &self,
         _: Request<BrokerStatsRequest>,
     ) -> Result<Response<BrokerStatsResponse>, Status> {
-        Ok(Response::new(admin_node::stats(&self.broker)))
+        Ok(Response::new(node::stats(&self.broker)))
     }
 
     async fn get_config(
         &self,
         _: Request<GetConfigRequest>,
     ) -> Result<Response<GetConfigResponse>, Status> {
-        Ok(Response::new(admin_node::config(&self.broker)))
+        Ok(Response::new(node::config(&self.broker)))
     }
 
     async fn make_snapshot(
         &self,
         request: Request<MakeSnapshotRequest>,
     ) -> Result<Response<MakeSnapshotResponse>, Status> {
-        Ok(Response::new(admin_node::make_snapshot(&self.broker, request.into_inner()).await))
+        Ok(Response::new(node::make_snapshot(&self.broker, request.into_inner()).await))
     }
 
     async fn list_in_flight(
@@ -635,7 +565,7 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<PutAttributesResponse>, Status> {
         self.leading()?;
         let attributes = request.into_inner().attributes.unwrap_or_default();
-        let outcome = admin_lite::put_attributes(&self.broker, attributes).await;
+        let outcome = lite::put_attributes(&self.broker, attributes).await;
         let error = outcome.err().as_ref().map(to_wire_error).transpose()?;
         Ok(Response::new(PutAttributesResponse { error }))
     }
@@ -645,15 +575,12 @@ impl Admin for LocalAdmin {
         request: Request<ListAttributesRequest>,
     ) -> Result<Response<ListAttributesResponse>, Status> {
         self.leading()?;
-        Ok(Response::new(
-            match admin_lite::list_attributes(&self.broker, request.into_inner()).await {
-                Ok(attributes) => ListAttributesResponse { error: None, attributes },
-                Err(error) => ListAttributesResponse {
-                    error: Some(to_wire_error(&error)?),
-                    attributes: vec![],
-                },
-            },
-        ))
+        Ok(Response::new(match lite::list_attributes(&self.broker, request.into_inner()).await {
+            Ok(attributes) => ListAttributesResponse { error: None, attributes },
+            Err(error) => {
+                ListAttributesResponse { error: Some(to_wire_error(&error)?), attributes: vec![] }
+            }
+        }))
     }
 
     async fn list_lite_topics(
@@ -661,15 +588,12 @@ impl Admin for LocalAdmin {
         request: Request<ListLiteTopicsRequest>,
     ) -> Result<Response<ListLiteTopicsResponse>, Status> {
         self.leading()?;
-        Ok(Response::new(
-            match admin_lite::list_lite_topics(&self.broker, request.into_inner()).await {
-                Ok(response) => response,
-                Err(error) => ListLiteTopicsResponse {
-                    error: Some(to_wire_error(&error)?),
-                    ..Default::default()
-                },
-            },
-        ))
+        Ok(Response::new(match lite::list_lite_topics(&self.broker, request.into_inner()).await {
+            Ok(response) => response,
+            Err(error) => {
+                ListLiteTopicsResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
+            }
+        }))
     }
 
     async fn transfer_leader(

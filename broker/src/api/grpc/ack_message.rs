@@ -6,11 +6,11 @@ use proto::{
     v2::{AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry, Status},
 };
 
-use super::{local::GrpcAdapter, status};
-use crate::Error;
+use super::adapter::GrpcAdapter;
+use crate::{Error, api::status};
 
 impl GrpcAdapter {
-    pub(super) async fn ack(
+    pub(crate) async fn ack(
         &self,
         caller: &Caller,
         request: AckMessageRequest,

@@ -17,12 +17,10 @@ use proto::{
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use super::{
-    admin::{deadline, to_wire_error},
-    sessions::refuse,
-};
+use super::sessions::refuse;
 use crate::{
     Error,
+    api::admin::local::{deadline, to_wire_error},
     engine::{Broker, Rejection},
 };
 

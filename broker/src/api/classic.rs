@@ -16,7 +16,7 @@ use proto::{
     v2::ClientType,
 };
 
-use super::{local::GrpcAdapter, status};
+use super::{grpc::adapter::GrpcAdapter, status};
 use crate::{
     Error,
     clients::commands::QueueLocks,

@@ -9,9 +9,10 @@ use proto::{
     },
 };
 
-use super::{local::GrpcAdapter, status};
+use super::adapter::GrpcAdapter;
 use crate::{
     Error,
+    api::status,
     offsets::{commands::CommitOffset, ops::commit::OffsetSpec},
 };
 

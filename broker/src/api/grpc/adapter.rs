@@ -20,9 +20,9 @@ use proto::{
 };
 use tracing::error;
 
-use super::{admin_queues, status};
 use crate::{
     Error,
+    api::{admin::queues, status},
     directory::route,
     engine::{Broker, broker::LOOKUP_TIMEOUT, error::ErrorOutcome},
     metrics::Rpc,
@@ -31,7 +31,7 @@ use crate::{
 /// Adapts the broker to the gateway.
 #[derive(Debug, Clone)]
 pub struct GrpcAdapter {
-    pub(super) broker: Arc<Broker>,
+    pub(crate) broker: Arc<Broker>,
 }
 
 impl GrpcAdapter {
@@ -41,7 +41,7 @@ impl GrpcAdapter {
     }
 
     /// Records an RPC that began at `start`. A call that is returned to the gateway has code 0.
-    pub(super) fn count<T>(
+    pub(crate) fn count<T>(
         &self,
         rpc: Rpc,
         start: Instant,
@@ -54,7 +54,7 @@ impl GrpcAdapter {
 }
 
 /// Converts the error of a lookup to a [`Miss`]. A lookup is not expected to be rejected.
-pub(super) fn miss(error: &Error) -> Miss {
+pub(crate) fn miss(error: &Error) -> Miss {
     match status::for_client(error) {
         Err(miss) => miss,
         Ok(_) => match error.outcome() {
@@ -226,7 +226,7 @@ impl Local for GrpcAdapter {
     ) -> Result<ListQueueConfigsResponse, Miss> {
         self.broker.leading().map_err(|error| miss(&error))?;
         let deadline = Instant::now() + LOOKUP_TIMEOUT;
-        admin_queues::list(&self.broker, &request, deadline).await.map_err(|error| miss(&error))
+        queues::list(&self.broker, &request, deadline).await.map_err(|error| miss(&error))
     }
 
     async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, Miss> {

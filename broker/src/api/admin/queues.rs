@@ -31,7 +31,7 @@ pub(super) fn counts(request: &UpdateTopicRequest) -> Result<QueueCounts, Error>
     }
 }
 
-pub(super) async fn list(
+pub(crate) async fn list(
     broker: &Broker,
     request: &ListQueueConfigsRequest,
     deadline: Instant,

@@ -1,8 +1,6 @@
 //! Maps errors to RocketMQ status codes. No other module of this crate names a code.
 #![deny(clippy::wildcard_enum_match_arm)]
 
-pub use crate::compat::grpc::status::*;
-
 use gateway::Miss;
 use proto::{
     InvalidMessage, NameKind,

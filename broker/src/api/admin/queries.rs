@@ -12,7 +12,7 @@ use proto::{
     },
 };
 
-use super::admin::{LocalAdmin, deadline};
+use super::local::{LocalAdmin, deadline};
 use crate::{
     Error,
     engine::{ReadConsistency, commands::outcome},

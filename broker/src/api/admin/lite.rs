@@ -10,7 +10,7 @@ use proto::{
     lite::{GroupAttributes, TopicAttributes},
 };
 
-use super::admin::deadline;
+use super::local::deadline;
 use crate::{
     Error,
     engine::{Broker, error::LiteError},

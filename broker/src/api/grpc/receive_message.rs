@@ -21,9 +21,10 @@ use proto::{
 use tokio::sync::oneshot;
 use tonic::Status;
 
-use super::{local::GrpcAdapter, status};
+use super::adapter::GrpcAdapter;
 use crate::{
     Error,
+    api::status,
     delivery::ops::{
         receive::{Delivery, invisible_duration, polling_time},
         request::ReceiveRequest,
@@ -40,7 +41,7 @@ impl GrpcAdapter {
         request: ReceiveMessageRequest,
     ) -> Result<ReceiveStream, Miss> {
         if let Err(error) = self.broker.leading() {
-            return Err(super::local::miss(&error));
+            return Err(super::adapter::miss(&error));
         }
         let start = Instant::now();
         let poll = match parse(&self.broker, caller, request, start) {

@@ -12,7 +12,7 @@ use proto::{
 };
 use raft::{Change, ChangeError, ChangeRefusal, Member, MemberProgress, NodeId, Replication};
 
-use super::admin::deadline;
+use super::local::deadline;
 use crate::engine::Broker;
 
 /// This node is not the leader; another may be able to serve the call.

@@ -1,0 +1,83 @@
+//! This node's admin service: its fields, deadlines and errors.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use proto::{
+    Topic,
+    admin::{Error as WireError, error::Fate as WireFate},
+};
+use tonic::Status;
+
+use crate::{
+    Error,
+    api::{grpc::adapter::miss, status},
+    engine::{Broker, error::ErrorOutcome},
+    retention,
+    settings::commands::{SettingKey, SettingKind},
+};
+
+/// Timeout of an admin call, longer than a producer's.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// This node's admin service.
+#[derive(Debug, Clone)]
+pub struct LocalAdmin {
+    pub(super) broker: Arc<Broker>,
+    pub(super) cluster: String,
+    /// The flush mode, for status reports.
+    pub(super) flush: &'static str,
+}
+
+impl LocalAdmin {
+    /// Creates the service for `broker`, a member of `cluster`.
+    pub fn new(broker: Arc<Broker>, cluster: String, flush: &'static str) -> Self {
+        LocalAdmin { broker, cluster, flush }
+    }
+
+    pub(super) fn broker(&self) -> &Arc<Broker> {
+        &self.broker
+    }
+
+    /// A topic's retention setting and its version.
+    pub(super) fn retention(&self, topic: &Topic) -> (retention::commands::Retention, u64) {
+        let version = self.version(SettingKind::Retention, topic.as_str());
+        (self.broker.view().retention(topic), version)
+    }
+
+    pub(super) fn version(&self, kind: SettingKind, name: &str) -> u64 {
+        self.broker.view().setting_version(&SettingKey { kind, name: name.to_owned() })
+    }
+
+    /// The status for a call during which this node lost leadership.
+    pub(super) fn not_leader(&self) -> Status {
+        match self.leading() {
+            Err(status) => status,
+            Ok(()) => gateway::status::refusal(&miss(&Error::NotLeader { leader: None })),
+        }
+    }
+
+    /// Fails unless this node is the leader, with a status that the calling node understands.
+    pub(super) fn leading(&self) -> Result<(), Status> {
+        self.broker.leading().map_err(|error| gateway::status::refusal(&miss(&error)))
+    }
+}
+
+/// Converts an error for the response. Returns `Err` if another node may be able to serve the call.
+pub(crate) fn to_wire_error(error: &Error) -> Result<WireError, Status> {
+    if let Err(missed) = status::for_client(error) {
+        return Err(gateway::status::refusal(&missed));
+    }
+    let fate = match error.outcome() {
+        ErrorOutcome::Rejected => WireFate::Rejected,
+        ErrorOutcome::NotDone => WireFate::NotDone,
+        ErrorOutcome::Unknown => WireFate::Unknown,
+    };
+    Ok(WireError { fate: fate.into(), message: error.to_string() })
+}
+
+pub(crate) fn deadline() -> Instant {
+    Instant::now() + CALL_TIMEOUT
+}

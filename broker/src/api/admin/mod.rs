@@ -1,0 +1,14 @@
+//! The admin service of this broker group.
+
+pub(crate) mod backup;
+mod changes;
+pub(crate) mod guard;
+mod lite;
+pub(crate) mod local;
+mod membership;
+mod node;
+mod queries;
+pub(crate) mod queues;
+pub(crate) mod replicas;
+mod service;
+mod topics;

@@ -1,0 +1,6 @@
+//! Adapters between the wire and the features' operations.
+
+pub(crate) mod admin;
+mod classic;
+pub(crate) mod grpc;
+pub(crate) mod status;
