@@ -26,36 +26,27 @@ mod api;
 mod clients;
 mod compat;
 pub mod config;
-pub mod data_dir;
 mod dead_letters;
 pub mod delivery;
-pub mod directory;
 mod engine;
 mod groups;
-pub mod inspect;
-pub mod leadership;
 mod lite;
-mod lobby;
-pub mod metrics;
+mod node;
 mod offsets;
-pub mod ops;
-pub mod pages;
 mod queries;
 mod quotas;
-pub mod registration;
-pub mod restore;
 mod retention;
-mod security;
 mod send;
-pub mod server;
 mod settings;
-pub mod tasks;
 mod timers;
 mod topics;
 mod transactions;
 mod users;
 
-pub use compat::{command, error, fault, filter, grpc, kv, sessions, state};
+pub use compat::{
+    command, data_dir, directory, error, fault, filter, grpc, inspect, kv, leadership, metrics,
+    ops, pages, registration, restore, server, sessions, state, tasks,
+};
 pub use engine::error::{Error, ErrorOutcome};
 pub use raft::connections;
 

@@ -21,7 +21,7 @@ use crate::{
     Error,
     clients::commands::QueueLocks,
     engine::Broker,
-    metrics::Rpc,
+    node::metrics::label::Rpc,
     offsets::commands::CommitOffset,
     queries::ops::query::{MessageQuery, Query},
     transactions::commands::Verdict,

@@ -1,3 +1,3 @@
 //! Starts and stops the leader's tasks.
 
-pub use crate::leadership::follow;
+pub use crate::node::leadership::follow;

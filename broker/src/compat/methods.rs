@@ -21,7 +21,6 @@ use crate::{
         channels::{ClientChannels, SessionId},
         registry::Clients,
     },
-    data_dir::DataDir,
     delivery::{
         commands::in_flight::RequeuedDelivery,
         keys::in_flight::Delivery,
@@ -45,7 +44,10 @@ use crate::{
         store::{self, rocks::Rocks},
         view::View,
     },
-    metrics::{Metrics, Rpc, rates::Rates, standing::BrokerGroupStats},
+    node::{
+        data_dir::DataDir,
+        metrics::{gauges::BrokerGroupStats, label::Rpc, rates::Rates, registry::Metrics},
+    },
     retention::{
         commands::Retention,
         keys::LiveRefs,

@@ -1,15 +1,15 @@
 //! Metrics.
 
-pub use crate::metrics::{
-    Metrics, Rpc, Sample,
+pub use crate::node::metrics::{
+    gauges::{BrokerGroupStats, ClientLibrary, Lag},
+    label::{NodeLabels, Rpc},
     rates::{Flow, Rates, Tally, Windows},
-    rocketmq::NodeLabels,
-    standing::{BrokerGroupStats, ClientLibrary, Lag},
+    registry::{Metrics, Sample},
 };
 
 #[doc(hidden)]
 pub use self::{BrokerGroupStats as Standing, ClientLibrary as Program, NodeLabels as Base};
 
 pub mod rates {
-    pub use crate::metrics::rates::{Flow, Rates, TICK, Tally, Windows};
+    pub use crate::node::metrics::rates::{Flow, Rates, TICK, Tally, Windows};
 }

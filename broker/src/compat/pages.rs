@@ -1,6 +1,6 @@
 //! The HTTP endpoints.
 
-pub use crate::pages::NodeEndpoints;
+pub use crate::node::endpoints::NodeEndpoints;
 
 #[doc(hidden)]
 pub use self::NodeEndpoints as NodePages;

@@ -1,3 +1,3 @@
 //! Registration with NameServers.
 
-pub use crate::registration::Registration;
+pub use crate::node::registration::Registration;

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use super::ConfigError;
-use crate::data_dir::{LOST_FOUND, RAFT_DIR};
+use crate::node::data_dir::{LOST_FOUND, RAFT_DIR};
 
 /// Under the home directory, beside RocketMQ's `store`.
 const NAME: &str = "raftmq-store";

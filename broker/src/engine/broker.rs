@@ -26,9 +26,11 @@ use crate::{
         plan::message_groups::MessageGroupCache,
         polls::{pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters},
     },
-    metrics::Metrics,
+    node::{
+        disk::{Disk, DiskSettings},
+        metrics::registry::Metrics,
+    },
     offsets::ops::resumed,
-    ops::disk::{Disk, DiskSettings},
     quotas::ops::buckets,
     settings::ops::tunables::{self, Tunables},
     topics::ops::traffic,

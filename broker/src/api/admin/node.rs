@@ -15,7 +15,7 @@ use proto::{
 use super::local::{LocalAdmin, deadline};
 use crate::{
     Error, config::Entry, delivery::state::in_flight_view::InFlightAt, engine::Broker,
-    metrics::rates::Flow,
+    node::metrics::rates::Flow,
 };
 
 pub(super) fn stats(broker: &Broker) -> BrokerStatsResponse {

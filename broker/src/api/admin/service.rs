@@ -39,9 +39,8 @@ use super::{
 };
 use crate::{
     clients::ops::registry::Client,
-    directory,
     groups::{self, ops::GroupSpec},
-    metrics::Rpc,
+    node::{directory, metrics::label::Rpc},
     settings::commands::{SettingKey, SettingKind},
     transactions::{self, ops::end::ListedTransaction},
 };

@@ -23,9 +23,8 @@ use tracing::error;
 use crate::{
     Error,
     api::{admin::queues, status},
-    directory::route,
     engine::{Broker, broker::LOOKUP_TIMEOUT, error::ErrorOutcome},
-    metrics::Rpc,
+    node::{directory::route, metrics::label::Rpc},
 };
 
 /// Adapts the broker to the gateway.

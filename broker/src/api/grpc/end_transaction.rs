@@ -9,7 +9,7 @@ use proto::{
 };
 
 use super::adapter::GrpcAdapter;
-use crate::{Error, api::status, metrics::Rpc, transactions::commands::Verdict};
+use crate::{Error, api::status, node::metrics::label::Rpc, transactions::commands::Verdict};
 
 impl GrpcAdapter {
     pub(crate) async fn end(

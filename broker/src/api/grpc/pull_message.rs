@@ -23,7 +23,7 @@ use crate::{
         },
     },
     engine::Broker,
-    metrics::Rpc,
+    node::metrics::label::Rpc,
 };
 
 impl GrpcAdapter {

@@ -9,7 +9,7 @@ use proto::{
 };
 
 use super::adapter::GrpcAdapter;
-use crate::{api::status, metrics::Rpc};
+use crate::{api::status, node::metrics::label::Rpc};
 
 impl GrpcAdapter {
     pub(super) async fn recall(

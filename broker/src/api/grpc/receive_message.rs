@@ -31,7 +31,7 @@ use crate::{
         unconfirmed::{DeliveryBatch, Outgoing, ResponseOutcome},
     },
     engine::Broker,
-    metrics::Rpc,
+    node::metrics::label::Rpc,
 };
 
 impl GrpcAdapter {

@@ -19,7 +19,7 @@ use crate::{
         budget::Lease,
         error::Bound,
     },
-    metrics::rates::Tally,
+    node::metrics::rates::Tally,
     offsets::{commands::FollowReset, ops::restore_fence::Protocol},
     quotas::ops::buckets::quota_targets,
     topics::state::{entries::QueueEntry, topics::TopicState},

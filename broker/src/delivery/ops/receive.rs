@@ -44,7 +44,7 @@ use crate::{
         error::{Bound, ErrorOutcome},
         unexpected,
     },
-    metrics::rates::Tally,
+    node::metrics::rates::Tally,
     quotas::ops::buckets::quota_targets,
     topics::commands::TopicConfig,
 };

@@ -21,7 +21,7 @@ use super::{
     kv::{Batch, CheckpointVisitor, Durable, Edit, Error, Family, Kv, ScanVisitor},
     manifest,
 };
-use crate::data_dir::empty;
+use crate::node::data_dir::empty;
 
 /// Disk space that a flush or checkpoint needs in addition to the memtables: manifests, filters and
 /// indexes.

@@ -15,9 +15,9 @@ use tracing::debug;
 
 use crate::{
     Error,
-    directory::route,
     engine::{Broker, Command, Outcome, Rejection, unexpected},
     lite::commands::{LiteAction, LiteCommand, LiteRejection, SyncLite},
+    node::directory::route,
 };
 
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);

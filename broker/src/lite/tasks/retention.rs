@@ -8,7 +8,7 @@ use crate::{
     Error,
     engine::{Broker, Command, error::store},
     lite::commands::LiteCommand,
-    metrics::evictions::EvictionCause,
+    node::metrics::evictions::EvictionCause,
     retention::task::{
         evictions::Eviction,
         expire::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, expire},

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 use tracing::warn;
 
-use crate::{engine::Broker, metrics::evictions::EvictionCause};
+use crate::{engine::Broker, node::metrics::evictions::EvictionCause};
 
 /// The messages that an eviction deletes from one topic.
 #[derive(Debug, Default)]

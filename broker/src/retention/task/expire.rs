@@ -10,7 +10,7 @@ use super::evictions::Eviction;
 use crate::{
     Error,
     engine::{Broker, Command},
-    metrics::evictions::EvictionCause,
+    node::metrics::evictions::EvictionCause,
     retention::commands::Expire,
 };
 

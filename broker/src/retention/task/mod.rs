@@ -26,7 +26,7 @@ use crate::{
     Error,
     engine::{Broker, Command},
     lite::tasks::retention,
-    metrics::evictions::EvictionCause,
+    node::metrics::evictions::EvictionCause,
     transactions::commands::{CheckTransactions, ExpireTransactions},
 };
 use expire::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, QUEUES_AT_A_TIME, expire};

@@ -7,8 +7,8 @@ use proto::{ClientId, InvalidMessage, QueueId, SendMessageRequest, Topic, messag
 use super::append::{Sent, check_writable, lite_topic_of, new_message, priority_queue};
 use crate::{
     Error,
-    directory::route,
     engine::{Broker, Rejection, error::LiteError},
+    node::directory::route,
     send::commands::NewMessage,
     topics::commands::TopicConfig,
 };

@@ -7,7 +7,7 @@ use gateway::{
 use proto::users::Record;
 use tracing::warn;
 
-use crate::{config::Config, data_dir, engine::View};
+use crate::{config::Config, engine::View, node::data_dir};
 
 /// The user of `auth.initial_user_file`, if that is in use.
 pub(crate) fn initial_user(config: &Config) -> Result<Option<Record>, InvalidSetting> {

@@ -8,12 +8,8 @@ use proto::{
     v2::{ClientType, MessageType},
 };
 
-use crate::{
-    Error,
-    dead_letters::commands::dead_letter_topic,
-    engine::Broker,
-    metrics::standing::{BrokerGroupStats, ClientLibrary, Lag, TypeStats},
-};
+use super::gauges::{BrokerGroupStats, ClientLibrary, Lag, TypeStats};
+use crate::{Error, dead_letters::commands::dead_letter_topic, engine::Broker};
 
 /// Maximum pairs of consumer group and topic per scrape; many more would overload Prometheus.
 const MAX_SERIES: usize = 10_000;

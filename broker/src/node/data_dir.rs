@@ -1,7 +1,5 @@
 //! Creates and locks the data directory, which one process uses at a time.
 
-pub use crate::compat::data_dir::*;
-
 use std::{
     fs::{File, OpenOptions, Permissions, TryLockError},
     io,

@@ -1,13 +1,10 @@
-//! Starts the leader's background tasks, each of which reads the state, proposes and sleeps.
-
-mod full_disk;
-
-pub use crate::compat::tasks::*;
+//! Starts the tasks that run while this node leads.
 
 use std::sync::Arc;
 
 use tokio::task::JoinSet;
 
+use super::full_disk;
 use crate::{
     clients, dead_letters,
     delivery::tasks::{auto_renew, in_flight_limits, lost_responses},

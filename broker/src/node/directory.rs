@@ -1,7 +1,5 @@
 //! Publishes this node's own broker group to its access point, with or without NameServers.
 
-pub use crate::compat::directory::*;
-
 use std::{sync::Arc, time::Duration};
 
 use gateway::{GroupView, MemberView, RemoteDirectory, TopicRoute};

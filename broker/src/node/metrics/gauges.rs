@@ -9,10 +9,7 @@ use prometheus_client::{
 };
 use proto::{ConsumerGroup, Topic};
 
-use super::{
-    label::Name,
-    rocketmq::{GRPC, NOT_SYSTEM, NodeLabels, OfTopic},
-};
+use super::label::{GRPC, NOT_SYSTEM, Name, NodeLabels, OfTopic};
 
 /// A consumer group's lag in a topic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

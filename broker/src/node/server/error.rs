@@ -5,7 +5,7 @@ use std::{io, path::PathBuf, sync::Arc};
 use gateway::{SecurityError, listener, transport::TransportError};
 use proto::operator::SecretError;
 
-use crate::{data_dir::DataDirError, engine::store};
+use crate::{engine::store, node::data_dir::DataDirError};
 
 /// The broker could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]

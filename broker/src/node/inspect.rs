@@ -1,8 +1,6 @@
 //! `broker inspect DIR`: prints and verifies a data directory offline, with the same code that a
 //! broker reads it with.
 
-pub use crate::compat::inspect::*;
-
 use std::{
     collections::BTreeMap,
     fmt::Write as _,
@@ -17,12 +15,10 @@ use clap::Args;
 use raft::{LogIndex, inspect::Part};
 use serde_json::{Value, json};
 
-use crate::{
-    data_dir::{LOCK_FILE, RAFT_DIR, STATE_DIR},
-    engine::{
-        keys::frontier::Frontier,
-        store::{self, Family, Kv, Rocks, RocksConfig},
-    },
+use super::data_dir::{LOCK_FILE, RAFT_DIR, STATE_DIR};
+use crate::engine::{
+    keys::frontier::Frontier,
+    store::{self, Family, Kv, Rocks, RocksConfig},
 };
 
 /// Exit code when corruption was found.

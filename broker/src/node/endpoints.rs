@@ -1,7 +1,5 @@
 //! This node's HTTP endpoints for metrics, readiness and status.
 
-pub use crate::compat::pages::*;
-
 use std::{
     ops::Range,
     sync::{
@@ -15,10 +13,8 @@ use proto::clock::millis;
 use raft::{Health, LogIndex, Status};
 use serde_json::json;
 
-use crate::{
-    engine::{Broker, commands::level},
-    metrics::Sample,
-};
+use super::metrics::registry::Sample;
+use crate::engine::{Broker, commands::level};
 
 /// This node's HTTP endpoints.
 #[derive(Debug)]

@@ -2,10 +2,8 @@
 
 use proto::clock::wall_now;
 
-use crate::{
-    engine::Broker,
-    metrics::rates::{Rates, Windows},
-};
+use super::metrics::rates::{Rates, Windows};
+use crate::engine::Broker;
 
 impl Broker {
     /// Message rates.

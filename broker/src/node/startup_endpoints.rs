@@ -6,7 +6,7 @@ use gateway::pages::Pages;
 use raft::Startup;
 use serde_json::json;
 
-use crate::pages::NodeEndpoints;
+use super::endpoints::NodeEndpoints;
 
 /// An empty OpenMetrics text exposition.
 const NO_METRICS: &str = "# EOF\n";

@@ -1,7 +1,5 @@
 //! `broker restore`: creates a replica of a new group from a backup, offline.
 
-pub use crate::compat::restore::*;
-
 use std::{
     io::{self, IsTerminal as _, Write as _},
     path::PathBuf,
@@ -13,10 +11,8 @@ use clap::Args;
 use proto::BrokerName;
 use raft::{NodeId, RestoreStep};
 
-use crate::{
-    config::{Peers, Size},
-    data_dir::{self, DataDir},
-};
+use super::data_dir::{self, DataDir};
+use crate::config::{Peers, Size};
 
 /// Interval between progress lines.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);

@@ -10,43 +10,11 @@ use prometheus_client::{
 use proto::{ConsumerGroup, Timestamp, Topic, v2::MessageType};
 
 use super::{
-    Rpc, count,
-    label::Name,
+    gauges::{BrokerGroupStats, Storage, TypeStats},
+    label::{GRPC, NOT_SYSTEM, Name, NodeLabels, OfTopic, Rpc, count},
     rates::Tally,
-    standing::{BrokerGroupStats, Storage, TypeStats},
 };
 use crate::transactions::commands::Verdict;
-
-/// Value of every `is_system` label: RaftMQ has no system topics or groups.
-pub(super) const NOT_SYSTEM: &str = "false";
-pub(super) const GRPC: &str = "grpc";
-
-/// The labels that distinguish this node's metrics from those of other nodes.
-#[derive(Debug, Clone, Default)]
-pub struct NodeLabels {
-    /// The cluster's name.
-    pub cluster: String,
-    /// The broker group's name, as in RocketMQ.
-    pub node_id: String,
-}
-
-impl NodeLabels {
-    /// An empty registry for RocketMQ's names.
-    pub(super) fn registry(&self) -> Registry {
-        self.prefixed("rocketmq")
-    }
-
-    /// An empty registry whose metrics carry these labels.
-    pub(super) fn prefixed(&self, prefix: &str) -> Registry {
-        let labels = [
-            ("cluster", self.cluster.clone()),
-            ("node_type", "broker".to_owned()),
-            ("node_id", self.node_id.clone()),
-        ];
-        let labels = labels.map(|(name, value)| (name.into(), value.into()));
-        Registry::with_prefix_and_labels(prefix, labels.into_iter())
-    }
-}
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Incoming {
@@ -61,11 +29,6 @@ struct Outgoing {
     consumer_group: Name<ConsumerGroup>,
     is_retry: &'static str,
     is_system: &'static str,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub(super) struct OfTopic {
-    pub(super) topic: Name<Topic>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]

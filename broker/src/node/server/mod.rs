@@ -11,8 +11,6 @@
 pub(crate) mod error;
 mod listeners;
 
-pub use crate::compat::server::*;
-
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -43,25 +41,27 @@ use tokio::{
 };
 use tracing::{info, warn};
 
+use super::{
+    data_dir::{self, DataDir},
+    directory,
+    disk::{ReplicaDisk, Space},
+    endpoints::NodeEndpoints,
+    leadership,
+    metrics::{label::NodeLabels, rates, registry::Metrics},
+    peer_security::SecuredPlatform,
+    registration::Registration,
+    startup_endpoints::StartupEndpoints,
+};
 use crate::{
     api::{
         admin::{backup::BackupService, guard::Guard, local::LocalAdmin, replicas::ReplicaService},
         grpc::{adapter::GrpcAdapter, sessions::SessionService, user_records::UserRecordService},
     },
     config::{Config, EffectiveConfig, Flush, Loaded, RouteMode},
-    data_dir::{self, DataDir},
     delivery::polls::{pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters},
-    directory,
     engine::{
         Broker, View, broker::Settings, commands::level, machine::Machine, signals::Signals, store,
     },
-    leadership,
-    lobby::StartupEndpoints,
-    metrics::{Metrics, rates, rocketmq::NodeLabels},
-    ops::disk::{ReplicaDisk, Space},
-    pages::NodeEndpoints,
-    registration::Registration,
-    security::peers::SecuredPlatform,
     topics,
     users::{ops::publish, task::UserSync},
 };

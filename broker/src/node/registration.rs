@@ -3,8 +3,6 @@
 //! NameServers keep no state across restarts and do not talk to each other, so each gets the full
 //! registration. An unreachable one blocks nothing: it has its own task, which retries.
 
-pub use crate::compat::registration::*;
-
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
     sync::{Arc, OnceLock},

@@ -1,14 +1,6 @@
 //! The broker's metrics, with one recording function per event. Events are exported under RaftMQ's
 //! own names and under RocketMQ's.
 
-pub(crate) mod evictions;
-mod label;
-pub mod rates;
-pub(crate) mod rocketmq;
-pub(crate) mod standing;
-
-pub use crate::compat::metrics::*;
-
 use std::{
     fmt,
     ops::Range,
@@ -25,62 +17,23 @@ use prometheus_client::{
 use proto::{ConsumerGroup, Timestamp, Topic, clock::millis, v2::MessageType};
 use raft::MaintenanceStats;
 
+use super::{
+    evictions::Evictions,
+    gauges::{BrokerGroupStats, Storage, TypeStats},
+    label::{NodeLabels, Rpc, count},
+    rates::{Rates, Tally},
+    rocketmq::Events,
+};
 use crate::{
     engine::commands::outcome::RecallOutcome,
     retention::state::view::RetentionStats,
     transactions::{commands::Verdict, state::view::Unresolved},
 };
-use evictions::Evictions;
-use rates::{Rates, Tally};
-use rocketmq::{Events, NodeLabels};
-use standing::{BrokerGroupStats, Storage, TypeStats};
-
-/// RPCs that are timed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Rpc {
-    /// SendMessage.
-    Send,
-    /// ReceiveMessage, including the long-polling wait.
-    Receive,
-    /// AckMessage.
-    Ack,
-    /// ChangeInvisibleDuration.
-    ChangeInvisible,
-    /// ForwardMessageToDeadLetterQueue.
-    ForwardToDeadLetterQueue,
-    /// PullMessage, including the long-polling wait.
-    Pull,
-    /// UpdateOffset.
-    UpdateOffset,
-    /// EndTransaction.
-    EndTransaction,
-    /// RecallMessage.
-    Recall,
-    /// RaftMQ's QueryMessages, when this node serves it.
-    Query,
-}
-
-impl Rpc {
-    fn name(self) -> &'static str {
-        match self {
-            Rpc::Send => "send",
-            Rpc::Receive => "receive",
-            Rpc::Ack => "ack",
-            Rpc::ChangeInvisible => "change_invisible",
-            Rpc::ForwardToDeadLetterQueue => "forward_to_dead_letter_queue",
-            Rpc::Pull => "pull",
-            Rpc::UpdateOffset => "update_offset",
-            Rpc::EndTransaction => "end_transaction",
-            Rpc::Recall => "recall",
-            Rpc::Query => "query",
-        }
-    }
-}
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Call {
-    rpc: &'static str,
-    code: i32,
+    pub(super) rpc: &'static str,
+    pub(super) code: i32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -163,7 +116,7 @@ pub struct Sample {
 
 /// The node's metrics. Cheap to update from many threads.
 pub struct Metrics {
-    registry: Mutex<Registry>,
+    pub(super) registry: Mutex<Registry>,
     rates: Rates,
     rocketmq: Events,
     pub(crate) evictions: Evictions,
@@ -196,10 +149,6 @@ fn lateness_buckets() -> Histogram {
 }
 
 const ROLES: [&str; 4] = ["leader", "follower", "learner", "candidate"];
-
-fn count(value: usize) -> u64 {
-    u64::try_from(value).unwrap_or(u64::MAX)
-}
 
 /// Name, help and source of each plain gauge.
 const GAUGES: [(&str, &str, Source); 26] = [

@@ -1,8 +1,6 @@
 //! Message rates over RocketMQ's time windows, in total and by topic and consumer group. Counted by
 //! this process while it is the leader.
 
-pub use crate::compat::metrics::rates::*;
-
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     hash::Hash,
@@ -12,7 +10,7 @@ use std::{
 
 use proto::{ConsumerGroup, Timestamp, Topic, clock::wall_now};
 
-use super::count;
+use super::label::count;
 
 /// Sampling interval of the counters.
 pub const TICK: Duration = Duration::from_secs(10);

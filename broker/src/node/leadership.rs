@@ -3,15 +3,13 @@
 //! Requests are gated by the role that consensus publishes, which becomes `Leader` once all
 //! previously committed entries are applied. This task only updates the volatile state.
 
-pub use crate::compat::leadership::*;
-
 use std::sync::Arc;
 
 use raft::Role;
 use tokio::{sync::watch, task::JoinSet};
 use tracing::info;
 
-use crate::{engine::Broker, tasks};
+use crate::{engine::Broker, node};
 
 /// Follows role changes until consensus stops.
 pub async fn follow(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {
@@ -27,7 +25,7 @@ pub async fn follow(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {
                 // The previous leader's last responses may have been lost with it.
                 broker.mark_all_unconfirmed();
                 broker.start_announce_period(term);
-                tasks::start(&broker, &mut leader_tasks);
+                node::tasks::start(&broker, &mut leader_tasks);
             } else {
                 info!(term = %now.term, leader = ?now.leader.map(|node| node.0), "following");
             }

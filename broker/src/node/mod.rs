@@ -1,0 +1,18 @@
+//! The process: settings, start-up and shutdown, the data directory, registration, metrics and HTTP
+//! endpoints.
+
+pub(crate) mod data_dir;
+pub(crate) mod directory;
+pub(crate) mod disk;
+pub(crate) mod endpoints;
+mod full_disk;
+pub(crate) mod inspect;
+pub(crate) mod leadership;
+pub(crate) mod metrics;
+mod peer_security;
+pub(crate) mod registration;
+pub(crate) mod restore;
+mod runtime;
+pub(crate) mod server;
+mod startup_endpoints;
+pub(crate) mod tasks;
