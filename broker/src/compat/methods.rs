@@ -193,7 +193,7 @@ impl Error {
     }
 }
 
-impl crate::engine::store::kv::Error {
+impl store::kv::Error {
     #[doc(hidden)]
     pub fn is_damage(&self) -> bool {
         self.is_corruption()

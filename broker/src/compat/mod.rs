@@ -1,7 +1,8 @@
-//! The released module paths and names. Nothing is defined here, and the crate does not import
-//! from here.
+//! The released module paths and names. Only re-exports and forwarders are here, and the crate
+//! does not import them.
 
 pub mod command;
+pub mod config;
 pub mod data_dir;
 pub(crate) mod delivery;
 pub mod directory;

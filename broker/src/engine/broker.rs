@@ -19,7 +19,6 @@ use crate::{
         announce_period, channels::ClientChannels, classic_registry::ClassicClients,
         registry::Clients,
     },
-    config::{EffectiveConfig, Loaded},
     delivery::{
         filter::cache::FilterCache,
         ops::{cutoffs, reservations::Reservations, unconfirmed::UnconfirmedDeliveries},
@@ -27,6 +26,7 @@ use crate::{
         polls::{pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters},
     },
     node::{
+        config::{EffectiveConfig, Loaded},
         disk::{Disk, DiskSettings},
         metrics::registry::Metrics,
     },

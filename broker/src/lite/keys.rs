@@ -144,9 +144,7 @@ fn load(
         let mut rest = &key[1..];
         let id = rest.try_get_u32().map_err(|_| SHORT);
         let parsed = id.and_then(|id| visit(id, rest, value));
-        parsed.map_err(|problem| {
-            corrupt(crate::engine::store::prefix::kind(Family::State, key), problem, key)
-        })?;
+        parsed.map_err(|problem| corrupt(store::prefix::kind(Family::State, key), problem, key))?;
         Ok(ControlFlow::Continue(()))
     })
 }

@@ -1,6 +1,7 @@
 //! The process: settings, start-up and shutdown, the data directory, registration, metrics and HTTP
 //! endpoints.
 
+pub(crate) mod config;
 pub(crate) mod data_dir;
 pub(crate) mod directory;
 pub(crate) mod disk;

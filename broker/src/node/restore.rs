@@ -12,7 +12,7 @@ use proto::BrokerName;
 use raft::{NodeId, RestoreStep};
 
 use super::data_dir::{self, DataDir};
-use crate::config::{Peers, Size};
+use crate::node::config::{Peers, Size};
 
 /// Interval between progress lines.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);

@@ -165,7 +165,7 @@ mod tests {
             load_starts(&kv, |base, stamp| starts.push((base, stamp))).unwrap();
             prop_assert_eq!(rows, [row]);
             prop_assert_eq!(starts, [(LogOffset(base), Timestamp(bytes))]);
-            prop_assert_eq!(crate::retention::keys::load_counters(&kv).unwrap(), Some(mark));
+            prop_assert_eq!(load_counters(&kv).unwrap(), Some(mark));
         }
 
         #[test]

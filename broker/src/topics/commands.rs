@@ -43,7 +43,7 @@ pub struct TopicConfig {
     /// Number of queues in this broker group that accept messages: ids `0..queues`. 0 if the topic
     /// is only being drained; see [`RetireTopic`].
     pub queues: u32,
-    pub permission: v2::Permission,
+    pub permission: Permission,
     /// Message types that may be sent, ascending. The API layer enforces them; the state only
     /// stores them.
     pub accepts: Vec<v2::MessageType>,
@@ -78,9 +78,9 @@ pub(crate) fn decode_topic_config(bytes: Bytes) -> Result<TopicConfig, DecodeErr
 }
 
 impl Input {
-    fn permission(&mut self) -> Result<v2::Permission, DecodeError> {
+    fn permission(&mut self) -> Result<Permission, DecodeError> {
         let value = self.u8()?;
-        v2::Permission::try_from(i32::from(value))
+        Permission::try_from(i32::from(value))
             .map_err(|_| DecodeError::UnknownValue { field: "permission", value })
     }
 

@@ -315,7 +315,7 @@ impl Model {
                 let ended = held.filter(|h| h.delivery == again.delivery && h.due <= at.stamp);
                 match ended.map(|h| h.attempt) {
                     Some(attempts) if most <= attempts => {
-                        self.move_to_dlq(at, &place, again.offset.0)
+                        self.move_to_dlq(at, &place, again.offset.0);
                     }
                     Some(attempts) => {
                         self.held.insert(key, holder(at, c, attempts + 1));

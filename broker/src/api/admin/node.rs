@@ -14,8 +14,10 @@ use proto::{
 
 use super::local::{LocalAdmin, deadline};
 use crate::{
-    Error, config::Entry, delivery::state::in_flight_view::InFlightAt, engine::Broker,
-    node::metrics::rates::Flow,
+    Error,
+    delivery::state::in_flight_view::InFlightAt,
+    engine::Broker,
+    node::{config::Entry, metrics::rates::Flow},
 };
 
 pub(super) fn stats(broker: &Broker) -> BrokerStatsResponse {

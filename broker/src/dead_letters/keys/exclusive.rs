@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn golden() {
-        let (kv, mut batch) = (crate::engine::store::memory::Memory::new(), Batch::default());
+        let (kv, mut batch) = (store::memory::Memory::new(), Batch::default());
         put(
             &mut batch,
             (TopicId(1), QueueId(2), QueueOffset(3)),

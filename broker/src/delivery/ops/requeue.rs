@@ -82,7 +82,7 @@ impl Broker {
     pub(crate) fn clients_unconfirmed_for(
         &self,
         age: Duration,
-    ) -> std::collections::HashSet<proto::ClientId> {
+    ) -> std::collections::HashSet<ClientId> {
         match Instant::now().checked_sub(age) {
             Some(then) => self.unconfirmed().clients_since(then),
             None => Default::default(),
@@ -133,7 +133,7 @@ impl Broker {
                         return false;
                     }
                     ErrorOutcome::NotDone | ErrorOutcome::Unknown => {
-                        tokio::time::sleep(RETRY_DELAY).await
+                        tokio::time::sleep(RETRY_DELAY).await;
                     }
                 },
             }
@@ -157,7 +157,7 @@ impl Broker {
         self.confirmation_cutoffs().trusted_since(client)
     }
 
-    fn confirmation_cutoffs(&self) -> std::sync::MutexGuard<'_, ConfirmationCutoffs> {
+    fn confirmation_cutoffs(&self) -> MutexGuard<'_, ConfirmationCutoffs> {
         self.confirmation_cutoffs.lock().expect("no holder panics")
     }
 }

@@ -49,7 +49,7 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+
     use crate::engine::state::script::{Script, group, handle, topic};
 
     #[test]

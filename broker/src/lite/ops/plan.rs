@@ -55,7 +55,7 @@ pub(crate) fn plan_lite(
         match state.next_of_lite((group, topic, client), queue) {
             LiteAvailability::Nothing => consumed.push(queue),
             _ if reserved.is_pending(queue) => {
-                plan.recheck_at(pick_request.now.plus(AFTER_PROPOSAL))
+                plan.recheck_at(pick_request.now.plus(AFTER_PROPOSAL));
             }
             LiteAvailability::Redelivery(due) if pick_request.now < due => plan.recheck_at(due),
             LiteAvailability::Redelivery(_) => plan.take_again(queues, queue, pick_request)?,

@@ -18,18 +18,19 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::future::BoxFuture;
 use gateway::{
-    AdminFanout, AdminSwitch, Admission, Gateway, LogLevel, OfficialAdmin, Protected,
-    RemoteDirectory, Security, SecurityError,
+    AdminFanout, AdminSwitch, Gateway, LogLevel, Protected, RemoteDirectory, Security,
+    SecurityError,
     directory::RemoteDirectoryConfig,
     otlp,
     pages::{self, Pages},
     remoting::Remoting,
+    server::Services,
 };
 use proto::{
-    admin::admin_server::AdminServer, backup_rpc::backup_server::BackupServer,
-    classic::operations_server::OperationsServer, limits::GRPC_BYTES, operator::OperatorSecret,
-    session::sessions_server::SessionsServer, users::users_server::UsersServer, wire,
+    backup_rpc::backup_server::BackupServer, classic::operations_server::OperationsServer,
+    limits::GRPC_BYTES, operator::OperatorSecret, session::sessions_server::SessionsServer, wire,
 };
 use raft::{Group, NodeId, Secret, Startup};
 use raftmq_console::Console;
@@ -57,11 +58,11 @@ use crate::{
         admin::{backup::BackupService, guard::Guard, local::LocalAdmin, replicas::ReplicaService},
         grpc::{adapter::GrpcAdapter, sessions::SessionService, user_records::UserRecordService},
     },
-    config::{Config, EffectiveConfig, Flush, Loaded, RouteMode},
     delivery::polls::{pull_waiters::PullWaiters, receive_waiters::ReceiveWaiters},
     engine::{
         Broker, View, broker::Settings, commands::level, machine::Machine, signals::Signals, store,
     },
+    node::config::{Config, EffectiveConfig, Flush, Loaded, RouteMode},
     topics,
     users::{ops::publish, task::UserSync},
 };
@@ -110,7 +111,7 @@ impl Server {
     /// See [`ServerError`]. A failed start changes nothing that would prevent a start with
     /// corrected settings.
     pub async fn start(config: Config) -> Result<Server, ServerError> {
-        Box::pin(Server::start_logging(config.into(), LogLevel::default())).await
+        Server::start_logging(config.into(), LogLevel::default()).await
     }
 
     /// Like [`Server::start`], in a process whose log level can be changed.
@@ -118,17 +119,22 @@ impl Server {
     /// # Errors
     /// See [`ServerError`].
     pub async fn start_logging(loaded: Loaded, log: LogLevel) -> Result<Server, ServerError> {
-        Box::pin(Server::start_with(EffectiveConfig::new(loaded), log)).await
+        Server::start_with(EffectiveConfig::new(loaded), log).await
     }
 
     /// Like [`Self::start_logging`], including the settings that are not fields of [`Config`].
     ///
     /// # Errors
     /// See [`ServerError`].
-    pub async fn start_with(
+    pub fn start_with(
         effective: EffectiveConfig,
         log: LogLevel,
-    ) -> Result<Server, ServerError> {
+    ) -> BoxFuture<'static, Result<Server, ServerError>> {
+        // Boxed, so that it is compiled here and not again in each caller's crate.
+        Box::pin(Server::build(effective, log))
+    }
+
+    async fn build(effective: EffectiveConfig, log: LogLevel) -> Result<Server, ServerError> {
         let loaded = effective.startup().clone();
         let config = loaded.config.clone();
         let started = Instant::now();
@@ -577,21 +583,14 @@ fn serve(
         .max_decoding_message_size(GRPC_BYTES);
     let backups = BackupService::new(Arc::clone(broker), config.cluster.clone());
     let incoming = remoting.divert(security.incoming(ports, config.limits.connections));
-    let router = gateway::server::builder()
-        .layer(guard)
-        .layer(Admission::new(security))
-        .add_service(gateway.service())
-        .add_service(gateway.produce_service())
-        .add_service(gateway.forward_service())
-        .add_service(OfficialAdmin::new(Arc::clone(&admin), log).into_service())
+    let services = Services::new(gateway, admin, &users, log)
         .add_service(SessionsServer::new(SessionService::new(Arc::clone(broker))))
         .add_service(ReplicaService::new(Arc::clone(broker)))
         .add_service(classic)
-        .add_service(UsersServer::from_arc(users))
         .add_service(UserRecordService::server(Arc::clone(broker)))
         .add_service(BackupServer::new(backups))
-        .add_service(AdminServer::from_arc(admin));
-    tokio::spawn(router.serve_with_incoming_shutdown(incoming, async {
+        .layer(guard);
+    tokio::spawn(services.serve(incoming, async {
         // A dropped sender also stops the server.
         let _ = stopped.await;
     }))

@@ -14,8 +14,8 @@ use tracing::{info, warn};
 use super::tunables::{Tunables, tunables};
 use crate::{
     Error,
-    config::Entry,
     engine::{Broker, Command, Outcome, View, unexpected},
+    node::config::Entry,
     settings::commands::PutLiveSetting,
 };
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proto::message::Rules;
 
-use crate::config::{Config, ReadMode};
+use crate::node::config::{Config, ReadMode};
 
 /// Default retention, for topics without their own.
 #[derive(Debug, Clone, Copy)]

@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn an_append_and_a_deletion_in_one_go_leave_nothing() {
         let mut script = Script::with_queues(1);
-        let append = crate::engine::state::script::append(0, &[message("m")]);
+        let append = engine::state::script::append(0, &[message("m")]);
         script.execute_all(vec![
             append.clone(),
             delete(),

@@ -7,7 +7,10 @@ use gateway::{
 use proto::users::Record;
 use tracing::warn;
 
-use crate::{config::Config, engine::View, node::data_dir};
+use crate::{
+    engine::View,
+    node::{config::Config, data_dir},
+};
 
 /// The user of `auth.initial_user_file`, if that is in use.
 pub(crate) fn initial_user(config: &Config) -> Result<Option<Record>, InvalidSetting> {

@@ -111,7 +111,7 @@ mod tests {
     use std::{collections::BTreeSet, io::Write, path::Path, time::Duration};
 
     use super::*;
-    use crate::config::Size;
+    use crate::node::config::Size;
 
     fn args(list: &[&str]) -> Args {
         use clap::Parser;

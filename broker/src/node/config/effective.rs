@@ -199,7 +199,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::config::keys::TEST_SETTING;
+    use crate::node::config::keys::TEST_SETTING;
 
     fn none() -> BTreeMap<String, String> {
         BTreeMap::new()

@@ -6,7 +6,6 @@
 
 mod args;
 mod broker_conf;
-mod compat;
 mod default_dir;
 mod effective;
 mod error;
@@ -17,7 +16,6 @@ mod units;
 mod validate;
 
 pub use args::{Args, Command};
-pub use compat::*;
 pub use effective::{EffectiveConfig, Entry, MergedConfig};
 pub use error::ConfigError;
 pub use load::Loaded;
@@ -27,7 +25,7 @@ use std::{path::PathBuf, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::fault::Hold;
+use crate::engine::fault::Hold;
 use commitlog::Bug;
 use gateway::{
     SecurityConfig, auth::AuthConfig, otlp::Endpoint, remoting::RemotingConfig, server_config,

@@ -99,7 +99,7 @@ pub(super) fn instead(key: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::keys;
+    use crate::node::config::keys;
 
     #[test]
     fn who_knows_rocketmqs_settings_is_told_ours() {
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn the_page_on_migration_has_all_of_them() {
-        let page = include_str!("../../../docs/migration.md");
+        let page = include_str!("../../../../docs/migration.md");
         for (theirs, equivalent) in KEYS {
             let name = format!("`{theirs}`");
             let rows: Vec<&str> = page.lines().filter(|line| line.contains(&name)).collect();

@@ -1,13 +1,19 @@
-//! Released names that were replaced.
+//! Command-line arguments and settings.
 
 use std::collections::BTreeMap;
 
 #[doc(hidden)]
 pub use proto::address::check_address;
 
-use super::{Args, Config, ConfigError, EffectiveConfig, Loaded, MergedConfig};
+pub use crate::node::config::{
+    Addresses, AdminConfig, Args, Command, Config, ConfigError, EffectiveConfig, Entry,
+    FaultConfig, Flush, Limits, Loaded, LogConfig, MergedConfig, OtlpConfig, Peers, PerListener,
+    RaftConfig, ReadConfig, ReadMode, RouteConfig, RouteMode, ShutdownConfig, Size, TlsFiles,
+    TracingConfig, TracingFormat, TransactionConfig,
+};
+
 #[doc(hidden)]
-pub use super::{EffectiveConfig as Book, MergedConfig as LaidOver};
+pub use self::{EffectiveConfig as Book, MergedConfig as LaidOver};
 
 #[doc(hidden)]
 pub fn load(

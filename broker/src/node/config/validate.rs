@@ -272,7 +272,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::config::{Peers, PerListener, RaftConfig};
+    use crate::node::config::{Peers, PerListener, RaftConfig};
 
     fn refused(config: &Config) -> String {
         config.validate().expect_err("a refusal").to_string()
