@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use gateway::{Caller, Miss, status::refusal};
+use gateway::{Caller, LeaderError, status::refusal};
 use proto::{
     Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId,
     admin::Connection,
@@ -35,7 +35,7 @@ impl Operations for GrpcAdapter {
     ) -> Result<tonic::Response<Response>, tonic::Status> {
         let caller = Caller::of(&request);
         let response = self.run_classic(&caller, request.into_inner()).await;
-        response.map(tonic::Response::new).map_err(|miss| refusal(&miss))
+        response.map(tonic::Response::new).map_err(|leader_error| refusal(&leader_error))
     }
 }
 
@@ -44,7 +44,7 @@ impl GrpcAdapter {
         &self,
         caller: &Caller,
         request: Request,
-    ) -> Result<Response, Miss> {
+    ) -> Result<Response, LeaderError> {
         let start = Instant::now();
         let rpc = match request.operation {
             Some(Operation::Send(_)) => Some(Rpc::Send),

@@ -1,7 +1,7 @@
 //! Maps errors to RocketMQ status codes. No other module of this crate names a code.
 #![deny(clippy::wildcard_enum_match_arm)]
 
-use gateway::Miss;
+use gateway::LeaderError;
 use proto::{
     InvalidMessage, NameKind,
     v2::{self, Code},
@@ -15,15 +15,15 @@ use crate::{
 
 /// The status for the client. Returns `Err` for errors that the gateway handles, by trying another
 /// node or reporting an unknown outcome.
-pub fn for_client(error: &Error) -> Result<v2::Status, Miss> {
+pub fn for_client(error: &Error) -> Result<v2::Status, LeaderError> {
     if let Error::NotLeader { leader } = error {
-        return Err(Miss::NotLeader { leader: leader.clone() });
+        return Err(LeaderError::NotLeader { leader: leader.clone() });
     }
     if matches!(error, Error::Stopped | Error::PlacedElsewhere(_) | Error::ClosedHere) {
-        return Err(Miss::NotDone);
+        return Err(LeaderError::NotDone);
     }
     if *error == Error::Unknown {
-        return Err(Miss::Unknown);
+        return Err(LeaderError::Unknown);
     }
     Ok(of(error))
 }
@@ -239,9 +239,9 @@ mod tests {
     fn what_the_gateway_can_mend_is_not_told_to_the_client() {
         let leader = Some("h:1".to_owned());
         let elsewhere = Error::NotLeader { leader: leader.clone() };
-        assert_eq!(for_client(&elsewhere), Err(Miss::NotLeader { leader }));
-        assert_eq!(for_client(&Error::Stopped), Err(Miss::NotDone));
-        assert_eq!(for_client(&Error::Unknown), Err(Miss::Unknown));
+        assert_eq!(for_client(&elsewhere), Err(LeaderError::NotLeader { leader }));
+        assert_eq!(for_client(&Error::Stopped), Err(LeaderError::NotDone));
+        assert_eq!(for_client(&Error::Unknown), Err(LeaderError::Unknown));
     }
 
     #[test]

@@ -45,14 +45,14 @@ impl UserSync {
         let users = self.authorizer.users();
         let mut records = users.records(&self.cluster);
         // Another group may know that the initial user was deleted, or has a new key.
-        let has_heard_all = self.directory.groups().iter().all(|group| users.has_heard(group));
-        if let Some(initial) = self.initial_user.as_ref().filter(|_| has_heard_all)
+        let has_synced_all = self.directory.groups().iter().all(|group| users.has_synced(group));
+        if let Some(initial) = self.initial_user.as_ref().filter(|_| has_synced_all)
             && users.record(&self.cluster, &initial.name).is_none()
         {
             records.push(Arc::new(initial.clone()));
         }
         records.retain(|record| record.version > self.broker.view().user_version(&record.name));
-        let mut is_done = has_heard_all;
+        let mut is_done = has_synced_all;
         for chunk in records.chunks(CONCURRENT_PROPOSALS) {
             let stored = futures::future::join_all(chunk.iter().map(|record| self.store(record)));
             is_done &= !stored.await.contains(&false);

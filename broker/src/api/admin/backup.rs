@@ -19,7 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 
-use crate::{Error, api::grpc::adapter::miss, engine::Broker};
+use crate::{Error, api::grpc::adapter::leader_error, engine::Broker};
 
 /// Minimum and maximum bytes per chunk.
 const CHUNK: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 20;
@@ -227,7 +227,7 @@ impl Backup for BackupService {
     async fn mark(&self, request: Request<MarkRequest>) -> Result<Response<MarkResponse>, Status> {
         self.check_name(&request.into_inner().broker_name)?;
         let confirmed = self.broker.group.read_barrier(Instant::now() + MARK_TIMEOUT).await;
-        confirmed.map_err(|error| gateway::status::refusal(&miss(&Error::from(error))))?;
+        confirmed.map_err(|error| gateway::status::refusal(&leader_error(&Error::from(error))))?;
         let applied = self.broker.group.status().applied;
         Ok(Response::new(MarkResponse { index: applied.map_or(0, |index| index.0) }))
     }

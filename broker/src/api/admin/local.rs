@@ -13,7 +13,7 @@ use tonic::Status;
 
 use crate::{
     Error,
-    api::{grpc::adapter::miss, status},
+    api::{grpc::adapter::leader_error, status},
     engine::{Broker, error::ErrorOutcome},
     retention,
     settings::commands::{SettingKey, SettingKind},
@@ -55,13 +55,13 @@ impl LocalAdmin {
     pub(super) fn not_leader(&self) -> Status {
         match self.leading() {
             Err(status) => status,
-            Ok(()) => gateway::status::refusal(&miss(&Error::NotLeader { leader: None })),
+            Ok(()) => gateway::status::refusal(&leader_error(&Error::NotLeader { leader: None })),
         }
     }
 
     /// Fails unless this node is the leader, with a status that the calling node understands.
     pub(super) fn leading(&self) -> Result<(), Status> {
-        self.broker.leading().map_err(|error| gateway::status::refusal(&miss(&error)))
+        self.broker.leading().map_err(|error| gateway::status::refusal(&leader_error(&error)))
     }
 }
 

@@ -1,6 +1,6 @@
 //! AckMessage: one result for each entry, in order.
 
-use gateway::{Caller, Miss};
+use gateway::{Caller, LeaderError};
 use proto::{
     ConsumerGroup, Topic,
     v2::{AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry, Status},
@@ -14,7 +14,7 @@ impl GrpcAdapter {
         &self,
         caller: &Caller,
         request: AckMessageRequest,
-    ) -> Result<AckMessageResponse, Miss> {
+    ) -> Result<AckMessageResponse, LeaderError> {
         let entries = &request.entries;
         let handles: Vec<&str> = entries.iter().map(|e| e.receipt_handle.as_str()).collect();
         let outcome = async {

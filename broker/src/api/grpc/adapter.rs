@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Instant};
 
-use gateway::{Caller, Local, Miss, PullStream, ReceiveStream, TopicRoute};
+use gateway::{Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute};
 use proto::{
     BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic,
     admin::{ListQueueConfigsRequest, ListQueueConfigsResponse},
@@ -44,7 +44,7 @@ impl GrpcAdapter {
         &self,
         rpc: Rpc,
         start: Instant,
-        response: &Result<T, Miss>,
+        response: &Result<T, LeaderError>,
         status: impl Fn(&T) -> Option<i32>,
     ) {
         let code = response.as_ref().ok().and_then(status).unwrap_or_default();
@@ -52,15 +52,15 @@ impl GrpcAdapter {
     }
 }
 
-/// Converts the error of a lookup to a [`Miss`]. A lookup is not expected to be rejected.
-pub(crate) fn miss(error: &Error) -> Miss {
+/// Converts the error of a lookup to a [`LeaderError`]. A lookup is not expected to be rejected.
+pub(crate) fn leader_error(error: &Error) -> LeaderError {
     match status::for_client(error) {
-        Err(miss) => miss,
+        Err(leader_error) => leader_error,
         Ok(_) => match error.outcome() {
-            ErrorOutcome::NotDone => Miss::NotDone,
+            ErrorOutcome::NotDone => LeaderError::NotDone,
             ErrorOutcome::Rejected | ErrorOutcome::Unknown => {
                 error!(%error, "query failed");
-                Miss::NotDone
+                LeaderError::NotDone
             }
         },
     }
@@ -76,7 +76,7 @@ impl Local for GrpcAdapter {
         &self,
         caller: &Caller,
         request: SendMessageRequest,
-    ) -> Result<SendMessageResponse, Miss> {
+    ) -> Result<SendMessageResponse, LeaderError> {
         let start = Instant::now();
         let response = self.send(caller, request).await;
         self.count(Rpc::Send, start, &response, |a| a.status.as_ref().map(|s| s.code));
@@ -87,7 +87,7 @@ impl Local for GrpcAdapter {
         &self,
         caller: &Caller,
         request: ReceiveMessageRequest,
-    ) -> Result<ReceiveStream, Miss> {
+    ) -> Result<ReceiveStream, LeaderError> {
         self.receive(caller, request)
     }
 
@@ -95,7 +95,7 @@ impl Local for GrpcAdapter {
         &self,
         caller: &Caller,
         request: AckMessageRequest,
-    ) -> Result<AckMessageResponse, Miss> {
+    ) -> Result<AckMessageResponse, LeaderError> {
         let start = Instant::now();
         let response = self.ack(caller, request).await;
         self.count(Rpc::Ack, start, &response, |a| a.status.as_ref().map(|s| s.code));
@@ -106,7 +106,7 @@ impl Local for GrpcAdapter {
         &self,
         caller: &Caller,
         request: ChangeInvisibleDurationRequest,
-    ) -> Result<ChangeInvisibleDurationResponse, Miss> {
+    ) -> Result<ChangeInvisibleDurationResponse, LeaderError> {
         let start = Instant::now();
         let response = self.change_invisible(caller, request).await;
         self.count(Rpc::ChangeInvisible, start, &response, |a| a.status.as_ref().map(|s| s.code));
@@ -117,7 +117,7 @@ impl Local for GrpcAdapter {
         &self,
         caller: &Caller,
         request: PullMessageRequest,
-    ) -> Result<PullStream, Miss> {
+    ) -> Result<PullStream, LeaderError> {
         self.pull(caller, &request)
     }
 
@@ -125,7 +125,7 @@ impl Local for GrpcAdapter {
         &self,
         caller: &Caller,
         request: UpdateOffsetRequest,
-    ) -> Result<UpdateOffsetResponse, Miss> {
+    ) -> Result<UpdateOffsetResponse, LeaderError> {
         let start = Instant::now();
         let response = self.update(caller, request).await;
         self.count(Rpc::UpdateOffset, start, &response, |a| a.status.as_ref().map(|s| s.code));
@@ -136,7 +136,7 @@ impl Local for GrpcAdapter {
         &self,
         caller: &Caller,
         request: GetOffsetRequest,
-    ) -> Result<GetOffsetResponse, Miss> {
+    ) -> Result<GetOffsetResponse, LeaderError> {
         self.committed(caller, request).await
     }
 
@@ -144,7 +144,7 @@ impl Local for GrpcAdapter {
         &self,
         caller: &Caller,
         request: QueryOffsetRequest,
-    ) -> Result<QueryOffsetResponse, Miss> {
+    ) -> Result<QueryOffsetResponse, LeaderError> {
         self.find_offset(caller, request).await
     }
 
@@ -152,15 +152,15 @@ impl Local for GrpcAdapter {
         &self,
         group: &ConsumerGroup,
         topic: &Topic,
-    ) -> Result<Vec<ClientId>, Miss> {
-        self.broker.pull_members(group, topic).await.map_err(|error| miss(&error))
+    ) -> Result<Vec<ClientId>, LeaderError> {
+        self.broker.pull_members(group, topic).await.map_err(|error| leader_error(&error))
     }
 
     async fn recall_message(
         &self,
         caller: &Caller,
         request: RecallMessageRequest,
-    ) -> Result<RecallMessageResponse, Miss> {
+    ) -> Result<RecallMessageResponse, LeaderError> {
         self.recall(caller, request).await
     }
 
@@ -168,7 +168,7 @@ impl Local for GrpcAdapter {
         &self,
         caller: &Caller,
         request: EndTransactionRequest,
-    ) -> Result<EndTransactionResponse, Miss> {
+    ) -> Result<EndTransactionResponse, LeaderError> {
         self.end(caller, request).await
     }
 
@@ -176,7 +176,7 @@ impl Local for GrpcAdapter {
         &self,
         caller: &Caller,
         request: ForwardMessageToDeadLetterQueueRequest,
-    ) -> Result<ForwardMessageToDeadLetterQueueResponse, Miss> {
+    ) -> Result<ForwardMessageToDeadLetterQueueResponse, LeaderError> {
         let start = Instant::now();
         let response = GrpcAdapter::forward_to_dead_letter_queue(self, caller, request).await;
         self.count(Rpc::ForwardToDeadLetterQueue, start, &response, |a| {
@@ -189,8 +189,8 @@ impl Local for GrpcAdapter {
         &self,
         topic: &Topic,
         create: bool,
-    ) -> Result<Option<TopicRoute>, Miss> {
-        self.broker.leading().map_err(|error| miss(&error))?;
+    ) -> Result<Option<TopicRoute>, LeaderError> {
+        self.broker.leading().map_err(|error| leader_error(&error))?;
         let deadline = Instant::now() + LOOKUP_TIMEOUT;
         let found = if create {
             self.broker.find_topic(topic, deadline).await
@@ -199,7 +199,7 @@ impl Local for GrpcAdapter {
         };
         match found {
             Ok(config) => Ok(config.map(|config| route(topic.clone(), config))),
-            Err(error) => Err(miss(&error)),
+            Err(error) => Err(leader_error(&error)),
         }
     }
 
@@ -207,7 +207,7 @@ impl Local for GrpcAdapter {
         &self,
         caller: &Caller,
         request: SyncLiteSubscriptionRequest,
-    ) -> Result<SyncLiteSubscriptionResponse, Miss> {
+    ) -> Result<SyncLiteSubscriptionResponse, LeaderError> {
         self.sync_lite(caller, request).await
     }
 
@@ -215,21 +215,21 @@ impl Local for GrpcAdapter {
         &self,
         caller: &Caller,
         request: classic::Request,
-    ) -> Result<classic::Response, Miss> {
+    ) -> Result<classic::Response, LeaderError> {
         self.run_classic(caller, request).await
     }
 
     async fn queue_configs(
         &self,
         request: ListQueueConfigsRequest,
-    ) -> Result<ListQueueConfigsResponse, Miss> {
-        self.broker.leading().map_err(|error| miss(&error))?;
+    ) -> Result<ListQueueConfigsResponse, LeaderError> {
+        self.broker.leading().map_err(|error| leader_error(&error))?;
         let deadline = Instant::now() + LOOKUP_TIMEOUT;
-        queues::list(&self.broker, &request, deadline).await.map_err(|error| miss(&error))
+        queues::list(&self.broker, &request, deadline).await.map_err(|error| leader_error(&error))
     }
 
-    async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, Miss> {
-        self.broker.leading().map_err(|error| miss(&error))?;
+    async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, LeaderError> {
+        self.broker.leading().map_err(|error| leader_error(&error))?;
         Ok(self.broker.group_settings(group))
     }
 }

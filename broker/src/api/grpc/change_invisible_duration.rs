@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gateway::{Caller, Miss};
+use gateway::{Caller, LeaderError};
 use proto::{
     ConsumerGroup, Topic, clock,
     v2::{ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse},
@@ -16,7 +16,7 @@ impl GrpcAdapter {
         &self,
         caller: &Caller,
         request: ChangeInvisibleDurationRequest,
-    ) -> Result<ChangeInvisibleDurationResponse, Miss> {
+    ) -> Result<ChangeInvisibleDurationResponse, LeaderError> {
         let ChangeInvisibleDurationRequest { group, topic, receipt_handle, .. } = &request;
         let wait = request.invisible_duration.as_ref().map(clock::duration);
         let outcome = async {

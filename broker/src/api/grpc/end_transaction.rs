@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use gateway::{Caller, Miss};
+use gateway::{Caller, LeaderError};
 use proto::{
     Topic,
     v2::{EndTransactionRequest, EndTransactionResponse, TransactionResolution},
@@ -16,7 +16,7 @@ impl GrpcAdapter {
         &self,
         caller: &Caller,
         request: EndTransactionRequest,
-    ) -> Result<EndTransactionResponse, Miss> {
+    ) -> Result<EndTransactionResponse, LeaderError> {
         let start = Instant::now();
         let outcome = async {
             let topic = Topic::from_resource(request.topic.as_ref())?;

@@ -1,6 +1,6 @@
 //! ForwardMessageToDeadLetterQueue: a FIFO consumer moves a message to the dead-letter queue.
 
-use gateway::{Caller, Miss};
+use gateway::{Caller, LeaderError};
 use proto::{
     ConsumerGroup, Topic,
     v2::{ForwardMessageToDeadLetterQueueRequest, ForwardMessageToDeadLetterQueueResponse},
@@ -14,7 +14,7 @@ impl GrpcAdapter {
         &self,
         caller: &Caller,
         request: ForwardMessageToDeadLetterQueueRequest,
-    ) -> Result<ForwardMessageToDeadLetterQueueResponse, Miss> {
+    ) -> Result<ForwardMessageToDeadLetterQueueResponse, LeaderError> {
         let outcome = async {
             let group = ConsumerGroup::from_resource(request.group.as_ref())?;
             let topic = Topic::from_resource(request.topic.as_ref())?;

@@ -1,6 +1,6 @@
 //! UpdateOffset, GetOffset and QueryOffset.
 
-use gateway::{Caller, Miss};
+use gateway::{Caller, LeaderError};
 use proto::{
     ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic,
     v2::{
@@ -21,7 +21,7 @@ impl GrpcAdapter {
         &self,
         caller: &Caller,
         request: UpdateOffsetRequest,
-    ) -> Result<UpdateOffsetResponse, Miss> {
+    ) -> Result<UpdateOffsetResponse, LeaderError> {
         let outcome = async {
             let group = ConsumerGroup::from_resource(request.group.as_ref())?;
             let (topic, queue) = queue(request.message_queue.as_ref())?;
@@ -39,7 +39,7 @@ impl GrpcAdapter {
         &self,
         caller: &Caller,
         request: GetOffsetRequest,
-    ) -> Result<GetOffsetResponse, Miss> {
+    ) -> Result<GetOffsetResponse, LeaderError> {
         let outcome = async {
             let group = ConsumerGroup::from_resource(request.group.as_ref())?;
             let (topic, queue) = queue(request.message_queue.as_ref())?;
@@ -53,7 +53,7 @@ impl GrpcAdapter {
         &self,
         caller: &Caller,
         request: QueryOffsetRequest,
-    ) -> Result<QueryOffsetResponse, Miss> {
+    ) -> Result<QueryOffsetResponse, LeaderError> {
         let outcome = async {
             let (topic, queue) = queue(request.message_queue.as_ref())?;
             let spot = spot(&request)?;
@@ -66,7 +66,7 @@ impl GrpcAdapter {
 
 fn status_and_offset(
     outcome: Result<QueueOffset, Error>,
-) -> Result<(proto::v2::Status, i64), Miss> {
+) -> Result<(proto::v2::Status, i64), LeaderError> {
     Ok(match outcome {
         Ok(offset) => (status::ok(), i64::try_from(offset.0).unwrap_or(i64::MAX)),
         Err(error) => (status::for_client(&error)?, 0),

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Instant};
 
 use futures::{Stream, StreamExt, stream};
-use gateway::{Caller, Miss, PullStream, status::refusal};
+use gateway::{Caller, LeaderError, PullStream, status::refusal};
 use proto::{
     ConsumerGroup, clock, limits,
     v2::{self, PullMessageRequest, PullMessageResponse, pull_message_response::Content},
@@ -31,8 +31,8 @@ impl GrpcAdapter {
         &self,
         caller: &Caller,
         request: &PullMessageRequest,
-    ) -> Result<PullStream, Miss> {
-        self.broker.reading().map_err(|error| super::adapter::miss(&error))?;
+    ) -> Result<PullStream, LeaderError> {
+        self.broker.reading().map_err(|error| super::adapter::leader_error(&error))?;
         let start = Instant::now();
         let broker = Arc::clone(&self.broker);
         let pull = parse(&broker.filters, caller, request, start);
@@ -79,7 +79,7 @@ fn response(broker: &Broker, pulled: Result<Pulled, Error>, start: Instant) -> P
         Err(error) => match status::for_client(error) {
             Ok(status) => status,
             // Nothing has been sent yet, so the gateway retries at the current leader.
-            Err(miss) => return Box::pin(stream::iter([Err(refusal(&miss))])),
+            Err(leader_error) => return Box::pin(stream::iter([Err(refusal(&leader_error))])),
         },
     };
     broker.metrics.rpc_completed(Rpc::Pull, status.code, start.elapsed());

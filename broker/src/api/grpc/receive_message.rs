@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures::Stream;
-use gateway::{Caller, Miss, ReceiveStream, status::refusal};
+use gateway::{Caller, LeaderError, ReceiveStream, status::refusal};
 use proto::{
     ConsumerGroup, QueueId, Topic,
     clock::{self, wall_now},
@@ -39,9 +39,9 @@ impl GrpcAdapter {
         &self,
         caller: &Caller,
         request: ReceiveMessageRequest,
-    ) -> Result<ReceiveStream, Miss> {
+    ) -> Result<ReceiveStream, LeaderError> {
         if let Err(error) = self.broker.leading() {
-            return Err(super::adapter::miss(&error));
+            return Err(super::adapter::leader_error(&error));
         }
         let start = Instant::now();
         let poll = match parse(&self.broker, caller, request, start) {
@@ -235,9 +235,9 @@ impl Stream for ResponseStream {
                     Poll::Ready(Err(error)) => match status::for_client(&error) {
                         Ok(status) => State::only_status(status),
                         // Nothing has been sent yet, so the gateway retries at the current leader.
-                        Err(miss) => {
+                        Err(leader_error) => {
                             self.state = State::Done;
-                            return Poll::Ready(Some(Err(refusal(&miss))));
+                            return Poll::Ready(Some(Err(refusal(&leader_error))));
                         }
                     },
                 },

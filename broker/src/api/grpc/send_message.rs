@@ -1,6 +1,6 @@
 //! SendMessage: stores all messages or none, and returns one result per message, in order.
 
-use gateway::{Caller, Miss};
+use gateway::{Caller, LeaderError};
 use proto::{
     SendMessageRequest,
     v2::{Code, SendMessageResponse, SendResultEntry, Status},
@@ -14,7 +14,7 @@ impl GrpcAdapter {
         &self,
         caller: &Caller,
         request: SendMessageRequest,
-    ) -> Result<SendMessageResponse, Miss> {
+    ) -> Result<SendMessageResponse, LeaderError> {
         let sent = self
             .broker
             .send_from(caller.client_id.as_ref(), caller.language, request, caller.deadline)

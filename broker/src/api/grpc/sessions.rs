@@ -18,7 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{debug, warn};
 
-use super::adapter::miss;
+use super::adapter::leader_error;
 use crate::{
     Error,
     clients::ops::channels::SessionId,
@@ -43,7 +43,7 @@ impl SessionService {
 
 /// Access points are nodes, so they get the outcome instead of a RocketMQ code.
 pub(super) fn refuse(error: &Error) -> Status {
-    gateway::status::refusal(&miss(error))
+    gateway::status::refusal(&leader_error(error))
 }
 
 /// An invalid name, which no RaftMQ node would send.

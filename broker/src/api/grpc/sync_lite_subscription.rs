@@ -1,6 +1,6 @@
 //! SyncLiteSubscription: changes the lite topics that a client receives.
 
-use gateway::{Caller, Miss};
+use gateway::{Caller, LeaderError};
 use proto::{
     ConsumerGroup, InvalidMessage, Timestamp, Topic,
     v2::{
@@ -22,7 +22,7 @@ impl GrpcAdapter {
         &self,
         caller: &Caller,
         request: SyncLiteSubscriptionRequest,
-    ) -> Result<SyncLiteSubscriptionResponse, Miss> {
+    ) -> Result<SyncLiteSubscriptionResponse, LeaderError> {
         let outcome =
             async { self.broker.sync_lite(parse(caller, &request)?, caller.deadline).await };
         let status = match outcome.await {

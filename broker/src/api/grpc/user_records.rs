@@ -6,7 +6,7 @@ use futures::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use gateway::listener::Arrival;
+use gateway::listener::ConnectionInfo;
 use proto::{
     limits::GRPC_BYTES,
     users::{
@@ -35,7 +35,7 @@ impl UserRecordService {
 
 /// Checked in every auth mode, because some modes let any caller pose as a node.
 fn from_node<T>(request: Request<T>) -> Result<T, Status> {
-    match request.extensions().get::<Arrival>() {
+    match request.extensions().get::<ConnectionInfo>() {
         Some(arrival) if arrival.node => Ok(request.into_inner()),
         _ => Err(Status::unauthenticated(
             "users are only for nodes with the same auth.secret_file and an auth.mode other than off",

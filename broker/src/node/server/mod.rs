@@ -203,7 +203,7 @@ impl Server {
             Settings { book: effective.clone(), ..Settings::new(loaded, advertised.clone()) };
         let broker = Broker::new(settings, group, view, waiting, metrics);
 
-        let directory = Arc::new(RemoteDirectory::start_over(
+        let directory = Arc::new(RemoteDirectory::start_with_transport(
             transport.clone(),
             RemoteDirectoryConfig {
                 name_servers: config.namesrv.0.clone(),
@@ -227,7 +227,7 @@ impl Server {
             name_servers: config.namesrv.0.clone(),
             platform,
         };
-        let registering = registration.start(&directory.reached());
+        let registering = registration.start(&directory.connections());
         let leadership = tokio::spawn(leadership::follow(Arc::clone(&broker), broker.role()));
         let pages = NodeEndpoints::new(Arc::clone(&broker), gateway.hops().clone());
         lobby.open(Arc::clone(&pages));
@@ -240,7 +240,7 @@ impl Server {
             let cluster = config.cluster.clone();
             tasks.spawn(UserSync { broker, authorizer, directory, cluster, initial_user }.run());
         }
-        let admin = AdminFanout::over(transport.clone(), Arc::clone(&directory));
+        let admin = AdminFanout::with_transport(transport.clone(), Arc::clone(&directory));
         tasks.spawn(topics::task::run(Arc::clone(&broker), Arc::clone(&directory), admin));
         tasks.spawn(directory::publish_group(
             Arc::clone(&broker),
@@ -571,9 +571,12 @@ fn serve(
     };
     let (directory, transport) = (gateway.directory(), security.transport());
     let admin = LocalAdmin::new(Arc::clone(broker), config.cluster.clone(), flush);
-    let admin =
-        Arc::new(Protected(AdminSwitch::over(transport.clone(), admin, Arc::clone(directory))));
-    let users = Arc::new(AdminFanout::over(transport.clone(), Arc::clone(directory)));
+    let admin = Arc::new(Protected(AdminSwitch::with_transport(
+        transport.clone(),
+        admin,
+        Arc::clone(directory),
+    )));
+    let users = Arc::new(AdminFanout::with_transport(transport.clone(), Arc::clone(directory)));
     if let Some(console) = console {
         tasks.spawn(console.serve(security, gateway, Arc::clone(&admin), users.clone()));
     }
