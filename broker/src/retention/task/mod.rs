@@ -16,7 +16,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::StreamExt as _;
 use proto::{Timestamp, Topic};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
