@@ -255,7 +255,7 @@ impl Broker {
             false if bytes <= INLINE_BYTES => return read(),
             false => None,
         };
-        gateway::off_thread(move || (read(), permit).0).await
+        gateway::run_blocking(move || (read(), permit).0).await
     }
 
     /// Ends all long polls with an empty response, and prevents new ones from waiting. Closes the

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use gateway::{Hops, pages::Pages};
+use gateway::{Hops, http_endpoints::HttpEndpoints};
 use proto::clock::millis;
 use raft::{Health, LogIndex, Status};
 use serde_json::json;
@@ -76,7 +76,7 @@ fn not_ready_reason(status: &Status, health: &Health, caught_up: bool) -> Option
     }
 }
 
-impl Pages for NodeEndpoints {
+impl HttpEndpoints for NodeEndpoints {
     fn metrics(&self) -> String {
         let status = self.broker.group.status();
         let (kept, now) = (self.broker.view.retention_stats(), self.broker.view.clock().wall());

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use gateway::pages::Pages;
+use gateway::http_endpoints::HttpEndpoints;
 use raft::Startup;
 use serde_json::json;
 
@@ -40,7 +40,7 @@ impl StartupEndpoints {
     }
 }
 
-impl Pages for StartupEndpoints {
+impl HttpEndpoints for StartupEndpoints {
     fn metrics(&self) -> String {
         self.node.get().map_or_else(|| NO_METRICS.to_owned(), |node| node.metrics())
     }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use commitlog::position::LogOffset;
-use gateway::off_thread;
+use gateway::run_blocking;
 use proto::{QueueId, filter::Expression};
 
 use super::filter_state::Verdicts;
@@ -58,7 +58,7 @@ impl Broker {
             return read(&self.view, &candidates, expression, poll.batch);
         }
         let (view, expression, enough) = (self.view.clone(), Arc::clone(expression), poll.batch);
-        off_thread(move || read(&view, &candidates, &expression, enough)).await
+        run_blocking(move || read(&view, &candidates, &expression, enough)).await
     }
 }
 

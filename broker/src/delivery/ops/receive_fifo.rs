@@ -6,7 +6,7 @@
 use std::{future::poll_fn, sync::Arc, task::Poll};
 
 use commitlog::position::LogOffset;
-use gateway::off_thread;
+use gateway::run_blocking;
 use proto::{Filter, QueueId, clock::millis, tag_hash, v2};
 
 use super::{
@@ -116,7 +116,7 @@ impl Broker {
             let blocks = blocks.map(|(position, len)| read_block(&view, &filter, position, len));
             blocks.filter_map(Result::transpose).collect()
         };
-        if cold { off_thread(read).await } else { read() }
+        if cold { run_blocking(read).await } else { read() }
     }
 
     /// Plans, reserves and proposes under one lock. With `may_read`, returns the unread messages

@@ -1,4 +1,4 @@
-//! The record of the group's feature level; see `command::level`.
+//! The record of the group's feature level; see `engine::commands::level`.
 //!
 //! ```text
 //! key    5f

@@ -80,7 +80,7 @@ pub struct State {
     pub(crate) settings: SettingVersions,
     pub(crate) live_settings: LiveSettings,
     pub(crate) users: Users,
-    /// The feature level, see `command::level`.
+    /// The feature level, see `engine::commands::level`.
     pub(crate) level: u32,
     pub(crate) timers: Timers,
     pub(crate) retained: Retained,

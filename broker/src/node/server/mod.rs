@@ -23,8 +23,8 @@ use gateway::{
     AdminFanout, AdminSwitch, Gateway, LogLevel, Protected, RemoteDirectory, Security,
     SecurityError,
     directory::RemoteDirectoryConfig,
+    http_endpoints::{self, HttpEndpoints},
     otlp,
-    pages::{self, Pages},
     remoting::Remoting,
     server::Services,
 };
@@ -88,7 +88,7 @@ const STORE_CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub struct Server {
     broker: Arc<Broker>,
     gateway: Gateway<GrpcAdapter, Arc<RemoteDirectory>>,
-    pages: Arc<NodeEndpoints>,
+    endpoints: Arc<NodeEndpoints>,
     registration: Registration,
     client_addr: std::net::SocketAddr,
     metrics_addr: Option<std::net::SocketAddr>,
@@ -164,14 +164,19 @@ impl Server {
         };
         let console = bind_console(&config).await?;
         let startup = Startup::default();
-        let lobby = StartupEndpoints::new(&config.broker_name, config.node_id, startup.clone());
+        let startup_endpoints =
+            StartupEndpoints::new(&config.broker_name, config.node_id, startup.clone());
         let mut tasks = JoinSet::new();
         let security = Security::load(config.security(), client_addresses.clone())?;
         let transport = security.transport();
         tasks.spawn(transport.reload_on_hangup().map_err(SecurityError::from)?);
         if let Some(listener) = pages_listener {
-            let lobby = Arc::clone(&lobby) as Arc<dyn Pages>;
-            tasks.spawn(pages::serve_over(transport.clone(), listener, lobby));
+            let startup_endpoints = Arc::clone(&startup_endpoints) as Arc<dyn HttpEndpoints>;
+            tasks.spawn(http_endpoints::serve_with_transport(
+                transport.clone(),
+                listener,
+                startup_endpoints,
+            ));
         }
         let initial_user = publish::initial_user(&config).map_err(SecurityError::from)?;
         if security.authorizer().is_some() {
@@ -229,8 +234,8 @@ impl Server {
         };
         let registering = registration.start(&directory.connections());
         let leadership = tokio::spawn(leadership::follow(Arc::clone(&broker), broker.role()));
-        let pages = NodeEndpoints::new(Arc::clone(&broker), gateway.hops().clone());
-        lobby.open(Arc::clone(&pages));
+        let endpoints = NodeEndpoints::new(Arc::clone(&broker), gateway.hops().clone());
+        startup_endpoints.open(Arc::clone(&endpoints));
         tasks.spawn(watch_disk(Arc::clone(&broker), &data_dir));
         tasks.spawn(Arc::clone(&broker).follow_live_settings());
         tasks.spawn(sample_rates(Arc::clone(&broker)));
@@ -253,8 +258,8 @@ impl Server {
                 cluster: config.cluster.clone(),
                 instance: format!("{}-{}", config.broker_name, config.node_id),
             };
-            let pages = Arc::clone(&pages);
-            let page = Arc::new(move || pages.metrics());
+            let endpoints = Arc::clone(&endpoints);
+            let page = Arc::new(move || endpoints.metrics());
             tasks.spawn(otlp::run(endpoint, config.otlp.interval, node, page));
         }
         let (stop_serving, stopped) = oneshot::channel();
@@ -271,7 +276,7 @@ impl Server {
         Ok(Server {
             broker,
             gateway,
-            pages,
+            endpoints,
             registration,
             client_addr,
             metrics_addr,
@@ -333,11 +338,11 @@ impl Server {
     /// Stops gracefully, in the order that the module documentation gives. Every wait has a
     /// timeout.
     pub async fn stop(self) {
-        let Server { broker, gateway, pages, registration, mut serving, leadership, .. } = self;
+        let Server { broker, gateway, endpoints, registration, mut serving, leadership, .. } = self;
         let mut tasks = self._tasks;
         let started = Instant::now();
         info!("stopping");
-        pages.stop();
+        endpoints.stop();
         let transferred = transfer_leadership(&broker).await;
         drop(self._registering);
         registration.unregister().await;
@@ -359,7 +364,7 @@ impl Server {
         if let Err(error) = broker.view().flush() {
             warn!(%error, "state not flushed; the next start replays more");
         }
-        drop((broker, gateway, pages, registration));
+        drop((broker, gateway, endpoints, registration));
         tasks.shutdown().await;
         closed(&self.store).await;
         info!(took = ?started.elapsed(), "stopped");

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use gateway::off_thread;
+use gateway::run_blocking;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 use tokio::time::timeout_at;
 
@@ -118,7 +118,7 @@ impl Broker {
         let (candidates, more) = match &query.question {
             MessageQuery::Id(_) | MessageQuery::Key(_) if query.topic.is_dead_letters() => {
                 let (view, query) = (self.view.clone(), query.clone());
-                off_thread(move || scan(&view, &query, most)).await?
+                run_blocking(move || scan(&view, &query, most)).await?
             }
             MessageQuery::Id(id) => {
                 self.candidates(query, crate::send::ops::append::id_hash(id))?
@@ -236,7 +236,7 @@ impl Broker {
             let _turn = turn;
             first_consumed_at(&log, applied.unwrap_or_default(), wanted, until)
         };
-        let mut found = off_thread(search).await.unwrap_or_else(|error| {
+        let mut found = run_blocking(search).await.unwrap_or_else(|error| {
             // The time is optional, so a failed search does not fail the request.
             tracing::warn!(%error, "failed to find the time of consumption in the log");
             BTreeMap::new()
