@@ -234,7 +234,7 @@ fn only_raft_knows_openraft() {
 
 #[test]
 fn only_the_key_value_store_knows_rocksdb() {
-    assert_eq!(outside(code_with("rocksdb::"), &["broker/src/kv/", "broker/tests/"]), []);
+    assert_eq!(outside(code_with("rocksdb::"), &["broker/src/engine/store/", "broker/tests/"]), []);
 }
 
 #[test]
@@ -256,6 +256,73 @@ fn only_one_place_reads_the_wall_clock() {
     assert_eq!(outside(code_with("SystemTime::now"), &allowed), []);
 }
 
+/// The code of a broker file that runs on every replica, without comments and tests.
+fn deterministic_code(path: &Path) -> Option<String> {
+    let name = relative(path);
+    let mut parts = name.strip_prefix("broker/src/")?.trim_end_matches(".rs").split('/');
+    let (folder, part) = (parts.next()?, parts.next()?);
+    let is_test = parts.any(|file| file.contains("test") || file == "script");
+    if folder == "compat" || is_test || !["commands", "keys", "state"].contains(&part) {
+        return None;
+    }
+    let source = fs::read_to_string(path).expect("a source file");
+    let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    Some(
+        code.lines()
+            .filter(|line| !line.trim_start().starts_with("//"))
+            .collect::<Vec<_>>()
+            .join("\n"),
+    )
+}
+
+#[test]
+fn commands_keys_and_state_use_no_clock_and_no_io() {
+    const FORBIDDEN: [&str; 22] = [
+        // Time, randomness and I/O.
+        "Instant",
+        "SystemTime",
+        "wall_now",
+        "rand",
+        "fs",
+        "io",
+        "net",
+        "env",
+        "thread",
+        "tokio",
+        "async",
+        "rocksdb",
+        "Rocks",
+        "tracing",
+        // The leader's side, through which they could come in.
+        "Broker",
+        "View",
+        "api",
+        "task",
+        "tasks",
+        "polls",
+        "metrics",
+        "gateway",
+    ];
+    // Injected bugs, which release builds do not contain.
+    let injected = ["broker/src/engine/state/apply.rs", "broker/src/timers/state/fire.rs"];
+    let (mut checked, mut found) = (BTreeSet::new(), Vec::new());
+    for path in sources("broker") {
+        let Some(code) = deterministic_code(&path) else { continue };
+        let name = relative(&path);
+        let words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
+        found.extend(words.filter(|word| FORBIDDEN.contains(word)).map(|w| format!("{name}: {w}")));
+        let imports = code.split(';').filter(|it| it.trim_start().starts_with("use crate::"));
+        let leader_side = imports.filter(|it| it.contains("ops::") || it.contains("node::"));
+        found.extend(leader_side.map(|import| format!("{name}: {}", import.trim())));
+        checked.insert(name);
+    }
+    found.sort();
+    assert_eq!(found, injected.map(|file| format!("{file}: wall_now")));
+    for file in ["timers/commands.rs", "send/keys.rs", "delivery/state/pop.rs"] {
+        assert!(checked.contains(&format!("broker/src/{file}")), "{file} was not checked");
+    }
+}
+
 #[test]
 fn unsafe_lives_in_one_file() {
     let found = code_with("unsafe ");
@@ -265,7 +332,7 @@ fn unsafe_lives_in_one_file() {
 #[test]
 fn codes_of_rocketmq_are_chosen_in_the_status_files() {
     let allowed = [
-        "broker/src/grpc/status",
+        "broker/src/api/status",
         "gateway/src/status",
         // Those who read answers have to name codes too.
         "client/",
