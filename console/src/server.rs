@@ -62,7 +62,7 @@ impl Console {
             let gateway = gateway.clone();
             Box::pin(async move { gateway.send_message(request).await }) as _
         });
-        let nodes = NodeAdmin::over(security.transport().clone());
+        let nodes = NodeAdmin::with_transport(security.transport().clone());
         self.run(security.clone(), Services { admin, users, nodes, send })
     }
 
