@@ -15,7 +15,7 @@ use std::{
 
 use gateway::{
     GroupView, MemberView, TopicRoute,
-    directory::{Claim, View, newest},
+    directory::{Claim, View, merge_topics},
 };
 use proto::{
     BrokerName, Topic,
@@ -196,7 +196,7 @@ impl Registry {
     /// The topics of one cluster.
     pub(crate) fn routes_of(&self, cluster: &str) -> Routes {
         let groups = self.groups.values().filter(|group| group.cluster == cluster);
-        newest(groups.flat_map(|group| &group.topics.routes))
+        merge_topics(groups.flat_map(|group| &group.topics.routes))
     }
 
     fn all_routes(&self) -> Routes {

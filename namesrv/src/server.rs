@@ -4,7 +4,7 @@ use std::{future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use gateway::{
-    AdminFanout, Gateway, LogLevel, NoLocal, Protected, Security, SecurityError, Shared,
+    AdminFanout, Gateway, LogLevel, NoLocal, Protected, Security, SecurityError, SharedDirectory,
     http_endpoints::{self, HttpEndpoints},
     listener, otlp,
     remoting::Remoting,
@@ -183,7 +183,8 @@ impl NameServer {
         }
         let registry = RegistryServer::new(RegistryService::new(Arc::clone(&state), metrics))
             .max_decoding_message_size(GRPC_BYTES);
-        let fanout = || AdminFanout::over(transport.clone(), Arc::clone(state.directory()));
+        let fanout =
+            || AdminFanout::with_transport(transport.clone(), Arc::clone(state.directory()));
         let admin = Arc::new(Protected(fanout()));
         let users = Arc::new(fanout());
         if let Some(console) = self.console {
@@ -224,7 +225,11 @@ impl NameServer {
         Ok(())
     }
 
-    fn gateway(&self, boot_id: u64, state: &State) -> Result<Gateway<NoLocal, Arc<Shared>>, Error> {
+    fn gateway(
+        &self,
+        boot_id: u64,
+        state: &State,
+    ) -> Result<Gateway<NoLocal, Arc<SharedDirectory>>, Error> {
         let listen = &self.config.listen;
         let mut config = gateway::Config::new(format!("namesrv {listen} {boot_id:016x}"), boot_id);
         config.route_mode = self.config.route_mode()?;
@@ -252,7 +257,7 @@ async fn listen(address: &str) -> Result<TcpListener, Error> {
 struct NameServerEndpoints {
     state: Arc<State>,
     metrics: Arc<Metrics>,
-    gateway: Gateway<NoLocal, Arc<Shared>>,
+    gateway: Gateway<NoLocal, Arc<SharedDirectory>>,
     addresses: String,
 }
 

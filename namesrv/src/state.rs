@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use gateway::{Directory, Shared, TopicRoute, directory::View};
+use gateway::{Directory, SharedDirectory, TopicRoute, directory::View};
 use proto::{
     Topic,
     registry::{self, RegisterRequest, RegisterResponse, SnapshotResponse, UnregisterRequest},
@@ -39,7 +39,7 @@ fn is_wanted(cluster: &str, name: &str) -> bool {
 #[derive(Debug)]
 pub struct State {
     registry: Mutex<Registry>,
-    directory: Arc<Shared>,
+    directory: Arc<SharedDirectory>,
     boot_id: u64,
     closing: watch::Sender<bool>,
 }
@@ -56,7 +56,7 @@ impl State {
     }
 
     /// The view for the access point.
-    pub fn directory(&self) -> &Arc<Shared> {
+    pub fn directory(&self) -> &Arc<SharedDirectory> {
         &self.directory
     }
 

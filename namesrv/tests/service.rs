@@ -193,7 +193,7 @@ async fn brokers_that_follow_it_keep_the_routes_over_its_restart() {
     });
     let name = "broker-a".parse().expect("valid");
     let mut changed = directory.changed();
-    let mut reached = directory.reached();
+    let mut connections = directory.connections();
     let known = |directory: &RemoteDirectory| directory.group(&name).is_some();
     timeout(TIMEOUT, async {
         while !known(&directory) {
@@ -205,9 +205,12 @@ async fn brokers_that_follow_it_keep_the_routes_over_its_restart() {
     assert_eq!(directory.topic(&"orders".parse().expect("valid")).expect("known").version, 1);
     server.stop().await;
     assert!(known(&directory), "a NameServer that is away changes nothing");
-    reached.mark_unchanged();
+    connections.mark_unchanged();
     let server = Running::start(&address).await;
-    timeout(TIMEOUT, reached.changed()).await.expect("reached again in time").expect("it lives");
+    timeout(TIMEOUT, connections.changed())
+        .await
+        .expect("reached again in time")
+        .expect("it lives");
     // The first snapshot after the restart is empty; allow time for it to be applied.
     let end = Instant::now() + Duration::from_millis(300);
     while Instant::now() < end {
