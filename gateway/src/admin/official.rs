@@ -295,7 +295,7 @@ impl<A: RaftMqAdmin> Admin for OfficialAdmin<A> {
         &self,
         request: Request<ChangeLogLevelRequest>,
     ) -> Result<Response<ChangeLogLevelResponse>, Status> {
-        self.log.answer(request.into_inner()).map(Response::new)
+        self.log.handle(request.into_inner()).map(Response::new)
     }
 
     async fn describe_topic_status(

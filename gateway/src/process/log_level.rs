@@ -33,7 +33,7 @@ impl LogLevel {
     }
 
     /// Handles the `ChangeLogLevel` RPC.
-    pub(crate) fn answer(
+    pub(crate) fn handle(
         &self,
         request: ChangeLogLevelRequest,
     ) -> Result<ChangeLogLevelResponse, Status> {
@@ -98,7 +98,7 @@ mod tests {
             recorded.lock().unwrap().push(directives.to_owned());
             Ok(())
         });
-        let response = level.answer(request(Level::Debug.into())).unwrap();
+        let response = level.handle(request(Level::Debug.into())).unwrap();
         assert!(response.remark.contains("debug"));
         let seen = seen.lock().unwrap();
         assert!(seen[0].starts_with("info,openraft=error,"), "{seen:?}");
@@ -108,10 +108,10 @@ mod tests {
     #[test]
     fn what_cannot_be_is_refused() {
         let fixed = LogLevel::default();
-        let refused = fixed.answer(request(Level::Info.into())).unwrap_err();
+        let refused = fixed.handle(request(Level::Info.into())).unwrap_err();
         assert_eq!(refused.code(), tonic::Code::FailedPrecondition);
         let level = LogLevel::new("", |_| Ok(()));
-        let refused = level.answer(request(99)).unwrap_err();
+        let refused = level.handle(request(99)).unwrap_err();
         assert_eq!(refused.code(), tonic::Code::InvalidArgument);
     }
 }
