@@ -8,7 +8,7 @@ use std::{
 };
 
 use axum::{Router, http::Request};
-use futures::StreamExt;
+use futures::{StreamExt, future::BoxFuture};
 use gateway::{Directory, Gateway, Io, Local, Protected, Security, admin::NodeAdmin};
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -63,7 +63,12 @@ impl Console {
             Box::pin(async move { gateway.send_message(request).await }) as _
         });
         let nodes = NodeAdmin::with_transport(security.transport().clone());
-        self.run(security.clone(), Services { admin, users, nodes, send })
+        self.run_boxed(security.clone(), Services { admin, users, nodes, send })
+    }
+
+    /// Not generic and boxed, so that the HTTP server is compiled here and not in each server.
+    fn run_boxed(self, security: Security, services: Services) -> BoxFuture<'static, ()> {
+        Box::pin(self.run(security, services))
     }
 
     async fn run(self, security: Security, services: Services) {
