@@ -7,6 +7,7 @@ pub(crate) mod lite;
 mod membership;
 pub mod message;
 pub mod outcome;
+mod parameters;
 mod remoting;
 pub mod rpc;
 mod settings;

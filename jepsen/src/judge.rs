@@ -40,6 +40,7 @@ mod standstill;
 mod tests;
 mod timeline;
 mod txn;
+mod units;
 mod verdict;
 
 pub use availability::{Recovery, recoveries};
@@ -52,14 +53,12 @@ pub use rising::rising;
 pub use sends::{Fate, Sends, Sent};
 pub use slice::{Slice, slice};
 pub use timeline::{Band, Timeline};
+pub(crate) use units::MS;
 pub use verdict::{CHECKERS, Judgement, judge, judge_with};
 
 use std::collections::BTreeMap;
 
 use crate::history::{Answer, Call, Key, Plan, Record};
-
-/// Nanoseconds of a millisecond.
-pub(crate) const MS: u64 = 1_000_000;
 
 /// Everything that a checker may look at.
 #[derive(Debug)]

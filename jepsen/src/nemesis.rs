@@ -13,11 +13,13 @@ mod damage;
 mod disk;
 mod engine;
 mod errors;
+mod faketime;
 mod links;
 mod membership;
 mod moments;
 mod needs;
 mod packets;
+mod preflight;
 mod pressure;
 mod processes;
 mod proofs;
@@ -27,25 +29,26 @@ mod shaping;
 mod transfer;
 mod twice;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex};
 
 use anyhow::Result;
 
+use crate::client::Known;
 use crate::db::{Cluster, Memory};
-use crate::net::Rules;
+use crate::net::{Hold, Rules};
 use crate::run::{Recorder, Watch};
 
 pub use class::{Class, Target};
-pub use clock::{ClockFiles, library as clock_library, tidy as tidy_clocks};
 pub use engine::run;
+pub use faketime::{ClockFiles, library as clock_library, tidy as tidy_clocks};
 pub use moments::commands;
-pub use needs::{Need, missing};
-pub use packets::Holds;
-pub use proofs::{Proofs, proofs};
-pub use scenario::{Asks, PREFIX as SCENARIO, RETENTION, Scenario, play};
+pub use needs::Need;
+pub use preflight::missing;
+pub use proofs::proofs;
+pub use scenario::{PREFIX as SCENARIO, RETENTION, Scenario, play};
 pub use schedule::{Schedule, Step};
 pub(crate) use transfer::to as transfer_to;
 
@@ -98,4 +101,36 @@ pub struct Effect {
     /// It had no effect: there was nothing that it could have been done to, or the call that was to fail
     /// never came.
     pub skipped: bool,
+}
+
+/// The nodes, by their places, that a fault was aimed at.
+#[derive(Debug, Clone, Default)]
+struct Aim {
+    places: BTreeSet<usize>,
+    nameservers: BTreeSet<usize>,
+    leader: bool,
+}
+
+/// What is held for which fault.
+#[derive(Debug, Default)]
+pub struct Holds(Mutex<BTreeMap<u64, Vec<Held>>>);
+
+#[derive(Debug)]
+struct Held {
+    hold: Hold,
+    place: usize,
+    /// How many packets had overtaken others on that machine before.
+    before: u64,
+}
+
+/// Counts by their names in histories.
+#[derive(Debug, Default)]
+pub struct Proofs(Mutex<BTreeMap<String, u64>>);
+
+/// Who asks: processes of their own, each for one question.
+#[derive(Debug)]
+pub struct Asks {
+    pub known: Arc<Known>,
+    /// The next number of a process.
+    pub process: AtomicU64,
 }

@@ -9,8 +9,10 @@ mod inside;
 mod metrics;
 mod options;
 mod progress;
+mod protocol;
 mod readiness;
 mod recorder;
+mod scratch;
 mod session;
 mod setup;
 mod shape;
@@ -20,11 +22,13 @@ mod worker;
 
 pub use apart::{Ended, judged, run_apart};
 pub use evidence::{Keep, keep_disks};
-pub use inside::{RUN_ID, enter, scratch};
-pub use options::{Options, Protocol, programs};
+pub use inside::{RUN_ID, enter};
+pub use options::{Options, programs};
+pub use protocol::Protocol;
 pub use recorder::Recorder;
+pub use scratch::{scratch, stale};
 pub use session::run;
-pub use store::{directory, stale};
+pub use store::directory;
 pub use watch::Watch;
 pub(crate) use worker::ask;
 

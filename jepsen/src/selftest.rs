@@ -3,12 +3,14 @@
 //! to pass. Positive controls are settings that are documented to be unsafe, and have to be seen to
 //! be.
 
+mod place;
 mod run;
 mod simulated;
 mod summary;
 mod table;
 
-pub use run::{Place, run};
+pub use place::Place;
+pub use run::run;
 pub use simulated::Found;
 pub use summary::{Outcome, Report, Tried};
 pub use table::{CASES, Case, FAST, SIMULATED, Setup, Simulated};

@@ -1,6 +1,7 @@
 //! The calls of a history over the classic remoting protocol.
 
 mod connections;
+mod locks;
 mod orderly;
 mod records;
 #[cfg(feature = "suite")]
@@ -18,12 +19,12 @@ use proto::remoting::{Frame, Ticket, properties};
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use self::connections::Connections;
-use self::orderly::Locks;
+use self::connections::{Connections, not_applied};
+use self::locks::Locks;
 use super::listener::Question;
 use super::message::id_of;
 use super::outcome::Failure;
-use super::wire::{READERS, body_of};
+use super::parameters::{READERS, body_of};
 use crate::history::{Answer, Call, Entry, Key, Message, Plan, Queue, Resolution};
 
 const PULL: i32 = 11;
@@ -327,12 +328,4 @@ fn number(response: &Frame, field: &str) -> Result<u64, Failure> {
 
 fn malformed(field: &str) -> Failure {
     Failure::Unknown { code: 0, message: format!("the response has no valid {field}") }
-}
-
-/// For a failure of a step that comes before the call has any effect.
-fn not_applied(failure: Failure) -> Failure {
-    match failure {
-        Failure::Unknown { code, message } => Failure::NotDone { code, message },
-        definite => definite,
-    }
 }

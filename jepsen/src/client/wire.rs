@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use bytes::Bytes;
 use proto::admin;
 use proto::v2;
 
@@ -12,6 +11,7 @@ use super::administration::{add, bounded, extend, list, parked, read, refused, r
 use super::membership::Members;
 use super::message::{id_of, normal_message, timestamp};
 use super::outcome::Failure;
+use super::parameters::{BODY, READERS, RECEIVED, body_of};
 use super::remoting::{Remoting, RemotingState};
 use super::rpc::{DEADLINE, Rpc, duration, resource};
 use super::users::{grant, probe, revoke};
@@ -20,20 +20,10 @@ use crate::history::{
     Answer, Call, Change, Delivery, Entry, Key, Message, Plan, Queue, Resolution,
 };
 
-/// Bytes of a body: small, so that the figures are about operations. One in so many is large, so that
-/// files of the log fill up.
-const BODY: usize = 96;
-const LARGE_BODY: usize = 4096;
-const LARGE_IN: u64 = 8;
 /// Messages of one poll at most.
 const BATCH: i32 = 32;
-/// Messages of one receive at most. They are acknowledged one after the other, on a busy machine too
-/// before their second is over.
-pub(super) const RECEIVED: i32 = 8;
 /// Messages of one poll of who has much to read.
 const ALL: i32 = 1024;
-/// The group on whose behalf readers without one read.
-pub(super) const READERS: &str = "readers";
 
 /// What clients were told and need again: handles, ids of transactions. Shared by all of a run.
 #[derive(Debug)]
@@ -549,10 +539,6 @@ impl Wire {
         });
         Ok(Answer::Route { leader })
     }
-}
-
-pub(super) fn body_of(id: Message) -> Bytes {
-    body::of(id, if id.count().is_multiple_of(LARGE_IN) { LARGE_BODY } else { BODY })
 }
 
 fn entry(receipt: &Receipt) -> v2::AckMessageEntry {

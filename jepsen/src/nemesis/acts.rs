@@ -6,8 +6,9 @@ use std::sync::Arc;
 use anyhow::Result;
 use rand::rngs::StdRng;
 
-use super::engine::Aim;
-use super::{Class, Effect, Step, Tools, backup, clock, damage, disk, errors, links, membership};
+use super::{
+    Aim, Class, Effect, Step, Tools, backup, clock, damage, disk, errors, links, membership,
+};
 use super::{moments, packets, pressure, processes, shaping, transfer, twice};
 
 /// Does what the step says to whom it was aimed at.

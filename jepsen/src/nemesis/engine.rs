@@ -1,6 +1,5 @@
 //! Carries a schedule out.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::budget::Budget;
-use super::{Class, Effect, Schedule, Step, Target, Tools, acts, damage};
+use super::{Aim, Class, Effect, Schedule, Step, Target, Tools, acts, damage};
 use crate::history::{Body, Fault, Phase, Process};
 
 /// A fault without a safe target waits so long for one, so often.
@@ -49,14 +48,6 @@ struct Active<'a> {
     tools: &'a Arc<Tools>,
     budget: &'a Mutex<Budget>,
     step: Step,
-}
-
-/// The nodes, by their places, that a fault was aimed at.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Aim {
-    pub(super) places: BTreeSet<usize>,
-    pub(super) nameservers: BTreeSet<usize>,
-    pub(super) leader: bool,
 }
 
 impl Active<'_> {

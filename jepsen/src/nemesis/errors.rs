@@ -9,8 +9,7 @@ use anyhow::Result;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::engine::Aim;
-use super::{Class, Effect, Tools, processes, transfer};
+use super::{Aim, Class, Effect, Tools, processes, transfer};
 use crate::history::Observation;
 
 /// Which of the calls after the start fails: soon, or once the node has had time to lead.

@@ -1,8 +1,8 @@
 //! Packets that are delayed, and packets that overtake each other.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::{Class, Effect, Tools};
+use super::{Class, Effect, Held, Tools};
 use crate::net::{Hold, Late};
 
 /// How long packets are delayed, in ms: below what an election waits for, so that the group goes on
@@ -23,18 +23,6 @@ const APART_MS: (u64, std::ops::Range<u64>) = (2, 10..60);
 const PATIENCE: Duration = Duration::from_secs(3);
 /// What the system calls packets that came before others that were sent earlier.
 const OVERTOOK: &str = "TCPOFOQueue";
-
-/// What is held for which fault.
-#[derive(Debug, Default)]
-pub struct Holds(Mutex<BTreeMap<u64, Vec<Held>>>);
-
-#[derive(Debug)]
-struct Held {
-    hold: Hold,
-    place: usize,
-    /// How many packets had overtaken others on that machine before.
-    before: u64,
-}
 
 /// Whatever these nodes get comes late; measured, so that it is known to.
 pub(super) async fn hold(

@@ -3,16 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::sync::Mutex;
 
 use anyhow::Result;
 
-use super::{Class, ClockFiles, Tools};
+use super::{Class, ClockFiles, Proofs, Tools};
 use crate::db::{Member, Memory};
-
-/// Counts by their names in histories.
-#[derive(Debug, Default)]
-pub struct Proofs(Mutex<BTreeMap<String, u64>>);
 
 impl Proofs {
     /// Faults of this class met something so many times more.

@@ -19,7 +19,6 @@ use super::{Class, Tools};
 use crate::history::Observation;
 use scene::Scene;
 
-pub use asks::Asks;
 pub use noise::RETENTION;
 
 /// How scenarios are called in the option `--nemesis`.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
 
-use super::inside::scratch;
+use super::scratch::scratch;
 use crate::net::command;
 
 /// Which runs keep the disks of their nodes.

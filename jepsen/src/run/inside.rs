@@ -2,7 +2,7 @@
 //! the system removes what is left of all three.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -10,40 +10,21 @@ use anyhow::{Context, Result};
 use rustix::process::geteuid;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::scratch::{groups, identity, scratch};
 use crate::db::Memory;
 use crate::nemesis::tidy_clocks;
 
 /// Names the run in the process that is inside.
 pub const RUN_ID: &str = "JEPSEN_RUN";
-/// What everything that a run makes is called.
-const PREFIX: &str = "rj-";
 /// How long a run that was interrupted may take to end.
 const GRACE: Duration = Duration::from_secs(5);
-
-/// The directory of a run's disks.
-#[must_use]
-pub fn scratch(disks: &Path, run: &str) -> PathBuf {
-    disks.join(format!("{PREFIX}{run}"))
-}
-
-/// How the names of a run's control groups begin.
-#[must_use]
-pub(super) fn groups(run: &str) -> String {
-    format!("{PREFIX}{run}-")
-}
-
-/// Whether a name is that of a run's directory, with the process that made it.
-#[must_use]
-pub(super) fn is_run(name: &str) -> bool {
-    name.starts_with(PREFIX)
-}
 
 /// Runs this program with the same arguments inside, and returns its exit code. `None` when it was
 /// ended by a signal.
 pub async fn enter(run: &str, disks: &Path, arguments: &[String]) -> Result<Option<u8>> {
     let scratch = scratch(disks, run);
     fs::create_dir_all(&scratch).with_context(|| scratch.display().to_string())?;
-    fs::write(scratch.join("owner"), super::store::identity(std::process::id())?)?;
+    fs::write(scratch.join("owner"), identity(std::process::id())?)?;
     let done = inside(run, arguments).await;
     // Mounts and processes ended with the name spaces.
     let groups = Memory::remove_all(&groups(run));

@@ -4,21 +4,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use clap::{Args, ValueEnum};
+use clap::Args;
 
 use super::evidence::Keep;
+use super::protocol::Protocol;
 use super::shape::CROWDS;
 use crate::history::Workload;
 use crate::nemesis::{Class, SCENARIO, Scenario, Schedule, Target};
-
-/// The protocol of a run's clients.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-pub enum Protocol {
-    #[default]
-    Grpc,
-    /// The protocol of classic clients; for the workloads log, offset, fifo and txn.
-    Remoting,
-}
 
 const OVER_REMOTING: [Workload; 4] =
     [Workload::Log, Workload::Offset, Workload::Fifo, Workload::Txn];

@@ -20,7 +20,7 @@ use super::metrics::measure;
 use super::progress::Progress;
 use super::shape::{Frame, INVISIBLE_MS, Pace, Shape, crowds};
 use super::worker::{Stage, Worker};
-use super::{Options, Protocol, Recorder, Watch, inside, programs, setup, store};
+use super::{Options, Protocol, Recorder, Watch, programs, scratch, setup, store};
 use crate::client::{Known, Remoting, RemotingState, Wire, listen};
 use crate::db::{Cluster, Layout, Memory};
 use crate::generator::DUE_WITHIN;
@@ -187,7 +187,7 @@ impl Session<'_> {
     }
 
     fn cluster(&self, classes: &[Class]) -> Result<(Cluster, Option<ClockFiles>, Vec<Memory>)> {
-        let scratch = inside::scratch(&self.options.disks, self.run);
+        let scratch = scratch(&self.options.disks, self.run);
         let needs = |need| classes.iter().any(|class| class.need() == need);
         let clocks = match needs(Need::Clock) {
             true => Some(ClockFiles::create(&scratch, self.options.nodes)?),
@@ -198,7 +198,7 @@ impl Session<'_> {
         let mut memory = Vec::new();
         if needs(Need::Memory) {
             for (nth, around) in (1..).zip(&mut environment) {
-                let group = Memory::create(&format!("{}n{nth}", inside::groups(self.run)))?;
+                let group = Memory::create(&format!("{}n{nth}", scratch::groups(self.run)))?;
                 around.splice(0..0, group.around());
                 memory.push(group);
             }

@@ -2,12 +2,13 @@
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Mutex;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
 
+use super::place::Place;
 use super::simulated;
 use super::summary::{Outcome, Report, Tried};
 use super::table::{Case, Setup, Simulated};
@@ -20,23 +21,6 @@ const INTERVAL: &str = "0.6";
 const FINAL_S: u64 = 45;
 /// Starting, draining and judging, at most, in seconds.
 const BESIDE_S: u64 = 100;
-
-/// Where runs are made and kept.
-#[derive(Debug, Clone)]
-pub struct Place {
-    /// Directory of `broker` and `namesrv`; that of this program if absent.
-    pub bin: Option<PathBuf>,
-    pub store: PathBuf,
-    pub disks: PathBuf,
-    /// Runs at a time.
-    pub jobs: usize,
-    /// Seeds that are tried for a bug until it is found; a run without a bug has the first.
-    pub seeds: Vec<u64>,
-    /// Whether each setup is run without a bug, too.
-    pub controls: bool,
-    /// When all of it has to be over, if ever.
-    pub until: Option<Instant>,
-}
 
 /// What is to be run.
 #[derive(Debug, Clone, Copy)]

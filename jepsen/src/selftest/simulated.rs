@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 
-use super::run::Place;
+use super::place::Place;
 use super::table::Simulated;
 use crate::exit::{HARNESS, INVALID, UNKNOWN, VALID};
 

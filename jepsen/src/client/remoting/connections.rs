@@ -13,7 +13,6 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::not_applied;
 use crate::client::message::message_of;
 use crate::client::rpc::DEADLINE;
 use crate::client::{Failure, Question};
@@ -166,6 +165,14 @@ fn transaction_check(request: &Frame) -> Option<Question> {
     let id = request.field("msgId").filter(|_| request.code == CHECK_TRANSACTION_STATE)?;
     let transaction = request.field("commitLogOffset")?.to_owned();
     Some(Question { tx: message_of(id)?, message_id: id.to_owned(), transaction })
+}
+
+/// For a failure of a step that comes before the call has any effect.
+pub(super) fn not_applied(failure: Failure) -> Failure {
+    match failure {
+        Failure::Unknown { code, message } => Failure::NotDone { code, message },
+        definite => definite,
+    }
 }
 
 #[cfg(test)]

@@ -2,40 +2,22 @@
 //! from the group's offset, an ack commits, and the next receive unlocks. So the lock is the lease
 //! that the checkers see.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
 use proto::remoting::Frame;
 use serde_json::{Value, json};
 
+use super::locks::Lock;
 use super::{Remoting, malformed};
 use crate::client::Failure;
-use crate::client::wire::RECEIVED;
+use crate::client::parameters::RECEIVED;
 use crate::history::{Answer, Delivery, Key};
 
 const LOCK: i32 = 41;
 const UNLOCK: i32 = 42;
 /// Locks in doubt that are remembered; older ones lapse by themselves.
 const MAX_IN_DOUBT: usize = 16;
-
-/// Each lock is taken under a new client id: the protocol cannot tell a delayed unlock from one of
-/// the same client's next lock.
-#[derive(Debug, Clone)]
-struct Lock {
-    key: Key,
-    number: usize,
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Locks {
-    attempts: usize,
-    held: Option<Lock>,
-    /// Those that the server may hold for this client, although it does not use them.
-    in_doubt: VecDeque<Lock>,
-    /// The queue and offset of each delivery under the held lock, by its handle.
-    delivered: BTreeMap<u64, (Key, u64)>,
-}
 
 impl Remoting {
     pub(super) async fn receive(

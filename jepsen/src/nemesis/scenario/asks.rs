@@ -1,22 +1,14 @@
 //! Questions that a scenario asks by itself, at the moment that it is about.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use tokio::task::JoinSet;
 
-use crate::client::{Known, Wire};
+use crate::client::Wire;
 use crate::history::{Call, Key, Process};
 use crate::nemesis::Tools;
 use crate::run::ask;
-
-/// Who asks: processes of their own, each for one question.
-#[derive(Debug)]
-pub struct Asks {
-    pub known: Arc<Known>,
-    /// The next number of a process.
-    pub process: AtomicU64,
-}
 
 /// Asks a node for the ends of these queues, all at once and each question once; until the last is
 /// answered or given up.

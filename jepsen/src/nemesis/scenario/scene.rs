@@ -8,7 +8,8 @@ use anyhow::{Context, Result, ensure};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use super::super::engine::{Aim, tell};
+use super::super::Aim;
+use super::super::engine::tell;
 use super::super::{Class, Effect, Step, Target, Tools, acts, transfer};
 use crate::history::Phase;
 
