@@ -16,8 +16,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::ledger::Serial;
-use crate::node::{Node, World};
+use crate::messages::Serial;
+use crate::node::{Node, Order};
+use crate::world::World;
 
 pub(crate) const TOPIC: &str = "orders";
 const SENDERS: usize = 3;
@@ -32,23 +33,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 const EXPIRE_EVERY: Duration = Duration::from_millis(200);
 /// Messages looked at together.
 const PAGE: usize = 256;
-
-/// What a replica is told to do from outside.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Order {
-    /// Hand leadership over.
-    Transfer,
-    /// Make a snapshot.
-    Snapshot,
-    /// Make durable what was applied.
-    Flush,
-    /// Change who belongs to the group.
-    Change(Change),
-    /// Stop in good order.
-    Stop,
-    /// Read everything that is there, and compare.
-    Audit,
-}
 
 #[derive(Debug, Clone)]
 pub(crate) struct Clients {

@@ -8,8 +8,8 @@ use jepsen::history::Message;
 use proto::{ConsumerGroup, Timestamp};
 
 use crate::journal::Journal;
-use crate::ledger::{Place, Serial};
-use crate::ordered::message_group;
+use crate::ledger::Place;
+use crate::messages::{Serial, message_group};
 
 /// Counts what is given to consumers that keep order.
 pub(crate) const IN_ORDER: &str = "deliveries in order";

@@ -8,10 +8,10 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, RngExt as _};
 use turmoil::Sim;
 
-use crate::clients::Order;
 use crate::clocks::SETTINGS_MS;
-use crate::ground::host;
-use crate::node::{End, World};
+use crate::node::{End, Order};
+use crate::platform::host;
+use crate::world::World;
 
 /// Between two faults.
 const PAUSE_MS: std::ops::Range<u64> = 50..1200;

@@ -6,10 +6,8 @@ use std::sync::{Mutex, MutexGuard};
 use proto::Timestamp;
 
 use crate::journal::Journal;
-use crate::senders::Kind;
+use crate::messages::{Kind, Serial};
 
-/// A message is named by a number, which its body begins with.
-pub(crate) type Serial = u64;
 /// Where a message is: its queue, and the offset in it.
 pub(crate) type Place = (u32, u64);
 

@@ -3,10 +3,8 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use turmoil::Sim;
-
-use crate::ground::host;
-use crate::node::{Node, Origin, World};
+use crate::node::{Node, Origin};
+use crate::platform::host;
 
 /// Clones share the machines.
 #[derive(Debug, Clone)]
@@ -40,19 +38,11 @@ impl Machines {
         nodes.iter().find(|node| node.id == id).expect("there is such a machine").clone()
     }
 
-    /// Starts a machine with an empty disk and the next id, which it returns.
-    pub(crate) fn set_up(&self, sim: &mut Sim<'_>, origin: Origin, world: &World) -> u64 {
+    /// Adds a machine with an empty disk and the next id.
+    pub(crate) fn add(&self, origin: Origin) -> Arc<Node> {
         let id = self.nodes().last().map_or(1, |last| last.id + 1);
         let node = Arc::new(Node::new(id, origin, self.dir.join(host(id))));
         self.nodes().push(node.clone());
-        let world = world.clone();
-        sim.host(host(id), move || {
-            let run = node.clone().run(world.clone());
-            async move {
-                run.await;
-                Ok(())
-            }
-        });
-        id
+        node
     }
 }

@@ -8,58 +8,42 @@
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 #![allow(clippy::print_stdout, reason = "it talks to whoever started it")]
 
+mod args;
 mod clients;
 mod clocks;
 mod consumers;
 mod deliveries;
 mod faults;
-mod ground;
 mod journal;
 mod ledger;
 mod machines;
+mod messages;
 mod name_servers;
 mod node;
 mod observed;
 mod operator;
 mod ordered;
 mod plan;
+mod platform;
 mod quorums;
 mod recorder;
 mod replicas;
 mod senders;
 mod simulation;
+mod startup;
+mod world;
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::Parser;
-use commitlog::Bug;
+use clap::Parser as _;
 use jepsen::exit::{HARNESS, USAGE};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 
+use crate::args::Args;
+
 /// All nodes run on one stack, and without optimisation their tasks are large.
 const STACK: usize = 64 << 20;
-
-/// Runs one seed.
-#[derive(Debug, Clone, Parser)]
-#[command(name = "jepsen-sim", version)]
-pub(crate) struct Args {
-    #[arg(long)]
-    pub(crate) seed: u64,
-    /// Simulated seconds with faults.
-    #[arg(long, default_value_t = 15)]
-    pub(crate) time: u64,
-    /// Name of a bug to inject.
-    #[arg(long)]
-    pub(crate) bug: Option<Bug>,
-    /// An empty directory for identities and snapshots.
-    #[arg(long)]
-    pub(crate) dir: PathBuf,
-    /// File for the event journal.
-    #[arg(long)]
-    pub(crate) journal: Option<PathBuf>,
-}
 
 fn main() -> ExitCode {
     let args = match Args::try_parse() {

@@ -14,8 +14,8 @@ use rand::seq::IndexedRandom as _;
 use tonic::transport::Server;
 use turmoil::Sim;
 
-use crate::ground::listen;
 use crate::node::broker_name;
+use crate::platform::listen;
 use crate::replicas::Replicas;
 
 const NAMES: [&str; 2] = ["namesrv-1", "namesrv-2"];

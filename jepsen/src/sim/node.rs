@@ -1,48 +1,22 @@
 //! One simulated replica: what of it survives a crash, and what runs until the next.
 
-use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Write as _;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 
-use broker::command::{Outcome, level};
-use broker::delivery::{Readers, Waiting};
+use broker::command::Outcome;
 use broker::kv::Memory;
-use broker::metrics::Metrics;
-use broker::ops::{Broker, Settings, Signals, View};
-use broker::registration::Registration;
-use broker::state::{Machine, SharedState};
-use broker::{config, leadership};
+use broker::state::SharedState;
 use commitlog::{Loss, Recovered, SimDisk};
-use futures::future::pending;
 use proto::BrokerName;
-use raft::{BootId, Config, Group, NodeId, Refusal, Secret};
-use tokio::sync::watch;
-use tokio::task::JoinSet;
+use raft::{BootId, Change, Group, Refusal};
 
-use crate::clients::{Clients, Order};
 use crate::clocks::Clock;
-use crate::ground::{Cuts, Ground, address};
-use crate::journal::Journal;
-use crate::machines::Machines;
-use crate::name_servers::{NameServers, addresses};
-use crate::observed::Observed;
-use crate::plan::Plan;
-use crate::recorder::Recorder;
-use crate::replicas::Replicas;
 
-/// The same for all simulated groups.
-const SECRET: &[u8] = b"a secret that every node knows";
-
-const BROKER: &str = "broker-a";
-const CLUSTER: &str = "simulated";
-/// Nobody waits for messages here.
-const WAITING: usize = 1;
+pub(crate) const BROKER: &str = "broker-a";
 
 /// Of the group.
 pub(crate) fn broker_name() -> BrokerName {
@@ -58,14 +32,31 @@ pub(crate) enum Origin {
     Joins { members: Vec<u64> },
 }
 
+/// What a replica is told to do from outside.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Order {
+    /// Hand leadership over.
+    Transfer,
+    /// Make a snapshot.
+    Snapshot,
+    /// Make durable what was applied.
+    Flush,
+    /// Change who belongs to the group.
+    Change(Change),
+    /// Stop in good order.
+    Stop,
+    /// Read everything that is there, and compare.
+    Audit,
+}
+
 /// A replica, running or not.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) id: u64,
     /// On the wall of its machine.
     pub(crate) clock: Clock,
-    origin: Origin,
-    dir: PathBuf,
+    pub(crate) origin: Origin,
+    pub(crate) dir: PathBuf,
     kept: Mutex<Kept>,
 }
 
@@ -239,132 +230,30 @@ impl Node {
         drop(running);
     }
 
-    fn client_addr(&self) -> String {
-        format!("client-{}:8081", self.id)
+    pub(crate) fn boot_id(&self) -> BootId {
+        BootId(self.kept().boot)
     }
 
-    fn config(self: &Arc<Self>, plan: &Plan, cuts: &Arc<Cuts>) -> Config {
-        let (peers, join): (BTreeMap<NodeId, String>, Vec<String>) = match &self.origin {
-            Origin::Founds { nodes } => {
-                ((1..=*nodes).map(|id| (NodeId(id), address(id))).collect(), Vec::new())
-            }
-            Origin::Joins { members } => {
-                (BTreeMap::new(), members.iter().copied().map(address).collect())
-            }
-        };
-        let mut config = Config::new(NodeId(self.id), BROKER, peers, self.client_addr(), &self.dir);
-        config.join = join;
-        config.listen = Some(address(self.id));
-        config.boot_id = Some(BootId(self.kept().boot));
-        config.secret = Some(Secret::new(SECRET).expect("it is long enough"));
-        config.segment_size = plan.segment_size;
-        config.scrub_interval = Duration::from_secs(5);
-        config.timing = plan.timing.clone();
-        config.limits = plan.limits.clone();
-        config.feature_level = level::understood();
-        config.platform = Arc::new(Ground { node: self.clone(), cuts: cuts.clone() });
-        config
+    pub(crate) fn store(&self) -> Arc<Memory> {
+        self.kept().store.clone()
     }
 
-    /// What the leader does by itself is done by the real thing.
-    fn broker(&self, group: Group<Outcome>, view: View, waiting: Arc<Waiting>) -> Arc<Broker> {
-        let config = config::Config {
-            cluster: CLUSTER.to_owned(),
-            broker_name: BROKER.to_owned(),
-            node_id: self.id,
-            ..config::Config::default()
-        };
-        let settings = Settings::new(config.into(), self.client_addr());
-        Broker::new(settings, group, view, waiting, Arc::new(Metrics::default()))
+    /// Records that the replica has started.
+    pub(crate) fn started(&self, group: Group<Outcome>, state: SharedState) {
+        let mut kept = self.kept();
+        let running = kept.present();
+        running.group = Some(group);
+        running.state = Some(state);
     }
 
-    /// Runs the replica and the clients that are connected to it, until it is ended from outside.
-    pub(crate) async fn run(self: Arc<Self>, world: World) {
-        let failure = match self.serve(&world).await {
-            Ok(()) => return pending().await,
-            Err(failure) => failure,
-        };
-        let what = format_args!("stops: {}", failure.text);
-        world.journal.note(format_args!("node {}", self.id), what);
+    /// Records that the replica has stopped with an error.
+    pub(crate) fn failed(&self, failure: Failure) {
         self.kept().failure = Some(failure);
-        pending::<()>().await;
-    }
-
-    async fn serve(self: &Arc<Self>, world: &World) -> Result<(), Failure> {
-        self.clock.use_here();
-        let store = self.kept().store.clone();
-        let waiting = Arc::new(Waiting::new(WAITING));
-        let signals = Signals::new(waiting.clone(), Readers::new(WAITING));
-        let told = signals.clone();
-        let machine =
-            Machine::open(store, world.plan.segment_size, move |effects| told.tell(effects));
-        let machine = machine.map_err(|error| Failure { refusal: None, text: chain(&error) })?;
-        let state = machine.state();
-        let observed = Observed::new(self.id, machine, world.replicas.clone());
-        let config = self.config(&world.plan, &world.cuts);
-        let platform = config.platform.clone();
-        let group = Group::start(config, observed).await.map_err(|error| Failure::from(&error))?;
-        {
-            let mut kept = self.kept();
-            let running = kept.present();
-            running.group = Some(group.clone());
-            running.state = Some(state.clone());
-        }
-        let view = View::new(state.clone(), group.reader(), group.clock(), signals);
-        let broker = self.broker(group.clone(), view, waiting);
-        let registration = Registration {
-            broker: broker.clone(),
-            cluster: CLUSTER.to_owned(),
-            node_id: self.id,
-            boot_id: rand::random(),
-            client_addresses: vec![self.client_addr()],
-            name_servers: addresses(),
-            platform,
-        };
-        // Whoever does not hear of a NameServer's new start is asked for its topics by it.
-        let _reports = registration.start(&watch::Sender::new(0).subscribe());
-        let clients = Clients::new(self.clone(), group.clone(), state, registration, world.clone());
-        let mut tasks = JoinSet::new();
-        tasks.spawn(leadership::follow(broker.clone(), broker.role()));
-        let stopped = clients.spawn(&mut tasks);
-        tokio::select! {
-            biased;
-            failure = group.failed() => Err(Failure::from(&*failure)),
-            () = stopped => Ok(()),
-        }
-    }
-}
-
-/// What all nodes of a simulation share.
-#[derive(Debug, Clone)]
-pub(crate) struct World {
-    pub(crate) plan: Arc<Plan>,
-    pub(crate) journal: Journal,
-    pub(crate) recorder: Recorder,
-    pub(crate) ledger: Arc<crate::ledger::Ledger>,
-    pub(crate) deliveries: Arc<crate::deliveries::Deliveries>,
-    /// Those of a consumer group that keeps order.
-    pub(crate) ordered: Arc<crate::deliveries::Deliveries>,
-    pub(crate) replicas: Arc<Replicas>,
-    pub(crate) cuts: Arc<Cuts>,
-    pub(crate) machines: Machines,
-    pub(crate) name_servers: NameServers,
-    /// Clients send nothing more, and consume what is there.
-    pub(crate) closing: Arc<AtomicBool>,
-    /// Clients ask nothing more.
-    pub(crate) quiet: Arc<AtomicBool>,
-}
-
-impl World {
-    /// The consumer groups that have consumers.
-    pub(crate) fn consuming(&self) -> impl Iterator<Item = &crate::deliveries::Deliveries> {
-        let ordered = self.plan.promises.then_some(&*self.ordered);
-        [&*self.deliveries].into_iter().chain(ordered)
     }
 }
 
 /// An error with its causes.
-fn chain(error: &dyn Error) -> String {
+pub(crate) fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {

@@ -13,11 +13,12 @@ use rand::seq::{IndexedRandom as _, IteratorRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
 use turmoil::Sim;
 
-use crate::clients::Order;
 use crate::faults::Faults;
-use crate::ground::{address, host};
-use crate::node::{Origin, World};
+use crate::node::{Order, Origin};
+use crate::platform::{address, host};
 use crate::quorums::Membership;
+use crate::startup::start_machine;
+use crate::world::World;
 
 /// Machines that are there at a time: each costs time, and more voters show nothing new.
 const MOST: usize = 6;
@@ -165,7 +166,7 @@ impl Operator {
         let some = self.random.random_range(1..=scene.members.nodes().len());
         let members = scene.members.nodes().iter().copied().sample(&mut self.random, some);
         let what = format!("a new machine asks {members:?} to be let in");
-        let id = self.world.machines.set_up(sim, Origin::Joins { members }, &self.world);
+        let id = start_machine(sim, Origin::Joins { members }, &self.world);
         self.world.journal.note(format_args!("node {id}"), what);
         true
     }

@@ -11,15 +11,7 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
 use crate::clients::{Clients, PATIENCE};
 use crate::consumers::{INVISIBLE_MS, MOST};
-use crate::ledger::Serial;
-
-/// Message groups of the topic.
-const MESSAGE_GROUPS: u64 = 5;
-
-/// The message group of a message, by its number alone.
-pub(crate) fn message_group(serial: Serial) -> u64 {
-    1 + serial % MESSAGE_GROUPS
-}
+use crate::messages::message_group;
 
 impl Clients {
     pub(crate) async fn consume_in_order(self) {

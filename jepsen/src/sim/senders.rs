@@ -13,40 +13,13 @@ use proto::v2::{MessageType, Permission};
 use raft::ProposeError;
 
 use crate::clients::{Clients, body};
-use crate::ledger::Serial;
+use crate::messages::{Kind, Serial, message_group};
 use crate::node::broker_name;
-use crate::ordered::message_group;
 
 /// After log time.
 const DELAYS_MS: std::ops::Range<u64> = 0..3000;
 /// Before anybody asks about a transaction. Nobody can be asked here.
 const LEFT_ALONE_MS: u64 = 1000;
-
-/// What is sent under a number: the same each time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Normal,
-    Delayed,
-    /// With the word that its producer ends it with, if it does.
-    Transaction(Option<Verdict>),
-}
-
-impl Kind {
-    pub(crate) fn of(serial: Serial) -> Kind {
-        match serial % 16 {
-            0..=3 => Kind::Delayed,
-            4 | 5 => Kind::Transaction(Some(Verdict::Commit)),
-            6 => Kind::Transaction(Some(Verdict::Rollback)),
-            7 => Kind::Transaction(None),
-            _ => Kind::Normal,
-        }
-    }
-
-    /// Whether anybody may ever see it.
-    pub(crate) fn may_appear(self) -> bool {
-        !matches!(self, Kind::Transaction(None | Some(Verdict::Rollback)))
-    }
-}
 
 impl Clients {
     pub(crate) async fn send(self) {

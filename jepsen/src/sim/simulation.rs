@@ -11,20 +11,22 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use turmoil::Sim;
 
-use crate::Args;
-use crate::clients::{Order, TOPIC};
+use crate::args::Args;
+use crate::clients::TOPIC;
 use crate::deliveries::{Deliveries, IN_ORDER};
 use crate::faults::Faults;
-use crate::ground::host;
 use crate::journal::Journal;
 use crate::ledger::Ledger;
 use crate::machines::Machines;
 use crate::name_servers::NameServers;
-use crate::node::{Failure, Node, Origin, World};
+use crate::node::{Failure, Node, Order, Origin};
 use crate::operator::Operator;
 use crate::plan::Plan;
+use crate::platform::host;
 use crate::recorder::Recorder;
 use crate::replicas::Replicas;
+use crate::startup::start_machine;
+use crate::world::World;
 
 const TICK: Duration = Duration::from_millis(1);
 /// How soon a group without faults has to serve again, and then to agree.
@@ -92,7 +94,7 @@ impl Run<'_> {
             .build();
         world.name_servers.set_up(&mut sim);
         for _ in 0..plan.nodes {
-            world.machines.set_up(&mut sim, Origin::Founds { nodes: plan.nodes }, &world);
+            start_machine(&mut sim, Origin::Founds { nodes: plan.nodes }, &world);
         }
         let operator = Operator::new(&mut random, world.clone());
         let faults = Faults::new(random, world.clone());

@@ -57,9 +57,9 @@ impl Cuts {
     }
 }
 
-/// The ground of one node.
+/// The simulated network and log disk of one node.
 #[derive(Debug)]
-pub(crate) struct Ground {
+pub(crate) struct SimPlatform {
     pub(crate) node: Arc<Node>,
     pub(crate) cuts: Arc<Cuts>,
 }
@@ -85,7 +85,7 @@ async fn reach(cuts: &Cuts, from: u64, addr: &str) -> io::Result<TcpStream> {
     }
 }
 
-impl Platform for Ground {
+impl Platform for SimPlatform {
     fn listen<'a>(&'a self, _addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Port>>> {
         listen(PORT).boxed()
     }

@@ -1,0 +1,140 @@
+//! Starts a simulated replica: its state machine, Raft group, broker and clients.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::command::{Outcome, level};
+use broker::delivery::{Readers, Waiting};
+use broker::metrics::Metrics;
+use broker::ops::{Broker, Settings, Signals, View};
+use broker::registration::Registration;
+use broker::state::Machine;
+use broker::{config, leadership};
+use futures::future::pending;
+use raft::{Config, Group, NodeId, Secret};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use turmoil::Sim;
+
+use crate::clients::Clients;
+use crate::name_servers::addresses;
+use crate::node::{BROKER, Failure, Node, Origin, chain};
+use crate::observed::Observed;
+use crate::plan::Plan;
+use crate::platform::{Cuts, SimPlatform, address, host};
+use crate::world::World;
+
+/// The same for all simulated groups.
+const SECRET: &[u8] = b"a secret that every node knows";
+
+const CLUSTER: &str = "simulated";
+/// Nobody waits for messages here.
+const WAITING: usize = 1;
+
+/// Starts a machine with an empty disk and the next id, which it returns.
+pub(crate) fn start_machine(sim: &mut Sim<'_>, origin: Origin, world: &World) -> u64 {
+    let node = world.machines.add(origin);
+    let id = node.id;
+    let world = world.clone();
+    sim.host(host(id), move || {
+        let run = node.clone().run(world.clone());
+        async move {
+            run.await;
+            Ok(())
+        }
+    });
+    id
+}
+
+impl Node {
+    fn client_addr(&self) -> String {
+        format!("client-{}:8081", self.id)
+    }
+
+    fn config(self: &Arc<Self>, plan: &Plan, cuts: &Arc<Cuts>) -> Config {
+        let (peers, join): (BTreeMap<NodeId, String>, Vec<String>) = match &self.origin {
+            Origin::Founds { nodes } => {
+                ((1..=*nodes).map(|id| (NodeId(id), address(id))).collect(), Vec::new())
+            }
+            Origin::Joins { members } => {
+                (BTreeMap::new(), members.iter().copied().map(address).collect())
+            }
+        };
+        let mut config = Config::new(NodeId(self.id), BROKER, peers, self.client_addr(), &self.dir);
+        config.join = join;
+        config.listen = Some(address(self.id));
+        config.boot_id = Some(self.boot_id());
+        config.secret = Some(Secret::new(SECRET).expect("it is long enough"));
+        config.segment_size = plan.segment_size;
+        config.scrub_interval = Duration::from_secs(5);
+        config.timing = plan.timing.clone();
+        config.limits = plan.limits.clone();
+        config.feature_level = level::understood();
+        config.platform = Arc::new(SimPlatform { node: self.clone(), cuts: cuts.clone() });
+        config
+    }
+
+    /// What the leader does by itself is done by the real thing.
+    fn broker(&self, group: Group<Outcome>, view: View, waiting: Arc<Waiting>) -> Arc<Broker> {
+        let config = config::Config {
+            cluster: CLUSTER.to_owned(),
+            broker_name: BROKER.to_owned(),
+            node_id: self.id,
+            ..config::Config::default()
+        };
+        let settings = Settings::new(config.into(), self.client_addr());
+        Broker::new(settings, group, view, waiting, Arc::new(Metrics::default()))
+    }
+
+    /// Runs the replica and the clients that are connected to it, until it is ended from outside.
+    async fn run(self: Arc<Self>, world: World) {
+        let failure = match self.serve(&world).await {
+            Ok(()) => return pending().await,
+            Err(failure) => failure,
+        };
+        let what = format_args!("stops: {}", failure.text);
+        world.journal.note(format_args!("node {}", self.id), what);
+        self.failed(failure);
+        pending::<()>().await;
+    }
+
+    async fn serve(self: &Arc<Self>, world: &World) -> Result<(), Failure> {
+        self.clock.use_here();
+        let store = self.store();
+        let waiting = Arc::new(Waiting::new(WAITING));
+        let signals = Signals::new(waiting.clone(), Readers::new(WAITING));
+        let told = signals.clone();
+        let machine =
+            Machine::open(store, world.plan.segment_size, move |effects| told.tell(effects));
+        let machine = machine.map_err(|error| Failure { refusal: None, text: chain(&error) })?;
+        let state = machine.state();
+        let observed = Observed::new(self.id, machine, world.replicas.clone());
+        let config = self.config(&world.plan, &world.cuts);
+        let platform = config.platform.clone();
+        let group = Group::start(config, observed).await.map_err(|error| Failure::from(&error))?;
+        self.started(group.clone(), state.clone());
+        let view = View::new(state.clone(), group.reader(), group.clock(), signals);
+        let broker = self.broker(group.clone(), view, waiting);
+        let registration = Registration {
+            broker: broker.clone(),
+            cluster: CLUSTER.to_owned(),
+            node_id: self.id,
+            boot_id: rand::random(),
+            client_addresses: vec![self.client_addr()],
+            name_servers: addresses(),
+            platform,
+        };
+        // Whoever does not hear of a NameServer's new start is asked for its topics by it.
+        let _reports = registration.start(&watch::Sender::new(0).subscribe());
+        let clients = Clients::new(self.clone(), group.clone(), state, registration, world.clone());
+        let mut tasks = JoinSet::new();
+        tasks.spawn(leadership::follow(broker.clone(), broker.role()));
+        let stopped = clients.spawn(&mut tasks);
+        tokio::select! {
+            biased;
+            failure = group.failed() => Err(Failure::from(&*failure)),
+            () = stopped => Ok(()),
+        }
+    }
+}

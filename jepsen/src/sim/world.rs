@@ -1,0 +1,42 @@
+//! State shared by all nodes of a simulation.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use crate::deliveries::Deliveries;
+use crate::journal::Journal;
+use crate::ledger::Ledger;
+use crate::machines::Machines;
+use crate::name_servers::NameServers;
+use crate::plan::Plan;
+use crate::platform::Cuts;
+use crate::recorder::Recorder;
+use crate::replicas::Replicas;
+
+/// What all nodes of a simulation share.
+#[derive(Debug, Clone)]
+pub(crate) struct World {
+    pub(crate) plan: Arc<Plan>,
+    pub(crate) journal: Journal,
+    pub(crate) recorder: Recorder,
+    pub(crate) ledger: Arc<Ledger>,
+    pub(crate) deliveries: Arc<Deliveries>,
+    /// Those of a consumer group that keeps order.
+    pub(crate) ordered: Arc<Deliveries>,
+    pub(crate) replicas: Arc<Replicas>,
+    pub(crate) cuts: Arc<Cuts>,
+    pub(crate) machines: Machines,
+    pub(crate) name_servers: NameServers,
+    /// Clients send nothing more, and consume what is there.
+    pub(crate) closing: Arc<AtomicBool>,
+    /// Clients ask nothing more.
+    pub(crate) quiet: Arc<AtomicBool>,
+}
+
+impl World {
+    /// The consumer groups that have consumers.
+    pub(crate) fn consuming(&self) -> impl Iterator<Item = &Deliveries> {
+        let ordered = self.plan.promises.then_some(&*self.ordered);
+        [&*self.deliveries].into_iter().chain(ordered)
+    }
+}
