@@ -1,9 +1,9 @@
-//! The accounting of the cluster tests: what was sent, received and acked, one event per operation,
-//! and whether the books agree.
+//! Message accounting for the cluster tests: a history of sends, receives and acks, one event per
+//! operation, and its checker.
 //!
-//! Clients of every kind (the cluster tests, the demo, official clients in other languages) keep
-//! these books, because they need nothing but a clock and a line of JSON per operation. The
-//! histories of fault runs ([`crate::history`]) hold more, and are judged by [`crate::judge`].
+//! Any client can record this history (the cluster tests, the demo, official clients in other
+//! languages), because it needs only a clock and one JSON line per operation. The histories of
+//! fault runs ([`crate::history`]) hold more, and are checked by [`crate::judge`].
 
 mod checker;
 #[cfg(test)]

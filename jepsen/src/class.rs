@@ -1,7 +1,7 @@
-//! Which failures are definite: whether an error means "did not happen", or "may have happened".
+//! Classifies errors as definite (the operation did not happen) or indefinite (it may have).
 //!
-//! Everything that the checkers say about errors rests on this table. It follows the contract of
-//! `docs/semantics.md`: a server gives a definite answer only where the outcome is definite.
+//! The checkers' treatment of errors depends on this table. It follows the contract in
+//! `docs/semantics.md`: a server returns a definite response only if the outcome is definite.
 
 /// What a client saw instead of an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! The commands of the `jepsen` program.
+//! The subcommands of the `jepsen` binary.
 
 mod campaign;
 mod check;

@@ -1,4 +1,4 @@
-//! Clients without a mind of their own: one request, one outcome, no retry, no cache of routes.
+//! Minimal clients: one request has one outcome, with no retries and no route cache.
 
 mod administration;
 pub mod body;

@@ -1,4 +1,4 @@
-//! What the programs of the suite end with.
+//! Exit codes of the suite's binaries.
 
 /// Nothing is wrong, and enough happened to show it.
 pub const VALID: u8 = 0;

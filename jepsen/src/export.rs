@@ -1,4 +1,4 @@
-//! A history in the forms that checkers written by others read, for a second opinion.
+//! Exports a history to the formats of third-party checkers, for independent verification.
 
 mod appends;
 mod edn;

@@ -1,7 +1,8 @@
-//! What the clients of each workload do next: seeded, and without any knowledge of a network.
+//! Generators: the seeded sequence of operations of each workload's clients, independent of the
+//! network.
 //!
-//! A [`Client`] is asked for its next request and told how that ended. The same clients work on a
-//! real cluster and on the model cluster that the checkers are tested with.
+//! A [`Client`] yields its next request and receives the outcome. The same generators drive a real
+//! cluster and the model cluster that tests the checkers.
 
 mod administrator;
 mod committer;

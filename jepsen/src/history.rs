@@ -1,9 +1,8 @@
-//! What clients asked, what they were told, and what was done to the cluster meanwhile: the record
-//! of one fault run.
+//! The history of a fault run: client invocations, their completions, and nemesis operations.
 //!
-//! A run is a directory: `test.json` ([`Plan`]) says what was asked for, `history.jsonl` holds one
-//! [`Event`] per line. Times are nanoseconds since the start of the run, of one monotonic clock in
-//! the one process that hosts all clients, so "after" means after for all of them.
+//! A run is a directory: `test.json` ([`Plan`]) holds its parameters, and `history.jsonl` one
+//! [`Event`] per line. Times are nanoseconds since the start of the run. They come from one
+//! monotonic clock in the process that hosts all clients, so they are comparable across clients.
 //!
 //! ```text
 //! {"index":0,"time":1203345,"process":3,"type":"invoke","f":"send","value":{"key":0,"ids":[7]}}
@@ -13,9 +12,9 @@
 //! {"index":4,"time":6000000,"process":"nemesis","type":"info","f":"kill","value":{"fault":1,"targets":["n1"],"phase":"installed","leader":true}}
 //! ```
 //!
-//! `type` is Jepsen's: `ok` happened, `fail` did not and never will, `info` may have happened or
-//! may yet. After `info` a process is never used again. An invocation without a completion counts
-//! as `info`.
+//! `type` is Jepsen's: `ok` means that the operation happened, `fail` that it did not and never
+//! will, and `info` that it may have happened or may yet. A process is never reused after `info`.
+//! An invocation without a completion counts as `info`.
 
 mod answer;
 mod call;

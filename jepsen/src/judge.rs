@@ -1,12 +1,12 @@
-//! What a record proves: one checker per promise, each near-linear and pure.
+//! The checkers: one per guarantee, each pure and near-linear.
 //!
-//! A checker turns a [`Record`] into a [`Finding`]. It is `invalid` when something happened that
-//! must not, `unknown` when the record cannot show that nothing did (a drain that did not finish,
-//! faults that never bit, too few operations), and `valid` otherwise. `unknown` never passes.
+//! A checker turns a [`Record`] into a [`Finding`]. The result is `invalid` if the history has an
+//! anomaly, `unknown` if it cannot rule one out (an unfinished drain, faults without effect, too
+//! few operations), and `valid` otherwise. `unknown` never passes.
 //!
-//! Checkers give the cluster the benefit of every doubt that the record leaves: an operation of
-//! unknown outcome may have happened at any time, and a time is compared by the bounds that the
-//! clients saw. So whatever is reported is wrong under every reading of the history.
+//! Checkers resolve every ambiguity in the cluster's favour: an indeterminate operation may have
+//! happened at any time, and times are compared by the bounds that clients observed. A reported
+//! anomaly therefore holds under every interpretation of the history.
 
 mod acl;
 mod availability;

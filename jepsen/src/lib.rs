@@ -1,15 +1,15 @@
-//! The fault suite: what clients did to a real cluster under faults, and what that proves.
+//! The fault suite: Jepsen-style tests that run clients against a real cluster under faults and
+//! check the history.
 //!
-//! [`history`] is the record of a fault run, with every operation, every fault and what was seen of
-//! the cluster; [`judge`] holds one checker per promise; [`export`] writes a history for checkers
-//! that others wrote; [`report`] shows a run to people. [`class`] decides which failures are
-//! definite. [`accounting`] is what the cluster tests keep: sends, receives and acks. All of that
-//! is pure.
+//! [`history`] records a fault run's operations, faults and observations of the cluster. [`judge`]
+//! has one checker per guarantee, [`export`] converts a history for third-party checkers, and
+//! [`report`] renders a run as HTML. [`class`] decides which failures are definite. [`accounting`]
+//! is the cluster tests' history of sends, receives and acks. All of these are pure.
 //!
-//! [`run`] makes such a record: [`db`] starts and breaks the processes, [`net`] the network between
-//! them, [`nemesis`] decides what breaks when, [`generator`] what clients ask, and [`client`] asks
-//! it. The product is judged from outside: its programs are started, and nothing of them is linked
-//! but the wire.
+//! [`run`] produces a history: [`db`] controls the processes and [`net`] the network between them,
+//! [`nemesis`] schedules faults, [`generator`] generates operations, and [`client`] performs them.
+//! The tests are black-box: they start the product's binaries and link only its protocol
+//! definitions.
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 

@@ -1,4 +1,4 @@
-//! The fault suite's program.
+//! The entry point of the `jepsen` binary.
 
 /// Clients and brokers share the processors, see docs/decisions/0008-an-allocator-of-its-own.md.
 #[global_allocator]

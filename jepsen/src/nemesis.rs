@@ -1,7 +1,7 @@
-//! Who breaks the cluster: which faults there are, which one comes when, and how each is made.
+//! The nemesis: fault classes, their scheduling and their injection.
 //!
-//! A seed becomes a [`Schedule`]; the [`engine`] carries it out, within a budget that leaves a
-//! majority alone where the fault is not meant to take it. Whatever cannot be done safely is
+//! A seed yields a [`Schedule`], which the [`engine`] executes within a budget that keeps a
+//! majority healthy unless the fault targets one. A fault that cannot be injected safely is
 //! recorded as skipped.
 
 mod acts;

@@ -1,4 +1,4 @@
-//! The network between nodes: a machine for each, a switch between them, and what is wrong with it.
+//! The network between nodes: a virtual host for each, a switch, and network faults.
 
 mod hold;
 mod rules;

@@ -1,6 +1,7 @@
-//! The operator run: routine administration and one bad disk must cost no message.
+//! The operator run: routine administration and one faulty disk must not lose messages.
 //!
-//! It needs two broker groups and clients that follow routes, so it has its own history and checker.
+//! It needs two broker groups and clients that follow routes, so it has its own history and
+//! checker.
 
 mod check;
 mod client;

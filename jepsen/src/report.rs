@@ -1,4 +1,4 @@
-//! A run on one page: self-contained HTML with inline SVG, readable without a script.
+//! The report of a run: one self-contained HTML page with inline SVG and no scripts.
 
 mod cards;
 mod chart;

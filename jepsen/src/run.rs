@@ -1,4 +1,4 @@
-//! One run: a cluster of its own, clients, faults, the final reads, and the record of all that.
+//! One test run: a dedicated cluster, clients, faults, final reads, and their history.
 
 mod answering;
 mod apart;

@@ -1,7 +1,8 @@
-//! The suite proves that it can fail: bugs are sown in the product, one at a time, and each has to
-//! be found in the run that is meant for it, under its right name; without the bug the same run has
-//! to pass. Positive controls are settings that are documented to be unsafe, and have to be seen to
-//! be.
+//! The self-test, which shows that the suite can fail.
+//!
+//! Bugs are injected into the product one at a time. Each must be reported as the expected anomaly
+//! by its designated run, and that run must pass without the bug. Positive controls are settings
+//! documented as unsafe, which must be detected as such.
 
 mod place;
 mod run;

@@ -1,4 +1,4 @@
-//! The smallest part of a list that still does what the whole list does: delta debugging.
+//! Delta debugging: finds a minimal sublist that still has the property of the full list.
 
 use anyhow::Result;
 

@@ -1,5 +1,5 @@
-//! Judges a history against the promises of the broker: nothing acknowledged is lost, offsets are
-//! dense and never reused, what was seen stays, what was acked stays acked.
+//! Checks a history against the broker's guarantees: no acknowledged message is lost, offsets are
+//! dense and never reused, observed messages persist, and acks are never undone.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! The checker must be able to fail: each mutation of a clean history has to be found, and nothing
-//! else with it.
+//! Mutation tests of the checker: each mutation of a valid history must yield its anomaly and no
+//! other.
 
 use crate::{Action, Anomaly, Event, Fate, History, Message, Place, Queue, check};
 

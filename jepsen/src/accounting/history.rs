@@ -1,7 +1,7 @@
-//! What happened, in the order in which it was recorded: one event per line when written to a file.
+//! The events of a history, in recording order. A file holds one event per line.
 //!
-//! Times are nanoseconds of one monotonic clock, so that "after" means after for every client of
-//! one run.
+//! Times are nanoseconds on one monotonic clock, so they are comparable across all clients of a
+//! run.
 
 use std::fmt;
 use std::io::{self, BufRead, Write};

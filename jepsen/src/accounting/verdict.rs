@@ -1,4 +1,4 @@
-//! What a checked history amounts to.
+//! The result of checking a history.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Several runs in a row, and what they did together.
+//! Campaigns: sequences of runs, and their totals.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,4 +1,4 @@
-//! `jepsen check`: judges recorded runs again.
+//! `jepsen check`: runs the checkers again on recorded runs.
 
 use std::fs;
 use std::path::{Path, PathBuf};

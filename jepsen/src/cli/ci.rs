@@ -1,7 +1,7 @@
-//! `jepsen ci`: everything that has to hold before a change is good, in five minutes.
+//! `jepsen ci`: the fault tests that every change must pass, in five minutes.
 //!
-//! Five composite runs against real clusters come one after the other, then runs in which sown bugs
-//! have to be found. Simulated groups take the processor time that all of these leave.
+//! Five composite runs against real clusters execute in sequence, followed by runs that must detect
+//! injected bugs. Simulations use the remaining CPU time.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -1,8 +1,8 @@
-//! `jepsen doctor`: which faults this machine can make.
+//! `jepsen doctor`: reports which faults this machine can inject.
 //!
-//! Each ability is tried, not guessed: a name space is made and left, a rule is set in it, a file
-//! system is made and mounted in a name space of its own. What is made lives in those name spaces
-//! or in a temporary directory, and is gone afterwards.
+//! Each capability is probed by using it: creating a namespace, adding a rule in it, or creating a
+//! file system and mounting it in a private namespace. Probes are confined to those namespaces or a
+//! temporary directory, and leave nothing behind.
 
 use std::fs::{self, OpenOptions};
 use std::path::Path;

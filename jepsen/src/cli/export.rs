@@ -1,4 +1,4 @@
-//! `jepsen export`: a history for a checker of others.
+//! `jepsen export`: converts a history for a third-party checker.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};

@@ -1,4 +1,4 @@
-//! How much has to happen in a campaign for it to prove anything.
+//! The minimum coverage that a campaign needs to be conclusive.
 
 use super::campaign::Totals;
 use crate::exit::{UNKNOWN, VALID};

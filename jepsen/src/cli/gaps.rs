@@ -1,5 +1,5 @@
-//! What it costs those who write when a node is taken away, over all runs of a campaign: of a leader, a
-//! gap; of a follower, nothing but time.
+//! The cost of losing a node to producers, over all runs of a campaign: write downtime for a
+//! leader, only latency for a follower.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `jepsen index`: one page over all judged runs.
+//! `jepsen index`: writes an index page of all checked runs.
 
 use std::fs;
 use std::path::{Path, PathBuf};

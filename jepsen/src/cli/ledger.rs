@@ -1,4 +1,4 @@
-//! What a soak has done so far: one that was ended on the way can go on.
+//! The saved progress of a soak test, from which an interrupted one resumes.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Write};

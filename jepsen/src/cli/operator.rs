@@ -1,4 +1,4 @@
-//! `jepsen operator`: one operator run, checked.
+//! `jepsen operator`: executes and checks one operator run.
 
 use anyhow::Result;
 use rand::RngExt;

@@ -1,4 +1,4 @@
-//! `jepsen run`: one run, judged.
+//! `jepsen run`: executes and checks one run.
 
 use std::fs;
 use std::path::Path;

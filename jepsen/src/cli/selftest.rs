@@ -1,4 +1,4 @@
-//! `jepsen selftest`: shows that the suite finds what is wrong.
+//! `jepsen selftest`: verifies that the suite detects injected bugs.
 
 use std::fs;
 use std::path::PathBuf;

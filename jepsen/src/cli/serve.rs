@@ -1,4 +1,4 @@
-//! `jepsen serve`: reports in a browser, for whoever is on this machine.
+//! `jepsen serve`: serves reports over HTTP to the local machine.
 
 use std::fs;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};

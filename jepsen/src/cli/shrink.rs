@@ -1,4 +1,4 @@
-//! `jepsen shrink`: which of its faults a run needs to go wrong.
+//! `jepsen shrink`: reduces a failing run to the faults that reproduce the failure.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -1,4 +1,4 @@
-//! `jepsen sim`: simulated groups, each seed in a process of its own.
+//! `jepsen sim`: simulates broker groups, one process per seed.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -1,4 +1,4 @@
-//! `jepsen soak`: every fault and every scenario, again and again, for as long as there is time.
+//! `jepsen soak`: repeats every fault and scenario until the time limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

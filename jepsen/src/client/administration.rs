@@ -1,4 +1,4 @@
-//! Calls of the administrative service: settings as registers, topics as a set.
+//! Admin service calls, which model settings as registers and topics as a set.
 
 use proto::{admin, v2};
 

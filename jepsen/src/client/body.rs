@@ -1,4 +1,4 @@
-//! Bodies that name their message and show whether a single byte was changed.
+//! Self-verifying message bodies: each identifies its message and reveals any changed byte.
 
 use crate::Message;
 use bytes::Bytes;

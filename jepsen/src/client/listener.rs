@@ -1,4 +1,4 @@
-//! A producer's ear: the cluster asks about transactions that fell silent.
+//! Receives a producer's transaction checks, which the cluster sends for timed-out transactions.
 
 use std::time::Duration;
 

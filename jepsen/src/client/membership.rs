@@ -1,4 +1,4 @@
-//! Members of a group: registered for as long as their stream is open.
+//! Consumer group members, each registered while its stream is open.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Messages as official clients build them.
+//! Builds messages as the official clients do.
 
 use bytes::Bytes;
 use proto::clock::wall_now;

@@ -1,4 +1,4 @@
-//! How a call ended: done, or one of the three ways in which it was not.
+//! The outcome of a failed call: rejected, not applied, or unknown.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The calls of a history over the classic remoting protocol.
+//! Performs a history's operations over the classic remoting protocol.
 
 mod connections;
 mod locks;

@@ -1,4 +1,4 @@
-//! One client of the official protocol, without a mind of its own: no retries, no route cache.
+//! A minimal client of the official gRPC protocol, with no retries and no route cache.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};

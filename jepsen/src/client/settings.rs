@@ -1,4 +1,4 @@
-//! What clients say of themselves over Telemetry.
+//! The settings that clients report over Telemetry.
 
 use proto::v2;
 

@@ -1,4 +1,4 @@
-//! Changes of users, and requests in their name.
+//! User changes, and requests authenticated as those users.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 

@@ -1,4 +1,4 @@
-//! The calls of a history over the official protocol.
+//! Performs a history's operations over the official gRPC protocol.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};

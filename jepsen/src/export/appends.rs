@@ -1,4 +1,4 @@
-//! Sends as others know them: appends, each message once.
+//! Converts sends to appends for third-party checkers, one per message.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
-//! Events as EDN maps, one a line, as Jepsen's own tools read them.
+//! Exports events as EDN maps, one per line, for Jepsen's own tools.
 //!
-//! Its checker of logs (`jepsen.tests.kafka`) knows `:send`, `:poll` and `:assign`, and its register
-//! models `:read`, `:write` and `:cas` of a key: what these are about is told in their words. All else
-//! keeps the names that it has in the file.
+//! Jepsen's log checker (`jepsen.tests.kafka`) reads `:send`, `:poll` and `:assign`, and its
+//! register models read `:read`, `:write` and `:cas` on a key. Matching operations use those names;
+//! all others keep their names from the history file.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

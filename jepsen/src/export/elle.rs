@@ -1,4 +1,4 @@
-//! Queues as lists: sends append, reads show the list, as Elle's list-append model has it.
+//! Exports queues for Elle's list-append model: a send appends, and a read returns the list.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};

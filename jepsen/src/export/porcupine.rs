@@ -1,4 +1,4 @@
-//! Operations with their call and return times, as Porcupine reads them.
+//! Exports operations with their call and return times, for Porcupine.
 
 use std::io::{self, Write};
 

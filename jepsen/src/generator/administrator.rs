@@ -1,4 +1,4 @@
-//! Changes and reads settings, topics and routes.
+//! Generates reads and writes of settings, topics and routes.
 
 use rand::RngExt;
 use rand::rngs::StdRng;

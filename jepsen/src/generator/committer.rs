@@ -1,4 +1,4 @@
-//! Sets and asks for consumer offsets, as registers.
+//! Generates commits and queries of consumer offsets, which are modelled as registers.
 
 use std::collections::BTreeMap;
 

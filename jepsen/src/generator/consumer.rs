@@ -1,4 +1,4 @@
-//! Receives and acks, now and then late, or not at all.
+//! Generates receives and acks. Some acks are late or omitted.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Reads the queues that its consumer group gives it, from where the group was.
+//! Generates a group member's reads of its assigned queues, starting at the group's offsets.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Consumes as a classic orderly consumer does.
+//! Generates the operations of a classic orderly consumer.
 
 use std::collections::VecDeque;
 

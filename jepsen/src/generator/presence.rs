@@ -1,4 +1,4 @@
-//! When a member of a consumer group comes, goes and stands still.
+//! Schedules when a consumer group member joins, leaves and stalls.
 
 use rand::RngExt;
 use rand::rngs::StdRng;

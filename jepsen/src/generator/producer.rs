@@ -1,4 +1,4 @@
-//! Sends, one by one or in batches, with or without a message group or a delay.
+//! Generates single and batch sends, optionally with a message group or a delay.
 
 use rand::RngExt;
 use rand::rngs::StdRng;

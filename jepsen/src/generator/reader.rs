@@ -1,4 +1,4 @@
-//! Reads a log by offset, from the beginning and from anywhere, and asks for its bounds.
+//! Generates reads of a log by offset, from its start or any position, and queries of its bounds.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Transfers money by transactions, and answers questions about those that fell silent.
+//! Generates transactional bank transfers, and responses to checks of timed-out transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};

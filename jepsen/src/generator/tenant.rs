@@ -1,4 +1,4 @@
-//! Grants a user its right, revokes it, and makes requests as that user all the while.
+//! Generates grants and revocations of a user's permission, and requests as that user throughout.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! A consumer that receives and acknowledges for a while, and then others do.
+//! A short-lived consumer, which receives and acks for a while before others take over.
 
 use rand::rngs::StdRng;
 

@@ -1,4 +1,4 @@
-//! What a client is told.
+//! The values of successful completions.
 
 use serde::{Deserialize, Serialize};
 

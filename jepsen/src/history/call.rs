@@ -1,4 +1,4 @@
-//! What a client asks.
+//! The operations that a client invokes.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! One line of a history.
+//! An event: one line of a history.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! What was done to the cluster.
+//! Nemesis operations: the faults recorded in a history.
 
 use serde::{Deserialize, Serialize};
 

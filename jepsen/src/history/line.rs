@@ -1,4 +1,4 @@
-//! An event as one line of JSON, and a file of them.
+//! The JSON Lines encoding of events.
 
 use std::io::{self, BufRead};
 

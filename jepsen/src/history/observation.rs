@@ -1,4 +1,4 @@
-//! What the controller of a run saw of the cluster, beside what clients were told.
+//! Observations of the cluster by the run's controller, as opposed to its clients.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Requests with their outcomes: the events of a history, paired.
+//! Operations: the invocations of a history, paired with their completions.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! What a run was asked to do: `test.json`.
+//! The parameters of a run, stored in `test.json`.
 
 use std::collections::BTreeMap;
 

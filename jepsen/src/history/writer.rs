@@ -1,4 +1,4 @@
-//! Writes a history while it happens.
+//! Writes a history during the run.
 
 use std::io::{self, Write};
 

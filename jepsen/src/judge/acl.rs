@@ -1,4 +1,4 @@
-//! Access control: an acknowledged revocation holds until the right is granted again.
+//! Checks access control: an acknowledged revocation holds until the permission is granted again.
 
 use std::collections::BTreeMap;
 

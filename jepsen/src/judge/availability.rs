@@ -1,4 +1,4 @@
-//! How long nobody could write, per fault, and whether that is too long.
+//! Measures the write downtime of each fault and checks it against its bound.
 
 use serde::{Deserialize, Serialize};
 

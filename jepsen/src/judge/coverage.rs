@@ -1,4 +1,4 @@
-//! Whether enough happened for the run to prove anything. A run that did little is `unknown`.
+//! Checks that a run had enough activity to be conclusive; otherwise it is `unknown`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Delayed messages: never early, seldom late, once, and not at all when they were taken back.
+//! Checks delayed messages: never early, rarely late, delivered once, and never if recalled.
 
 use crate::history::{Answer, Message, Op};
 use crate::judge::grants::Deliveries;

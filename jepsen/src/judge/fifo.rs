@@ -1,4 +1,5 @@
-//! Order within message groups: one after the other, and never past one that is not dealt with.
+//! Checks FIFO order: a message group is delivered in sequence, and never past an unsettled
+//! message.
 
 use std::collections::{BTreeMap, BTreeSet};
 

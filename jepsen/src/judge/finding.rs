@@ -1,4 +1,4 @@
-//! What one checker found.
+//! The result of one checker.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Deliveries to a consumer group as leases: who held which message, from when to when.
+//! Models deliveries to a consumer group as leases, each with a holder, a message and an interval.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

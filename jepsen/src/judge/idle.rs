@@ -1,4 +1,4 @@
-//! Receives that found nothing: proof that nothing was ready for delivery.
+//! Empty receives, which show that no message was ready for delivery.
 
 use crate::history::{Answer, Call, Op, Outcome};
 use crate::judge::grants::Deliveries;

@@ -1,4 +1,4 @@
-//! The names of everything that must never happen.
+//! The kinds of anomaly.
 
 use std::fmt;
 

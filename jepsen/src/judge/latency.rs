@@ -1,4 +1,4 @@
-//! How long sends take.
+//! Send latencies.
 
 use std::ops::Range;
 

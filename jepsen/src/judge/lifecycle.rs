@@ -1,4 +1,5 @@
-//! The cluster comes back as a whole: ready in time, with all members, and nothing died by itself.
+//! Checks recovery: the cluster is ready in time with all its members, and no process exited
+//! unexpectedly.
 
 use std::collections::BTreeMap;
 

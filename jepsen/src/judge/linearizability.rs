@@ -1,9 +1,9 @@
-//! Linearizability of a register by search, for histories with compare-and-set, whose values do not
-//! tell which write they come from.
+//! Checks a register's linearizability by search, for compare-and-set histories in which a value
+//! does not identify its write.
 //!
-//! After Wing and Gong with Lowe's memory: orders are tried depth first, and a set of operations
-//! that was tried with the same register before is not tried again. The search is exponential at
-//! worst, so that it is bounded, and gives up rather than guess.
+//! This is Wing and Gong's algorithm with Lowe's memoization: a depth-first search over orders that
+//! skips a set of operations already tried with the same register value. The worst case is
+//! exponential, so the search is bounded and gives up rather than guess.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,5 @@
-//! Queues as logs: what was acknowledged is read, offsets follow real time, look-ups find it.
+//! Checks queues as logs: acknowledged messages are read, offsets follow real-time order, and
+//! lookups find the messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,8 @@
-//! The end of a queue, as a register that only grows: the sharpest test for stale reads, because it
-//! needs no search.
+//! Checks a queue's max offset as a monotonic register. This is the most sensitive test for stale
+//! reads, because it needs no search.
 //!
-//! Each answer lies between what had been acknowledged when it was asked for and what had been sent
-//! when it came, and answers never go back in real time.
+//! Each result must lie between the sends acknowledged before its invocation and the sends invoked
+//! before its completion, and results never decrease in real time.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,7 @@
-//! Every message is one that was sent, unchanged, and lies at one place; a place has one message.
+//! Checks that every observed message was sent, is unchanged and has one position, and that each
+//! position has one message.
 //!
-//! Looks at all sightings: acknowledgements, reads, deliveries, look-ups.
+//! It covers all observations: acknowledgements, reads, deliveries and lookups.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Metadata: settings are registers, listings are sets, routes are right before long.
+//! Checks metadata: settings as registers, listings as sets, and routes for timely convergence.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,9 @@
-//! Consumer offsets are registers, and a consumer that starts again goes on where its group committed.
+//! Checks consumer offsets as registers, and that a restarted consumer resumes at its group's
+//! committed offset.
 //!
-//! A commit below another one changes nothing. Where one client alone commits to a queue, and ever
-//! higher, that makes no difference; where queues change hands, who had one before may come late.
+//! A commit below the current offset has no effect. That is irrelevant when a single client commits
+//! increasing offsets to a queue, but after a reassignment the previous owner's commit may arrive
+//! late.
 
 use std::collections::BTreeMap;
 

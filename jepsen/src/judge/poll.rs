@@ -1,4 +1,5 @@
-//! Reads of a log: in order, without a hole, from where the reader was, and never stale.
+//! Checks polls of a log: they are ordered, have no gaps, continue from the reader's position and
+//! are never stale.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Queues: every group gets every message, what was acked stays acked, a message is with one
-//! consumer at a time, and what is not acked comes again.
+//! Checks queue semantics: every group receives every message, acks are never undone, a message is
+//! leased to one consumer at a time, and unacked messages are redelivered.
 
 use std::collections::BTreeSet;
 

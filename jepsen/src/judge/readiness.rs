@@ -1,4 +1,4 @@
-//! Checks `/ready` against what clients saw, during faults too.
+//! Checks `/ready` against the clients' results, including during faults.
 
 use proto::v2::Code;
 

@@ -1,5 +1,5 @@
-//! Groups whose members come and go: every queue has a reader, exclusive ones have one, and what is
-//! taken over goes on where it was committed.
+//! Checks rebalancing as members join and leave: every queue has a reader, an exclusive queue only
+//! one, and a reassigned queue resumes at its committed offset.
 
 use std::collections::{BTreeMap, BTreeSet};
 

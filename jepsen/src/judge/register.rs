@@ -1,11 +1,12 @@
-//! Registers whose written values are unique: linearizability without a search.
+//! Checks linearizability without a search, for registers whose written values are unique.
 //!
-//! After Gibbons and Korach: all operations on one value (its write and the reads that returned it)
-//! must lie together in any order that explains the answers. With `first_end` the earliest end and
-//! `last_begin` the latest beginning among them, the value is current at least from `first_end` to
-//! `last_begin` if that is forwards in time; else there is a moment at which all of them can lie.
-//! An order exists exactly if no read ends before its write begins, no two forward zones overlap,
-//! and no backward zone lies within a forward one. Sorting is all it takes.
+//! This is Gibbons and Korach's algorithm. All operations on one value (its write and the reads
+//! that returned it) must be contiguous in any linearization. Let `first_end` be their earliest
+//! completion and `last_begin` their latest invocation. If `first_end` is earlier, the value is
+//! current at least from `first_end` to `last_begin` (a forward zone); otherwise all of them can
+//! take effect at one instant (a backward zone). A linearization exists if and only if no read
+//! completes before its write is invoked, no two forward zones overlap, and no backward zone lies
+//! within a forward one. Checking that needs only a sort.
 
 use std::collections::BTreeMap;
 

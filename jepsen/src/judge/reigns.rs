@@ -1,4 +1,4 @@
-//! Who may have led when, from the sightings of leaders.
+//! The intervals in which each node may have been leader, derived from leader observations.
 
 use std::collections::BTreeMap;
 

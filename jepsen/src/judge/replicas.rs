@@ -1,4 +1,4 @@
-//! Replicas that applied the same entries have the same state.
+//! Checks that replicas that applied the same entries have the same state.
 
 use std::collections::BTreeMap;
 

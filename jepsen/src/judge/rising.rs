@@ -1,8 +1,8 @@
-//! Registers that only rise: what is written below the value that is there changes nothing. Any number
-//! of writers may write the same value.
+//! Checks max registers, in which a write below the current value has no effect. Any number of
+//! writers may write the same value.
 //!
-//! An order that explains the answers exists exactly if each value that was read had begun to be
-//! written, and if nothing higher had been written or read for certain by then.
+//! A linearization exists if and only if, for each read, a write of its value had been invoked, and
+//! no higher value had definitely been written or read by then.
 
 use std::collections::BTreeMap;
 

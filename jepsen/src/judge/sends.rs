@@ -1,4 +1,4 @@
-//! What became of each message, as far as its senders know.
+//! The outcome of each send, as known to its producer.
 
 use std::collections::BTreeMap;
 

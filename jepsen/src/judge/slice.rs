@@ -1,5 +1,5 @@
-//! The part of a history that shows an anomaly: its events, and what else happened to the same
-//! thing around them.
+//! The excerpt of a history that shows an anomaly: its events, and nearby events on the same
+//! object.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Sends that fail again and again although nothing is broken any more.
+//! Detects sends that keep failing after all faults have healed.
 
 use crate::history::{Call, Op};
 use crate::judge::{Case, Finding, Kind, MS};

@@ -1,7 +1,7 @@
-//! Each promise at its bound: what is just allowed, and what is just too much.
+//! Boundary tests of each guarantee: the last valid case and the first invalid one.
 //!
-//! Whole histories are judged in `tests/suite`; these are short ones, of which one thing is asked.
-//! Registers are judged by an algorithm, which is compared with its definition.
+//! These use short histories with one property each; `tests/suite` checks complete ones. The
+//! register algorithms are compared with the definition of linearizability.
 
 mod acl;
 mod availability;

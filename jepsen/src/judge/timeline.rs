@@ -1,4 +1,4 @@
-//! When the cluster was broken, and when it had settled again.
+//! The intervals in which faults were active, and the times at which the cluster had recovered.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Transactions: nothing is seen before its commit or after its rollback, everything committed
-//! arrives, and money is neither made nor lost.
+//! Checks transactions: no message is visible before its commit or after its rollback, every
+//! committed message is delivered, and the total balance is conserved.
 
 use std::collections::{BTreeMap, BTreeSet};
 

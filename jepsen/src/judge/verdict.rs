@@ -1,4 +1,4 @@
-//! The verdict on a run: its property, and whether the run was able to show it.
+//! The verdict on a run: whether its property holds, and whether the run was conclusive.
 
 use std::collections::BTreeMap;
 use std::fmt;

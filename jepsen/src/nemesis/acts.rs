@@ -1,4 +1,4 @@
-//! How each fault is installed and taken away.
+//! Installs and heals each class of fault.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

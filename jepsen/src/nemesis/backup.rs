@@ -1,5 +1,4 @@
-//! Copies that somebody asks for while other things go wrong: each makes the node take a snapshot
-//! of its state.
+//! Backup requests during other faults. Each makes the node take a snapshot of its state.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! How much may be broken at a time.
+//! The limit on concurrent faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The faults by their names.
+//! The fault classes and their names.
 
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Wall clocks that jump and drift, by libfaketime; monotonic clocks are left alone.
+//! Clock skew: wall clocks jump and drift through libfaketime. Monotonic clocks are unaffected.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

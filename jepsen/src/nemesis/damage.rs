@@ -1,7 +1,7 @@
-//! Bits that flip and files that lose their end, in each kind of file of a node.
+//! File corruption: bit flips and truncation in each kind of file of a node.
 //!
-//! Only a fixed minority of the nodes is hit in a run, whatever the class, unless the run is to go beyond
-//! what anybody promises.
+//! All classes corrupt only one fixed minority of the nodes in a run, unless the run is configured
+//! to exceed the fault model.
 
 use std::collections::BTreeSet;
 use std::fs;

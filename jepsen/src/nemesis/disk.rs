@@ -1,4 +1,4 @@
-//! Power that fails, disks that are full or frozen.
+//! Power failures, full disks and frozen disks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

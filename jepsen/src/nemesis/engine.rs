@@ -1,4 +1,4 @@
-//! Carries a schedule out.
+//! Executes a fault schedule.
 
 use std::sync::Arc;
 use std::time::Duration;

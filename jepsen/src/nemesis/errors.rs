@@ -1,5 +1,5 @@
-//! Disks that answer with an error: the program itself is told to make one system call fail
-//! (`fault.disk`), so that nothing between it and a real disk is needed.
+//! Disk I/O errors. The broker's `fault.disk` hook fails one system call, so no layer between the
+//! broker and a real disk is needed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

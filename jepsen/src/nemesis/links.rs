@@ -1,4 +1,4 @@
-//! Links that are cut, lossy or reset.
+//! Network partitions, packet loss and connection resets.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

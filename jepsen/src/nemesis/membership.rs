@@ -1,7 +1,7 @@
-//! Replicas that lose their vote, leave for good, or lose their disk and are replaced.
+//! Membership changes: replicas are demoted, removed, or replaced after losing their disk.
 //!
-//! Everything goes through the administrative service, as `mqadmin` does, and always ends with as
-//! many voters as before.
+//! All changes use the admin service, as `mqadmin` does, and end with the original number of
+//! voters.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Leaders that die at the worst moment: held right before or right after a command of a client
-//! (`fault.hold`), when nobody has heard of it yet, and killed there or a little later.
+//! Leader crashes at critical points. `fault.hold` holds the leader just before or after a client's
+//! command, while no other process knows of it, and it is killed there or slightly later.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! What the machine has to be able to do for a fault.
+//! The machine capabilities that each fault requires.
 
 /// What a fault needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

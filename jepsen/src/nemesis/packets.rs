@@ -1,4 +1,4 @@
-//! Packets that are delayed, and packets that overtake each other.
+//! Packet delay and reordering.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Others want the processors, or there is no more memory.
+//! CPU contention and memory pressure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

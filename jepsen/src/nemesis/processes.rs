@@ -1,4 +1,4 @@
-//! Kills, pauses and restarts.
+//! Process kills, pauses and restarts.
 
 use std::collections::BTreeSet;
 use std::path::Path;

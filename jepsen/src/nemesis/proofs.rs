@@ -1,5 +1,5 @@
-//! What shows that faults met something: a cut that no packet came to, or a slow disk that nobody wrote
-//! to, proves nothing of the cluster.
+//! Counters that show that faults had an effect. A partition that dropped no packet, or a slow disk
+//! that received no write, tests nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -1,7 +1,7 @@
-//! Sequences of faults that chance rarely hits, by name.
+//! Scenarios: named fault sequences that random schedules rarely produce.
 //!
-//! Each scenario checks that what it is about really happened, and says so in the history; a run
-//! whose scenario did not come about proves nothing.
+//! Each scenario verifies that its target condition occurred and records that in the history. A run
+//! in which it did not is inconclusive.
 
 mod asks;
 mod damage;

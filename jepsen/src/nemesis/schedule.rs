@@ -1,4 +1,4 @@
-//! Which fault comes when: from a seed, or from the file of an earlier run.
+//! The fault schedule, generated from a seed or loaded from an earlier run's file.
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

@@ -1,4 +1,4 @@
-//! Links that carry little: a token bucket at each node's port of the switch.
+//! Bandwidth limits: a token bucket on each node's switch port.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

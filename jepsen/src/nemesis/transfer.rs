@@ -1,4 +1,4 @@
-//! Leaderships that are handed over, again and again.
+//! Repeated leadership transfers.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

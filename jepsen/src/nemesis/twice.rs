@@ -1,4 +1,4 @@
-//! Packets that come twice: the kernel of a machine copies whatever it gets.
+//! Packet duplication: a machine's kernel copies its incoming packets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,11 +1,10 @@
-//! Packets that come late, and some of them too late to come in their order.
+//! Delays and reorders packets.
 //!
 //! ```text
-//!   network ─▶ a machine's input ─▶ queue ─▶ this program, on that machine ─▶ its sockets
+//!   network ─▶ a machine's input ─▶ queue ─▶ this process, on that machine ─▶ its sockets
 //! ```
-//! The kernel hands each packet over and waits for a verdict, which it gets when the packet's time
-//! has come. Packets that all wait equally long stay in their order; where chance has a say, later
-//! ones overtake.
+//! The kernel queues each packet and waits for a verdict, which is sent when the packet's delay has
+//! elapsed. A constant delay preserves order; a random delay reorders packets.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, ErrorKind, Write, stdout};

@@ -1,7 +1,7 @@
-//! What is wrong with the network: packets that the switch drops.
+//! Switch rules that drop packets.
 //!
-//! Who sends a packet that is dropped is not told: connections stay open, dials get no answer. The
-//! switch counts them, so that a cut that met nothing is known.
+//! Drops are silent: connections stay open and connection attempts get no response. The switch
+//! counts dropped packets, so a partition without effect can be detected.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

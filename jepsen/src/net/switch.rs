@@ -1,13 +1,13 @@
-//! Machines, so to speak, on one switch: a network name space for each, and a bridge.
+//! Virtual hosts on one switch: a network namespace for each, joined by a bridge.
 //!
 //! ```text
 //!  clients ── bridge ─┬─ node 1
 //!   .254       │      ├─ node 2
-//!       cuts are here └─ node 3
+//!      partitions     └─ node 3
 //! ```
 //!
-//! The process that builds it has to be in a network and a mount name space of its own: nothing of
-//! it is then seen by the rest of the machine, and everything is gone when the process ends.
+//! The process that builds it must have its own network and mount namespaces. The network is then
+//! invisible to the rest of the machine, and is removed when the process exits.
 
 use std::net::Ipv4Addr;
 

@@ -1,4 +1,4 @@
-//! Programs of the system that make networks and file systems.
+//! Runs the system tools that create networks and file systems.
 
 use std::io::Write;
 use std::path::Path;

@@ -1,8 +1,9 @@
 //! The checker of an operator run.
 //!
-//! An acknowledged message leaves its queue only by a deletion that says what it deletes: the run
-//! is too short for retention, and never has a majority short of disk. From its starting position
-//! on, a consumer group gets every message: the run has no filters and no resets.
+//! An acknowledged message may leave its queue only through a deletion that reports what it
+//! deletes: the run is too short for retention, and a majority never runs out of disk. A consumer
+//! group must receive every message from its starting position on: the run has no filters and no
+//! resets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

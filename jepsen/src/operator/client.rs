@@ -1,4 +1,4 @@
-//! Routes, sends and pulls over either protocol.
+//! Route queries, sends and pulls over either protocol.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Consumer groups of one member, which read whatever their route lists.
+//! Single-member consumer groups, which read every queue in their route.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Producers that keep a route as long as the official clients do.
+//! Producers that cache a route for as long as the official clients do.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The operator's changes to topics and broker groups. None is forced, so none may cost a message.
+//! The operator's changes to topics and broker groups. None is forced, so none may lose a message.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The stages of an operator run, by which clients know when to start and stop.
+//! The stages of an operator run, which start and stop its clients.
 
 use tokio::sync::watch;
 

@@ -1,4 +1,4 @@
-//! What is wrong, each with the part of the history that shows it.
+//! One card per anomaly, with its history excerpt.
 
 use crate::judge::{Case, Judgement, Slice};
 

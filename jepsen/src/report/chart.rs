@@ -1,4 +1,4 @@
-//! The frame that all charts of a run share: time to the right, faults as bands behind.
+//! The frame shared by all charts: time on the x axis, and faults as background bands.
 
 use std::fmt::Write;
 

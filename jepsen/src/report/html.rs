@@ -1,4 +1,4 @@
-//! Text that is safe within a page, and the page around it.
+//! HTML escaping and the page skeleton.
 
 /// Text as text, in an element or an attribute.
 pub(super) fn escape(text: &str) -> String {

@@ -1,4 +1,4 @@
-//! How far behind the groups are.
+//! The chart of consumer group lag.
 
 use std::collections::BTreeMap;
 

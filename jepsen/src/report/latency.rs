@@ -1,4 +1,4 @@
-//! How long operations took.
+//! The charts of operation latency.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Who led when.
+//! The chart of leaders over time.
 
 use crate::history::Observation;
 use crate::judge::Case;

@@ -1,4 +1,4 @@
-//! What became of each message.
+//! The chart of message outcomes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! What lay at each offset of a queue, by whoever looked: time goes down, offsets go to the right.
+//! The chart of the messages observed at each offset of a queue, with time running down and offsets
+//! to the right.
 
 use std::collections::BTreeMap;
 

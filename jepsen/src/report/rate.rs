@@ -1,4 +1,4 @@
-//! How much was done per second.
+//! The charts of throughput.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Figures: what each fault cost, what each checker looked at.
+//! Tables of each fault's cost and each checker's statistics.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Producers that are asked about their transactions, and answer from the ledger.
+//! Producers that respond to transaction checks from the ledger.
 
 use std::sync::{Arc, Mutex};
 

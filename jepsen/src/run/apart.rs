@@ -1,4 +1,4 @@
-//! Runs in processes of their own: campaigns, and whoever needs the same run several times.
+//! Executes runs in child processes, for campaigns and repeated runs.
 
 use std::fs::{self, File};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Whether this machine gives time when it is asked to: figures of time rest on it.
+//! Measures this machine's scheduling delay, on which timing measurements depend.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The end of a run: everything is healed, read to its end from every replica, and compared.
+//! The final phase of a run: heals all faults, reads every replica to its end, and compares them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

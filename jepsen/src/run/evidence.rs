@@ -1,4 +1,4 @@
-//! The disks of the nodes, kept beside the record of a run.
+//! Saves the nodes' disks beside the run's history.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,5 @@
-//! A run in name spaces of its own: network, mounts and processes. When it ends, however it ends,
-//! the system removes what is left of all three.
+//! Isolates a run in its own network, mount and PID namespaces, which the kernel cleans up however
+//! the run ends.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What the processes of a run measure of themselves, second by second: for people who ask why.
+//! Samples the metrics of a run's processes every second, for diagnosis.
 
 use std::collections::BTreeMap;
 use std::fs::File;

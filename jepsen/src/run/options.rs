@@ -1,4 +1,4 @@
-//! What a run is asked to do.
+//! The options of a run.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! How far clients have got: what tells that everything was read.
+//! Client progress, used to detect that everything has been read.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};

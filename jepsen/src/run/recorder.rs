@@ -1,4 +1,4 @@
-//! The one place through which everything gets into the history, with the one clock.
+//! The single writer of the history, which timestamps all events with one clock.
 
 use std::fs::File;
 use std::io::BufWriter;

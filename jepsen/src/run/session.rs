@@ -1,4 +1,4 @@
-//! One run from its beginning to its verdict.
+//! One run, from setup to verdict.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Topics and consumer groups of a run, before its clock starts.
+//! Creates a run's topics and consumer groups before its clock starts.
 
 use std::time::{Duration, Instant};
 

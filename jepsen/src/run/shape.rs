@@ -1,4 +1,4 @@
-//! What a run consists of: queues, groups and clients for each workload.
+//! The queues, consumer groups and clients of each workload.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Where runs are kept, and what dead ones left behind.
+//! The store: the directory tree that holds recorded runs.
 
 use std::fs;
 use std::io::ErrorKind;

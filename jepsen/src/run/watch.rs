@@ -1,4 +1,4 @@
-//! Looks at the cluster all the time: who leads, whether it is ready, who ended by himself.
+//! Monitors the cluster's leader, readiness and unexpected process exits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! One client at work: asks, waits, writes down how it ended.
+//! A client's worker loop: invokes an operation, waits, and records its completion.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Runs of this program, as many at a time as was said, each with its own seed.
+//! Executes the self-test's runs with the configured parallelism, each with its own seed.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};

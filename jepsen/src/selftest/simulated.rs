@@ -1,5 +1,5 @@
-//! Bugs that simulated groups find: what they do shows when a disk keeps any part of what was not
-//! synced, or when messages come at moments that no real network hits.
+//! Injected bugs that are found by simulation. They show only when a disk keeps an arbitrary part
+//! of its unsynced data, or with message timings that a real network does not produce.
 
 use std::process::{Command, Stdio};
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! What came of the runs.
+//! The results of the self-test.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Which bug is found by which run.
+//! Maps each injected bug to the run that detects it.
 
 use crate::judge::Kind;
 

@@ -1,4 +1,4 @@
-//! Clients of one replica, by the group's public door: they read, and do what administrators do.
+//! The clients of one replica, which read and administer through the group's public API.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A wall clock for each simulated node, which may be wrong and be set. Time itself goes on evenly.
+//! Per-node wall clocks, which can be skewed and set. Simulated time itself advances uniformly.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,4 +1,4 @@
-//! Clients that consume: they are given messages, ack most of them, and commit how far they are.
+//! Simulated consumers, which receive messages, ack most of them and commit offsets.
 
 use std::time::Instant;
 

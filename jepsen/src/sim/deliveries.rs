@@ -1,4 +1,4 @@
-//! What consumers were given and said to it, and what must not come of that.
+//! Tracks deliveries and the consumers' responses, and checks their invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};

@@ -1,4 +1,4 @@
-//! What breaks, and when: drawn from the seed, step by step, by what the group looks like.
+//! The simulation's nemesis: draws each fault from the seed and the group's current state.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What happened in a simulation, line by line: equal seeds have equal journals.
+//! The event log of a simulation. Equal seeds produce equal journals.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -1,4 +1,4 @@
-//! What clients were told, and what follows from it.
+//! The responses that clients received, and the invariants that they imply.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};

@@ -1,4 +1,4 @@
-//! The machines of a simulation: those that founded the group, and those that came later.
+//! The machines of a simulation: those that bootstrapped the group, and those that joined later.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};

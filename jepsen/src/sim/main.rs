@@ -1,10 +1,9 @@
-//! One deterministic simulation of a broker group, in a process of its own: `jepsen sim` starts it.
+//! One deterministic simulation of a broker group, in its own process, started by `jepsen sim`.
 //!
-//! Real replicas (consensus, log, state machine, the leader's own tasks) and NameServers run on one
-//! thread over a simulated network, simulated disks and simulated clocks, while a seed decides what
-//! breaks. Everything random in the process follows from the seed: [`mad_turmoil`] answers for the
-//! operating system where it is asked for randomness or the time. So a seed means the same run each
-//! time, down to the last message.
+//! Real replicas (consensus, log, state machine, leader tasks) and NameServers run on one thread
+//! over a simulated network, disks and clocks, while a seed selects the faults. All randomness
+//! derives from the seed: [`mad_turmoil`] intercepts calls to the operating system for randomness
+//! and time. A seed therefore reproduces a run exactly, message for message.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 #![allow(clippy::print_stdout, reason = "it talks to whoever started it")]
 

@@ -1,4 +1,5 @@
-//! Simulated NameServers. Whatever they say of the group has been so, and in the end it is so.
+//! Simulated NameServers. Their view of the group must have been true at some time, and must
+//! converge to the current state.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,4 +1,4 @@
-//! One simulated replica: what of it survives a crash, and what runs until the next.
+//! The state of one simulated replica: the part that survives a crash, and the part that does not.
 
 use std::error::Error;
 use std::fmt::Write as _;

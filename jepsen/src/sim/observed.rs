@@ -1,4 +1,4 @@
-//! A replica's state machine as the others see it: what it does has to be what they do.
+//! Wraps a replica's state machine to compare each step with the other replicas.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,8 +1,11 @@
-//! Who belongs to the group changes while everything else breaks: replicas are added, get a vote, lose
-//! it and are removed, and those whose machine is gone for good are replaced by others with an empty
-//! disk. As operators do it: by the group's own door, and in ignorance of what goes on.
+//! Membership changes concurrent with other faults.
 //!
-//! What is allowed is for the group to say. Only disks are not lost while that could cost a majority.
+//! Replicas are added, promoted, demoted and removed, and those whose machine is permanently lost
+//! are replaced by new ones with empty disks. Like a real operator, it uses the group's public API
+//! and does not know about the faults in progress.
+//!
+//! The group decides which changes are allowed. The only restriction here is that no disk is lost
+//! while that could cost a majority.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Consumers that are given the messages of each message group in order.
+//! Simulated FIFO consumers, which receive each message group in order.
 
 use std::collections::BTreeSet;
 use std::time::Instant;

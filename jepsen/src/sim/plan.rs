@@ -1,4 +1,4 @@
-//! What a seed decides before anything runs.
+//! The parameters that are drawn from the seed before a simulation starts.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What simulated nodes stand on: turmoil's network, and a disk that loses what was not synced.
+//! The platform of simulated nodes: turmoil's network, and a disk that loses unsynced writes.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;

@@ -1,8 +1,7 @@
-//! Who counts: the membership as each log has it, and whether anybody could be elected who must not
-//! be.
+//! Checks election safety against the membership in each replica's log.
 //!
-//! What is committed is safe if nobody without it can win an election. That is looked at before
-//! anybody stands: two majorities that do not overlap are found the moment they exist.
+//! A committed entry is safe if no replica without it can win an election. This is checked before
+//! any election starts, so two disjoint quorums are detected as soon as they exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

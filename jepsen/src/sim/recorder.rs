@@ -1,7 +1,6 @@
-//! What clients asked and were told, as the history of a fault run, for the same checkers.
+//! Records client operations as a fault run's history, so that the same checkers apply.
 //!
-//! All clients are on one thread, so each event has a time of its own, and "after" means after for
-//! all of them.
+//! All clients run on one thread, so each event has a distinct time, comparable across clients.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

@@ -1,4 +1,4 @@
-//! What has to hold between replicas, and within each, at every moment.
+//! Invariants that must always hold within and across replicas.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! Clients that send: messages for now, for later, and in transactions.
+//! Simulated producers of normal, delayed and transactional messages.
 
 use std::time::Duration;
 

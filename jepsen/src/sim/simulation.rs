@@ -1,4 +1,5 @@
-//! One run: faults, then none, then everything that was said is compared with what is there.
+//! One simulation: a phase with faults, a phase without, and a final comparison of all responses
+//! with the stored state.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! Changes that break no promise must not be called anomalies.
+//! Changes that violate no guarantee must not be reported as anomalies.
 
 use jepsen::history::{
     Answer, Body, Call, Change, Delivery, Failure, Message, Observation, Op, Outcome, Resolution,

@@ -1,4 +1,4 @@
-//! Changes to a recorded history.
+//! Edits of a recorded history.
 
 use jepsen::history::{
     Answer, Body, Call, Delivery, Entry, Event, Failure, Message, Observation, Op, Outcome,

@@ -1,4 +1,4 @@
-//! The files of a run: golden lines, and what is read is what was written.
+//! The file formats of a run: golden lines and round trips.
 
 use jepsen::history::{
     Answer, Body, Call, Event, Failure, Fault, Message, Observation, Op, Outcome, Phase, Plan,

@@ -1,4 +1,4 @@
-//! The checkers must be able to fail, and must not fail without a reason.
+//! Tests that the checkers detect anomalies, without false positives.
 
 #![allow(clippy::tests_outside_test_module, reason = "an integration test is one")]
 #![allow(clippy::unwrap_used, reason = "a test may stop")]

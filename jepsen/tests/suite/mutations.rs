@@ -1,4 +1,5 @@
-//! Every change to a right history that breaks a promise is found, and called by its name.
+//! Every mutation of a valid history that violates a guarantee must be reported as the right
+//! anomaly.
 
 pub mod deliveries;
 mod logs;

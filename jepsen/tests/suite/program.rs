@@ -1,4 +1,4 @@
-//! The program: what it answers, what it writes, how it ends.
+//! Tests of the `jepsen` binary: its output, files and exit codes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

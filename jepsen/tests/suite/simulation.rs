@@ -1,4 +1,4 @@
-//! Simulated groups: the same each time, sound without a bug, and found out with one.
+//! Simulations are deterministic, pass without an injected bug, and fail with one.
 
 use std::process::{Command, Output};
 

@@ -1,4 +1,4 @@
-//! Histories of a cluster that is right are valid, whatever happens to it.
+//! Histories of a correct cluster are valid under any faults.
 
 use jepsen::history::{Call, Message, Observation, Record, Workload};
 use jepsen::judge::{Judgement, Validity, judge};

@@ -1,9 +1,8 @@
-//! A broker cluster that is right by construction, in virtual time: what it answers is a valid
-//! history, and what is changed in that history must be found.
+//! A model cluster in virtual time, correct by construction: its histories are valid, and their
+//! mutations must be detected.
 //!
-//! Every operation takes effect at one moment between its request and its answer. Leaders are
-//! killed meanwhile; then requests fail, or their outcome is unknown, whether they took effect or
-//! not.
+//! Every operation takes effect atomically between its invocation and its completion. When a leader
+//! is killed, requests fail or are indeterminate, whether or not they took effect.
 
 pub mod broker;
 pub mod runs;

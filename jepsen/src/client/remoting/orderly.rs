@@ -1,6 +1,7 @@
-//! Receives and acks as a classic orderly consumer makes them. A receive locks the queue and pulls
-//! from the group's offset, an ack commits, and the next receive unlocks. So the lock is the lease
-//! that the checkers see.
+//! Receives and acks of a classic orderly consumer.
+//!
+//! A receive locks the queue and pulls from the group's offset, an ack commits, and the next
+//! receive unlocks. The checkers therefore see the lock as a lease.
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;

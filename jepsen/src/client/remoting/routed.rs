@@ -1,4 +1,4 @@
-//! A classic client that finds its brokers by routes, with the requests of the Java client.
+//! A classic client that finds brokers through routes and sends the Java client's requests.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

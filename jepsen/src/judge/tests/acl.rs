@@ -1,4 +1,4 @@
-//! Revocations.
+//! Tests of the access control checker: revocations.
 
 use super::story::{Story, refused, unknown};
 use crate::history::{Answer, Call, Failure, Outcome, Revocation};

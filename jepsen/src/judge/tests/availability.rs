@@ -1,4 +1,4 @@
-//! What faults cost, and how much of it is allowed. Times are in ms.
+//! Tests of write downtime and its bounds. Times are in ms.
 
 use super::story::{Story, fault, half, leaders};
 use crate::history::{Answer, Call, Fault, Message, Observation};

@@ -1,4 +1,4 @@
-//! What a run must have had to prove anything. Times are in ms.
+//! Tests of the coverage that a conclusive run needs. Times are in ms.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Delayed messages: from their time on, and soon after it.
+//! Tests of the delay checker: delivery at or soon after the due time.
 
 use super::story::{self, Story, fault, leaders, message as m, unknown};
 use crate::history::{Answer, Call, Fault, Message};

@@ -1,4 +1,4 @@
-//! Order within message groups.
+//! Tests of the FIFO checker: order within message groups.
 
 use super::story::{Story, message as m, refused, unknown};
 use crate::history::{Answer, Call, Delivery, Message, Outcome};

@@ -1,4 +1,4 @@
-//! The cluster comes back as a whole.
+//! Tests of the lifecycle checker: recovery of the entire cluster.
 
 use super::story::{Story, fault};
 use crate::history::Observation;

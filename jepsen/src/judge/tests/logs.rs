@@ -1,4 +1,4 @@
-//! Queues as logs: reads, their order, and their ends.
+//! Tests of the log checkers: reads, their order, and queue bounds.
 
 use super::story::{Story, delayed, half, message as m, refused, send, unknown};
 use crate::history::{Answer, Call, Message};

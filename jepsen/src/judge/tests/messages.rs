@@ -1,4 +1,4 @@
-//! Every message is one that was sent, and lies at one place.
+//! Tests of the message checker: every message was sent and has one position.
 
 use super::story::{Story, half, message as m, refused, send, unknown};
 use crate::history::{Answer, Call, Delivery, Group, Observation};

@@ -1,4 +1,4 @@
-//! Settings, listings and routes.
+//! Tests of the metadata checker: settings, listings and routes.
 
 use super::story::{Story, fault, refused, unknown};
 use crate::history::{Answer, Call, Outcome};

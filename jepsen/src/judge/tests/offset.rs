@@ -1,4 +1,4 @@
-//! Consumer offsets.
+//! Tests of the consumer offset checker.
 
 use super::story::{Story, refused, unknown};
 use crate::history::{Answer, Call, Group, Outcome};

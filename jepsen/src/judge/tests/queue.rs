@@ -1,4 +1,4 @@
-//! Deliveries to a group: all of them, one at a time, and again until they are dealt with.
+//! Tests of the queue checker: complete delivery, exclusive leases, and redelivery until settled.
 
 use super::story::{Story, delayed, fault, half, leaders, message as m, refused, send, unknown};
 use crate::history::{Answer, Call, Fault, Group, Message, Observation, Outcome};

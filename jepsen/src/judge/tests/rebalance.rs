@@ -1,4 +1,4 @@
-//! Who of a group reads what while members come and go.
+//! Tests of the rebalance checker: queue assignment as members join and leave.
 
 use super::story::{Story, fault, message as m, unknown};
 use crate::history::{Answer, Call, Change, Entry, Group, Key, Outcome};

@@ -1,4 +1,4 @@
-//! The checkers of registers against the definition: try every order.
+//! Compares the register checkers with an exhaustive search over all orders.
 
 use crate::judge::{
     Answered, Linearizable, RegisterCall, RegisterOp, Unique, linearizable, rising, zones,

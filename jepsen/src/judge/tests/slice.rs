@@ -1,4 +1,4 @@
-//! The part of a history that is shown with an anomaly.
+//! Tests of the history excerpt that is shown with an anomaly.
 
 use super::story::{fault, message as m, send, unknown};
 use crate::history::{Answer, Body, Call, Entry, Event, Key, Message, Process};

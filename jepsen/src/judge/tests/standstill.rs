@@ -1,4 +1,4 @@
-//! Sends that fail although nothing is broken.
+//! Tests of the checker for sends that fail without a fault.
 
 use super::story::{Story, fault};
 use crate::judge::{Kind, availability};

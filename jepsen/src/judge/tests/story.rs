@@ -1,4 +1,4 @@
-//! Short records, told event by event. Times are in ms.
+//! A builder of short histories, event by event. Times are in ms.
 
 use crate::history::{
     Answer, Call, Delivery, Entry, Failure, Fault, Group, Limits, Message, Observation, Op,

@@ -1,4 +1,4 @@
-//! When something was broken, and who may have led.
+//! Tests of the fault and leader intervals.
 
 use super::story::{Story, fault, leaders, message as m, refused, send};
 use crate::history::{Fault, Op};

@@ -1,4 +1,5 @@
-//! Transactions: seen from their commits on, and by everybody; asked about until they end.
+//! Tests of the transaction checker: messages are visible to all from their commit on, and are
+//! checked until resolved.
 
 use super::story::{self, Story, fault, message as m, refused, unknown};
 use crate::history::{Answer, Call, Outcome, Resolution};

@@ -1,4 +1,4 @@
-//! What the findings amount to.
+//! Tests of how findings combine into a verdict.
 
 use super::story::{Story, message as m, refused, send};
 use crate::history::{Call, Observation, Workload};

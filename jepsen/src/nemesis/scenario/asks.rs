@@ -1,4 +1,4 @@
-//! Questions that a scenario asks by itself, at the moment that it is about.
+//! Queries that a scenario issues itself, at its critical moment.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

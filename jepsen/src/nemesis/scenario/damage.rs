@@ -1,4 +1,4 @@
-//! Replicas that lost something and then have to lead, and disks that fail.
+//! Scenarios in which a replica that lost data must lead, or a disk fails.
 
 use anyhow::Result;
 

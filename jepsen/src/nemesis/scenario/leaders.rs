@@ -1,4 +1,4 @@
-//! Leaders that do not know that they are none any more, or that know another time.
+//! Scenarios with stale leaders and leaders with skewed clocks.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Members that change while others fail.
+//! Scenarios with membership changes during failures.
 
 use std::sync::atomic::Ordering;
 

@@ -1,4 +1,4 @@
-//! Messages that nobody judges, which make the log let go of its oldest files.
+//! Unchecked filler messages that make the log purge its oldest segments.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Power that fails at the worst moments.
+//! Scenarios with power failures at critical points.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! What scenarios are written with: single faults, recorded as those of schedules are.
+//! The building blocks of scenarios: single faults, recorded like scheduled ones.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A valid history, and the verdict after each change to it.
+//! Mutation tests: a valid history, and the verdict after each change to it.
 
 use super::*;
 use crate::operator::history::Placement;

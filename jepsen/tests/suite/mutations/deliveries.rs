@@ -1,4 +1,4 @@
-//! Queues, message groups, transactions, delays: what consumers are handed.
+//! Mutations of deliveries: queues, message groups, transactions and delays.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Logs, their readers and their bounds.
+//! Mutations of logs, their reads and their bounds.
 
 use jepsen::history::{Answer, Call, Entry, Message, Op, Outcome, Workload};
 use jepsen::judge::Kind;

@@ -1,4 +1,4 @@
-//! Registers, members, metadata, and the cluster as a whole.
+//! Mutations of registers, members, metadata and cluster-wide observations.
 
 use jepsen::history::{
     Answer, Body, Call, Change, Failure, Message, Observation, Op, Outcome, Workload,

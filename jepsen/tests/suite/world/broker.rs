@@ -1,4 +1,4 @@
-//! What the cluster as a whole does with one operation at one moment.
+//! The model cluster's atomic execution of one operation.
 
 use std::collections::{BTreeMap, BTreeSet};
 

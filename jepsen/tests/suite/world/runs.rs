@@ -1,4 +1,4 @@
-//! One run per workload.
+//! One model run per workload.
 
 use std::sync::{Arc, Mutex};
 
