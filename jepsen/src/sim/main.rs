@@ -58,7 +58,7 @@ fn main() -> ExitCode {
     let told = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     told.without_time().with_ansi(false).init();
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(args.seed));
-    proto::clock::ask_instead(clocks::show);
+    proto::clock::override_clock(clocks::show);
     let _clocks = mad_turmoil::time::SimClocksGuard::init();
     // Whatever this thread has drawn already came from the system.
     let thread = std::thread::Builder::new().name("simulation".into()).stack_size(STACK);

@@ -120,14 +120,14 @@ impl Platform for SimPlatform {
         disk: Arc<dyn Disk>,
         identity: Identity,
     ) -> Result<(CommitLog, Recovered), commitlog::Error> {
-        let (log, hand, recovered) = CommitLog::open_by_hand(config, disk, identity)?;
+        let (log, writer, recovered) = CommitLog::open_manual(config, disk, identity)?;
         self.node.log_opened(log.reader(), &recovered);
         let node = self.node.clone();
         tokio::spawn(async move {
             loop {
                 let most = node.disk_delay_ms();
                 tokio::time::sleep(Duration::from_millis(rand::random_range(1..=most))).await;
-                hand.work();
+                writer.work();
             }
         });
         Ok((log, recovered))

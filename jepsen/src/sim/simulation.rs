@@ -58,7 +58,7 @@ pub(crate) fn run(args: &Args) -> u8 {
         first.get_or_insert_with(|| panic.to_string().replace('\n', " "));
     }));
     if let Some(bug) = args.bug {
-        bug.sow();
+        bug.inject();
     }
     let mut run = Run::new(args);
     run.go(Duration::from_secs(args.time));
