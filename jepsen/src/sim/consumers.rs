@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use broker::command::{
-    Ack, AckOutcome, Again, ChangeInvisible, Command, CommitOffset, Granted, Handle, Outcome, Pick,
-    Pop,
+    Ack, AckOutcome, ChangeInvisible, Command, CommitOffset, Granted, Handle, Outcome, Pick, Pop,
+    Redelivery,
 };
 use jepsen::history::{Answer, Call, Delivery, Message};
 use proto::{ConsumerGroup, QueueId, QueueOffset};
@@ -48,7 +48,7 @@ impl Clients {
             let to =
                 end.map_or(from, |held| held.end.min(QueueOffset(from.0 + MOST as u64)).max(from));
             let due = state.due(&group, &self.topic, Some(queue), now, MOST);
-            let again = due.iter().map(|d| Again { offset: d.offset, delivery: d.delivery });
+            let again = due.iter().map(|d| Redelivery { offset: d.offset, delivery: d.delivery });
             let fresh = (from.0..to.0).map(QueueOffset).collect();
             Pick { queue, from, to, fresh, again: again.collect() }
         };

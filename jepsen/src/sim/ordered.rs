@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use broker::command::{
-    Backoff, Command, FifoAgain, FifoFresh, FifoPick, GroupConfig, PopFifo, PutGroup,
+    Backoff, Command, FifoFresh, FifoPick, FifoRedelivery, GroupConfig, PopFifo, PutGroup,
 };
 use broker::state::State;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
@@ -83,12 +83,16 @@ fn free(
     topic: &Topic,
     queue: QueueId,
     now: Timestamp,
-) -> Vec<FifoAgain> {
+) -> Vec<FifoRedelivery> {
     let due = state.due(group, topic, Some(queue), now, MOST);
     let blocks: BTreeSet<u64> = due.iter().filter_map(|due| due.block).collect();
     let messages = |block| {
         let held = state.block_of(group, topic, queue, block, MOST);
-        held.into_iter().map(move |h| FifoAgain { offset: h.offset, delivery: h.delivery, block })
+        held.into_iter().map(move |h| FifoRedelivery {
+            offset: h.offset,
+            delivery: h.delivery,
+            block,
+        })
     };
     blocks.into_iter().flat_map(messages).collect()
 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use broker::command::{
-    Accepted, Append, AppendDelayed, AppendHalf, Command, DelayedMessage, EndTransaction,
-    NewMessage, Outcome, Placed, PutTopic, Recall, RecallOutcome, Resolver, TimerId, TopicConfig,
-    Verdict,
+    Append, AppendDelayed, AppendHalf, AppendResult, Command, DelayedMessage, EndTransaction,
+    NewMessage, Outcome, PutTopic, Recall, RecallOutcome, Resolver, ScheduleResult, TimerId,
+    TopicConfig, Verdict,
 };
 use jepsen::history::{Answer, Call, Message, Resolution};
 use proto::QueueId;
@@ -43,11 +43,11 @@ impl Clients {
                 self.stored(serial, messages[0]);
             }
             Ok(Outcome::Delayed { messages, .. }) => match messages[0] {
-                Accepted::Queued(placed) => {
+                ScheduleResult::Queued(placed) => {
                     recorder.answered(asked, stored(&[placed]));
                     self.stored(serial, placed);
                 }
-                Accepted::Waits { timer, .. } => {
+                ScheduleResult::Waits { timer, .. } => {
                     recorder.answered(asked, stored(&[]));
                     self.note(format_args!("message {serial} waits for its time"));
                     ledger.promised(serial);
@@ -110,7 +110,7 @@ impl Clients {
         }
     }
 
-    fn stored(&self, serial: Serial, placed: Placed) {
+    fn stored(&self, serial: Serial, placed: AppendResult) {
         let place = (placed.queue.0, placed.offset.0);
         self.note(format_args!("message {serial} is stored at {place:?}"));
         self.world.ledger.acknowledged(serial, place);
@@ -214,6 +214,6 @@ fn call(serial: Serial, command: &Command) -> Call {
     }
 }
 
-fn stored(placed: &[Placed]) -> Answer {
+fn stored(placed: &[AppendResult]) -> Answer {
     Answer::Send { offsets: placed.iter().map(|one| one.offset.0).collect() }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::command::{Outcome, level};
-use broker::delivery::{Readers, Waiting};
+use broker::delivery::{PullWaiters, ReceiveWaiters};
 use broker::metrics::Metrics;
 use broker::ops::{Broker, Settings, Signals, View};
 use broker::registration::Registration;
@@ -70,13 +70,18 @@ impl Node {
         config.scrub_interval = Duration::from_secs(5);
         config.timing = plan.timing.clone();
         config.limits = plan.limits.clone();
-        config.feature_level = level::understood();
+        config.feature_level = level::supported_level();
         config.platform = Arc::new(SimPlatform { node: self.clone(), cuts: cuts.clone() });
         config
     }
 
     /// What the leader does by itself is done by the real thing.
-    fn broker(&self, group: Group<Outcome>, view: View, waiting: Arc<Waiting>) -> Arc<Broker> {
+    fn broker(
+        &self,
+        group: Group<Outcome>,
+        view: View,
+        waiting: Arc<ReceiveWaiters>,
+    ) -> Arc<Broker> {
         let config = config::Config {
             cluster: CLUSTER.to_owned(),
             broker_name: BROKER.to_owned(),
@@ -102,11 +107,11 @@ impl Node {
     async fn serve(self: &Arc<Self>, world: &World) -> Result<(), Failure> {
         self.clock.use_here();
         let store = self.store();
-        let waiting = Arc::new(Waiting::new(WAITING));
-        let signals = Signals::new(waiting.clone(), Readers::new(WAITING));
-        let told = signals.clone();
+        let waiting = Arc::new(ReceiveWaiters::new(WAITING));
+        let signals = Signals::new(waiting.clone(), PullWaiters::new(WAITING));
+        let notifier = signals.clone();
         let machine =
-            Machine::open(store, world.plan.segment_size, move |effects| told.tell(effects));
+            Machine::open(store, world.plan.segment_size, move |effects| notifier.notify(effects));
         let machine = machine.map_err(|error| Failure { refusal: None, text: chain(&error) })?;
         let state = machine.state();
         let observed = Observed::new(self.id, machine, world.replicas.clone());
