@@ -26,8 +26,9 @@ const NEEDS: &str = "getting the state as of entry ";
 /// it has come.
 const HELPLESS: u32 = 10;
 
-/// What a broker says once it has started.
-const SERVES: &str = "broker::server: serving ";
+/// Logged once a broker has started. The start of the log target differs between releases, and an
+/// upgrade run has both.
+const SERVES: &str = "::server: serving ";
 /// A broker that is started on a full disk ends within this time, and says why.
 const STARTS: Duration = Duration::from_secs(2);
 
