@@ -1,4 +1,4 @@
-//! The programs under test: processes, their disks, and what they say of themselves.
+//! The system under test (Jepsen's DB): its processes, their disks and their status.
 
 pub mod arguments;
 mod boot;

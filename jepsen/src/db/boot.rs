@@ -1,5 +1,5 @@
-//! Which run of its operating system a machine is in. A broker trusts what it had written without a
-//! sync as long as that is the same one, so that whoever loses power has to get another.
+//! A machine's boot id. A broker trusts its unsynced writes while the id is unchanged, so a power
+//! failure must change it.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! A broker group and its NameServers, each on a machine of its own.
+//! A broker group and its NameServers, each on a separate machine.
 
 use std::ffi::OsString;
 use std::fs;

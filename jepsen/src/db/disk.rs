@@ -1,4 +1,4 @@
-//! The disk of a node: a directory, or a file system of its own in an image.
+//! A node's disk: a directory, or a dedicated file system in an image.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,4 @@
-//! One process of the cluster with its machine: a broker or a NameServer.
+//! One process of the cluster, a broker or a NameServer, and its machine.
 
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddr};

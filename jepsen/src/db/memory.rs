@@ -1,4 +1,4 @@
-//! The memory of a node: a control group that can be made narrow.
+//! A node's memory cgroup, whose limit can be lowered.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! One program under test: started, killed, paused, stopped, and its log read.
+//! Starts, kills, pauses and stops a process under test, and reads its log.
 
 use std::ffi::OsString;
 use std::fs::{self, OpenOptions};

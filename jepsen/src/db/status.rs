@@ -1,4 +1,4 @@
-//! What a broker says about itself on its status page.
+//! The response of a broker's status endpoint.
 
 use std::fmt;
 use std::net::SocketAddr;

@@ -1,28 +1,28 @@
-//! A disk that loses any part of what was not synced when its power fails: writes are torn, and
-//! later ones are there without earlier ones.
+//! A disk that loses an arbitrary part of its unsynced data on power failure: writes are torn and
+//! reordered.
 //!
 //! ```text
-//!  broker ─▶ page cache ─▶ FUSE ─▶ server ─▶ volume ─▶ files below, as they are now
-//!                                              ├─▶ content: what was in files when they were synced
-//!                                              └─▶ names: what was in directories then
+//!  broker ─▶ page cache ─▶ FUSE ─▶ server ─▶ volume ─▶ backing files, in their current state
+//!                                              ├─▶ content: file contents at their last sync
+//!                                              └─▶ names: directory entries at their last sync
 //! ```
-//! Everything is done to the files below at once. When the power fails, a seed chooses what of it is
-//! undone. No loss may be one that no disk would cause, so this is the rule:
+//! Every operation is applied to the backing files immediately. On power failure, a seed selects
+//! the changes to undo. Only losses that a real disk could cause are allowed:
 //!
-//! - What was synced stays, bit for bit: of a file its bytes and its size, by fsync and fdatasync; of
-//!   a directory the names in it, and its own.
-//! - Of what was written, each sector of 512 bytes is there or what it was before, zeros where it was
-//!   nothing. A file that grew has any size on the way.
-//! - A file that is made shorter, or gets a hole, is changed as a whole, and in its order: what belongs
-//!   to a file is in the file system's journal.
-//! - A name that was given, taken away or changed is lost unless its directory was synced, whatever
-//!   was done to the file itself. A directory loses its last changes and never one before them. A
-//!   rename is one change, also between two directories and in the place of another file.
+//! - Synced data survives exactly: a file's bytes and size (fsync and fdatasync), and a directory's
+//!   entries and its own name.
+//! - Each written 512-byte sector has either its new or its previous content, or zeros if it had
+//!   none. A file that grew may have any intermediate size.
+//! - Truncation and hole punching are atomic and ordered, because file metadata is journaled.
+//! - A created, removed or renamed entry is lost unless its directory was synced, even if the file
+//!   was. A directory loses only a suffix of its changes. A rename is atomic, also across
+//!   directories and when it replaces a file.
 //!
-//! POSIX promises less: neither that names change in an order, nor that a rename is one change after a
-//! crash. Whoever replaces files by renaming them, as RocksDB and we do, has to count on both, and every
-//! file system with a journal has them. ext4 and xfs keep more: there, a file that was synced has its
-//! name, and all directories are in one order. POSIX does not promise that, and `fsync(2)` warns of it.
+//! POSIX guarantees less: neither the order of directory changes nor the atomicity of a rename
+//! across a crash. Software that replaces files by renaming, as RocksDB and RaftMQ do, must rely on
+//! both, and every journaling file system provides them. ext4 and xfs guarantee more: a synced file
+//! keeps its name, and changes are ordered across all directories. POSIX does not guarantee that,
+//! and `fsync(2)` warns about it.
 
 mod content;
 mod names;
@@ -45,15 +45,13 @@ use fuser::{Config, MountOption, Session};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::server::Server;
-use self::volume::Volume;
+use self::volume::{FILES, Volume};
 use crate::net::run;
 
 /// The command of this program that serves such a disk.
 pub const COMMAND: &str = "torn-disk";
 /// How long the server may take for an answer.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// What the disk holds, as it is now, in the directory below.
-const FILES: &str = "files";
 /// What the server says and is told.
 const MOUNTED: &str = "mounted";
 const HANG: &str = "hang";

@@ -1,4 +1,4 @@
-//! What a file held before the changes that no sync has made durable.
+//! The previous content of a file, kept to undo its unsynced changes.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -1,4 +1,4 @@
-//! Names that were given and taken, and that no sync of their directory has made durable.
+//! Directory entry changes that no directory sync has made durable yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;

@@ -1,9 +1,9 @@
-//! Answers the kernel for whoever uses the file system: FUSE on one side, a [`Volume`] on the other.
+//! The FUSE server: handles the kernel's requests with a [`Volume`].
 //!
-//! The kernel's page cache is written through and holds what the files below hold, so what was
-//! mapped shows what is written. Locks are the kernel's own business, and so is who may do what.
-//! Files need not be opened here: a number is enough. Times are those of the files below, and
-//! symbolic links, devices and extended attributes are not had.
+//! The page cache is write-through and matches the backing files, so memory maps see writes. The
+//! kernel handles locks and permission checks. Files are addressed by inode number and need no
+//! open. Timestamps are those of the backing files. Symbolic links, devices and extended attributes
+//! are not supported.
 
 use std::ffi::OsStr;
 use std::fs::Metadata;

@@ -1,6 +1,6 @@
-//! Files of a directory below, by their inode numbers, with the way back to what was synced.
+//! The files of a backing directory by inode number, with the undo state to restore the last sync.
 //!
-//! Whatever is written is in the files below at once, so reads and maps need no thought.
+//! Writes reach the backing files immediately, so reads and memory maps need no special handling.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -22,6 +22,8 @@ use rustix::io::Errno;
 use super::content::Content;
 use super::names::{Names, Place};
 
+/// What the disk holds, as it is now, in the directory below.
+pub(super) const FILES: &str = "files";
 /// The root's number, whatever it is below.
 pub(super) const ROOT: u64 = 1;
 /// Old content that is kept, in bytes. With more, everything counts as written: disks catch up.
@@ -48,7 +50,7 @@ struct Known {
 impl Volume {
     /// What is in the directory `below`, all of it durable.
     pub(super) fn open(below: &Path) -> io::Result<Self> {
-        let [root, orphans] = [super::FILES, "orphans"].map(|name| below.join(name));
+        let [root, orphans] = [FILES, "orphans"].map(|name| below.join(name));
         if orphans.exists() {
             fs::remove_dir_all(&orphans)?;
         }

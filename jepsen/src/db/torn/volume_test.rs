@@ -1,5 +1,5 @@
-//! Random work, and then no power: what is left has to be explained by a model that knows nothing of
-//! how it came about.
+//! Random operations followed by a power failure: the surviving state must be allowed by an
+//! independent model.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
