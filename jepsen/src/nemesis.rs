@@ -1,6 +1,6 @@
 //! The nemesis: fault classes, their scheduling and their injection.
 //!
-//! A seed yields a [`Schedule`], which the [`engine`] executes within a budget that keeps a
+//! A seed yields a [`Schedule`], which the `engine` executes within a budget that keeps a
 //! majority healthy unless the fault targets one. A fault that cannot be injected safely is
 //! recorded as skipped.
 

@@ -275,7 +275,7 @@ pub struct Simple<'a> {
 }
 
 impl Simple<'_> {
-    /// Also empty if the library timed out at the very end of the poll: see [`too_late`].
+    /// Also empty if the library timed out at the very end of the poll: see `too_late`.
     ///
     /// # Errors
     /// When the library or the server refuses.

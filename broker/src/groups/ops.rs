@@ -127,8 +127,6 @@ impl Broker {
 
     /// Enables or disables consumption for a consumer group. For `version`, here and in the other
     /// setters, see [`GroupSpec::version`].
-    ///
-    /// [`GroupSpec::version`]: super::GroupSpec::version
     pub async fn switch_group(
         &self,
         group: ConsumerGroup,

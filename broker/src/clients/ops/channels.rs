@@ -94,7 +94,7 @@ impl ClientChannels {
     }
 
     /// Delivers a command to the client's stream through any of its access points. Returns false if
-    /// no stream accepted it in time. Waits up to [`RECEIPT_TIMEOUT`] per access point.
+    /// no stream accepted it in time. Waits up to `RECEIPT_TIMEOUT` per access point.
     pub async fn deliver(&self, client: &ClientId, command: &TelemetryCommand) -> bool {
         for down in self.channels_to(client) {
             if self.deliver_via(&down, client, command).await {

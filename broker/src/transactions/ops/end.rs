@@ -84,7 +84,7 @@ impl Broker {
         }
     }
 
-    /// Up to [`MAX_LISTED`] unresolved transactions with a number above `after`, in order.
+    /// Up to `MAX_LISTED` unresolved transactions with a number above `after`, in order.
     pub async fn list_transactions(
         &self,
         topic: Option<&Topic>,

@@ -18,7 +18,7 @@ impl View {
         self.state.read().transaction_topic(number).cloned()
     }
 
-    /// Unresolved transactions with a number above `after`; see [`State::transactions`].
+    /// Unresolved transactions with a number above `after`; see `State::transactions`.
     pub fn transactions(
         &self,
         topic: Option<&Topic>,

@@ -3,7 +3,7 @@
 //!
 //! `lexer` produces tokens, `parser` builds an [`Expression`], `eval` applies it to a message, and
 //! `print` formats it. No input causes recursion deeper than
-//! [`limits::FILTER_DEPTH`](crate::limits::FILTER_DEPTH).
+//! [`limits::FILTER_DEPTH`].
 
 mod eval;
 mod lexer;
