@@ -2,11 +2,12 @@
 
 use std::{env, fmt, sync::Arc, time::Duration};
 
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    time::timeout,
-};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::{Request, StatusCode, client::conn::http1, header};
+use hyper_util::rt::TokioIo;
+use tokio::{net::TcpStream, time::timeout};
+use tower::BoxError;
 
 use crate::{
     ConfigError, Error,
@@ -24,7 +25,7 @@ const HTTP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Default interval between requests to the endpoint.
 const HTTP_REFRESH: Duration = Duration::from_secs(120);
 /// Maximum size of a response, which should be one line of addresses.
-const MAX_RESPONSE_BYTES: u64 = 64 << 10;
+const MAX_RESPONSE_BYTES: usize = 64 << 10;
 
 /// The source of a client's access points.
 #[derive(Clone)]
@@ -150,29 +151,26 @@ async fn fetch(url: &Url) -> Result<Vec<Address>, Error> {
     let response = response
         .map_err(|_| Error::Timeout { address: address.clone(), waited: HTTP_TIMEOUT })?
         .map_err(|error| failed(error.to_string()))?;
-    let line = body(&response)
-        .ok_or_else(|| failed("the discovery endpoint did not respond with 200".to_owned()))?;
-    Ok(address::list(line.lines().next().unwrap_or_default())?)
+    let text = String::from_utf8_lossy(&response);
+    Ok(address::list(text.trim_start().lines().next().unwrap_or_default())?)
 }
 
-/// Uses HTTP/1.0, so that the response is not chunked.
-async fn get(url: &Url) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect((url.host.as_str(), url.port)).await?;
-    let request = format!(
-        "GET {} HTTP/1.0\r\nHost: {}:{}\r\nAccept: text/plain\r\nConnection: close\r\n\r\n",
-        url.path, url.host, url.port
-    );
-    stream.write_all(request.as_bytes()).await?;
-    let mut response = Vec::new();
-    stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await?;
-    Ok(String::from_utf8_lossy(&response).into_owned())
-}
-
-/// The body of a response with status 200.
-fn body(response: &str) -> Option<&str> {
-    let (head, body) = response.split_once("\r\n\r\n")?;
-    let status = head.split_ascii_whitespace().nth(1)?;
-    (head.starts_with("HTTP/1.") && status == "200").then_some(body.trim_start())
+/// The body of the endpoint's response. Any status but 200 is an error.
+async fn get(url: &Url) -> Result<Bytes, BoxError> {
+    let stream = TcpStream::connect((url.host.as_str(), url.port)).await?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    // It ends when the request is complete or dropped.
+    tokio::spawn(connection);
+    let request = Request::get(&url.path)
+        .header(header::HOST, format!("{}:{}", url.host, url.port))
+        .header(header::ACCEPT, "text/plain")
+        .header(header::CONNECTION, "close")
+        .body(Empty::<Bytes>::new())?;
+    let response = sender.send_request(request).await?;
+    if response.status() != StatusCode::OK {
+        return Err("the discovery endpoint did not respond with 200".into());
+    }
+    Ok(Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await?.to_bytes())
 }
 
 impl fmt::Debug for Discovery {
@@ -213,10 +211,27 @@ mod tests {
         }
     }
 
-    #[test]
-    fn only_a_good_answer_counts() {
-        assert_eq!(body("HTTP/1.1 200 OK\r\nA: b\r\n\r\na:1;b:2\n"), Some("a:1;b:2\n"));
-        assert_eq!(body("HTTP/1.1 404 Not Found\r\n\r\na:1"), None);
-        assert_eq!(body("a:1"), None);
+    async fn fetch_from(response: String) -> Result<String, Error> {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = parse(&format!("http://{}/x", listener.local_addr().unwrap())).unwrap();
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            assert!(stream.read(&mut [0; 1024]).await.unwrap() > 0);
+            let _ = stream.write_all(response.as_bytes()).await;
+        });
+        fetch(&url).await.map(|found| format!("{found:?}"))
+    }
+
+    #[tokio::test]
+    async fn only_a_short_response_with_status_200_counts() {
+        let plain = "HTTP/1.0 200 OK\r\nA: b\r\n\r\na:1;b:2\n";
+        assert_eq!(fetch_from(plain.into()).await.unwrap(), "[a:1, b:2]");
+        let chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\na:1\r\n0\r\n\r\n";
+        assert_eq!(fetch_from(chunked.into()).await.unwrap(), "[a:1]");
+        let long = format!("{plain}{}", "x".repeat(MAX_RESPONSE_BYTES));
+        for bad in ["HTTP/1.1 404 Not Found\r\n\r\na:1", "a:1", &long] {
+            assert!(fetch_from(bad.into()).await.is_err(), "{bad:.30}");
+        }
     }
 }

@@ -1,65 +1,61 @@
 //! `jepsen serve`: serves reports over HTTP to the local machine.
 
+use std::convert::Infallible;
 use std::fs;
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::future::ready;
+use std::io::ErrorKind;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode, header};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::net::TcpListener;
 
-/// How long a browser may take to say what it wants, and to take it.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Bytes of a request at most; nobody needs more to name a file.
-const REQUEST: u64 = 16 << 10;
+/// Timeout for reading a request's head.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Serves the files below a directory until it is ended.
+/// Serves the files below a directory until the process is stopped.
 pub(super) fn run(dir: &Path, port: u16) -> Result<u8> {
     let root = dir.canonicalize().with_context(|| dir.display().to_string())?;
     if !root.join("results.json").exists() {
-        // A store: with a page over what is in it now.
+        // A store of runs gets an index of its current contents.
         super::index::run(&root)?;
     }
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(serve(root, port))
+}
+
+async fn serve(root: PathBuf, port: u16) -> Result<u8> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
+        .await
         .with_context(|| format!("listen at 127.0.0.1:{port}"))?;
     println!("http://{}/", listener.local_addr()?);
-    for stream in listener.incoming().flatten() {
-        // Who goes away in the middle has what was wanted, or asks again.
-        let _ = answer(&root, &stream);
+    let mut builder = http1::Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
+    loop {
+        let Ok((stream, _)) = listener.accept().await else { continue };
+        let root = root.clone();
+        let service =
+            service_fn(move |request| ready(Ok::<_, Infallible>(respond(&root, &request))));
+        tokio::spawn(builder.serve_connection(TokioIo::new(stream), service));
     }
-    Ok(0)
 }
 
-fn answer(root: &Path, stream: &TcpStream) -> std::io::Result<()> {
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
-    let mut lines = BufReader::new(stream.take(REQUEST)).lines();
-    let first = lines.next().transpose()?.unwrap_or_default();
-    // The rest of the request is read, or the browser would not read the answer.
-    while let Some(line) = lines.next().transpose()? {
-        if line.is_empty() {
-            break;
-        }
-    }
-    let (status, kind, body) = match wanted(&first).map(|path| find(root, path)) {
-        None => ("400 Bad Request", "text/plain", b"only GET is understood\n".to_vec()),
-        Some(Ok((kind, body))) => ("200 OK", kind, body),
-        Some(Err(_)) => ("404 Not Found", "text/plain", b"there is no such file\n".to_vec()),
+fn respond<B>(root: &Path, request: &Request<B>) -> Response<Full<Bytes>> {
+    let path = request.uri().path().strip_prefix('/').filter(|_| request.method() == Method::GET);
+    let (status, kind, body) = match path.map(|path| find(root, path)) {
+        None => (StatusCode::BAD_REQUEST, "text/plain", "only GET is understood\n".into()),
+        Some(Ok((kind, body))) => (StatusCode::OK, kind, body),
+        Some(Err(_)) => (StatusCode::NOT_FOUND, "text/plain", "there is no such file\n".into()),
     };
-    let mut stream = stream;
-    let length = body.len();
-    write!(
-        stream,
-        "HTTP/1.1 {status}\r\ncontent-type: {kind}; charset=utf-8\r\n\
-         content-length: {length}\r\nconnection: close\r\n\r\n"
-    )?;
-    stream.write_all(&body)
-}
-
-/// The path that the first line of a request names.
-fn wanted(line: &str) -> Option<&str> {
-    let path = line.strip_prefix("GET /")?.split(' ').next()?;
-    path.split(['?', '#']).next()
+    let response = Response::builder().status(status);
+    let response = response.header(header::CONTENT_TYPE, format!("{kind}; charset=utf-8"));
+    response.body(Full::from(body)).expect("the header is valid")
 }
 
 /// A file below `root`, with its type. A directory is its page, or what it holds.
@@ -113,7 +109,11 @@ mod tests {
         for outside in ["../secret", "/etc/passwd", "nothing"] {
             assert!(get(outside).is_err(), "{outside}");
         }
-        assert_eq!(wanted("GET /run/report.html?x HTTP/1.1"), Some("run/report.html"));
-        assert_eq!(wanted("POST /run HTTP/1.1"), None);
+        let status = |request: hyper::http::request::Builder| {
+            respond(&root, &request.body(()).expect("a request")).status()
+        };
+        assert_eq!(status(Request::get("/run/report.html?x")), StatusCode::OK);
+        assert_eq!(status(Request::get("/../secret")), StatusCode::NOT_FOUND);
+        assert_eq!(status(Request::post("/run")), StatusCode::BAD_REQUEST);
     }
 }
