@@ -24,8 +24,8 @@ CARGO = str(ROOT / ".ci/cargo")
 CARGO_TEST = [CARGO, "test", "--locked", "--workspace", "--all-features"]
 
 DOC = "doc tests"
-# They load the machine and have timeouts.
-EXCLUSIVE = ["tests/cluster", "jepsen/suite"]
+# They load the machine, or depend on timing.
+EXCLUSIVE = ["tests/cluster", "jepsen/suite", "tests/console", "raft/replicas", "broker/edge"]
 # CPU-bound and independent of timing, so they can run at the lowest priority.
 BACKGROUND = {"broker/state_model", "commitlog/files", DOC}
 CONCURRENT_BINARIES = 2
