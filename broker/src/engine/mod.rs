@@ -1,4 +1,4 @@
-//! What all features share: the table of commands, the state machine, the store, and proposals.
+//! Shared core: the command table, the state machine, the store and proposals.
 
 pub(crate) mod alarm;
 pub(crate) mod broker;

@@ -1,4 +1,4 @@
-//! How a node enters its group: as an initial voter, or by joining later.
+//! Bootstrap modes: start as an initial voter, or join an existing group.
 
 use std::sync::Arc;
 

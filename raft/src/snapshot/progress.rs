@@ -117,7 +117,7 @@ mod tests {
         let (transfers, peer) = (Arc::<Transfers>::default(), NodeId(3));
         let first = TransferGuard::start(&transfers, peer, 400, 100);
         assert_eq!(first.sent(30) + first.sent(10), 70);
-        let seen = transfers.to(peer).expect("it is under way");
+        let seen = transfers.to(peer).expect("the transfer is in progress");
         assert_eq!((seen.sent, seen.total, seen.spared), (40, 400, 100));
         assert_eq!(transfers.to(NodeId(2)), None);
         let second = TransferGuard::start(&transfers, peer, 200, 300);

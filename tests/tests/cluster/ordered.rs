@@ -93,7 +93,7 @@ struct Workload {
 
 impl Workload {
     fn checker(&self) -> MutexGuard<'_, OrderChecker> {
-        self.checker.lock().expect("whoever panics ends the test")
+        self.checker.lock().expect("the lock is not poisoned")
     }
 }
 

@@ -82,7 +82,7 @@ struct Workload {
 
 impl Workload {
     fn checker(&self) -> MutexGuard<'_, OrderChecker> {
-        self.checker.lock().expect("whoever panics ends the test")
+        self.checker.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -367,7 +367,7 @@ async fn producers_and_consumers_go_on_while_a_group_is_gone() {
                 while !*stopped.borrow() {
                     let fate = producer.send_one().await;
                     assert_eq!(fate, Fate::Done, "every send is done in the end");
-                    gap.lock().expect("whoever panics ends the test").sent();
+                    gap.lock().expect("the lock is not poisoned").sent();
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }
             });
@@ -380,7 +380,7 @@ async fn producers_and_consumers_go_on_while_a_group_is_gone() {
         async move { reader.consume_until(stopped).await }
     });
     let longest = || {
-        let mut gap = gap.lock().expect("whoever panics ends the test");
+        let mut gap = gap.lock().expect("the lock is not poisoned");
         std::mem::take(&mut gap.longest)
     };
     let sent = || cluster.ledger.acknowledged();

@@ -1,4 +1,4 @@
-//! What the sends of both protocols share: admission, keys and the proposal.
+//! The send path of both protocols: admission, index and deduplication keys, and the proposal.
 
 use std::time::Instant;
 
