@@ -64,18 +64,24 @@ impl Registration {
     /// Registers until the returned tasks are dropped. `reached` changes when a NameServer becomes
     /// reachable.
     pub fn start(&self, reached: &watch::Receiver<u64>) -> JoinSet<()> {
-        let mut tasks = JoinSet::new();
+        self.start_reporters(reached).tasks
+    }
+
+    pub(crate) fn start_reporters(&self, reached: &watch::Receiver<u64>) -> Reporters {
+        let (mut tasks, mut attempted) = (JoinSet::new(), Vec::new());
         for address in &self.name_servers {
             let reporter = Reporter {
                 registration: self.clone(),
                 address: address.clone(),
                 sent_version: None,
+                attempted_version: watch::Sender::new(None),
                 refusal: None,
                 unreachable: false,
             };
+            attempted.push(reporter.attempted_version.subscribe());
             tasks.spawn(reporter.run(reached.clone()));
         }
-        tasks
+        Reporters { tasks, attempted }
     }
 
     /// Removes this node from all routes, with a timeout. An unreachable NameServer times the node
@@ -96,8 +102,8 @@ impl Registration {
                 };
                 match timeout(UNREGISTER_TIMEOUT, deregister).await {
                     Ok(Ok(_)) => (),
-                    Ok(Err(reason)) => debug!(%address, %reason, "good-bye not heard"),
-                    Err(_) => debug!(%address, "good-bye not answered"),
+                    Ok(Err(reason)) => debug!(%address, %reason, "failed to deregister"),
+                    Err(_) => debug!(%address, "deregistration timed out"),
                 }
             });
         }
@@ -172,12 +178,42 @@ impl Registration {
     }
 }
 
+/// The registration tasks of all NameServers. They end when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Reporters {
+    tasks: JoinSet<()>,
+    attempted: Vec<watch::Receiver<Option<u64>>>,
+}
+
+impl Reporters {
+    /// On the leader, waits until each NameServer has the current topics or is unreachable, for at
+    /// most [`REQUEST_TIMEOUT`]. A NameServer keeps the last topics of a group that has stopped.
+    pub(crate) async fn flush(&mut self, broker: &Broker) {
+        if !broker.role().borrow().is_leader() {
+            return;
+        }
+        let is_current =
+            |version: &Option<u64>| *version == Some(version_of(&broker.view().topics()));
+        let all_attempted = async {
+            for attempted in &mut self.attempted {
+                // An error means that the task has ended, and has logged why.
+                let _ = attempted.wait_for(is_current).await;
+            }
+        };
+        if timeout(REQUEST_TIMEOUT, all_attempted).await.is_err() {
+            warn!(waited = ?REQUEST_TIMEOUT, "registration timed out; a NameServer may keep outdated routes");
+        }
+    }
+}
+
 /// The registration task for one NameServer.
 struct Reporter {
     registration: Registration,
     address: String,
     /// The version of the topics last sent to it.
     sent_version: Option<u64>,
+    /// The last version of the topics that it accepted, refused or failed to respond to.
+    attempted_version: watch::Sender<Option<u64>>,
     /// The last refusal, so that it is logged once and not every five seconds.
     refusal: Option<String>,
     unreachable: bool,
@@ -222,7 +258,11 @@ impl Reporter {
         let version = version_of(&self.registration.broker.view().topics());
         let with_topics = self.sent_version != Some(version);
         let report = self.registration.report(version, with_topics);
-        match timeout(REQUEST_TIMEOUT, client.register(report)).await {
+        let result = timeout(REQUEST_TIMEOUT, client.register(report)).await;
+        if !matches!(&result, Ok(Ok(response)) if response.get_ref().topics_wanted) {
+            self.attempted_version.send_replace(Some(version));
+        }
+        match result {
             Ok(Ok(response)) => {
                 let response = response.into_inner();
                 self.sent_version = (!response.topics_wanted).then_some(version);

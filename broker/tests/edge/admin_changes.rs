@@ -25,7 +25,7 @@ async fn node() -> Node {
     Node::with(|config| config.auto_create_topics = false).await
 }
 
-async fn put(client: &Client, topic: &str, queues: u32, permission: Permission) {
+pub(crate) async fn put(client: &Client, topic: &str, queues: u32, permission: Permission) {
     let config = TopicConfig {
         topic: topic.into(),
         queues,
@@ -38,7 +38,7 @@ async fn put(client: &Client, topic: &str, queues: u32, permission: Permission) 
 }
 
 /// The outcome of a refused change; `None` if it succeeded.
-async fn change(client: &Client, change: Change) -> Option<Fate> {
+pub(crate) async fn change(client: &Client, change: Change) -> Option<Fate> {
     let request = ChangeRequest { change: Some(change) };
     let response = client.admin().change(request).await.unwrap().into_inner();
     response.error.map(|error| error.fate())

@@ -16,6 +16,7 @@ mod namespaces;
 mod ordered;
 mod pull;
 mod receive;
+mod registration;
 mod restart;
 mod retention;
 mod send;

@@ -5,8 +5,8 @@
 //! the gRPC services. A node serves as soon as it has started, and forwards the requests that it
 //! cannot handle itself.
 //!
-//! Stop: transfer leadership; keep forwarding while clients and other nodes learn of it; end polls
-//! and streams; close the log and the state.
+//! Stop: register the last topic changes; transfer leadership; keep forwarding while clients and
+//! other nodes learn of it; end polls and streams; close the log and the state.
 
 pub(crate) mod error;
 mod listeners;
@@ -50,7 +50,7 @@ use super::{
     leadership,
     metrics::{label::NodeLabels, rates, registry::Metrics},
     peer_security::SecuredPlatform,
-    registration::Registration,
+    registration::{Registration, Reporters},
     startup_endpoints::StartupEndpoints,
 };
 use crate::{
@@ -98,7 +98,7 @@ pub struct Server {
     store: Weak<store::Rocks>,
     damaged: watch::Receiver<bool>,
     _tasks: JoinSet<()>,
-    _registering: JoinSet<()>,
+    reporters: Reporters,
     forward_for: Duration,
     finish_within: Duration,
     data_dir: DataDir,
@@ -232,7 +232,7 @@ impl Server {
             name_servers: config.namesrv.0.clone(),
             platform,
         };
-        let registering = registration.start(&directory.connections());
+        let reporters = registration.start_reporters(&directory.connections());
         let leadership = tokio::spawn(leadership::follow(Arc::clone(&broker), broker.role()));
         let endpoints = NodeEndpoints::new(Arc::clone(&broker), gateway.hops().clone());
         startup_endpoints.open(Arc::clone(&endpoints));
@@ -286,7 +286,7 @@ impl Server {
             store,
             damaged,
             _tasks: tasks,
-            _registering: registering,
+            reporters,
             forward_for: config.shutdown.forward_for,
             finish_within: config.shutdown.finish_within,
             data_dir,
@@ -339,12 +339,13 @@ impl Server {
     /// timeout.
     pub async fn stop(self) {
         let Server { broker, gateway, endpoints, registration, mut serving, leadership, .. } = self;
-        let mut tasks = self._tasks;
+        let (mut tasks, mut reporters) = (self._tasks, self.reporters);
         let started = Instant::now();
         info!("stopping");
         endpoints.stop();
+        reporters.flush(&broker).await;
         let transferred = transfer_leadership(&broker).await;
-        drop(self._registering);
+        drop(reporters);
         registration.unregister().await;
         if transferred || !broker.role().borrow().is_leader() {
             tokio::time::sleep(self.forward_for).await;
