@@ -1,6 +1,7 @@
 //! A classic client of one broker group, in single frames, that keeps no route.
 
 use proto::remoting::Frame;
+use proto::v2::Permission;
 use serde_json::{Value, json};
 use tests::classic::Connection;
 use tests::cluster::ELECTION;
@@ -10,6 +11,7 @@ use super::TOPIC;
 
 pub(super) const PULL_OFFSET_MOVED: i32 = 21;
 const QUERY_NOT_FOUND: i32 = 22;
+const PERM_WRITE: u32 = 2;
 
 pub(super) struct Client {
     pub(super) connection: Connection,
@@ -112,7 +114,8 @@ pub(super) fn bodies(pulled: &Frame) -> Vec<String> {
     records.split(">>>").filter_map(body).collect()
 }
 
-/// Waits until the NameServer's route has these read counts, write counts and permissions.
+/// Waits until the NameServer's route has these read counts, write counts and permissions, and its
+/// gRPC route as many writable queues. The classic route can be ahead: it asks the leaders.
 pub(super) async fn until_route(cluster: &Cluster, expected: &[[u32; 3]]) {
     let mut connection = Connection::open(cluster.nameservers[0].address).await;
     eventually("the route is as expected", ELECTION, async || {
@@ -122,6 +125,14 @@ pub(super) async fn until_route(cluster: &Cluster, expected: &[[u32; 3]]) {
         let found: Value =
             route["queueDatas"].as_array().into_iter().flatten().map(counts).collect();
         if found == json!(expected) { Ok(()) } else { Err(found.to_string()) }
+    })
+    .await;
+    let open = expected.iter().filter(|[_, _, perm]| perm & PERM_WRITE != 0);
+    let writable: usize = open.map(|[_, write, _]| *write as usize).sum();
+    eventually("the gRPC route is as expected", ELECTION, async || {
+        let route = cluster.nameservers[0].rpc().query_route(TOPIC).await.expect("a route");
+        let found = route.iter().filter(|it| it.permission() == Permission::ReadWrite);
+        if found.count() == writable { Ok(()) } else { Err(format!("{route:?}")) }
     })
     .await;
 }

@@ -102,12 +102,6 @@ async fn a_permission_is_set_on_one_broker_group() {
     b.update_topic(2, 2, 4).await;
     until_route(&cluster, &[[2, 2, 6], [2, 2, 4]]).await;
     a.send(0..2, 1, "classic").await;
-    eventually("gRPC routes have it", ELECTION, async || {
-        let route = cluster.nameservers[0].rpc().query_route(TOPIC).await.expect("a route");
-        let writable = route.iter().filter(|it| it.permission() == v2::Permission::ReadWrite);
-        if writable.count() == 2 { Ok(()) } else { Err(format!("{route:?}")) }
-    })
-    .await;
     assert_eq!(cluster.producer(TOPIC).send(10, 2).await, 10);
     let status = admin(&cluster, &format!("topicStatus -t {TOPIC}")).await;
     let on_b = status["queues"].as_array().expect("queues").iter().filter(|it| it["broker"] == B);
