@@ -162,7 +162,7 @@ impl Client {
                 })
                 .await;
             if let Err(error) = result {
-                debug!(%address, %error, "could not say good-bye");
+                debug!(%address, %error, "failed to deregister");
             }
         }
         self.stop();

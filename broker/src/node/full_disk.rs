@@ -21,7 +21,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
                     break;
                 }
                 // The candidate may be drained, or a replacement that has the most space but lags.
-                Err(error) => debug!(%error, %successor, "leadership not handed over"),
+                Err(error) => debug!(%error, %successor, "failed to transfer leadership"),
             }
         }
         tokio::time::sleep(INTERVAL).await;

@@ -112,7 +112,7 @@ async fn ack_all(client: Arc<Client>, group: Arc<str>, mut waiting: Vec<PendingA
                     let _ = tx.send(false);
                 }
                 Err(error) => {
-                    debug!(%error, "acknowledge again");
+                    debug!(%error, "failed to acknowledge a message; retrying");
                     left.push((message, tx));
                 }
             }

@@ -94,7 +94,7 @@ impl<S: DedupStore> Idempotent<S> {
             Ok(DedupStatus::New) => {}
             Ok(DedupStatus::Done) => return ConsumeResult::Success,
             Ok(DedupStatus::UnderWay) => {
-                debug!(%key, "somebody else is at it");
+                debug!(%key, "a duplicate is already being processed");
                 return ConsumeResult::Failure;
             }
             Err(error) => {

@@ -379,7 +379,7 @@ impl Inner {
                     }
                 }
                 Err(error) => {
-                    debug!(%topic, %error, "assignments not asked for anew");
+                    debug!(%topic, %error, "failed to refresh the queue assignment");
                     client.warn_if_denied(&error);
                 }
             }
@@ -390,7 +390,7 @@ impl Inner {
     async fn commit_processed(&self) {
         let processed = std::mem::take(&mut *lock(&self.processed));
         if let Err(error) = self.commit(processed).await {
-            debug!(%error, "not committed; the next poll settles it again");
+            debug!(%error, "failed to commit offsets; the next poll retries");
         }
     }
 

@@ -282,7 +282,7 @@ impl Producer {
     pub async fn close(&self) {
         self.0.closed.store(true, Ordering::Relaxed);
         if timeout(CLOSE_TIMEOUT, self.flush()).await.is_err() {
-            debug!("closed with sends under way");
+            debug!("closed with sends in flight");
         }
         self.client().close().await;
     }

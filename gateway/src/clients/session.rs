@@ -133,7 +133,7 @@ enum SessionEnd {
     NotConnected,
     #[error("leader refused: {0}")]
     Refused(tonic::Status),
-    #[error("leader did not answer in time")]
+    #[error("leader did not respond in time")]
     TimedOut,
     #[error("leader closed the session")]
     Closed,
@@ -289,7 +289,7 @@ impl Session<'_> {
             Some(down::Event::Command(to)) => {
                 let handed = self.inner.registry.command(&to.client_id, to.command?);
                 if !handed {
-                    debug!(client_id = %to.client_id, "command for a client that does not listen");
+                    debug!(client_id = %to.client_id, "command dropped: the client's stream is closed or full");
                 }
                 return (to.nonce > 0).then_some(Receipt { nonce: to.nonce, handed });
             }
@@ -314,7 +314,7 @@ impl Session<'_> {
             let client_language = language(received, proto::v2::Language::Unspecified);
             let merged = settings::merge(received, Some(changed), client_language);
             if outbound.try_send(Ok(settings_command(merged))).is_err() {
-                debug!(%group, "settings for a member that does not listen");
+                debug!(%group, "settings dropped: the member's stream is closed or full");
             }
         }
     }

@@ -110,7 +110,7 @@ async fn exchange(
                     return;
                 }
             }
-            Some(other) => debug!(client_id = %id, command = ?other, "answer of a client ignored"),
+            Some(other) => debug!(client_id = %id, command = ?other, "client response ignored"),
             None => debug!(client_id = %id, "empty command"),
         }
     }

@@ -70,7 +70,7 @@ impl TrackedStream {
     /// Ends the stream normally when the leader fails mid-response, since on an error clients would
     /// discard the messages received so far. The rest is redelivered.
     fn end_truncated(&mut self, status: &Status) -> ReceiveMessageResponse {
-        debug!(call = self.call.id.number, %status, "an answer broke off");
+        debug!(call = self.call.id.number, %status, "response stream failed");
         self.truncated = true;
         self.parts = Box::pin(futures::stream::empty());
         ReceiveMessageResponse { content: Some(Content::DeliveryTimestamp(wall_now().into())) }

@@ -47,7 +47,7 @@ impl registry_server::Registry for RegistryService {
         let (broker_name, node_id) = (&report.broker_name, report.node_id);
         let reason = &response.refused;
         if reason.is_empty() {
-            debug!(%broker_name, node_id, term = report.term, "report taken");
+            debug!(%broker_name, node_id, term = report.term, "broker registered");
         } else if report.group_id.is_empty() {
             // Expected from every node until its group has formed.
             debug!(%broker_name, node_id, %reason, "broker registration refused");

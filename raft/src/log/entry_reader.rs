@@ -205,7 +205,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
             // third choice, and the pinned version treats it as a heartbeat. Check that again when
             // upgrading it.
             Err(error) if start < self.start() => {
-                tracing::debug!(%error, start, "a replica lacks what was purged");
+                tracing::debug!(%error, start, "a replica needs entries that were purged");
                 Ok(Vec::new())
             }
             read => read,

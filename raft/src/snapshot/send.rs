@@ -117,7 +117,9 @@ impl SnapshotPush {
         let wants = match next(&mut responses).await? {
             ResponseStep::Wants(wants) => wants,
             ResponseStep::Installed(installed) => return vote_of(installed),
-            ResponseStep::Busy(_) => return Err(SendError::Malformed("an answer that is no want")),
+            ResponseStep::Busy(_) => {
+                return Err(SendError::Malformed("a keep-alive"));
+            }
         };
         let requests = Outbound::Requests(requests);
         let sending = source.send_parts(&pinned, wants.parts, requests);
@@ -134,7 +136,7 @@ impl SnapshotPush {
         match last {
             ResponseStep::Installed(installed) => vote_of(installed),
             ResponseStep::Wants(_) | ResponseStep::Busy(_) => {
-                Err(SendError::Malformed("an answer twice"))
+                Err(SendError::Malformed("a second list of missing files"))
             }
         }
     }
@@ -181,9 +183,13 @@ impl Source {
     ) -> Result<Outbound, SendError> {
         let mut plan = Vec::new();
         for part in parts {
-            let item = pinned.item(part.file).ok_or(SendError::Malformed("a want"))?;
+            let item = pinned.item(part.file).ok_or(SendError::Malformed("an unknown file"))?;
             let left = item.len().checked_sub(part.from);
-            plan.push((part.file, part.from, left.ok_or(SendError::Malformed("a want"))?));
+            plan.push((
+                part.file,
+                part.from,
+                left.ok_or(SendError::Malformed("an offset beyond the file"))?,
+            ));
         }
         let total: u64 = plan.iter().map(|(_, _, left)| left).sum();
         self.stats.snapshot_spared(pinned.total() - total);
@@ -242,7 +248,7 @@ async fn next(responses: &mut Streaming<rpc::SnapshotResponse>) -> Result<Respon
         let message = timeout(TIMEOUT, responses.message()).await;
         let message = message.map_err(|_elapsed| SendError::TimedOut)??;
         let ended = || SendError::Malformed("the stream ended without a response");
-        match message.ok_or_else(ended)?.step.ok_or(SendError::Malformed("no answer"))? {
+        match message.ok_or_else(ended)?.step.ok_or(SendError::Malformed("an empty response"))? {
             ResponseStep::Busy(_) => {}
             response @ (ResponseStep::Wants(_) | ResponseStep::Installed(_)) => {
                 return Ok(response);

@@ -209,7 +209,8 @@ impl SnapshotStore {
             files::remove_dir(&dir)?;
             return Ok(current);
         }
-        let membership = applied.membership.ok_or(Error::Malformed("a state of nobody"))?;
+        let membership =
+            applied.membership.ok_or(Error::Malformed("a state without a membership"))?;
         let state = state_files(&dir.join(STATE), before.as_deref())?;
         let manifest =
             Manifest { group: self.group, last, membership, files: state, log_end: None };
@@ -221,7 +222,8 @@ impl SnapshotStore {
     /// Makes a snapshot current without writing it; only for [`commitlog::Bug::B29`].
     pub(crate) fn fake_snapshot(&self, applied: Applied) -> Result<Arc<StoredSnapshot>, Error> {
         let last = applied.log_id.ok_or(Error::Malformed("an empty state"))?;
-        let membership = applied.membership.ok_or(Error::Malformed("a state of nobody"))?;
+        let membership =
+            applied.membership.ok_or(Error::Malformed("a state without a membership"))?;
         let manifest =
             Manifest { group: self.group, last, membership, files: Vec::new(), log_end: None };
         let stored = StoredSnapshot::new(self.dir.join(name(last)), manifest);

@@ -252,7 +252,7 @@ fn handle_event(broker: &Arc<Broker>, session: &mut Session, up: Up) {
         }
         Some(up::Event::Answered(answered)) => match session.access_point {
             Some(access_point) => broker.confirm_responses(access_point, &answered.answers),
-            None => debug!("answers of an access point that has not said who it is"),
+            None => debug!("confirmations from an unidentified access point ignored"),
         },
         Some(up::Event::Lost(lost)) => broker.mark_unconfirmed(lost.client_id.parse::<ClientId>()),
         None => (),

@@ -72,7 +72,7 @@ impl Broker {
     pub(crate) fn release_lost_responses(self: &Arc<Self>) {
         let lost = self.unconfirmed().lost(Instant::now());
         for batch in lost {
-            debug!(client = %batch.client, "an answer was lost with its access point");
+            debug!(client = %batch.client, "a response was lost with its access point");
             self.release_batch(batch, ResponseOutcome::UNKNOWN);
         }
     }

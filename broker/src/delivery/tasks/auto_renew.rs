@@ -76,7 +76,7 @@ async fn renew(broker: &Arc<Broker>, held: RenewalCandidate) {
         Ok(Outcome::Renewed { .. }) => (),
         Ok(other) => crate::engine::unexpected(&other),
         // The next round tries again.
-        Err(error) => debug!(%error, "renewal not done"),
+        Err(error) => debug!(%error, "failed to renew invisible durations"),
     }
 }
 

@@ -43,7 +43,7 @@ pub(crate) async fn expire(
         match outcome {
             Ok(eviction) => evicted.add(eviction.unwrap_or_default()),
             // The topic or the queue was deleted meanwhile.
-            Err(error @ Error::Rejected(_)) => debug!(%topic, %error, "nothing to end"),
+            Err(error @ Error::Rejected(_)) => debug!(%topic, %error, "nothing to expire"),
             Err(error) => result = Err(error),
         }
     }

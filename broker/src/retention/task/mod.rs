@@ -53,7 +53,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             Ok(more) => more,
             Err(error) => {
                 // Leadership was lost, or the log is full; the next round retries.
-                debug!(%error, "retention stopped half way");
+                debug!(%error, "retention round failed; will retry");
                 false
             }
         };

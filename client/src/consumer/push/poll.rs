@@ -62,7 +62,7 @@ async fn refresh_assignments(
         let assigned = match rpc::assignments(&shared.client, &shared.group, &topic).await {
             Ok(assigned) => assigned,
             Err(error) => {
-                debug!(%topic, %error, "assignments not asked for anew");
+                debug!(%topic, %error, "failed to refresh the queue assignment");
                 shared.client.warn_if_denied(&error);
                 continue;
             }

@@ -222,9 +222,10 @@ impl Changer {
         let from = match reply {
             Ok(Ok(reply)) => reply.from,
             Ok(Err(status)) => return Err(not_there(status.message().to_owned())),
-            Err(_) => return Err(not_there("no answer".into())),
+            Err(_) => return Err(not_there("no response".into())),
         };
-        let info = local::peer_info(&from).ok_or_else(|| not_there("a malformed answer".into()))?;
+        let info =
+            local::peer_info(&from).ok_or_else(|| not_there("a malformed response".into()))?;
         if info.node != node {
             return Err(not_there(format!("it is node {}", info.node)));
         }
