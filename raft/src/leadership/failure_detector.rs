@@ -37,9 +37,10 @@ use crate::replica::local::DrainFlag;
 const REPORT_TIMEOUT: Duration = Duration::from_millis(100);
 /// Range of the random interval, in ms, at which the voters are polled until there is a leader.
 const POLL_INTERVAL_MS: std::ops::Range<u64> = 30..60;
-/// How long this node waits after a candidacy, its own or another node's, before it starts an
-/// election. The wait doubles with each candidacy of its own, so that on disks that are slow to
-/// store a vote one election is not overtaken by the next.
+/// How long a node neither starts nor supports an election after it has voted: the candidate may
+/// have won, with its first heartbeat still to arrive. A candidate's own wait doubles with each
+/// candidacy, so that on disks that are slow to store a vote one election is not overtaken by the
+/// next.
 const ELECTION_BACKOFF: Duration = Duration::from_millis(150);
 /// Upper bound of the backoff.
 const MAX_ELECTION_BACKOFF: Duration = Duration::from_secs(2);
@@ -61,6 +62,8 @@ pub(crate) struct FailureDetector {
     suspect_flag: Arc<SuspectFlag>,
     /// The last leader from which a message was received.
     last_leader: Mutex<Option<Leader>>,
+    /// When this node last granted its vote to another node.
+    voted_at: Mutex<Option<Instant>>,
 }
 
 impl FailureDetector {
@@ -70,7 +73,26 @@ impl FailureDetector {
         log: Arc<LogView>,
         suspect_flag: Arc<SuspectFlag>,
     ) -> FailureDetector {
-        FailureDetector { node, presence, log, suspect_flag, last_leader: Mutex::new(None) }
+        let (last_leader, voted_at) = Default::default();
+        FailureDetector { node, presence, log, suspect_flag, last_leader, voted_at }
+    }
+
+    /// Records that this node has granted its vote to another node.
+    pub(crate) fn record_vote(&self, now: Instant) {
+        *self.voted_at.lock().expect("no holder panics") = Some(now);
+    }
+
+    fn has_just_voted(&self) -> bool {
+        let voted_at = *self.voted_at.lock().expect("no holder panics");
+        voted_at.is_some_and(|at| at.elapsed() < ELECTION_BACKOFF)
+    }
+
+    /// Whether this node has accepted another leader, of this or a later term, that is not dead.
+    fn is_replaced(&self, term: u64, node: NodeId) -> bool {
+        self.leader().is_some_and(|now| {
+            let other = (now.term, now.node) != (term, node);
+            (1..=now.term).contains(&term) && other && !self.is_dead(now)
+        })
     }
 
     /// Records a message from a leader.
@@ -124,12 +146,9 @@ impl FailureDetector {
         let boot_id = Some(about.boot_id).filter(|&boot_id| boot_id != 0);
         // A suspect node cannot vote, so its agreement is worthless. Nor may a new leader be
         // deposed that has replaced the dead one but is not yet known everywhere.
-        let replaced = self.leader().is_some_and(|now| {
-            let other = (now.term, now.node) != (term, node);
-            (1..=now.term).contains(&term) && other && !self.is_dead(now)
-        });
         let gone = !self.suspect_flag.is_suspect()
-            && !replaced
+            && !self.has_just_voted()
+            && !self.is_replaced(term, node)
             && self.is_dead(Leader { term, node, boot_id });
         let last_log_id = self.log.last().map(|id| convert::log_id(&to_raft(id)));
         rpc::WitnessResponse { gone, last_log_id }
@@ -187,7 +206,10 @@ impl FailoverTask {
             let quorum = self.collect_reports(lost).await;
             let campaigns = quorum.is_quorum
                 && quorum.ranks_first
-                && backoff.may_campaign(self.voted_for(), Instant::now())
+                && backoff.has_ended(Instant::now())
+                && !self.detector.has_just_voted()
+                // The metrics that `is_over` reads lag behind the stored vote.
+                && !self.detector.is_replaced(lost.term, lost.node)
                 && !self.is_over(lost);
             if campaigns {
                 backoff.start_election(Instant::now());
@@ -197,14 +219,6 @@ impl FailoverTask {
             }
             sleep(Duration::from_millis(rand::random_range(POLL_INTERVAL_MS))).await;
         }
-    }
-
-    /// The term and candidate of this node's vote, unless it voted for itself.
-    fn voted_for(&self) -> Option<(u64, u64)> {
-        let vote = self.detector.log.vote().filter(|vote| !vote.is_committed())?;
-        let candidate = vote.leader_id();
-        (candidate.voted_for != self.detector.node.0)
-            .then_some((candidate.term, candidate.voted_for))
     }
 
     fn is_over(&self, lost: Leader) -> bool {
@@ -255,35 +269,20 @@ impl FailoverTask {
     }
 }
 
-/// Keeps a node from competing with a candidate that it has just voted for, possibly itself: that
-/// candidate may have won already, with its first heartbeat still to arrive.
+/// The backoff after this node's last candidacy, and when it ends.
 #[derive(Debug, Default)]
-struct ElectionBackoff {
-    given: Option<((u64, u64), Instant)>,
-    /// The backoff after this node's last candidacy, and when it ends.
-    own: Option<(Duration, Instant)>,
-}
+struct ElectionBackoff(Option<(Duration, Instant)>);
 
 impl ElectionBackoff {
     /// Records that this node starts an election.
     fn start_election(&mut self, now: Instant) {
         let backoff =
-            self.own.map_or(ELECTION_BACKOFF, |(before, _)| (before * 2).min(MAX_ELECTION_BACKOFF));
-        self.own = Some((backoff, now + backoff));
+            self.0.map_or(ELECTION_BACKOFF, |(before, _)| (before * 2).min(MAX_ELECTION_BACKOFF));
+        self.0 = Some((backoff, now + backoff));
     }
 
-    fn may_campaign(&mut self, voted_for: Option<(u64, u64)>, now: Instant) -> bool {
-        let Some(candidate) = voted_for else {
-            self.given = None;
-            return self.own.is_none_or(|(_, until)| now >= until);
-        };
-        match self.given {
-            Some((before, since)) if before == candidate => now >= since + ELECTION_BACKOFF,
-            _ => {
-                self.given = Some((candidate, now));
-                false
-            }
-        }
+    fn has_ended(&self, now: Instant) -> bool {
+        self.0.is_none_or(|(_, until)| now >= until)
     }
 }
 
@@ -463,24 +462,30 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_given_to_another_is_respected_for_a_while() {
+    fn a_voter_supports_no_other_election_right_after_its_vote() {
+        let detector = follower();
+        assert!(sees(&detector, Process::Refused));
+        let about = rpc::WitnessRequest { leader: LEADER.0, boot_id: BOOT, term: 5 };
+        assert!(detector.report(&about).gone);
+        detector.log.set_vote(RaftVote::new(6, 3));
+        // In the future, so that it stays recent however slowly the test runs.
+        detector.record_vote(Instant::now() + Duration::from_secs(3600));
+        assert!(!detector.report(&about).gone, "node 3 may have won");
+        detector.record_vote(Instant::now() - ELECTION_BACKOFF);
+        assert!(detector.report(&about).gone, "node 3 has sent no heartbeat");
+    }
+
+    #[test]
+    fn the_backoff_doubles_with_each_candidacy() {
         let mut backoff = ElectionBackoff::default();
         let start = Instant::now();
-        assert!(backoff.may_campaign(None, start));
-        assert!(!backoff.may_campaign(Some((6, 3)), start));
-        assert!(!backoff.may_campaign(Some((6, 3)), start + ELECTION_BACKOFF / 2));
-        assert!(backoff.may_campaign(Some((6, 3)), start + ELECTION_BACKOFF));
-        assert!(!backoff.may_campaign(Some((7, 3)), start + ELECTION_BACKOFF), "a new candidacy");
-        assert!(backoff.may_campaign(None, start + ELECTION_BACKOFF));
+        assert!(backoff.has_ended(start));
         backoff.start_election(start);
-        assert!(!backoff.may_campaign(None, start + ELECTION_BACKOFF / 2), "its own");
-        assert!(backoff.may_campaign(None, start + ELECTION_BACKOFF));
+        assert!(!backoff.has_ended(start + ELECTION_BACKOFF / 2));
+        assert!(backoff.has_ended(start + ELECTION_BACKOFF));
         backoff.start_election(start + ELECTION_BACKOFF);
-        assert!(
-            !backoff.may_campaign(None, start + ELECTION_BACKOFF * 2),
-            "the second gets twice as long"
-        );
-        assert!(backoff.may_campaign(None, start + ELECTION_BACKOFF * 3));
+        assert!(!backoff.has_ended(start + ELECTION_BACKOFF * 2));
+        assert!(backoff.has_ended(start + ELECTION_BACKOFF * 3));
     }
 
     #[test]

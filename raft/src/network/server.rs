@@ -289,6 +289,9 @@ impl Raft for Server {
             message.leadership_transfer = true;
         }
         let result = consensus.raft.vote(message).await.map_err(fatal)?;
+        if result.vote_granted {
+            consensus.detector.record_vote(tokio::time::Instant::now());
+        }
         Ok(Response::new(convert::vote_response(&result)))
     }
 
