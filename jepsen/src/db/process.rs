@@ -14,6 +14,17 @@ use rustix::{
 
 /// Lines of the log that a failure shows.
 const TAIL: usize = 30;
+/// Maximum wait for SIGSTOP to take effect.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Whether a thread is running, or can be woken. One that waits for a disk is neither.
+fn has_runnable_thread(pid: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    threads
+        .filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok())
+        // The state follows the thread's name, which is in parentheses.
+        .any(|stat| stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['R', 'S'])))
+}
 
 /// A program with its arguments, and the running process if there is one. The log is appended to
 /// over restarts.
@@ -150,9 +161,16 @@ impl Process {
     }
 
     /// SIGSTOP: it lives and holds its sockets, but does nothing.
+    ///
+    /// Waits for the signal to take effect: until the thread that receives it is scheduled, the
+    /// other threads keep running.
     pub fn pause(&mut self) {
         self.signal(Signal::STOP);
         self.paused = true;
+        let start = Instant::now();
+        while self.pid().is_some_and(has_runnable_thread) && start.elapsed() < PAUSE_TIMEOUT {
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     /// SIGCONT.
