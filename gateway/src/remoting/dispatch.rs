@@ -10,7 +10,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tracing::debug;
 
 use super::{
-    admin::{groups, messages, nodes, topics, users},
+    admin::{connections, groups, messages, nodes, progress, reset, settings, topics, users},
     call::{Call, Outcome},
     connection::{Change, Connection},
     request_code as code,
@@ -129,32 +129,33 @@ async fn administer(call: &mut Call) -> Outcome {
         code::QUERY_MESSAGE => messages::query(call).await,
         code::UPDATE_AND_CREATE_TOPIC => topics::put(call).await,
         code::GET_ALL_TOPIC_CONFIG => topics::all_configs(call).await,
-        code::UPDATE_BROKER_CONFIG => nodes::update_config(call).await,
-        code::GET_BROKER_CONFIG => nodes::config(call).await,
+        code::UPDATE_BROKER_CONFIG => settings::update_config(call).await,
+        code::GET_BROKER_CONFIG => settings::config(call).await,
         code::GET_BROKER_RUNTIME_INFO => nodes::runtime(call).await,
         code::GET_EARLIEST_MSG_STORETIME => messages::earliest_time(call).await,
         code::VIEW_MESSAGE_BY_ID => messages::view(call).await,
         code::DELETE_KV_CONFIG | code::DELETE_TOPIC_IN_NAMESRV => topics::nothing_to_delete(call),
         code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => groups::put(call).await,
         code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG => groups::all_configs(call).await,
-        code::GET_TOPIC_STATS_INFO => topics::stats(call).await,
-        code::GET_CONSUMER_CONNECTION_LIST => groups::consumer_connections(call).await,
-        code::GET_PRODUCER_CONNECTION_LIST => groups::producer_connections(call).await,
+        code::GET_TOPIC_STATS_INFO => progress::topic_stats(call).await,
+        code::GET_CONSUMER_CONNECTION_LIST => connections::consumer_connections(call).await,
+        code::GET_PRODUCER_CONNECTION_LIST => connections::producer_connections(call).await,
         code::GET_ALL_TOPIC_LIST_FROM_NAMESERVER | code::GET_TOPICS_BY_CLUSTER => {
             topics::names(call).await
         }
         code::DELETE_SUBSCRIPTIONGROUP => groups::delete(call).await,
-        code::GET_CONSUME_STATS => groups::progress(call).await,
+        code::GET_CONSUME_STATS => progress::progress(call).await,
         code::DELETE_TOPIC_IN_BROKER => topics::delete(call).await,
-        code::INVOKE_BROKER_TO_RESET_OFFSET => groups::reset(call).await,
-        code::QUERY_TOPIC_CONSUME_BY_WHO => topics::consumer_groups(call).await,
+        code::INVOKE_BROKER_TO_RESET_OFFSET => reset::reset(call).await,
+        code::QUERY_TOPIC_CONSUME_BY_WHO => progress::consumer_groups(call).await,
         code::GET_SYSTEM_TOPIC_LIST_FROM_NS | code::GET_SYSTEM_TOPIC_LIST_FROM_BROKER => {
             topics::system_names(call)
         }
-        code::GET_CONSUMER_RUNNING_INFO => groups::running_info(call).await,
+        code::GET_CONSUMER_RUNNING_INFO => connections::running_info(call).await,
         code::CONSUME_MESSAGE_DIRECTLY => messages::consume_directly(call).await,
         code::VIEW_BROKER_STATS_DATA => nodes::rates(call).await,
-        code::GET_BROKER_CONSUME_STATS => groups::all_progress(call).await,
+        code::GET_BROKER_CONSUME_STATS => progress::all_progress(call).await,
+        code::GET_ALL_PRODUCER_INFO => connections::all_producers(call).await,
         code::GET_TOPIC_CONFIG => topics::config(call).await,
         code::GET_SUBSCRIPTIONGROUP_CONFIG => groups::config(call).await,
         code::AUTH_CREATE_USER => users::create(call).await,

@@ -59,6 +59,7 @@ pub(super) const GET_CONSUMER_RUNNING_INFO: i32 = 307;
 pub(super) const CONSUME_MESSAGE_DIRECTLY: i32 = 309;
 pub(super) const VIEW_BROKER_STATS_DATA: i32 = 315;
 pub(super) const GET_BROKER_CONSUME_STATS: i32 = 317;
+pub(super) const GET_ALL_PRODUCER_INFO: i32 = 328;
 pub(super) const GET_TOPIC_CONFIG: i32 = 351;
 pub(super) const GET_SUBSCRIPTIONGROUP_CONFIG: i32 = 352;
 pub(super) const AUTH_CREATE_USER: i32 = 3001;

@@ -10,7 +10,7 @@ use proto::{
     users::Permission,
 };
 
-use super::groups::relay_to_member;
+use super::connections::relay_to_member;
 use crate::{
     remoting::{
         call::{Call, Outcome, on_topic, success, wire},

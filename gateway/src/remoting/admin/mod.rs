@@ -4,9 +4,13 @@
 //! with `admin.secret_file` refuse every change.
 
 mod attributes;
+pub(super) mod connections;
 pub(super) mod groups;
 pub(super) mod messages;
 pub(super) mod nodes;
+pub(super) mod progress;
+pub(super) mod reset;
+pub(super) mod settings;
 pub(super) mod topics;
 pub(super) mod users;
 

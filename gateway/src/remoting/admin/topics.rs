@@ -1,26 +1,21 @@
 //! Admin requests for topics.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Instant,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{
-    BrokerName, Queue, QueueId, Topic,
+    BrokerName,
     acl::Actions,
     admin::{
         ChangeRequest, DescribeTopicRequest, LimitedKind, ListGroupsRequest,
         ListQueueConfigsRequest, ListTopicsRequest, QueueConfig, TopicInfo, UpdateTopicRequest,
         change_request::Change,
     },
-    classic::request::Operation,
-    queues,
-    remoting::{self, json::offset_table},
+    queues, remoting,
     v2::MessageType,
 };
 use serde_json::{Value, json};
 
-use super::{admin, data_version, message_queue, messages::store_time};
+use super::{admin, data_version};
 use crate::{
     remoting::{
         call::{Call, Outcome, json, on_topic, success},
@@ -137,37 +132,6 @@ pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
     let queues = queues.iter().find(|it| it.broker_name == broker.as_str());
     let config = info.as_ref().and_then(|info| config_at(info, &broker, |_| queues));
     Ok(json(&config.ok_or(Refusal::TopicNotFound(topic))?.1))
-}
-
-pub(in crate::remoting) async fn stats(call: &mut Call) -> Outcome {
-    let topic = call.topic()?;
-    let queues =
-        admin!(call, admin.describe_topic, DescribeTopicRequest { topic: topic.to_string() })
-            .queues;
-    let broker = call.broker_group().await?;
-    let mut entries = Vec::new();
-    for info in queues.into_iter().filter(|queue| queue.broker_name == broker.as_str()) {
-        // Each timestamp costs a read. The offsets matter more, so they do not wait or fail for it.
-        let mut updated = None;
-        if info.max_offset > info.min_offset && Instant::now() < call.caller.deadline {
-            let queue = Queue { topic: topic.clone(), id: QueueId(info.queue_id) };
-            updated = store_time(call, &queue, info.max_offset - 1).await.ok().flatten();
-        }
-        let offsets = json!({
-            "minOffset": info.min_offset,
-            "maxOffset": info.max_offset,
-            "lastUpdateTimestamp": updated.map_or(0, |time| time.0),
-        });
-        entries.push((message_queue(topic.as_str(), info.broker_name, info.queue_id), offsets));
-    }
-    Ok(success().with_body(offset_table(entries)))
-}
-
-pub(in crate::remoting) async fn consumer_groups(call: &mut Call) -> Outcome {
-    let topic: Topic = call.topic()?;
-    call.authorize("QueryTopicConsumeByWho", [on_topic(&topic, Actions::GET)])?;
-    let groups = call.at_leader(Operation::GroupsOf(topic.to_string())).await?.groups;
-    Ok(json(&json!({ "groupList": groups })))
 }
 
 /// The name and settings of a topic, if the broker group has it.
