@@ -83,6 +83,14 @@ impl RocketMq {
         Self::launch(class_path, BROKER_CONF, &[NAMESRV, BROKER_AND_PROXY]).await
     }
 
+    /// Without a proxy, and with these further lines of `broker.conf`.
+    ///
+    /// # Panics
+    /// When a server does not start.
+    pub async fn start_classic(class_path: String, broker_conf: &str) -> Self {
+        Self::launch(class_path, &[BROKER_CONF, broker_conf].concat(), &[NAMESRV, BROKER]).await
+    }
+
     /// With the proxy in a process of its own: in local mode it does not implement lite topics.
     ///
     /// # Panics

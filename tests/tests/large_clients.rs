@@ -13,7 +13,7 @@ mod features;
 #[path = "cluster/security/official.rs"]
 mod signing;
 
-#[path = "large_clients/differential.rs"]
+#[path = "large_clients/differential/mod.rs"]
 mod differential;
 
 #[path = "large_clients/grpc_differential.rs"]

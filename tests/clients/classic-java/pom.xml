@@ -23,4 +23,27 @@
   <build>
     <directory>${out}</directory>
   </build>
+  <profiles>
+    <profile>
+      <id>version-4</id>
+      <activation>
+        <property>
+          <name>rocketmq.version</name>
+          <value>4.9.8</value>
+        </property>
+      </activation>
+      <build>
+        <plugins>
+          <plugin>
+            <artifactId>maven-compiler-plugin</artifactId>
+            <configuration>
+              <excludes>
+                <exclude>v5/**</exclude>
+              </excludes>
+            </configuration>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
+  </profiles>
 </project>

@@ -1,13 +1,17 @@
 //! The classic remoting protocol: Apache's Java client, and single frames for what it cannot show.
 
 mod access;
+mod consumers;
 mod failover;
 mod frames;
 mod java;
+mod messages;
+mod monitoring;
 mod operating;
 mod pop;
 mod retries;
 mod routes;
+mod tools;
 
 use proto::remoting::Frame;
 use serde_json::{Value, json};

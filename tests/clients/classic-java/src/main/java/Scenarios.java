@@ -7,7 +7,8 @@ import java.util.concurrent.Future;
 
 /**
  * Runs scenarios against a cluster: {@code Scenarios NAMESRV NAME...}. Prints
- * {@code ok NAME} or {@code FAILED NAME} for each.
+ * {@code ok NAME} or {@code FAILED NAME} for each. The classes in {@code v5/} do not compile against
+ * 4.9.8, so their scenarios are named {@code CLASS.METHOD}.
  */
 public final class Scenarios {
   /** Scenarios that run at a time. Most of their time is waiting. */
@@ -69,9 +70,14 @@ public final class Scenarios {
 
   private static boolean run(String nameServer, String name, PrintStream out) {
     long start = System.currentTimeMillis();
-    Stage stage = new Stage(nameServer, name);
+    Stage stage = new Stage(nameServer, name.substring(name.indexOf('.') + 1));
     try {
-      ALL.get(name).run(stage);
+      if (ALL.containsKey(name)) {
+        ALL.get(name).run(stage);
+      } else {
+        Class<?> owner = Class.forName(name.substring(0, name.indexOf('.')));
+        owner.getDeclaredMethod(stage.name, Stage.class).invoke(null, stage);
+      }
       out.println("ok " + name + " " + (System.currentTimeMillis() - start) + " ms");
       return true;
     } catch (Exception | AssertionError failure) {

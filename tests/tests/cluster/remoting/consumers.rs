@@ -1,0 +1,1 @@
+//! Heartbeats, commits and resets of classic consumers.

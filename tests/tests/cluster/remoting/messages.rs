@@ -1,0 +1,1 @@
+//! Properties, sizes and delays of classic messages.

@@ -1,0 +1,1 @@
+//! Server settings and lite topics, as Apache's tools see them.

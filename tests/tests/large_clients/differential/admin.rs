@@ -1,0 +1,1 @@
+//! Topic attributes, group settings, and every command of Apache's mqadmin.

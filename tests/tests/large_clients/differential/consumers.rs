@@ -1,0 +1,1 @@
+//! Offsets, resets and heartbeats of consumers.

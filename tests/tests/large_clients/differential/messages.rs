@@ -1,0 +1,1 @@
+//! Message properties, sizes and delay levels.

@@ -1,0 +1,1 @@
+//! The figures that monitoring tools read.

@@ -1,0 +1,1 @@
+//! Server settings, lite topics and message lookups, through Apache's tools.
