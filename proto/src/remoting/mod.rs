@@ -1,6 +1,7 @@
 //! RocketMQ's classic remoting protocol as bytes, without I/O. See `docs/remoting.md`.
 
 mod codec;
+pub mod delay;
 mod frame;
 mod header;
 pub mod json;
@@ -35,14 +36,9 @@ const RETRY_PREFIX: &str = "%RETRY%";
 /// Marks the sender of a half message as a producer group.
 const PRODUCER_GROUP_PREFIX: &str = "%PGROUP%";
 
-/// RocketMQ's default `messageDelayLevel`, in seconds.
-const DELAY_LEVELS: [u64; 18] =
-    [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200];
-
-/// The delay of a level, counted from 1; levels over the last one count as the last one.
+/// The delay of a level in the default table; see [`delay::DelayLevels::get`].
 pub fn delay_of_level(level: i64) -> Option<Duration> {
-    let index = usize::try_from(level).ok()?.checked_sub(1)?;
-    Some(Duration::from_secs(DELAY_LEVELS[index.min(DELAY_LEVELS.len() - 1)]))
+    delay::DEFAULT_LEVELS.get(level).map(|(_, delay)| delay)
 }
 
 /// The topic that a classic client means by this name.

@@ -6,17 +6,34 @@ use gateway::{
     auth::keys as security,
     layers::{Key, key},
     remoting::RemotingConfig,
-    server_config::{self as shared, AnySetting, Schema},
+    server_config::{self as shared, AnySetting, Schema, Setting},
 };
+use proto::remoting::delay::DelayLevels;
 
 /// All settings.
 pub(super) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(FIELDS, SETTINGS));
 
 /// The settings of this server alone that are not fields of `Config`. New ones go here.
 const SETTINGS: &[&dyn AnySetting] = &[
+    &DELAY_LEVELS,
+    &MAX_MESSAGE_SIZE,
     #[cfg(test)]
     &TEST_SETTING,
 ];
+
+pub(crate) const DELAY_LEVELS: Setting<DelayLevels> = Setting::new(
+    "remoting.delay_levels",
+    DelayLevels::DEFAULT,
+    "The delay of each level, for classic producers and the retries of classic consumers. Units:\ns, m, h and d. Set it on every replica.",
+    str::parse,
+);
+
+pub(crate) const MAX_MESSAGE_SIZE: Setting<usize> = Setting::new(
+    "remoting.max_message_size",
+    "4MiB",
+    "Maximum size of a classic producer's body as sent, or of all bodies of a batch. The log holds\nmessages of up to 15 MiB, if log.segment_size is above 16 MiB. Set it on every replica.",
+    proto::units::parse_size,
+);
 
 #[cfg(test)]
 pub(super) const TEST_SETTING: shared::Setting<u64> =
