@@ -44,6 +44,15 @@ impl Leaders {
         self.0.inner.forwarder.await_groups(caller, self.0.inner.config.hold).await
     }
 
+    /// Whether a broker group has a leader, or enough live voters to elect one.
+    pub(super) fn is_available(&self, group: &BrokerName) -> bool {
+        self.view().group(group).is_some_and(|view| {
+            let voters = || view.members.iter().filter(|member| member.voter);
+            let alive = voters().filter(|it| it.alive && !it.client_address.is_empty()).count();
+            view.leader.is_some() || 2 * alive > voters().count()
+        })
+    }
+
     /// Looks up a topic. Never creates it.
     pub(super) async fn find_topic(
         &self,

@@ -52,7 +52,7 @@ pub(in crate::remoting) fn perm(permission: Permission) -> u32 {
 }
 
 pub(in crate::remoting) async fn route(call: &mut Call) -> Outcome {
-    let shares = match call.text("topic").to_owned() {
+    let mut shares = match call.text("topic").to_owned() {
         name if name == TEMPLATE_TOPIC => template(call).await?,
         name => {
             // An invalid name is a topic that does not exist: producers then try the template.
@@ -67,6 +67,13 @@ pub(in crate::remoting) async fn route(call: &mut Call) -> Outcome {
             shares(call, &topic).await?
         }
     };
+    // Clients wait for every group of a route. One that only elects a leader stays, so that its
+    // queues are not rebalanced.
+    shares.retain(|share| call.server.leaders.is_available(&share.group));
+    if shares.is_empty() {
+        // As from RocketMQ. Clients keep their last route.
+        return Err(Rejection::new(TOPIC_NOT_EXIST, "no broker group of the topic is available"));
+    }
     let several = call.server.leaders.view().groups().len() > 1;
     let names_broker = call.frame.language == "JAVA" && call.frame.version >= NAMES_BROKER;
     let queues = |share: &Share| {
@@ -91,8 +98,11 @@ pub(in crate::remoting) async fn cluster(call: &mut Call) -> Outcome {
     let groups = call.server.leaders.groups(&call.caller).await?;
     let (mut brokers, mut clusters) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
     for group in &groups {
-        brokers.insert(group.as_str(), broker_data(call, group, groups.len() == 1));
-        clusters.entry(call.server.cluster_of(group)).or_default().push(group.as_str());
+        let data = broker_data(call, group, groups.len() == 1);
+        if data["brokerAddrs"] != json!({}) {
+            brokers.insert(group.as_str(), data);
+            clusters.entry(call.server.cluster_of(group)).or_default().push(group.as_str());
+        }
     }
     Ok(json(&json!({ "brokerAddrTable": brokers, "clusterAddrTable": clusters })))
 }
@@ -142,6 +152,7 @@ async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
         let describe = Operation::Describe(topic.to_string());
         let readable = match config {
             Some(last) => last.read_queues,
+            None if !leaders.is_available(&group) => 0,
             None => match timeout(DRAINING_TIMEOUT, call.at(&group, describe)).await {
                 Ok(Ok(described)) => described.readable_queues,
                 Ok(Err(_)) | Err(_) => 0,
