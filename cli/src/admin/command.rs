@@ -217,7 +217,7 @@ pub enum Command {
     /// Writes the settings of brokers as JSON.
     #[command(name = "exportConfigs")]
     ExportConfigs(export::Configs),
-    /// Creates the topics and consumer groups of a file from RocketMQ's exportMetadata.
+    /// Creates the topics and consumer groups of a file from exportMetadata, RocketMQ's or ours.
     #[command(name = "importMetadata")]
     ImportMetadata(import_metadata::Import),
     /// Creates a user.

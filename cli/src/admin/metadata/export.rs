@@ -1,17 +1,22 @@
 //! exportMetadata, exportConfigs.
 
-use std::path::PathBuf;
+use std::{
+    collections::BTreeMap,
+    io::{self, Write},
+    path::PathBuf,
+};
 
 use anyhow::{Context, Result};
 use clap::Args;
-use serde_json::json;
+use proto::admin::{LimitedKind, ListAttributesRequest};
+use serde_json::{Value, json};
 
 use crate::{
     admin::{
         brokers::{broker_config, quotas},
         consumers::consumer_group,
         session::Session,
-        topics::topic,
+        topics::{queue_counts::if_served, topic},
     },
     output::Report,
 };
@@ -29,11 +34,12 @@ impl Export {
         let topics = topic::list(session).await?;
         let groups = consumer_group::all_settings(session).await?;
         let quotas = quotas::list_quotas(session).await?;
-        let all = json!({
+        let mut all = json!({
             "topics": topics.json()["topics"],
             "groups": groups,
             "quotas": quotas.json()["quotas"],
         });
+        add_attributes(session, &mut all).await?;
         let Some(path) = self.path else {
             return Ok(Report::new(all.clone()).document(&format!("{all:#}")));
         };
@@ -53,6 +59,30 @@ impl Export {
         );
         Ok(Report::new(all).line(summary))
     }
+}
+
+/// Adds the lite and priority attributes to the topics and groups that have any.
+async fn add_attributes(session: &Session, all: &mut Value) -> Result<()> {
+    let request = ListAttributesRequest::default();
+    let listed =
+        session.call(request, |mut c, r| async move { if_served(c.list_attributes(r).await) });
+    let listed = listed.await?.unwrap_or_default();
+    // A broker group of an earlier release has none, and fails the call.
+    if let Some(error) = listed.error {
+        writeln!(io::stderr(), "warning: attributes may be missing: {}", error.message)?;
+    }
+    for (kind, list, key) in
+        [(LimitedKind::Topic, "topics", "name"), (LimitedKind::Group, "groups", "group")]
+    {
+        let set = listed.attributes.iter().filter(|it| it.kind() == kind && !it.values.is_empty());
+        let by_name: BTreeMap<_, _> = set.map(|it| (it.name.as_str(), &it.values)).collect();
+        for entry in all[list].as_array_mut().into_iter().flatten() {
+            if let Some(values) = entry[key].as_str().and_then(|name| by_name.get(name)) {
+                entry["attributes"] = json!(BTreeMap::from_iter(*values));
+            }
+        }
+    }
+    Ok(())
 }
 
 #[derive(Debug, Args)]

@@ -8,12 +8,12 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use proto::admin::{
-    GroupConfig, PutGroupRequest, PutTopicRequest, Retention, SwitchGroup, TopicInfo,
-    change_request::Change,
+    GroupConfig, ListQuotasRequest, PutGroupRequest, PutTopicRequest, Retention, SwitchGroup,
+    TopicConfig, TopicInfo, change_request::Change,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::rocketmq_metadata::{ImportedTopic, Metadata};
+use super::file::{ImportedTopic, Metadata};
 use crate::{
     admin::{
         consumers::consumer_group,
@@ -87,22 +87,26 @@ struct Plan {
 impl Import {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let text = text_file::read(&self.file).map_err(anyhow::Error::from);
-        let file = text.and_then(|text| Metadata::parse(&text));
+        let file = text.and_then(|text| parse(&text));
         let mut file = file.with_context(|| format!("read {}", self.file.display()))?;
         let session = &session.within(self.cluster.as_deref()).await?;
-        let brokers = broker_names(session).await?;
-        if !file.per_broker {
-            let count = u32::try_from(brokers.len())?;
-            for topic in &mut file.topics {
-                topic.config.queues = topic.config.queues.div_ceil(count);
-            }
-        }
-        let plan = Plan::of(session, &file, &brokers).await?;
-        let report = report(&file, &plan, brokers.len(), self.dry_run);
+        file.place(&broker_names(session).await?)?;
+        let plan = Plan::of(session, &file).await?;
+        let report = report(&file, &plan, self.dry_run);
         if !self.dry_run {
             plan.apply(session).await?;
         }
         Ok(report)
+    }
+}
+
+fn parse(text: &str) -> Result<Metadata> {
+    ensure!(!text.trim().is_empty(), "the file is empty");
+    ensure!(!text.contains('\0'), "the file has a NUL byte; save it as UTF-8");
+    let file: Value = serde_json::from_str(text)?;
+    match file.get("topics").or(file.get("groups")) {
+        Some(_) => Metadata::of_raftmq(text),
+        None => Metadata::of_rocketmq(text),
     }
 }
 
@@ -119,12 +123,12 @@ async fn broker_names(session: &Session) -> Result<Vec<String>> {
 }
 
 impl Plan {
-    async fn of(session: &Session, file: &Metadata, brokers: &[String]) -> Result<Self> {
+    async fn of(session: &Session, file: &Metadata) -> Result<Self> {
         let mut plan = Self::default();
         let known = topic::topics(session).await?;
         let known: BTreeMap<_, _> = known.iter().map(|it| (topic::name(it), it)).collect();
         for wanted in &file.topics {
-            plan.topic(wanted, known.get(wanted.config.topic.as_str()).copied(), brokers);
+            plan.topic(wanted, known.get(wanted.config.topic.as_str()).copied());
         }
         let known = consumer_group::groups(session).await?;
         let known: BTreeMap<_, _> = known.iter().map(|it| (&it.group, it)).collect();
@@ -137,28 +141,51 @@ impl Plan {
                 plan.steps.push((name, Step::Attributes(wanted.clone())));
             }
         }
+        if !file.quotas.is_empty() {
+            let list = ListQuotasRequest {};
+            let known =
+                session.call(list, |mut c, r| async move { c.list_quotas(r).await }).await?;
+            Failure::of(known.error)?;
+            for wanted in &file.quotas {
+                if !known.quotas.iter().any(|it| (it.kind, &it.name) == (wanted.kind, &wanted.name))
+                {
+                    let step = Step::Change(Change::PutQuota(wanted.clone()));
+                    plan.steps.push((format!("the quota of {}", wanted.name), step));
+                }
+            }
+        }
         Ok(plan)
     }
 
-    fn topic(&mut self, wanted: &ImportedTopic, old: Option<&TopicInfo>, brokers: &[String]) {
-        let ImportedTopic { config, retention_ms } = wanted;
+    fn topic(&mut self, wanted: &ImportedTopic, old: Option<&TopicInfo>) {
+        let ImportedTopic { config, retention_ms: ms, retention_bytes: bytes, placement } = wanted;
         let name = format!("topic {}", config.topic);
         if old.is_none() {
-            let (config, broker_names) = (Some(config.clone()), brokers.to_vec());
-            let request = PutTopicRequest { config, broker_names, ..PutTopicRequest::default() };
-            self.steps.push((name.clone(), Step::Topic(request)));
+            let mut by_count = BTreeMap::<u32, Vec<String>>::new();
+            for share in placement {
+                by_count.entry(share.queues).or_default().push(share.broker_name.clone());
+            }
+            for (queues, broker_names) in by_count {
+                let config = Some(TopicConfig { queues, ..config.clone() });
+                let request =
+                    PutTopicRequest { config, broker_names, ..PutTopicRequest::default() };
+                self.steps.push((name.clone(), Step::Topic(request)));
+            }
         }
-        let sets_retention = *retention_ms > 0 && old.is_none_or(|old| old.retention_version == 0);
+        let sets_retention =
+            (*ms > 0 || *bytes > 0) && old.is_none_or(|old| old.retention_version == 0);
         if sets_retention {
-            let topic = config.topic.clone();
-            let retention = Retention { topic, ms: *retention_ms, ..Retention::default() };
+            let retention =
+                Retention { topic: config.topic.clone(), ms: *ms, bytes: *bytes, version: 0 };
             self.steps.push((name, Step::Change(Change::PutRetention(retention))));
         }
         let is_same = old.is_some_and(|old| {
-            old.config.as_ref() == Some(config)
-                && old.placement.len() == brokers.len()
-                && old.placement.iter().all(|placement| placement.queues == config.queues)
-                && (sets_retention || old.retention_ms == *retention_ms)
+            let counted = |old: &TopicConfig| TopicConfig { queues: config.queues, ..old.clone() };
+            old.config.as_ref().map(counted).as_ref() == Some(config)
+                && old.placement.iter().filter(|share| share.queues > 0).count() == placement.len()
+                && placement.iter().all(|share| old.placement.contains(share))
+                && (sets_retention
+                    || old.retention_ms == *ms && (*bytes == 0 || old.retention_bytes == *bytes))
         });
         self.topics.push(Status::of(old.is_none(), is_same));
     }
@@ -214,10 +241,12 @@ impl Step {
     }
 }
 
-fn report(file: &Metadata, plan: &Plan, brokers: usize, dry_run: bool) -> Report {
+fn report(file: &Metadata, plan: &Plan, dry_run: bool) -> Report {
     let mut topic_rows = Rows::new(["topic", "message type", "permission", "queues", "status"]);
     let mut topics = Vec::new();
-    for (ImportedTopic { config, retention_ms }, status) in file.topics.iter().zip(&plan.topics) {
+    for (ImportedTopic { config, retention_ms, placement, .. }, status) in
+        file.topics.iter().zip(&plan.topics)
+    {
         let kind = attributes::describe(&config.accepts);
         let permission = topic::permission_name(config.permission);
         topics.push(json!({
@@ -228,7 +257,11 @@ fn report(file: &Metadata, plan: &Plan, brokers: usize, dry_run: bool) -> Report
             "retention_ms": retention_ms,
             "status": status.name(),
         }));
-        let queues = format!("{brokers} x {}", config.queues);
+        let counts = placement.iter().map(|share| share.queues.to_string());
+        let queues = match placement.iter().all(|share| share.queues == config.queues) {
+            true => format!("{} x {}", placement.len(), config.queues),
+            false => counts.collect::<Vec<_>>().join(" + "),
+        };
         topic_rows.push([config.topic.clone(), kind, permission, queues, status.name().into()]);
     }
     let mut group_rows = Rows::new(["consumer group", "enabled", "orderly", "retries", "status"]);

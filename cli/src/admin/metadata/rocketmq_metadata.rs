@@ -1,12 +1,12 @@
 //! The files of Apache's `mqadmin exportMetadata`: `metadata.json`, `topic.json` and
 //! `subscriptionGroup.json`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, bail, ensure};
 use proto::{
     ConsumerGroup, Topic,
-    admin::{Attributes, GroupConfig, LimitedKind, TopicConfig},
+    admin::{GroupConfig, LimitedKind, TopicConfig},
     lite::{AttributeMap, GroupAttributes, TopicAttributes},
     name::{InvalidName, owning_group},
     text::InvalidText,
@@ -15,20 +15,22 @@ use proto::{
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json};
 
+use super::file::{ImportedTopic, Metadata};
 use crate::admin::{
     consumers::{backoff, consumer_group::DEFAULT_RETRIES},
     topics::attributes,
 };
 
 /// Brokers allow 1,000 attempts.
-const MAX_RETRIES: u32 = 999;
-/// Maximum number of queues in a broker group.
-const MAX_QUEUES: u64 = 1_000_000;
-/// Maximum number of invalid entries that an error lists.
-const MAX_ERRORS_SHOWN: usize = 20;
+pub(super) const MAX_RETRIES: u32 = 999;
 const SYSTEM_TOPIC_PREFIX: &str = "RMQ_SYS_";
+/// RocketMQ's own topics, besides those with reserved names.
+const SYSTEM_TOPICS: [&str; 1] = ["DefaultHeartBeatSyncerTopic"];
 /// The groups that every RocketMQ broker defines, besides those with a reserved prefix.
-const SYSTEM_GROUPS: [&str; 11] = [
+const SYSTEM_GROUPS: [&str; 14] = [
+    "DEFAULT_PRODUCER",
+    "CLIENT_INNER_PRODUCER",
+    "SELF_TEST_P_GROUP",
     "DEFAULT_CONSUMER",
     "TOOLS_CONSUMER",
     "SCHEDULE_CONSUMER",
@@ -81,52 +83,29 @@ struct RetryPolicy {
     exponential_retry_policy: Option<Value>,
 }
 
-#[derive(Debug)]
-pub(crate) struct ImportedTopic {
-    pub(crate) config: TopicConfig,
-    /// 0 means the brokers' default.
-    pub(crate) retention_ms: u64,
-}
-
-/// A validated file, sorted by name.
-#[derive(Debug, Default)]
-pub(crate) struct Metadata {
-    pub(crate) topics: Vec<ImportedTopic>,
-    pub(crate) groups: Vec<GroupConfig>,
-    /// The lite and priority attributes of both.
-    pub(crate) attributes: Vec<Attributes>,
-    /// Queue counts are those of one broker (`-b`), not sums over a cluster (`-c`).
-    pub(crate) per_broker: bool,
-    /// RocketMQ's own topics and groups, and those of retries and dead letters.
-    pub(crate) system: Vec<String>,
-    pub(crate) not_imported: Vec<String>,
-}
-
 impl Metadata {
-    pub(crate) fn parse(text: &str) -> Result<Self> {
-        ensure!(!text.trim().is_empty(), "the file is empty");
-        ensure!(!text.contains('\0'), "the file has a NUL byte; save it as UTF-8");
+    pub(super) fn of_rocketmq(text: &str) -> Result<Self> {
         let file: File = serde_json::from_str(text)?;
         ensure!(
             file.topic_config_table.is_some() || file.subscription_group_table.is_some(),
             "it has neither topicConfigTable nor subscriptionGroupTable; expected a file written \
-             by RocketMQ's mqadmin exportMetadata"
+             by mqadmin exportMetadata"
         );
         let mut this = Self { per_broker: file.data_version.is_some(), ..Self::default() };
         let mut errors = Vec::new();
-        for (name, entry) in file.topic_config_table.unwrap_or_default() {
+        let topics = file.topic_config_table.unwrap_or_default();
+        let internal = named_after_servers(&topics);
+        for (name, entry) in topics {
+            if internal.contains(&name) {
+                this.system.push(name);
+                continue;
+            }
             errors.extend(this.topic(&name, entry).err().map(|e| format!("topic {name:?}: {e:#}")));
         }
         for (name, entry) in file.subscription_group_table.unwrap_or_default() {
             errors.extend(this.group(&name, entry).err().map(|e| format!("group {name:?}: {e:#}")));
         }
-        if !errors.is_empty() {
-            let count = errors.len();
-            errors.truncate(MAX_ERRORS_SHOWN);
-            bail!("invalid entries ({count}); correct or remove them:\n{}", errors.join("\n"));
-        }
-        let queues: u64 = this.topics.iter().map(|topic| u64::from(topic.config.queues)).sum();
-        ensure!(queues <= MAX_QUEUES, "its topics have {queues} queues; the limit is {MAX_QUEUES}");
+        this.check(errors)?;
         let forbidden = file.forbidden_table.unwrap_or_default().into_keys();
         this.not_imported.extend(
             forbidden.map(|name| format!("group {name}: its forbidden topics; use createAcl")),
@@ -139,10 +118,7 @@ impl Metadata {
         const WRITE: u32 = 2;
         const ALL_BITS: u32 = 15;
         ensure!(entry.topic_name == name, "its topicName is {:?}", entry.topic_name);
-        if owning_group(name).is_some()
-            || name.starts_with(SYSTEM_TOPIC_PREFIX)
-            || is_reserved(name.parse::<Topic>())?
-        {
+        if is_system_topic(name)? {
             self.system.push(name.to_owned());
             return Ok(());
         }
@@ -185,21 +161,10 @@ impl Metadata {
         let accepts = attributes::types(&kind)?.into_iter().map(Into::into).collect();
         let config =
             TopicConfig { topic: name.to_owned(), queues, permission: permission.into(), accepts };
-        self.topics.push(ImportedTopic { config, retention_ms });
+        self.topics.push(ImportedTopic { config, retention_ms, ..ImportedTopic::default() });
         self.not_imported.append(&mut notes);
         self.add_attributes(LimitedKind::Topic, name, TopicAttributes::parse(&lite)?.to_map());
         Ok(())
-    }
-
-    fn add_attributes(&mut self, kind: LimitedKind, name: &str, values: AttributeMap) {
-        if !values.is_empty() {
-            self.attributes.push(Attributes {
-                kind: kind.into(),
-                name: name.to_owned(),
-                values,
-                version: 0,
-            });
-        }
     }
 
     fn group(&mut self, name: &str, entry: GroupEntry) -> Result<()> {
@@ -258,6 +223,41 @@ impl RetryPolicy {
     }
 }
 
+/// Whether a topic is one of RocketMQ's own, or holds retries or dead letters.
+pub(super) fn is_system_topic(name: &str) -> Result<bool> {
+    Ok(owning_group(name).is_some()
+        || name.starts_with(SYSTEM_TOPIC_PREFIX)
+        || SYSTEM_TOPICS.contains(&name)
+        || is_reserved(name.parse::<Topic>())?)
+}
+
+/// The topics that a broker creates for its cluster and for itself. The file does not name either,
+/// but other topics do; and only these topics are templates, with the inherit bit in their `perm`.
+fn named_after_servers(topics: &BTreeMap<String, TopicEntry>) -> BTreeSet<String> {
+    const INHERIT: u32 = 1;
+    const REPLY: &str = "_REPLY_TOPIC";
+    let has = |name: String| topics.contains_key(&name);
+    let templates = || topics.iter().filter(|(_, topic)| topic.perm & INHERIT != 0);
+    let mut clusters: BTreeSet<&str> = templates()
+        .map(|(name, _)| name.as_str())
+        .filter(|name| {
+            *name == "DefaultCluster"
+                || has(format!("{name}{REPLY}"))
+                || has(format!("rmq_sys_REVIVE_LOG_{name}"))
+        })
+        .collect();
+    // Before 5.0 only its one queue tells a broker's topic.
+    let brokers = templates().filter(|(name, topic)| {
+        has(format!("rmq_sys_SYNC_BROKER_MEMBER_{name}"))
+            || !clusters.is_empty() && topic.write_queue_nums == 1
+    });
+    let mut names: BTreeSet<String> = brokers.map(|(name, _)| name.clone()).collect();
+    names.extend(clusters.iter().map(|name| (*name).to_owned()));
+    clusters.insert("DefaultCluster");
+    names.extend(clusters.iter().map(|name| format!("{name}{REPLY}")));
+    names
+}
+
 /// Whether a name is one of RocketMQ's own; an error if it is invalid otherwise.
 fn is_reserved<T>(parsed: Result<T, InvalidName>) -> Result<bool> {
     match parsed {
@@ -275,7 +275,7 @@ mod tests {
 
     fn edited(from: &str, to: &str) -> Result<Metadata> {
         assert!(SAMPLE.contains(from), "{from}");
-        Metadata::parse(&SAMPLE.replace(from, to))
+        Metadata::of_rocketmq(&SAMPLE.replace(from, to))
     }
 
     #[test]
@@ -289,7 +289,7 @@ mod tests {
             let notes = edited(from, to).unwrap().not_imported;
             assert!(notes.iter().any(|it| it.contains(note)), "{to}: {notes:?}");
         }
-        assert!(Metadata::parse(SAMPLE).unwrap().not_imported.is_empty());
+        assert!(Metadata::of_rocketmq(SAMPLE).unwrap().not_imported.is_empty());
     }
 
     #[test]
@@ -311,8 +311,28 @@ mod tests {
     }
 
     #[test]
+    fn the_topics_of_the_cluster_and_its_brokers_are_skipped() {
+        let internal = [
+            ("DefaultHeartBeatSyncerTopic", 1, 6),
+            ("broker-a", 1, 7),
+            ("east", 16, 7),
+            ("east_REPLY_TOPIC", 1, 6),
+        ];
+        let own = [("orders", 8, 7), ("single", 1, 6), ("single_REPLY_TOPIC", 1, 6)];
+        let entry = |(name, queues, perm): &(&str, u32, u32)| {
+            let topic = json!({ "topicName": name, "readQueueNums": queues, "writeQueueNums": queues, "perm": perm });
+            ((*name).to_owned(), topic)
+        };
+        let table: BTreeMap<_, _> = internal.iter().chain(&own).map(entry).collect();
+        let file =
+            Metadata::of_rocketmq(&json!({ "topicConfigTable": table }).to_string()).unwrap();
+        assert_eq!(file.system, internal.map(|(name, ..)| name));
+        assert_eq!(file.topics.len(), own.len());
+    }
+
+    #[test]
     fn only_a_brokers_own_export_has_counts_per_broker() {
-        assert!(!Metadata::parse(SAMPLE).unwrap().per_broker);
+        assert!(!Metadata::of_rocketmq(SAMPLE).unwrap().per_broker);
         assert!(edited("exportTime", "dataVersion").unwrap().per_broker);
     }
 }

@@ -14,7 +14,9 @@ use crate::{
 };
 
 /// `None` from a server of an earlier release, which lacks the RPC.
-fn if_served<T>(result: Result<Response<T>, Status>) -> Result<Response<Option<T>>, Status> {
+pub(crate) fn if_served<T>(
+    result: Result<Response<T>, Status>,
+) -> Result<Response<Option<T>>, Status> {
     match result {
         Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
         result => Ok(result?.map(Some)),

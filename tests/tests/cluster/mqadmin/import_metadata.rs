@@ -2,9 +2,11 @@
 
 use std::fs;
 
+use proto::remoting::Frame;
 use serde_json::{Value, json};
 use tests::Cluster;
 use tests::binaries::repository;
+use tests::classic::Connection;
 use tests::mqadmin::{self, TIMEOUT};
 
 /// These fields of each element of a list.
@@ -55,5 +57,70 @@ async fn an_export_of_rocketmq_is_imported_once_and_only_if_valid() {
     );
     assert_eq!(columns(&again["groups"], &["status"]), json!([["exists"], ["exists"]]));
     assert_eq!(ask("exportMetadata").await, after);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn our_own_exports_recreate_what_was_deleted() {
+    let cluster = Cluster::of(1).groups(2).start().await;
+    let through = cluster.nameservers[0].address.to_string();
+    let ask = async |line: &str| mqadmin::json(&cluster, &through, line).await;
+    let second = &cluster.groups[1].name;
+    let policy = r#"{"type":"CUSTOMIZED","customizedRetryPolicy":{"next":[1000,7000]}}"#;
+    for line in [
+        "updateTopic -t chat -w 1 -a +message.type=LITE,+lite.topic.expiration=60",
+        "updateTopic -t orders -b broker-a -w 2 --retentionMs 90000",
+        &format!("updateTopic -t orders -b {second} -w 5"),
+        &format!("updateTopic -t steps -b {second} -w 3 -p 4 -a +message.type=FIFO"),
+        &format!(
+            "updateSubGroup -g gateway -r 3 -s false -p {policy} --attributes +lite.bind.topic=chat"
+        ),
+        "updateQuota -t orders --messages 10",
+    ] {
+        ask(line).await;
+    }
+    let export = async || {
+        let mut all = ask("exportMetadata").await;
+        for topic in all["topics"].as_array_mut().expect("topics") {
+            topic["version"].take();
+        }
+        all
+    };
+    let before = export().await;
+    assert_eq!(before["groups"][0]["attributes"], json!({ "lite.bind.topic": "chat" }));
+    let import = async |name: &str, contents: &[u8]| {
+        let path = cluster.scratch.path().join(name);
+        fs::write(&path, contents).expect("a file");
+        ask(&format!("importMetadata {}", path.display())).await
+    };
+    // Apache's exportMetadata -b writes what these two requests return.
+    let mut tool = Connection::open(cluster.nodes[0].addresses.client).await;
+    let apaches = [tool.ok(Frame::new(21)).await.body, tool.ok(Frame::new(201)).await.body];
+    let delete = async || {
+        for name in [
+            "deleteTopic -t chat",
+            "deleteTopic -t orders",
+            "deleteTopic -t steps",
+            "deleteSubGroup -g gateway",
+        ] {
+            ask(&format!("{name} --yes")).await;
+        }
+    };
+
+    delete().await;
+    ask("updateQuota -t orders --messages 0").await;
+    import("ours.json", before.to_string().as_bytes()).await;
+    assert_eq!(export().await, before);
+    let again = import("ours.json", before.to_string().as_bytes()).await;
+    assert_eq!(columns(&again["topics"], &["status"]), json!([["exists"], ["exists"], ["exists"]]));
+    assert_eq!(again["groups"][0]["status"], "exists");
+
+    delete().await;
+    let topics = import("topic.json", &apaches[0]).await;
+    let found = columns(&topics["topics"], &["name", "message_type", "queues_per_broker"]);
+    assert_eq!(found, json!([["chat", "LITE", 1], ["orders", "NORMAL", 2]]));
+    let groups = import("subscriptionGroup.json", &apaches[1]).await;
+    let found = columns(&groups["groups"], &["group", "consume_enable", "retry_max_times"]);
+    assert_eq!(found, json!([["gateway", false, 3]]));
     cluster.finish().await;
 }

@@ -1,0 +1,170 @@
+//! The file of our own `mqadmin exportMetadata`.
+
+use anyhow::{Context, Result, bail, ensure};
+use proto::{
+    ClientId, ConsumerGroup, Topic,
+    admin::{GroupConfig, LimitedKind, Placement, Quota, TopicConfig},
+    lite::{AttributeMap, GroupAttributes, TopicAttributes},
+    v2::Permission,
+};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::{
+    file::{ImportedTopic, Metadata},
+    rocketmq_metadata::{MAX_RETRIES, is_system_topic},
+};
+use crate::admin::{consumers::backoff, topics::attributes};
+
+#[derive(Deserialize)]
+struct File {
+    #[serde(default)]
+    topics: Vec<TopicEntry>,
+    #[serde(default)]
+    groups: Vec<GroupEntry>,
+    #[serde(default)]
+    quotas: Vec<QuotaEntry>,
+}
+
+#[derive(Deserialize)]
+#[serde(expecting = "the settings of a topic")]
+struct TopicEntry {
+    name: String,
+    message_type: String,
+    permission: String,
+    queues_per_broker: u32,
+    placement: Vec<Share>,
+    #[serde(default)]
+    retention_ms: u64,
+    #[serde(default)]
+    retention_bytes: u64,
+    #[serde(default)]
+    attributes: AttributeMap,
+}
+
+#[derive(Deserialize)]
+#[serde(expecting = "a broker group with its queues")]
+struct Share {
+    broker: String,
+    queues: u32,
+}
+
+#[derive(Deserialize)]
+#[serde(expecting = "the settings of a consumer group")]
+struct GroupEntry {
+    group: String,
+    consume_enable: bool,
+    consume_message_orderly: bool,
+    retry_max_times: u32,
+    retry_policy: RetryPolicy,
+    #[serde(default)]
+    attributes: AttributeMap,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected a list of delays, or initial_ms, max_ms and multiplier")]
+enum RetryPolicy {
+    Delays(Vec<u64>),
+    Exponential { initial_ms: u64, max_ms: u64, multiplier: u32 },
+}
+
+#[derive(Deserialize)]
+#[serde(expecting = "a quota")]
+struct QuotaEntry {
+    of: String,
+    name: String,
+    messages_per_second: u64,
+    bytes_per_second: u64,
+}
+
+impl Metadata {
+    pub(super) fn of_raftmq(text: &str) -> Result<Self> {
+        let file: File = serde_json::from_str(text)?;
+        let (mut this, mut errors) = (Self::default(), Vec::new());
+        for entry in file.topics {
+            let name = format!("topic {:?}", entry.name);
+            errors.extend(this.own_topic(entry).err().map(|e| format!("{name}: {e:#}")));
+        }
+        for entry in file.groups {
+            let name = format!("group {:?}", entry.group);
+            errors.extend(this.own_group(entry).err().map(|e| format!("{name}: {e:#}")));
+        }
+        for entry in file.quotas {
+            let name = format!("quota of {:?}", entry.name);
+            errors.extend(this.quota(entry).err().map(|e| format!("{name}: {e:#}")));
+        }
+        this.check(errors)?;
+        Ok(this)
+    }
+
+    fn own_topic(&mut self, entry: TopicEntry) -> Result<()> {
+        let TopicEntry { name, retention_ms, retention_bytes, .. } = entry;
+        if is_system_topic(&name)? {
+            self.system.push(name);
+            return Ok(());
+        }
+        let permission = Permission::from_str_name(&entry.permission)
+            .with_context(|| format!("{:?} is not a permission", entry.permission))?;
+        let mut accepts = Vec::new();
+        for kind in entry.message_type.split('+') {
+            accepts.extend(attributes::types(kind)?.into_iter().map(i32::from));
+        }
+        // A broker group without queues only drains.
+        let shares = entry.placement.into_iter().filter(|share| share.queues > 0);
+        let placement: Vec<_> =
+            shares.map(|it| Placement { broker_name: it.broker, queues: it.queues }).collect();
+        let sum = placement.iter().fold(0, |sum: u32, it| sum.saturating_add(it.queues));
+        let queues = if sum > 0 { sum } else { entry.queues_per_broker };
+        if queues == 0 {
+            self.not_imported.push(format!("topic {name}: it has no queues"));
+            return Ok(());
+        }
+        let values = TopicAttributes::parse(&entry.attributes)?.to_map();
+        self.add_attributes(LimitedKind::Topic, &name, values);
+        let config = TopicConfig { topic: name, queues, permission: permission.into(), accepts };
+        self.topics.push(ImportedTopic { config, retention_ms, retention_bytes, placement });
+        Ok(())
+    }
+
+    fn own_group(&mut self, entry: GroupEntry) -> Result<()> {
+        entry.group.parse::<ConsumerGroup>()?;
+        ensure!(entry.retry_max_times <= MAX_RETRIES, "retry_max_times is over {MAX_RETRIES}");
+        let policy = match entry.retry_policy {
+            RetryPolicy::Delays(next) => {
+                let next = if next.is_empty() { backoff::DEFAULT_MS.to_vec() } else { next };
+                json!({ "type": "CUSTOMIZED", "customizedRetryPolicy": { "next": next } })
+            }
+            RetryPolicy::Exponential { initial_ms, max_ms, multiplier } => {
+                let policy =
+                    json!({ "initial": initial_ms, "max": max_ms, "multiplier": multiplier });
+                json!({ "type": "EXPONENTIAL", "exponentialRetryPolicy": policy })
+            }
+        };
+        let (backoff_ms, exponential_backoff) = backoff::parse(&policy.to_string())?;
+        let values = GroupAttributes::parse(&entry.attributes)?.to_map();
+        self.add_attributes(LimitedKind::Group, &entry.group, values);
+        self.groups.push(GroupConfig {
+            group: entry.group,
+            fifo: entry.consume_message_orderly,
+            max_attempts: entry.retry_max_times + 1,
+            backoff_ms,
+            exponential_backoff,
+            disabled: !entry.consume_enable,
+            ..GroupConfig::default()
+        });
+        Ok(())
+    }
+
+    fn quota(&mut self, entry: QuotaEntry) -> Result<()> {
+        let QuotaEntry { of, name, messages_per_second, bytes_per_second } = entry;
+        let kind = match of.as_str() {
+            "topic" => name.parse::<Topic>().map(|_| LimitedKind::Topic)?,
+            "consumer group" => name.parse::<ConsumerGroup>().map(|_| LimitedKind::Group)?,
+            "client" => name.parse::<ClientId>().map(|_| LimitedKind::Client)?,
+            _ => bail!("{of:?} is not topic, consumer group or client"),
+        };
+        let kind = kind.into();
+        self.quotas.push(Quota { kind, name, messages_per_second, bytes_per_second, version: 0 });
+        Ok(())
+    }
+}
