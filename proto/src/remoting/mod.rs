@@ -8,6 +8,7 @@ pub mod json;
 pub mod properties;
 pub mod recall;
 pub mod record;
+mod search;
 pub mod send;
 pub mod signature;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use std::time::Duration;
 
 pub use self::{
     frame::{Fields, Frame, InvalidFrame, Serialization},
+    search::Search,
     ticket::{EntryTicket, Ticket},
 };
 use crate::{ClientId, ConsumerGroup, InvalidName, Topic};

@@ -2,9 +2,13 @@
 
 use std::time::Instant;
 
-use proto::{Filter, Queue, QueueOffset, TagFilter, Topic, classic::Stored, remoting::Ticket};
+use proto::{
+    Filter, Queue, QueueOffset, TagFilter, Topic,
+    classic::Stored,
+    remoting::{Search, Ticket},
+};
 
-use super::query::Query;
+use super::query::{MessageQuery, Query};
 use crate::{
     Error,
     delivery::ops::assemble::Body,
@@ -58,15 +62,19 @@ impl Broker {
         deadline: Instant,
     ) -> Result<Vec<Stored>, Error> {
         let query = Query { reading: Some(ReadConsistency::Latest), ..query };
-        let result = match self.query(&query, deadline).await {
+        let found = match &query.question {
+            MessageQuery::Key(key) => self.search(&query, Search::decode(key), deadline).await,
+            _ => self.query(&query, deadline).await.map(|result| result.found),
+        };
+        let found = match found {
             // Tools ask every broker group of the cluster.
             Err(Error::TopicNotFound(_) | Error::Rejected(Rejection::QueueNotFound { .. })) => {
                 return Ok(Vec::new());
             }
-            result => result?,
+            found => found?,
         };
         let (all, mut stored) = (Filter::Tags(TagFilter::ALL), Vec::new());
-        for found in result.found {
+        for found in found {
             let packed =
                 self.stored(&query.topic, found.queue, &found.entry, &all, Body::AsSent)?;
             let tickets = self.view.read(|state| state.tickets(&query.topic, found.queue));

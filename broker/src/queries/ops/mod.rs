@@ -3,3 +3,4 @@
 mod classic;
 mod consumed_at;
 pub(crate) mod query;
+mod search;

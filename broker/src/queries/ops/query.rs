@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Maximum messages per response.
-const MAX_RESULTS: usize = 1000;
+pub(super) const MAX_RESULTS: usize = 1000;
 /// Time limit of a search in the log, including the wait for other searches.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 /// A response takes no further message once it has this many bytes.
@@ -116,9 +116,12 @@ impl Broker {
         }
         let most = query.most.clamp(1, MAX_RESULTS);
         let (candidates, more) = match &query.question {
-            MessageQuery::Id(_) | MessageQuery::Key(_) if query.topic.is_dead_letters() => {
+            MessageQuery::Id(_) | MessageQuery::Key(_) if !is_indexed(&query.topic) => {
                 let (view, query) = (self.view.clone(), query.clone());
-                run_blocking(move || scan(&view, &query, most)).await?
+                run_blocking(move || {
+                    scan(&view, &query, most, |entry| may_match(&view, &query, entry))
+                })
+                .await?
             }
             MessageQuery::Id(id) => {
                 self.candidates(query, crate::send::ops::append::id_hash(id))?
@@ -134,7 +137,7 @@ impl Broker {
     }
 
     /// Messages in the query's time range that have a key with this hash, newest first.
-    fn candidates(
+    pub(super) fn candidates(
         &self,
         query: &Query,
         hash: u64,
@@ -280,39 +283,52 @@ impl Broker {
     }
 }
 
-/// Finds up to `most + 1` dead letters, the latest first. They are in no index, because the state
-/// machine moves them without reading them. Also returns whether [`SEARCH_TIMEOUT`] ended the scan.
-fn scan(
+/// Dead letters and retries are in no index, because the state machine moves them without reading
+/// them.
+pub(super) fn is_indexed(topic: &Topic) -> bool {
+    proto::name::owning_group(topic.as_str()).is_none()
+}
+
+/// Reads the message. One that was relocated meanwhile is read again later, and compared then.
+pub(super) fn may_match(view: &View, query: &Query, entry: &QueueEntry) -> bool {
+    view.message(entry.position, entry.len).map_or(true, |message| query.question.wants(&message))
+}
+
+/// Finds up to `most + 1` entries of each queue in the query's time range, the latest first. Also
+/// returns whether that limit or [`SEARCH_TIMEOUT`] ended the scan.
+pub(super) fn scan(
     view: &View,
     query: &Query,
     most: usize,
+    wanted: impl Fn(&QueueEntry) -> bool,
 ) -> Result<(Vec<(QueueId, QueueEntry)>, bool), Error> {
     const STEP: usize = 256;
-    let (topic, until, mut found) = (&query.topic, Instant::now() + SEARCH_TIMEOUT, Vec::new());
-    for (queue, ..) in view.queue_ends(topic) {
+    let (topic, until) = (&query.topic, Instant::now() + SEARCH_TIMEOUT);
+    let (mut found, mut more) = (Vec::new(), false);
+    'queues: for (queue, ..) in view.queue_ends(topic) {
         let first = view.offset_at(topic, queue, query.from)?;
         let mut end = view.offset_at(topic, queue, query.until)?;
+        let full = found.len() + most;
         while first < end {
             let from = QueueOffset(end.0.saturating_sub(STEP as u64)).max(first);
             let (_, entries) = view.queue_page(topic, queue, from, STEP)?;
             for entry in entries.into_iter().rev().filter(|entry| entry.offset < end) {
-                if found.len() > most || Instant::now() >= until {
-                    return Ok((found, true));
+                if found.len() > full || Instant::now() >= until {
+                    more = true;
+                    continue 'queues;
                 }
-                match view.message(entry.position, entry.len) {
-                    Ok(message) if !query.question.wants(&message) => {}
-                    // One that was relocated meanwhile is read again, and compared then.
-                    Ok(_) | Err(_) => found.push((queue, entry)),
+                if wanted(&entry) {
+                    found.push((queue, entry));
                 }
             }
             end = from;
         }
     }
-    Ok((found, false))
+    Ok((found, more))
 }
 
 impl MessageQuery {
-    fn wants(&self, message: &v2::Message) -> bool {
+    pub(super) fn wants(&self, message: &v2::Message) -> bool {
         let Some(system) = &message.system_properties else {
             return !matches!(self, Self::Id(_) | Self::Key(_));
         };

@@ -6,7 +6,8 @@ use proto::{
     BrokerName, ConsumerGroup, Queue, Timestamp,
     acl::Actions,
     classic::{self, Locate, Query, query::By, request::Operation},
-    remoting::{self, Ticket},
+    clock::wall_now,
+    remoting::{FRAME_BYTES, HEADER_BYTES, Search, Ticket},
     users::Permission,
 };
 
@@ -22,33 +23,55 @@ use crate::{
 
 /// Timeout for the consumer's message listener.
 const CONSUME_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout of a query, which may scan queues. Clients wait longer.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(8);
+/// The records of a response leave room in its frame for the header.
+const RESULT_BYTES: usize = FRAME_BYTES - HEADER_BYTES;
+/// The messages that a query by id returns, whatever `maxNum` is, as in RocketMQ.
+const MESSAGES_PER_ID: u32 = 32;
 
-/// Queries messages by key, or by the producer's message id.
+/// Returns the newest messages with a key, a tag or a producer's message id, oldest first.
 pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
     let topic = call.topic()?;
     call.authorize("QueryMessage", [on_topic(&topic, Actions::GET)])?;
-    let key = call.required("key")?;
+    call.set_timeout(QUERY_TIMEOUT);
+    let text: String = call.required("key")?;
+    let by_id = call.text("_UNIQUE_KEY_QUERY").eq_ignore_ascii_case("true");
+    let (by, max_messages) = match call.text("indexType") {
+        kind if by_id || kind == "U" => (By::MessageId(text), MESSAGES_PER_ID),
+        kind @ ("" | "K" | "T") => {
+            let search = Search::new(text, kind == "T", last_ticket(call.text("lastKey"))?);
+            (By::Key(search.encode()), call.required("maxNum")?)
+        }
+        kind => return Err(Rejection::invalid(format!("the indexType {kind} is not K, T or U"))),
+    };
     let time =
         |name| call.required::<i64>(name).map(|time| u64::try_from(time).unwrap_or_default());
     let query = Query {
         topic: topic.to_string(),
-        by: Some(if call.text("_UNIQUE_KEY_QUERY") == "true" {
-            By::MessageId(key)
-        } else {
-            By::Key(key)
-        }),
+        by: Some(by),
         queue_id: 0,
         from_ms: time("beginTimestamp")?,
         until_ms: time("endTimestamp")? + 1,
-        max_messages: call.required("maxNum")?,
+        max_messages,
     };
+    // The read is linearizable, so the index has every message that was stored before it.
+    let indexed_until = wall_now().0;
     let found = read(call, &call.broker_group().await?, query).await?;
     let found = found
+        .filter(|_| max_messages > 0)
         .ok_or_else(|| Rejection::new(QUERY_NOT_FOUND, "no message has this key in this time"))?;
     Ok(success()
-        .with("indexLastUpdateTimestamp", 0)
+        .with("indexLastUpdateTimestamp", indexed_until)
         .with("indexLastUpdatePhyoffset", 0)
         .with_body(found))
+}
+
+/// The ticket that ends an index key of `queryMsgByKey`; `None` for an empty one.
+fn last_ticket(index_key: &str) -> Result<Option<u64>, Rejection> {
+    let last = index_key.rsplit('@').next().filter(|_| !index_key.is_empty());
+    let invalid = |_| Rejection::invalid("lastKey is not an index key that queryMsgByKey printed");
+    last.map(|ticket| ticket.parse().map_err(invalid)).transpose()
 }
 
 /// Reads a message by the ticket in its `offsetMsgId`.
@@ -88,15 +111,21 @@ async fn by_ticket(
     operation: &'static str,
     member: Option<Permission>,
 ) -> Result<Vec<u8>, Rejection> {
-    let topic = call.frame.field("topic").filter(|_| member.is_none());
-    let topic = topic.map(remoting::topic).transpose()?;
-    let topic = topic.map(|topic| topic.to_string()).unwrap_or_default();
-    let wanted = Locate { ticket, topic, message_id: String::new() };
     let broker = call.broker_group().await?;
     let missing = || Rejection::failed("no message has this id; it may have expired");
-    let Some((queue, Some(offset))) = locate(call, &broker, wanted).await? else {
-        return Err(missing());
-    };
+    if let Some(Ticket::Timer(_) | Ticket::Half(_)) = Ticket::from_bits(ticket) {
+        return Err(Rejection::failed(
+            "the offset id of a delayed or transactional send cannot be looked up; use its msgId",
+        ));
+    }
+    let wanted = |topic| Locate { ticket, topic, message_id: String::new() };
+    // As in RocketMQ, the id alone decides: that of a retry comes with the first topic. The topic
+    // only chooses between queues whose tickets are equal.
+    let mut found = locate(call, &broker, wanted(String::new())).await?;
+    if let (None, Ok(topic)) = (&found, call.topic()) {
+        found = locate(call, &broker, wanted(topic.to_string())).await?;
+    }
+    let Some((queue, Some(offset))) = found else { return Err(missing()) };
     let actions = if member.is_some() { Actions::SUB } else { Actions::GET };
     call.authorize(operation, member.into_iter().chain([on_topic(&queue.topic, actions)]))?;
     read(call, &broker, at_offset(&queue, offset)).await?.ok_or_else(missing)
@@ -129,14 +158,23 @@ fn at_offset(queue: &Queue, offset: u64) -> Query {
     Query { topic, by, queue_id: queue.id.0, from_ms: 0, until_ms: u64::MAX, max_messages: 1 }
 }
 
-/// The records that match; `None` if none does.
+/// The records that match, oldest first; `None` if none does.
 async fn read(
     call: &Call,
     broker: &BrokerName,
     query: Query,
 ) -> Result<Option<Vec<u8>>, Rejection> {
-    let messages = call.at(broker, Operation::Query(query)).await?.messages;
+    let newest_first = call.at(broker, Operation::Query(query)).await?.messages;
     let (host, cluster) = (call.store_host(broker), call.server.cluster_of(broker));
-    let (body, _) = records::write(messages, host, &cluster)?;
-    Ok((!body.is_empty()).then_some(body))
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    for message in newest_first {
+        let (record, _) = records::write(vec![message], host, &cluster)?;
+        bytes += record.len();
+        if bytes > RESULT_BYTES && !found.is_empty() {
+            break;
+        }
+        found.push(record);
+    }
+    found.reverse();
+    Ok((!found.is_empty()).then(|| found.concat()))
 }

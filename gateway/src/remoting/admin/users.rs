@@ -1,5 +1,6 @@
 //! Users and ACLs, as in RocketMQ's ACL 2.0.
 
+use proto::remoting;
 use proto::users::{
     Account, ChangeUserRequest, ListUsersRequest, Policies, Policy, Record, Resources, Secret,
     UserUpdate, change_user_request::Change,
@@ -14,6 +15,9 @@ use crate::{
 };
 
 const SUBJECT_PREFIX: &str = "User:";
+const TOPIC_PREFIX: &str = "Topic:";
+/// The only type of policy here. RocketMQ consults those of type `Default` only if no other matches.
+const POLICY_TYPE: &str = "Custom";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -25,12 +29,14 @@ struct UserInfo {
 
 #[derive(Deserialize)]
 struct AclInfo {
-    subject: String,
+    subject: Option<String>,
     policies: Vec<PolicyInfo>,
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct PolicyInfo {
+    policy_type: Option<String>,
     entries: Vec<Entry>,
 }
 
@@ -51,18 +57,47 @@ fn is(text: &str, yes: &str, no: &str) -> Result<bool, Rejection> {
     }
 }
 
+/// As in RocketMQ, a blank field counts as absent.
+fn unless_blank<T: AsRef<str>>(text: Option<T>) -> Option<T> {
+    text.filter(|text| !text.as_ref().trim().is_empty())
+}
+
 fn update_of(call: &Call) -> Result<UserUpdate, Rejection> {
     let user: UserInfo = call.body()?;
+    let flag = |text: Option<String>, yes, no| {
+        unless_blank(text).map(|text| is(&text, yes, no)).transpose()
+    };
     Ok(UserUpdate {
-        secret: user.password.map(|key| Secret { key }),
-        super_user: user.user_type.map(|text| is(&text, "Super", "Normal")).transpose()?,
-        disabled: user.user_status.map(|text| is(&text, "disable", "enable")).transpose()?,
+        secret: unless_blank(user.password).map(|key| Secret { key }),
+        super_user: flag(user.user_type, "Super", "Normal")?,
+        disabled: flag(user.user_status, "disable", "enable")?,
     })
 }
 
 fn user_of(subject: &str) -> Result<String, Rejection> {
-    let name = subject.strip_prefix(SUBJECT_PREFIX).map(str::to_owned);
+    let name = unless_blank(subject.strip_prefix(SUBJECT_PREFIX)).map(str::to_owned);
     name.ok_or_else(|| Rejection::invalid(format!("the subject must be {SUBJECT_PREFIX}NAME")))
+}
+
+fn check_policy_type(kind: Option<&str>) -> Result<(), Rejection> {
+    match unless_blank(kind).filter(|kind| !kind.eq_ignore_ascii_case(POLICY_TYPE)) {
+        Some(kind) => Err(Rejection::invalid(format!(
+            "the policyType {kind} is not supported: all policies are {POLICY_TYPE}, and a Deny always wins"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// A resource as policies name it: the trace topic is stored under another name.
+fn stored_resource(resource: &str) -> String {
+    let topic = resource.strip_prefix(TOPIC_PREFIX).and_then(|name| remoting::topic(name).ok());
+    topic.map_or_else(|| resource.to_owned(), |topic| format!("{TOPIC_PREFIX}{topic}"))
+}
+
+/// The reverse of [`stored_resource`].
+fn shown_resource(resource: &str) -> String {
+    let topic = resource.strip_prefix(TOPIC_PREFIX).map(remoting::topic_name);
+    topic.map_or_else(|| resource.to_owned(), |topic| format!("{TOPIC_PREFIX}{topic}"))
 }
 
 async fn change(call: &mut Call, name: String, change: Change) -> Outcome {
@@ -87,18 +122,27 @@ pub(in crate::remoting) async fn delete(call: &mut Call) -> Outcome {
 
 pub(in crate::remoting) async fn put_acl(call: &mut Call) -> Outcome {
     let acl: AclInfo = call.body()?;
+    acl.policies.iter().try_for_each(|it| check_policy_type(it.policy_type.as_deref()))?;
+    let user = user_of(acl.subject.as_deref().unwrap_or(call.text("subject")))?;
     let policy = |entry: Entry| {
         let (deny, source_ips) =
             (is(&entry.decision, "Deny", "Allow")?, entry.source_ips.unwrap_or_default());
-        Ok(Policy { resource: entry.resource, actions: entry.actions, source_ips, deny })
+        Ok(Policy {
+            resource: stored_resource(&entry.resource),
+            actions: entry.actions,
+            source_ips,
+            deny,
+        })
     };
     let policies = acl.policies.into_iter().flat_map(|it| it.entries).map(policy);
     let policies = policies.collect::<Result<_, Rejection>>()?;
-    change(call, user_of(&acl.subject)?, Change::PutPolicies(Policies { policies })).await
+    change(call, user, Change::PutPolicies(Policies { policies })).await
 }
 
 pub(in crate::remoting) async fn delete_acl(call: &mut Call) -> Outcome {
-    let resources = call.frame.field("resource").map(str::to_owned).into_iter().collect();
+    check_policy_type(call.frame.field("policyType"))?;
+    let resources =
+        unless_blank(call.frame.field("resource")).map(stored_resource).into_iter().collect();
     change(call, user_of(call.text("subject"))?, Change::DeletePolicies(Resources { resources }))
         .await
 }
@@ -113,7 +157,9 @@ async fn records(call: &mut Call, name: String) -> Result<Vec<Record>, Rejection
 
 /// As in RocketMQ, the body is empty if there is no such user.
 pub(in crate::remoting) async fn get(call: &mut Call) -> Outcome {
-    let found = records(call, call.required("username")?).await?;
+    let name = unless_blank(call.optional("username")?);
+    let found =
+        records(call, name.ok_or_else(|| Rejection::invalid("the username is blank"))?).await?;
     Ok(found.first().map_or_else(success, |record| json(&user_info(record))))
 }
 
@@ -125,16 +171,21 @@ pub(in crate::remoting) async fn get_acl(call: &mut Call) -> Outcome {
 pub(in crate::remoting) async fn list(call: &mut Call) -> Outcome {
     let all = records(call, String::new()).await?;
     Ok(json(
-        &all.iter().filter(|it| it.name.contains(call.text("filter"))).map(user_info).collect(),
+        &all.iter()
+            .filter(|it| it.name.contains(call.text("filter").trim()))
+            .map(user_info)
+            .collect(),
     ))
 }
 
 pub(in crate::remoting) async fn list_acls(call: &mut Call) -> Outcome {
     let all = records(call, String::new()).await?;
-    let wanted = all
-        .iter()
-        .filter(|it| format!("{SUBJECT_PREFIX}{}", it.name).contains(call.text("subjectFilter")));
-    Ok(json(&wanted.filter_map(|record| acl_info(record, call.text("resourceFilter"))).collect()))
+    let wanted = all.iter().filter(|it| {
+        format!("{SUBJECT_PREFIX}{}", it.name).contains(call.text("subjectFilter").trim())
+    });
+    Ok(json(
+        &wanted.filter_map(|record| acl_info(record, call.text("resourceFilter").trim())).collect(),
+    ))
 }
 
 /// Omits the secret key.
@@ -151,7 +202,7 @@ fn user_info(record: &Record) -> Value {
 fn acl_info(record: &Record, resource: &str) -> Option<Value> {
     let entry = |policy: &Policy| {
         json!({
-            "resource": policy.resource,
+            "resource": shown_resource(&policy.resource),
             "actions": policy.actions,
             "sourceIps": policy.source_ips,
             "decision": if policy.deny { "Deny" } else { "Allow" },
@@ -159,7 +210,7 @@ fn acl_info(record: &Record, resource: &str) -> Option<Value> {
     };
     let policies = record.account.as_ref()?.policies.iter();
     let entries: Vec<Value> =
-        policies.filter(|it| it.resource.contains(resource)).map(entry).collect();
+        policies.filter(|it| shown_resource(&it.resource).contains(resource)).map(entry).collect();
     let subject = format!("{SUBJECT_PREFIX}{}", record.name);
-    (!entries.is_empty()).then(|| json!({ "subject": subject, "policies": [{ "policyType": "Custom", "entries": entries }] }))
+    (!entries.is_empty()).then(|| json!({ "subject": subject, "policies": [{ "policyType": POLICY_TYPE, "entries": entries }] }))
 }
