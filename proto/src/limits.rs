@@ -25,6 +25,8 @@ pub const MESSAGE_ID_BYTES: usize = 255;
 pub const MESSAGE_GROUP_BYTES: usize = 63;
 /// Lite topics on one page of a listing.
 pub const LITE_TOPICS_LISTED: usize = 1000;
+/// Lite topics of all parent topics in one broker group.
+pub const LITE_TOPICS: usize = 2_000_000;
 /// Bytes of a lite topic's name.
 pub const LITE_TOPIC_BYTES: usize = 64;
 

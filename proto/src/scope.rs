@@ -2,10 +2,12 @@
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-use crate::ConsumerGroup;
+use crate::{BrokerName, ConsumerGroup};
 
 const CLUSTER: &str = "x-raftmq-cluster-bin";
 const GROUP: &str = "x-raftmq-group-bin";
+const BROKER: &str = "x-raftmq-broker-bin";
+const SUBSCRIBER: &str = "x-raftmq-subscriber-bin";
 
 /// The scope of an admin call; unrestricted by default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -15,6 +17,12 @@ pub struct Scope {
     pub cluster: Option<String>,
     /// `ListGroups` may leave out every other consumer group.
     pub group: Option<ConsumerGroup>,
+    /// `ListLiteTopics` asks only this broker group.
+    pub broker: Option<BrokerName>,
+    /// `ListLiteTopics` lists the subscriptions of this client, or if it is empty those of the whole
+    /// consumer group, and its `total` counts them. A lite topic that does not exist yet has only a
+    /// name and subscribers.
+    pub subscriber: Option<String>,
 }
 
 impl Scope {
@@ -25,13 +33,24 @@ impl Scope {
             let bytes = metadata.get_bin(key)?.to_bytes().unwrap_or_default();
             Some(String::from_utf8_lossy(&bytes).into_owned())
         };
-        Self { cluster: text(CLUSTER), group: text(GROUP).and_then(|name| name.parse().ok()) }
+        Self {
+            cluster: text(CLUSTER),
+            group: text(GROUP).and_then(|name| name.parse().ok()),
+            broker: text(BROKER).and_then(|name| name.parse().ok()),
+            subscriber: text(SUBSCRIBER),
+        }
     }
 
     /// Adds this scope to a request.
     pub fn write(&self, metadata: &mut MetadataMap) {
         let group = self.group.as_ref().map(ConsumerGroup::as_str);
-        for (key, value) in [(CLUSTER, self.cluster.as_deref()), (GROUP, group)] {
+        let broker = self.broker.as_ref().map(BrokerName::as_str);
+        for (key, value) in [
+            (CLUSTER, self.cluster.as_deref()),
+            (GROUP, group),
+            (BROKER, broker),
+            (SUBSCRIBER, self.subscriber.as_deref()),
+        ] {
             if let Some(value) = value {
                 metadata.insert_bin(key, MetadataValue::from_bytes(value.as_bytes()));
             }

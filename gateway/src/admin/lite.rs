@@ -81,8 +81,10 @@ impl Fanout {
             0 => LITE_TOPICS_LISTED,
             max => max.min(LITE_TOPICS_LISTED),
         };
-        let responses =
-            self.call_all::<calls::ListLiteTopics>(caller, request, |a| a.error.take()).await?;
+        let mut groups = self.groups(caller).await?;
+        groups.retain(|name| caller.scope.broker.as_ref().is_none_or(|only| only == name));
+        let responses = self.call_each::<calls::ListLiteTopics>(caller, groups, request).await;
+        let responses = Responses::of(responses, |response| response.error.take());
         let mut page =
             ListLiteTopicsResponse { error: responses.error_unless_known(), ..Default::default() };
         for part in responses.succeeded {

@@ -10,7 +10,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tracing::debug;
 
 use super::{
-    admin::{connections, groups, messages, nodes, progress, reset, settings, topics, users},
+    admin::{connections, groups, lite, messages, nodes, progress, reset, settings, topics, users},
     call::{Call, Outcome},
     connection::{Change, Connection},
     request_code as code,
@@ -167,6 +167,12 @@ async fn administer(call: &mut Call) -> Outcome {
         code::AUTH_DELETE_ACL => users::delete_acl(call).await,
         code::AUTH_GET_ACL => users::get_acl(call).await,
         code::AUTH_LIST_ACL => users::list_acls(call).await,
+        code::GET_BROKER_LITE_INFO => lite::broker(call).await,
+        code::GET_PARENT_TOPIC_INFO => lite::parent(call).await,
+        code::GET_LITE_TOPIC_INFO => lite::topic(call).await,
+        code::GET_LITE_CLIENT_INFO => lite::client(call).await,
+        code::GET_LITE_GROUP_INFO => lite::group(call).await,
+        code::TRIGGER_LITE_DISPATCH => lite::dispatch(call).await,
         other => Err(Rejection::unsupported(other)),
     }
 }

@@ -72,6 +72,12 @@ pub(super) const AUTH_UPDATE_ACL: i32 = 3007;
 pub(super) const AUTH_DELETE_ACL: i32 = 3008;
 pub(super) const AUTH_GET_ACL: i32 = 3009;
 pub(super) const AUTH_LIST_ACL: i32 = 3010;
+pub(super) const GET_BROKER_LITE_INFO: i32 = 200_074;
+pub(super) const GET_PARENT_TOPIC_INFO: i32 = 200_075;
+pub(super) const GET_LITE_TOPIC_INFO: i32 = 200_076;
+pub(super) const GET_LITE_CLIENT_INFO: i32 = 200_077;
+pub(super) const GET_LITE_GROUP_INFO: i32 = 200_078;
+pub(super) const TRIGGER_LITE_DISPATCH: i32 = 200_079;
 
 // From the broker to clients.
 pub(super) const CHECK_TRANSACTION_STATE: i32 = 39;

@@ -1,13 +1,13 @@
 //! The admin RPCs for attributes and lite topics.
 
 use proto::{
-    ConsumerGroup, Topic,
+    ClientId, ConsumerGroup, Topic,
     admin::{
         self, LimitedKind, ListAttributesRequest, ListLiteTopicsRequest, ListLiteTopicsResponse,
         LiteTopicInfo,
     },
     limits::LITE_TOPICS_LISTED,
-    lite::{GroupAttributes, TopicAttributes},
+    lite::{GroupAttributes, LiteTopic, TopicAttributes},
 };
 
 use super::local::deadline;
@@ -59,9 +59,11 @@ pub(super) async fn list_attributes(
     Ok(all.filter(|it| every || it.kind == request.kind && it.name == request.name).collect())
 }
 
+/// With a `subscriber`, lists subscriptions: see [`proto::scope::Scope`].
 pub(super) async fn list_lite_topics(
     broker: &Broker,
     request: ListLiteTopicsRequest,
+    subscriber: Option<String>,
 ) -> Result<ListLiteTopicsResponse, Error> {
     let topic: Topic = request.topic.parse()?;
     let group =
@@ -72,13 +74,6 @@ pub(super) async fn list_lite_topics(
         0 => LITE_TOPICS_LISTED,
         max => max.min(LITE_TOPICS_LISTED),
     };
-    let (found, total) = broker.view().read(|state| {
-        let range = (request.prefix.as_str(), request.after.as_str());
-        (
-            state.lite_topics((&topic, group.as_ref()), range, most + 1),
-            state.lite_topic_count(&topic),
-        )
-    });
     let info = |LiteTopicStats { queue, lite, progress, subscribers }| LiteTopicInfo {
         name: lite.name.to_string(),
         broker_name: broker.name().to_string(),
@@ -90,10 +85,33 @@ pub(super) async fn list_lite_topics(
         lag: progress.map_or(0, |at| at.lag()),
         subscribers: subscribers.iter().map(ToString::to_string).collect(),
     };
-    Ok(ListLiteTopicsResponse {
-        error: None,
-        truncated: found.len() > most,
-        lite_topics: found.into_iter().take(most).map(info).collect(),
-        total: total as u64,
-    })
+    let range = (request.prefix.as_str(), request.after.as_str());
+    let (mut lite_topics, total): (Vec<_>, _) = match group.as_ref().zip(subscriber) {
+        None => broker.view().read(|state| {
+            let found = state.lite_topics((&topic, group.as_ref()), range, most + 1);
+            (found.into_iter().map(info).collect(), state.lite_topic_count(&topic))
+        }),
+        Some((group, client)) => {
+            let client = (!client.is_empty()).then(|| client.parse::<ClientId>()).transpose()?;
+            broker.view().read(|state| {
+                let (found, total) = state.subscribed(group, client.as_ref(), range, most + 1);
+                let subscribed = |(name, clients): (&LiteTopic, &[ClientId])| {
+                    let mut stored =
+                        state.lite_topics((&topic, Some(group)), (name.as_str(), ""), 1);
+                    stored.pop().filter(|it| it.lite.name == *name).map(info).unwrap_or_else(|| {
+                        LiteTopicInfo {
+                            name: name.to_string(),
+                            broker_name: broker.name().to_string(),
+                            subscribers: clients.iter().map(ToString::to_string).collect(),
+                            ..LiteTopicInfo::default()
+                        }
+                    })
+                };
+                (found.into_iter().map(subscribed).collect(), total)
+            })
+        }
+    };
+    let truncated = lite_topics.len() > most;
+    lite_topics.truncate(most);
+    Ok(ListLiteTopicsResponse { error: None, truncated, lite_topics, total: total as u64 })
 }

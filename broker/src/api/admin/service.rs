@@ -587,7 +587,9 @@ impl Admin for LocalAdmin {
         request: Request<ListLiteTopicsRequest>,
     ) -> Result<Response<ListLiteTopicsResponse>, Status> {
         self.leading()?;
-        Ok(Response::new(match lite::list_lite_topics(&self.broker, request.into_inner()).await {
+        let subscriber = Caller::of(&request).scope.subscriber;
+        let listed = lite::list_lite_topics(&self.broker, request.into_inner(), subscriber).await;
+        Ok(Response::new(match listed {
             Ok(response) => response,
             Err(error) => {
                 ListLiteTopicsResponse { error: Some(to_wire_error(&error)?), ..Default::default() }

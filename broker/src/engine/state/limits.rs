@@ -8,7 +8,7 @@ pub const TOPICS: u32 = 100_000;
 /// Queues of all topics.
 pub const QUEUES: u32 = 1_000_000;
 /// Lite topics of all parent topics, at about 250 bytes of memory each.
-pub const LITE_TOPICS: usize = 2_000_000;
+pub const LITE_TOPICS: usize = proto::limits::LITE_TOPICS;
 /// Pairs of a client and a lite topic that it subscribes to, at about 200 bytes of memory each.
 pub const LITE_SUBSCRIPTIONS: usize = 2_000_000;
 /// Lite subscriptions of one consumer group.

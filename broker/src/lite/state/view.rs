@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    ops::Bound::{Excluded, Unbounded},
+    ops::Bound::{Excluded, Included, Unbounded},
 };
 
 use proto::{
@@ -91,6 +91,29 @@ impl State {
         let range = (after.map_or(Unbounded, Excluded), Unbounded);
         let names = self.lite_group(group).map(|group| group.by_name.range(range));
         names.into_iter().flatten().map(|(name, _)| name)
+    }
+
+    /// The names that a consumer group or one of its clients subscribes to, each with all its
+    /// subscribers, in the range of [`Self::lite_topics`]. Also the number of all its subscriptions.
+    pub(crate) fn subscribed(
+        &self,
+        group: &ConsumerGroup,
+        client: Option<&ClientId>,
+        (prefix, after): (&str, &str),
+        most: usize,
+    ) -> (Vec<(&LiteTopic, &[ClientId])>, usize) {
+        let Some(group) = self.lite_group(group) else { return (Vec::new(), 0) };
+        let range = (if after < prefix { Included(prefix) } else { Excluded(after) }, Unbounded);
+        let (names, total): (Vec<_>, _) = match client.map(|client| group.by_client.get(client)) {
+            None => {
+                let names = group.by_name.range::<str, _>(range).map(|(name, _)| name);
+                (names.take(most).collect(), group.subscriptions)
+            }
+            Some(Some(names)) => (names.range::<str, _>(range).take(most).collect(), names.len()),
+            Some(None) => (Vec::new(), 0),
+        };
+        let names = names.into_iter().take_while(|name| name.as_str().starts_with(prefix));
+        (names.map(|name| (name, group.subscribers(name))).collect(), total)
     }
 
     /// The consumer groups with a client that subscribes to the lite topic in `queue`.

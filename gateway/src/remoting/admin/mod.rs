@@ -6,6 +6,7 @@
 mod attributes;
 pub(super) mod connections;
 pub(super) mod groups;
+pub(super) mod lite;
 pub(super) mod messages;
 pub(super) mod nodes;
 pub(super) mod progress;
