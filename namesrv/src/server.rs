@@ -196,9 +196,12 @@ impl NameServer {
             Arc::clone(&admin),
             Arc::clone(&users),
         );
+        let effective = EffectiveConfig { config: self.config.clone(), values: self.values };
+        let remoting = remoting.with_name_server_settings(effective.texts());
         let mut listeners = self.listeners;
-        if let Some(Ok(first)) = listeners.first().map(TcpListener::local_addr) {
-            listeners.extend(self.config.remoting.bind_vip(first).await);
+        let classic = listeners.get(self.config.remoting.listener_index(0)).or(listeners.first());
+        if let Some(Ok(address)) = classic.map(TcpListener::local_addr) {
+            listeners.extend(self.config.remoting.bind_vip(address).await);
         }
         let incoming = remoting.divert(security.incoming(listeners, listener::CONNECTIONS_MAX));
         let (stopping, stopped) = oneshot::channel::<()>();

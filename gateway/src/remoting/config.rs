@@ -23,6 +23,10 @@ pub const VIP_KEY: Key = key(
     "remoting.vip",
     "Also listen two ports below the first listener, where RocketMQ's Dashboard connects by default.\nOn by default for a broker with --dev, with a broker.conf, or on port 10911.",
 );
+const LISTENER_KEY: Key = key(
+    "remoting.listener",
+    "Classic clients get the brokers' addresses for this listener, counted from 1, and remoting.vip\nlistens below it instead of the first. 0: for the listener that the client connected to.",
+);
 
 /// RocketMQ's VIP channel is this far below the port in the route.
 const VIP_PORT_DISTANCE: u16 = 2;
@@ -38,7 +42,7 @@ pub enum RemotingRoute {
     AccessPoint,
 }
 
-/// Documented in [`ROUTE_KEY`], [`ADVERTISE_KEY`] and [`VIP_KEY`].
+/// Documented in [`Self::KEYS`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -46,11 +50,13 @@ pub struct RemotingConfig {
     pub route: RemotingRoute,
     pub advertise: String,
     pub vip: bool,
+    #[serde(default)]
+    listener: usize,
 }
 
 impl RemotingConfig {
     /// The keys of the table, in print order.
-    pub const KEYS: &[Key] = &[ROUTE_KEY, ADVERTISE_KEY, VIP_KEY];
+    pub const KEYS: &[Key] = &[ROUTE_KEY, ADVERTISE_KEY, VIP_KEY, LISTENER_KEY];
 
     /// # Errors
     /// The advertised address is not `host:port`.
@@ -67,6 +73,12 @@ impl RemotingConfig {
     pub fn group_address(&self) -> Option<&str> {
         (self.route == RemotingRoute::Broker && !self.advertise.is_empty())
             .then_some(&self.advertise)
+    }
+
+    /// The index of the listener whose addresses a classic client gets, if it connected to the one
+    /// with the index `dialled`.
+    pub fn listener_index(&self, dialled: usize) -> usize {
+        self.listener.checked_sub(1).unwrap_or(dialled)
     }
 
     /// The VIP port that belongs to `first`, if it is wanted and free.

@@ -155,6 +155,8 @@ async fn administer(call: &mut Call) -> Outcome {
         code::CONSUME_MESSAGE_DIRECTLY => messages::consume_directly(call).await,
         code::VIEW_BROKER_STATS_DATA => nodes::rates(call).await,
         code::GET_BROKER_CONSUME_STATS => progress::all_progress(call).await,
+        code::UPDATE_NAMESRV_CONFIG => settings::update_name_server_config(call),
+        code::GET_NAMESRV_CONFIG => settings::name_server_config(call).await,
         code::GET_ALL_PRODUCER_INFO => connections::all_producers(call).await,
         code::GET_TOPIC_CONFIG => topics::config(call).await,
         code::GET_SUBSCRIPTIONGROUP_CONFIG => groups::config(call).await,

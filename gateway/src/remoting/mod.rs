@@ -24,7 +24,10 @@ mod requests;
 mod server;
 mod socket;
 
-use std::{fmt, io, sync::Arc};
+use std::{
+    fmt, io,
+    sync::{Arc, OnceLock},
+};
 
 use futures::{Stream, StreamExt};
 use proto::{admin::admin_server::Admin, users::users_server::Users};
@@ -35,7 +38,9 @@ pub use self::{
     compression::{decompress, gunzip},
     config::{ADVERTISE_KEY, ROUTE_KEY, RemotingConfig, RemotingRoute, VIP_KEY},
 };
-use crate::{Directory, Gateway, Io, Local, Protected, access_point::AccessPoint};
+use crate::{
+    Directory, Gateway, Io, Local, Protected, access_point::AccessPoint, layers::dialect::Values,
+};
 
 /// Serves classic clients on the ports of a gateway.
 pub struct Remoting {
@@ -62,6 +67,7 @@ impl Remoting {
         let state = &access_point.inner;
         let server = Server {
             config,
+            name_server_settings: OnceLock::new(),
             authorizer: state.authorizer.clone(),
             closing: state.closing(),
             clients: Clients::new(state.config.clients_max, Arc::clone(&state.classic_clients)),
@@ -70,6 +76,13 @@ impl Remoting {
             users,
         };
         Self { server: Arc::new(server) }
+    }
+
+    /// Sets what `getNamesrvConfig` shows of a NameServer.
+    #[must_use]
+    pub fn with_name_server_settings(self, values: Values) -> Self {
+        self.server.name_server_settings.get_or_init(|| values);
+        self
     }
 
     /// Serves the remoting connections among `incoming`, and passes the others on. They end when

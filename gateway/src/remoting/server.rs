@@ -1,15 +1,17 @@
 //! State shared by all remoting connections of an access point.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use proto::{BrokerName, admin::admin_server::Admin, users::users_server::Users};
 use tokio::sync::watch;
 
 use super::{clients::Clients, config::RemotingConfig, leaders::Leaders};
-use crate::auth::Authorizer;
+use crate::{auth::Authorizer, layers::dialect::Values};
 
 pub(super) struct Server {
     pub(super) config: RemotingConfig,
+    /// The settings of a NameServer. Those of a broker change, and come from `admin`.
+    pub(super) name_server_settings: OnceLock<Values>,
     pub(super) leaders: Leaders,
     /// Authorizes each call itself.
     pub(super) admin: Arc<dyn Admin>,

@@ -40,7 +40,8 @@ pub(super) async fn serve(server: Arc<Server>, mut io: Io) {
     let known = |address: Option<SocketAddr>| address.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
     let (outgoing, frames) = mpsc::unbounded_channel();
     let addresses = (known(info.peer), known(info.local));
-    let connection = Connection::new(addresses, info.listener, outgoing);
+    let connection =
+        Connection::new(addresses, server.config.listener_index(info.listener), outgoing);
     // If this process is killed, Java 4.9 notices a reset at once, but often misses a close.
     io.reset_on_close(true);
 

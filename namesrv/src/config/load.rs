@@ -1,7 +1,7 @@
 //! Loads the settings from all layers and validates them.
 
 use gateway::{
-    layers::{Assignment, LayerError, Layers, Properties, assignments},
+    layers::{Assignment, LayerError, Layers, Properties, assignments, dialect::Values},
     server_config::SettingValues,
 };
 
@@ -41,13 +41,22 @@ impl EffectiveConfig {
         let toml = args.config.as_ref().filter(|_| properties.is_none());
         let types = SCHEMA.types(&Config::default());
         let mut layers = Layers::new(SCHEMA.keys(), &types, toml, given)?;
-        layers.warnings.extend(properties.and_then(|properties| properties.ignored()));
-        match Self::extract(&mut layers) {
+        let effective = match Self::extract(&mut layers) {
             Err(ConfigError::Invalid { key, value, why }) => {
-                Err(ConfigError::Invalid { key, value, why: layers.located(key, why) })
+                return Err(ConfigError::Invalid { key, value, why: layers.located(key, why) });
             }
-            result => Ok((result?, layers.warnings)),
+            result => result?,
+        };
+        if let Some(mut rest) = properties {
+            layers.warnings.extend(rest.take_misspelt(SCHEMA.keys(), &effective.texts()));
+            layers.warnings.extend(rest.ignored());
         }
+        Ok((effective, layers.warnings))
+    }
+
+    /// Every setting's value, as text.
+    pub(crate) fn texts(&self) -> Values {
+        SCHEMA.texts(&self.config, &self.values)
     }
 
     fn extract(layers: &mut Layers) -> Result<Self, ConfigError> {

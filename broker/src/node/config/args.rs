@@ -62,7 +62,8 @@ pub struct Args {
     /// Whether a write is acknowledged after fsync (sync) or before it (async).
     #[arg(long, value_name = "HOW")]
     pub flush: Option<String>,
-    /// A TOML file with any of the keys that --print-config shows, or RocketMQ's broker.conf.
+    /// A TOML file with any of the keys that --print-config shows, or RocketMQ's broker.conf or
+    /// rmq-proxy.json.
     #[arg(long, short = 'c', alias = "configFile", value_name = "FILE", env = "RAFTMQ_CONFIG")]
     pub config: Option<PathBuf>,
     /// Any setting by its key, for example --set raft.heartbeat_interval=100ms

@@ -1,10 +1,13 @@
 //! Translates RocketMQ's `broker.conf` into settings. No translation weakens durability, and an
 //! entry that would be unsafe to ignore is refused. docs/migration.md lists the keys.
 
-use std::net::IpAddr;
+use std::{fmt::Display, net::IpAddr};
 
 use gateway::{
-    layers::{Assignment, LayerError, Properties},
+    layers::{
+        Assignment, LayerError, Properties,
+        dialect::{BROKER, Dialect, Values},
+    },
     remoting::VIP_KEY,
 };
 use proto::address::{join_address, split_address, strip_brackets};
@@ -20,43 +23,38 @@ const DEFAULT_METRICS_PORT: u16 = 5557;
 const ALL_INTERFACES: &str = "0.0.0.0";
 const LOOPBACK: &str = "127.0.0.1";
 
-/// RocketMQ's key and ours, where the value is the same. Later rows win.
-const TEXTS: [(&str, &str); 5] = [
-    ("brokerClusterName", "cluster"),
-    ("dLegerGroup", "broker_name"),
-    ("brokerName", "broker_name"),
-    ("namesrvAddr", "namesrv"),
-    ("storePathRootDir", "data_dir"),
-];
-
-/// RocketMQ's key, ours, and the unit of the number.
-const NUMBERS: [(&str, &str, &str); 7] = [
-    ("fileReservedTime", "log.retention_time", "h"),
-    ("mappedFileSizeCommitLog", "log.segment_size", ""),
-    ("defaultTopicQueueNums", "auto_create_queues", ""),
-    ("timerMaxDelaySec", "max_delay", "s"),
-    ("transactionTimeOut", "transaction.timeout", "ms"),
-    ("transactionCheckInterval", "transaction.check_interval", "ms"),
-    ("transactionCheckMax", "transaction.check_max", ""),
-];
+/// Earlier releases ignored these keys, so a value that is invalid here must not stop the broker.
+const OPTIONAL: [&str; 4] =
+    ["messageDelayLevel", "maxMessageSize", "slaveReadEnable", "diskSpaceWarningLevelRatio"];
 
 const NEEDS_PEERS: &str = "replicas form a Raft group and elect their master. List three nodes in each file, as dLegerPeers=n0-HOST:40911;n1-HOST:40911;n2-HOST:40911, and give each its dLegerSelfId";
 const NEEDS_SECRET: &str = "no raft_secret_file: replicas on other machines will refuse this node. Add raft_secret_file=FILE to each file, with the same secret of at least 16 bytes";
 
-/// The file's settings followed by those `given` elsewhere, which override them, and warnings.
+/// The client ports of a proxy, which the broker takes over.
+#[derive(Default)]
+pub(super) struct ProxyListeners {
+    pub(super) ports: Vec<u16>,
+    /// The host to advertise if `broker.conf` names none.
+    pub(super) host: Option<String>,
+    /// There is no `broker.conf`, and so no client that knows its port.
+    pub(super) are_all: bool,
+}
+
+/// Puts the file's settings before those `given` elsewhere, which override them.
 pub(super) fn translate(
     mut file: Properties,
-    mut given: Vec<Assignment>,
-) -> Result<(Vec<Assignment>, Vec<String>), LayerError> {
+    given: &mut Vec<Assignment>,
+    proxy: ProxyListeners,
+) -> Result<Translation, LayerError> {
     given.splice(..0, file.take_native(SCHEMA.keys()));
     let is_given = |key: &str| given.iter().any(|setting| setting.key == key);
-    let mut translation = Translation { file, settings: Vec::new(), warnings: Vec::new() };
+    let mut translation = Translation::new(file, &BROKER);
     translation.access_control(is_given("auth.mode"))?;
-    translation.plain_values()?;
-    translation.settings.extend(translation.file.take_tls()?);
+    translation.defaults();
     translation.durability()?;
+    translation.mapped_keys()?;
+    translation.settings.extend(translation.file.take_tls()?);
     translation.metrics()?;
-    translation.set(VIP_KEY.name, "true");
     let port = translation.port("listenPort", DEFAULT_PORT)?;
     let peer_host = translation.replication(port, is_given("raft_peers") || is_given("join"))?;
     // A peer listens on all interfaces unless its host is a loopback address.
@@ -68,43 +66,68 @@ pub(super) fn translate(
         translation.warnings.push(NEEDS_SECRET.to_owned());
     }
     if !is_given("listen") {
-        translation.listener(port, peer_host)?;
+        translation.listeners(port, peer_host, proxy)?;
     }
-    let Translation { file, mut settings, mut warnings } = translation;
-    settings.extend(given);
-    warnings.extend(file.ignored());
-    Ok((settings, warnings))
+    given.splice(..0, translation.settings.drain(..));
+    Ok(translation)
 }
 
-struct Translation {
-    file: Properties,
-    settings: Vec<Assignment>,
+/// One of RocketMQ's files, with the entries that are not translated yet.
+pub(super) struct Translation {
+    pub(super) file: Properties,
+    dialect: &'static Dialect,
+    pub(super) settings: Vec<Assignment>,
+    /// Settings that are applied only if they are valid, and not set elsewhere.
+    pub(super) optional: Vec<Assignment>,
     warnings: Vec<String>,
 }
 
 impl Translation {
+    pub(super) fn new(file: Properties, dialect: &'static Dialect) -> Self {
+        Self { file, dialect, settings: Vec::new(), optional: Vec::new(), warnings: Vec::new() }
+    }
+
+    /// All warnings about the file, given the settings that are in effect.
+    pub(super) fn into_warnings(self, values: &Values) -> Vec<String> {
+        let Self { mut file, dialect, mut warnings, .. } = self;
+        warnings.extend(dialect.review(&mut file, values));
+        warnings.extend(file.take_misspelt(SCHEMA.keys(), values));
+        warnings.extend(file.ignored());
+        warnings
+    }
+
     fn set(&mut self, key: &str, value: impl Into<String>) {
         self.settings.push(self.file.implied(key, value));
     }
 
-    fn port(&mut self, key: &str, default: u16) -> Result<u16, LayerError> {
+    pub(super) fn port(&mut self, key: &str, default: u16) -> Result<u16, LayerError> {
         self.file.take(key).map_or(Ok(default), |entry| entry.parse("a port number"))
     }
 
     /// A boolean entry, if it has this value.
-    fn flag(&mut self, key: &str, value: bool) -> Result<Option<Assignment>, LayerError> {
+    pub(super) fn flag(
+        &mut self,
+        key: &str,
+        value: bool,
+    ) -> Result<Option<Assignment>, LayerError> {
         let Some(entry) = self.file.take(key) else { return Ok(None) };
         Ok((entry.parse::<bool>("true or false")? == value).then_some(entry))
     }
 
-    fn access_control(&mut self, has_auth_mode: bool) -> Result<(), LayerError> {
+    /// Refuses a key that turns access control on, unless `auth.mode` is set as well.
+    pub(super) fn require_users(&self, key: &str, has_auth_mode: bool) -> Result<(), LayerError> {
+        match self.file.get(key) {
+            Some(entry) if entry.parse::<bool>("true or false")? && !has_auth_mode => Err(refuse(
+                entry,
+                "there are no users, so every client would be let in. Add the settings that mqadmin initSecurity prints (auth.mode=enforce), then create users with mqadmin importAcl or createUser",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn access_control(&mut self, has_auth_mode: bool) -> Result<(), LayerError> {
         for key in ["aclEnable", "authenticationEnabled", "authorizationEnabled"] {
-            if let Some(entry) = self.flag(key, true)?.filter(|_| !has_auth_mode) {
-                return Err(refuse(
-                    &entry,
-                    "there are no users, so every client would be let in. Add the settings that mqadmin initSecurity prints (auth.mode=enforce), then create users with mqadmin importAcl or createUser",
-                ));
-            }
+            self.require_users(key, has_auth_mode)?;
         }
         if let Some(entry) = self.file.take("brokerPermission")
             && !matches!(entry.value.as_str(), "6" | "7")
@@ -114,26 +137,26 @@ impl Translation {
                 "the broker would be readable and writable. Remove this key and use mqadmin wipeWritePerm or updateTopicPerm",
             ));
         }
-        if let Some(entry) = self.flag("autoCreateSubscriptionGroup", false)? {
-            self.warnings
-                .push(about(&entry, "not applied; consumer groups are created on first use"));
-        }
         Ok(())
     }
 
-    fn plain_values(&mut self) -> Result<(), LayerError> {
-        for (theirs, ours) in TEXTS {
-            self.settings
-                .extend(self.file.take(theirs).map(|entry| entry.translated(ours, &entry.value)));
-        }
-        for (theirs, ours, unit) in NUMBERS {
-            if let Some(entry) = self.file.take(theirs) {
-                let number: u64 = entry.parse("a whole number")?;
-                self.settings.push(entry.translated(ours, format!("{number}{unit}")));
+    /// Where RocketMQ's default differs from ours, or is another key's value.
+    fn defaults(&mut self) {
+        self.set("auto_create_topics", "true");
+        self.set(VIP_KEY.name, "true");
+        let group = self.file.take("dLegerGroup");
+        self.settings.extend(group.map(|entry| entry.translated("broker_name", &entry.value)));
+    }
+
+    pub(super) fn mapped_keys(&mut self) -> Result<(), LayerError> {
+        for mapping in self.dialect.mappings() {
+            let Some(entry) = self.file.take(mapping.theirs) else { continue };
+            match (mapping.translate(&entry), OPTIONAL.contains(&mapping.theirs)) {
+                (setting, false) => self.settings.push(setting?),
+                (Ok(setting), true) => self.optional.push(setting),
+                (Err(error), true) => self.warnings.push(not_applied(&error, mapping.ours)),
             }
         }
-        let auto_create = self.flag("autoCreateTopicEnable", false)?.is_none();
-        self.set("auto_create_topics", auto_create.to_string());
         Ok(())
     }
 
@@ -156,14 +179,13 @@ impl Translation {
         if let Some(entry) = self.flag("cleanFileForciblyEnable", false)? {
             self.settings.push(entry.translated("log.disk_high", "100"));
         }
-        if let Some(entry) = self.file.take("storePathCommitLog") {
-            self.warnings
-                .push(about(&entry, "not applied; the log is stored under storePathRootDir"));
+        if let Some(entry) = self.file.get("fileReservedTime").filter(|entry| entry.value == "0") {
+            self.warnings.push(about(entry, "0 keeps messages forever here"));
         }
         Ok(())
     }
 
-    fn metrics(&mut self) -> Result<(), LayerError> {
+    pub(super) fn metrics(&mut self) -> Result<(), LayerError> {
         let Some(exporter) = self.file.take("metricsExporterType") else { return Ok(()) };
         if exporter.value.eq_ignore_ascii_case("PROM") {
             let host = self.file.take("metricsPromExporterHost").map(|entry| entry.value);
@@ -204,6 +226,7 @@ impl Translation {
             return Err(refuse(&entry, NEEDS_PEERS));
         }
         let raft_port = self.port("haListenPort", port.wrapping_add(1))?;
+        self.check_acknowledgements(1);
         self.set("node_id", "1");
         self.set("raft_peers", format!("1={LOOPBACK}:{raft_port}"));
         self.warnings.push("no dLegerPeers: this broker has no replicas".to_owned());
@@ -216,16 +239,44 @@ impl Translation {
             .and_then(|id| split_address(peers.0.get(&id)?))
             .ok_or_else(|| own.expected("one of the ids in dLegerPeers"))?;
         self.settings.push(entry.translated("raft_peers", &entry.value));
+        self.check_acknowledgements(peers.0.len());
         let host = strip_brackets(host);
         // A machine's own name often resolves to a loopback address.
         self.set("raft_listen", address(bind_host(host), port));
         Ok(host.to_owned())
     }
 
-    fn listener(&mut self, port: u16, peer_host: Option<String>) -> Result<(), LayerError> {
-        let port = self.port("grpcServerPort", port)?;
+    /// Warns if the file asks for more copies of a write than a majority of the replicas.
+    fn check_acknowledgements(&mut self, replicas: usize) {
+        let majority = replicas / 2 + 1;
+        for key in ["inSyncReplicas", "minInSyncReplicas"] {
+            if let Some(entry) = self.file.take(key)
+                && entry.value.parse().is_ok_and(|copies: usize| copies > majority)
+            {
+                let advice = format!(
+                    "not applied; a write is acknowledged once {majority} of {replicas} replicas have it"
+                );
+                self.warnings.push(about(&entry, &advice));
+            }
+        }
+    }
+
+    fn listeners(
+        &mut self,
+        port: u16,
+        peer_host: Option<String>,
+        proxy: ProxyListeners,
+    ) -> Result<(), LayerError> {
+        let own = Some(self.port("grpcServerPort", port)?).filter(|_| !proxy.are_all);
+        let mut ports = Vec::new();
+        for port in own.into_iter().chain(proxy.ports) {
+            if !ports.contains(&port) {
+                ports.push(port);
+            }
+        }
         let bind = self.file.take("bindAddress").map(|entry| entry.value);
-        let host = self.file.take("brokerIP1").map(|entry| entry.value).or(peer_host);
+        let host =
+            self.file.take("brokerIP1").map(|entry| entry.value).or(peer_host).or(proxy.host);
         let host = host.or_else(|| bind.clone().filter(|bind| bind != ALL_INTERFACES));
         let host = host.unwrap_or_else(|| {
             self.warnings.push(format!(
@@ -233,8 +284,10 @@ impl Translation {
             ));
             LOOPBACK.to_owned()
         });
-        self.set("listen", address(bind.as_deref().unwrap_or(bind_host(&host)), port));
-        self.set("advertise", address(&host, port));
+        let list =
+            |host| ports.iter().map(|port| address(host, *port)).collect::<Vec<_>>().join(",");
+        self.set("listen", list(bind.as_deref().unwrap_or(bind_host(&host))));
+        self.set("advertise", list(&host));
         Ok(())
     }
 }
@@ -252,6 +305,11 @@ fn bind_host(host: &str) -> &str {
 /// A host that is already in brackets keeps them.
 fn address(host: &str, port: u16) -> String {
     join_address(strip_brackets(host), port)
+}
+
+/// The warning about an optional setting with an invalid value.
+pub(super) fn not_applied(error: &impl Display, key: &str) -> String {
+    format!("{error}; not applied, so {key} keeps its default")
 }
 
 fn about(entry: &Assignment, advice: &str) -> String {

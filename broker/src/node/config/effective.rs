@@ -3,7 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use gateway::{layers::Key, server_config::SettingValues};
+use gateway::{
+    layers::{Key, text},
+    server_config::SettingValues,
+};
 use serde_json::Value;
 
 use super::{
@@ -183,13 +186,6 @@ fn check_live(key: &str) -> Result<(), ConfigError> {
         return Err(ConfigError::NotLive { key: key.to_owned(), live: keys::LIVE.join(", ") });
     }
     Ok(())
-}
-
-fn text(value: &Value) -> String {
-    match value {
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
-    }
 }
 
 #[cfg(test)]

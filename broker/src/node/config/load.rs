@@ -1,6 +1,9 @@
 //! Loads the settings from all layers, over the defaults or the `--dev` preset, and validates them.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    path::Path,
+};
 
 use gateway::{
     layers::{Assignment, LayerError, Layers, Properties, assignments, flat},
@@ -8,7 +11,14 @@ use gateway::{
     server_config::SettingValues,
 };
 
-use super::{Args, Config, ConfigError, broker_conf, default_dir, keys::SCHEMA, units::dledger_id};
+use super::{
+    Args, Config, ConfigError,
+    broker_conf::{self, ProxyListeners, Translation},
+    default_dir,
+    keys::SCHEMA,
+    proxy_json,
+    units::dledger_id,
+};
 
 /// Settings and their origins.
 #[derive(Debug, Clone, PartialEq)]
@@ -35,11 +45,8 @@ pub(super) fn load_layers(
     let home = default_dir::home(&environment);
     let given = assignments(environment, "namesrv", &args.set, args.assignments());
     let mut given = given.map_err(LayerError::from)?;
-    let (mut toml, mut warnings) = (args.config.as_ref(), Vec::new());
-    if let Some(properties) = args.config.as_deref().map(Properties::read).transpose()?.flatten() {
-        (given, warnings) = broker_conf::translate(properties, given)?;
-        toml = None;
-    }
+    let mut files = translate(args.config.as_deref(), &mut given)?;
+    let toml = args.config.as_ref().filter(|_| files.is_empty());
     for node_id in given.iter_mut().filter(|setting| setting.key == "node_id") {
         if let Some(id) = dledger_id(&node_id.value) {
             node_id.value = id.to_string();
@@ -50,9 +57,22 @@ pub(super) fn load_layers(
         Ok(true) => Config::dev(),
         Ok(false) | Err(_) => Config::default(),
     };
-    let (mut config, values) = apply(&mut layers, &preset, SettingValues::default())?;
-    let mut origins = layers.origins;
-    warnings.extend(layers.warnings);
+    let (mut config, mut values) = apply(&mut layers, &preset, SettingValues::default())?;
+    let (mut origins, mut warnings) = (layers.origins, layers.warnings);
+    for setting in files.iter_mut().flat_map(|file| file.optional.drain(..)) {
+        if let Entry::Vacant(unset) = origins.entry(setting.key.clone()) {
+            let origin = setting.origin.clone();
+            match assign(&config, &values, setting) {
+                Ok(changed) => {
+                    (config, values) = changed;
+                    unset.insert(origin);
+                }
+                Err(error) => warnings.push(broker_conf::not_applied(&error, unset.key())),
+            }
+        }
+    }
+    let texts = SCHEMA.texts(&config, &values);
+    warnings.extend(files.into_iter().flat_map(|file| file.into_warnings(&texts)));
     if config.dev {
         let (plain, preset) = (flat(&Config::default()), flat(&Config::dev()));
         let set = preset.into_iter().filter(|(key, value)| plain.get(key) != Some(value));
@@ -72,6 +92,21 @@ pub(super) fn load_layers(
         origins.insert(VIP_KEY.name.to_owned(), "listen".to_owned());
     }
     Ok((Loaded { config, origins }, values, warnings))
+}
+
+/// Adds the settings of RocketMQ's files to `given`. There are no such files if `path` is TOML.
+fn translate(
+    path: Option<&Path>,
+    given: &mut Vec<Assignment>,
+) -> Result<Vec<Translation>, LayerError> {
+    let Some(path) = path else { return Ok(Vec::new()) };
+    if let Some(file) = Properties::read(path)? {
+        return Ok(vec![broker_conf::translate(file, given, ProxyListeners::default())?]);
+    }
+    match Properties::read_json(path)? {
+        Some(file) => Ok(proxy_json::translate(path, file, given)?.into()),
+        None => Ok(Vec::new()),
+    }
 }
 
 /// Applies `layers` to `config` and `values`, and validates the result.
@@ -101,14 +136,22 @@ pub(super) fn set(
     value: &str,
 ) -> Result<(Config, SettingValues), ConfigError> {
     let (key, value, origin) = (key.to_owned(), value.to_owned(), "the change".to_owned());
-    let given = vec![Assignment { key, value, origin }];
+    assign(config, values, Assignment { key, value, origin })
+}
+
+fn assign(
+    config: &Config,
+    values: &SettingValues,
+    setting: Assignment,
+) -> Result<(Config, SettingValues), ConfigError> {
+    let given = vec![setting];
     let mut layers = Layers::new(SCHEMA.keys(), &SCHEMA.types(&Config::default()), None, given)?;
     apply(&mut layers, config, values.clone())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeSet, io::Write, path::Path, time::Duration};
+    use std::{collections::BTreeSet, io::Write, time::Duration};
 
     use super::*;
     use crate::node::config::Size;

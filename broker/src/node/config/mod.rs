@@ -11,6 +11,7 @@ mod effective;
 mod error;
 mod keys;
 mod load;
+mod proxy_json;
 mod rocketmq;
 mod units;
 mod validate;

@@ -15,7 +15,6 @@ enum Equivalent {
 
 const ALWAYS_MAJORITY: &str = "a write is acknowledged once a majority has it";
 const NO_CONTROLLER: &str = "replicas elect their leader; there is no controller";
-const NO_USERS: &str = "there are no users; see admin.secret_file";
 const ONE_STORE: &str = "there is one kind of store, and it needs no tuning";
 
 const KEYS: &[(&str, Equivalent)] = &[
@@ -48,11 +47,8 @@ const KEYS: &[(&str, Equivalent)] = &[
     ("defaultTopicQueueNums", Key("auto_create_queues")),
     ("autoCreateSubscriptionGroup", Absent("consumer groups are created on first use")),
     ("brokerPermission", Absent("mqadmin wipeWritePerm closes a broker")),
-    ("maxMessageSize", Absent("the maximum message size is 4 MiB")),
-    (
-        "messageDelayLevel",
-        Absent("gRPC clients send the time itself; classic ones have the default levels"),
-    ),
+    ("maxMessageSize", Key("remoting.max_message_size")),
+    ("messageDelayLevel", Key("remoting.delay_levels")),
     ("timerMaxDelaySec", Key("max_delay")),
     ("timerWheelEnable", Absent("delayed messages are always enabled")),
     ("timerPrecisionMs", Absent("delayed messages have millisecond precision")),
@@ -82,8 +78,8 @@ const KEYS: &[(&str, Equivalent)] = &[
     ("traceTopicEnable", Absent("mqadmin queryMsgById traces any message")),
     ("useServerSideResetOffset", Absent("progress is always kept by the brokers")),
     ("enableRetryTopicV2", Absent("pop has no retry topics")),
-    ("authenticationEnabled", Absent(NO_USERS)),
-    ("authorizationEnabled", Absent(NO_USERS)),
+    ("authenticationEnabled", Key("auth.mode")),
+    ("authorizationEnabled", Key("auth.mode")),
     ("proxyMode", Absent("every broker and every NameServer is a proxy")),
 ];
 

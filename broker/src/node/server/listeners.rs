@@ -55,7 +55,8 @@ impl Listeners {
             ports.push(port);
             bound.push(at);
         }
-        ports.extend(config.remoting.bind_vip(bound[0]).await);
+        let classic = bound.get(config.remoting.listener_index(0)).unwrap_or(&bound[0]);
+        ports.extend(config.remoting.bind_vip(*classic).await);
         Ok(Self { ports, bound, advertised })
     }
 }

@@ -54,8 +54,14 @@ impl Keys {
         LayerError::UnknownKey { key, origin, nearest }
     }
 
+    /// The known key that `unknown` is, apart from letter case and separators.
+    pub(super) fn respelt(self, unknown: &str) -> Option<&'static str> {
+        let letters = |name: &str| name.to_lowercase().replace(['.', '_', '-'], "");
+        self.0.iter().map(|key| key.name).find(|name| letters(name) == letters(unknown))
+    }
+
     /// The known key most similar to `unknown`, by its full path or its last part.
-    fn nearest(self, unknown: &str) -> Option<&'static str> {
+    pub(super) fn nearest(self, unknown: &str) -> Option<&'static str> {
         let distance = |name: &str| {
             let leaf = name.rsplit('.').next().unwrap_or(name);
             strsim::levenshtein(unknown, name).min(strsim::levenshtein(unknown, leaf))

@@ -2,6 +2,7 @@
 //! is an error, except in the environment, which other programs also write to.
 
 mod assignments;
+pub mod dialect;
 mod keys;
 mod properties;
 
@@ -215,6 +216,11 @@ pub fn typed(
         Ok(typed) => Ok(Serialized::default(&key, typed)),
         Err(wanted) => Err(LayerError::BadValue { key, value, wanted, origin }),
     }
+}
+
+/// A setting's value as text, without quotation marks.
+pub fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// Flattens settings to dotted keys: `{a: {b: 1}}` becomes `a.b = 1`.

@@ -1,10 +1,12 @@
-//! RocketMQ's configuration files, which are Java properties.
+//! RocketMQ's configuration files, which are Java properties or a JSON object.
 
 use std::{collections::BTreeMap, path::Path, str::FromStr};
 
 use java_properties::{LineContent, PropertiesIter};
 
-use super::{Assignment, Keys, LayerError, read_text};
+use serde_json::Value;
+
+use super::{Assignment, Keys, LayerError, dialect::Values, flat, read_text};
 
 /// RocketMQ's key and ours.
 const TLS_FILES: [(&str, &str); 3] = [
@@ -12,6 +14,9 @@ const TLS_FILES: [(&str, &str); 3] = [
     ("tls.server.keyPath", "tls.key_file"),
     ("tls.server.trustCertPath", "tls.ca_file"),
 ];
+
+/// The prefixes of RocketMQ's keys that are not in camel case.
+const DOTTED: [&str; 5] = ["tls.server.", "tls.client.", "tls.test.", "tls.config.", "tls.enable"];
 
 /// The entries of a properties file that have not been translated yet.
 #[derive(Debug)]
@@ -35,18 +40,73 @@ impl Properties {
         if !is_properties(path, &text) {
             return Ok(None);
         }
-        let file = path.display().to_string();
-        let mut entries = BTreeMap::new();
+        Self::parse(path.display().to_string(), &text).map(Some)
+    }
+
+    /// Parses Java properties; `file` names their origin.
+    ///
+    /// # Errors
+    /// The text has an invalid escape.
+    pub fn parse(file: String, text: &str) -> Result<Self, LayerError> {
+        let mut entries = Vec::new();
         for line in PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8) {
             let line = line.map_err(|error| LayerError::message(format!("{file}: {error}")))?;
             let origin = format!("{file}:{}", line.line_number());
             if let LineContent::KVPair(key, value) = line.consume_content() {
-                let value = value.trim().to_owned();
-                entries.insert(key.to_lowercase(), Assignment { key, value, origin });
+                entries.push(Assignment { key, value: value.trim().to_owned(), origin });
             }
         }
+        Ok(Self::new(file, entries))
+    }
+
+    /// Reads a file that is known to hold Java properties.
+    ///
+    /// # Errors
+    /// The file cannot be read or parsed.
+    pub fn read_properties(path: &Path) -> Result<Self, LayerError> {
+        Self::parse(path.display().to_string(), &read_text(path)?)
+    }
+
+    /// Reads a JSON object, such as `rmq-proxy.json`; `None` if the file is meant as something else.
+    ///
+    /// # Errors
+    /// The file cannot be read or parsed.
+    pub fn read_json(path: &Path) -> Result<Option<Self>, LayerError> {
+        if !path.is_file() {
+            return Ok(None);
+        }
+        let (file, text) = (path.display().to_string(), read_text(path)?);
+        if !text.trim_start().starts_with(['{', '/']) {
+            return Ok(None);
+        }
+        let object: serde_json::Map<String, Value> = serde_json::from_str(&text)
+            .map_err(|error| LayerError::message(format!("{file}: invalid JSON: {error}")))?;
+        let entry = |(key, value): (String, Value)| {
+            let origin = match text.rfind(&format!("\"{key}\"")) {
+                Some(at) => format!("{file}:{}", text[..at].split('\n').count()),
+                None => file.clone(),
+            };
+            Assignment { key, value: super::text(&value).trim().to_owned(), origin }
+        };
+        let set = flat(&object).into_iter().filter(|(_, value)| !value.is_null());
+        let entries = set.map(entry).collect();
+        Ok(Some(Self::new(file, entries)))
+    }
+
+    fn new(file: String, entries: Vec<Assignment>) -> Self {
+        let mut entries: BTreeMap<_, _> =
+            entries.into_iter().map(|entry| (entry.key.to_lowercase(), entry)).collect();
         entries.retain(|_, entry| !entry.value.is_empty());
-        Ok(Some(Self { file, entries }))
+        Self { file, entries }
+    }
+
+    /// An entry, in any letter case.
+    pub fn get(&self, key: &str) -> Option<&Assignment> {
+        self.entries.get(&key.to_lowercase())
+    }
+
+    pub(crate) fn into_entries(self) -> Vec<Assignment> {
+        self.entries.into_values().collect()
     }
 
     /// Removes an entry, in any letter case.
@@ -89,6 +149,30 @@ impl Properties {
     /// An assignment whose origin is the file rather than one entry.
     pub fn implied(&self, key: &str, value: impl Into<String>) -> Assignment {
         Assignment { key: key.to_owned(), value: value.into(), origin: self.file.clone() }
+    }
+
+    /// Removes the entries that look like one of this binary's own `keys` and are not, and returns
+    /// a warning for each.
+    pub fn take_misspelt(&mut self, keys: Keys, values: &Values) -> Vec<String> {
+        let mut warnings = Vec::new();
+        self.entries.retain(|lower, Assignment { key, origin, .. }| {
+            if DOTTED.iter().any(|prefix| lower.starts_with(prefix)) {
+                return true;
+            }
+            let is_in_our_style = key.contains(['.', '_']);
+            let similar = || keys.nearest(lower).filter(|_| is_in_our_style || key == lower);
+            let advice = match keys.respelt(key).or_else(similar) {
+                Some(meant) => {
+                    let value = values.get(meant).map_or("", String::as_str);
+                    format!("; did you mean {meant}? That stays {value:?}")
+                }
+                None if is_in_our_style => String::new(),
+                None => return true,
+            };
+            warnings.push(format!("{key} in {origin}: unknown key, not applied{advice}"));
+            false
+        });
+        warnings
     }
 
     /// A warning that lists the remaining entries, if any.

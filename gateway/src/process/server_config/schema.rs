@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     auth::InvalidSetting,
-    layers::{Key, Keys, Layers, flat},
+    layers::{Key, Keys, Layers, dialect::Values, flat, text},
 };
 
 /// All settings of one server. It lives in a `static`.
@@ -64,6 +64,11 @@ impl Schema {
         all
     }
 
+    /// Like [`Self::flat`], with each value as text.
+    pub fn texts(&self, config: &impl Serialize, values: &SettingValues) -> Values {
+        self.flat(config, values).into_iter().map(|(key, value)| (key, text(&value))).collect()
+    }
+
     /// Moves the values of `Setting`s from `layers` into `values`, so that [`Layers::extract`] sees
     /// only fields of `Config`.
     ///
@@ -79,7 +84,7 @@ impl Schema {
         for (key, value) in flat(&configured) {
             if let Some(setting) = self.settings.iter().find(|setting| setting.key().name == key) {
                 let name = setting.key().name;
-                let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                let text = text(&value);
                 setting.check(&text).map_err(|why| InvalidSetting::new(name, &text, why))?;
                 values.0.insert(name, text);
             } else if !(value.is_object() && self.keys().has_table(&key)) {

@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 use std::process::Command;
 
 use tests::{Cluster, binaries, mqadmin, process};
@@ -13,8 +14,12 @@ use super::{assert_contains, send, stored};
 fn print_config(name: &str, contents: impl AsRef<[u8]>) -> (bool, String) {
     let directory = tempfile::tempdir().expect("a directory");
     fs::write(directory.path().join(name), contents).expect("write");
-    let output = Command::new(binaries::program("broker"))
-        .current_dir(&directory)
+    print_config_in(directory.path(), "broker", name)
+}
+
+fn print_config_in(directory: &Path, server: &str, name: &str) -> (bool, String) {
+    let output = Command::new(binaries::program(server))
+        .current_dir(directory)
         .env("RAFTMQ_SERVICE_HOST", "set by Kubernetes")
         .env("NOT_UTF8", OsStr::from_bytes(b"\xff"))
         .args(["-c", name, "--print-config"])
@@ -49,6 +54,92 @@ fn broker_conf_is_translated_in_any_encoding_without_weakening_durability() {
                 "ignored keys: deleteWhen, sendMessageThreadPoolNums",
             ],
         );
+    }
+}
+
+#[test]
+fn each_key_is_mapped_or_warned_about_by_its_kind() {
+    let text = "brokerName=a\nmessageDelayLevel=1s 20s 1d\nmaxMessageSize=8388608\n\
+        rejectTransactionMessage=true\nenablePropertyFilter=TRUE\ninSyncReplicas=2\n\
+        initAuthenticationUser={\"password\":\"hunter2\"}\nauth.mod=enforce\ntlsMode=required\n\
+        flushIntervalCommitLog=1\ntls.test.mode.enable=false\n";
+    let (ok, output) = print_config("broker.conf", text);
+    assert!(
+        ok && !output.contains("enablePropertyFilter") && !output.contains("hunter2"),
+        "{output}"
+    );
+    assert_contains(
+        &output,
+        &[
+            "delay_levels = \"1s 20s 1d\"",
+            "max_message_size = 8388608",
+            "rejectTransactionMessage in broker.conf:4: not applied; transactional messages are accepted",
+            "acknowledged once 1 of 1 replicas",
+            "initAuthenticationUser in broker.conf:7: not applied",
+            "auth.mod in broker.conf:8: unknown key, not applied; did you mean auth.mode? That stays \"off\"",
+            "did you mean tls.mode?",
+            "ignored keys: flushIntervalCommitLog, tls.test.mode.enable\n",
+        ],
+    );
+
+    let directory = tempfile::tempdir().expect("a directory");
+    fs::write(directory.path().join("n.conf"), "listenPort=1\nauth.mod=enforce").expect("write");
+    assert_contains(
+        &print_config_in(directory.path(), "namesrv", "n.conf").1,
+        &["did you mean auth.mode?"],
+    );
+}
+
+#[test]
+fn an_invalid_value_of_a_key_that_was_ignored_does_not_stop_the_broker() {
+    let text = "brokerName=a\nmessageDelayLevel=1s,5s\nmaxMessageSize=1024*1024\n\
+        diskSpaceWarningLevelRatio=200\nslaveReadEnable=true\nread.mode=leader\n";
+    let (ok, output) = print_config("broker.conf", text);
+    assert!(ok, "{output}");
+    for key in ["remoting.delay_levels", "remoting.max_message_size", "log.disk_full"] {
+        assert_contains(&output, &[&format!("so {key} keeps its default")]);
+    }
+    assert_contains(&output, &["mode = \"leader\""]);
+}
+
+#[test]
+fn the_proxys_file_is_read_with_the_broker_conf_beside_it() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let write =
+        |name: &str, text: &str| fs::write(directory.path().join(name), text).expect("write");
+    let print = || print_config_in(directory.path(), "broker", "rmq-proxy.json");
+    write("broker.conf", "brokerName=b\nbrokerIP1=10.0.0.1\nnamesrvAddr=a:1");
+    write(
+        "rmq-proxy.json",
+        r#"{"rocketMQClusterName": "east", "namesrvAddr": "other:1", "remotingListenPort": 8080,
+        "maxDelayTimeMills": 7200000, "maxMessageSize": 8388608, "userPropertyMaxNum": 128,
+        "grpcThreadPoolNums": 4, "tlsTestModeEnable": false, "tlsKeyPath": "/my.key"}"#,
+    );
+    let (ok, output) = print();
+    assert!(ok && !output.contains("userPropertyMaxNum"), "{output}");
+    assert_contains(
+        &output,
+        &[
+            "cluster = \"east\"",
+            "broker_name = \"b\"",
+            "namesrv = \"a:1\"",
+            "advertise = \"10.0.0.1:10911,10.0.0.1:8081,10.0.0.1:8080\"",
+            "max_delay = \"2h\"",
+            "certificate_file = \"tls/rocketmq.crt\"",
+            "key_file = \"/my.key\"",
+            "maxMessageSize in rmq-proxy.json:2: not applied; the body of a gRPC message",
+            "ignored keys: grpcThreadPoolNums\n",
+        ],
+    );
+    for (text, advice) in [
+        (r#"{"authenticationEnabled": true}"#, "no users"),
+        (r#"{"enableACL": true}"#, "no users"),
+        (r#"{"brokerConfigPath": "absent.conf"}"#, "absent.conf"),
+        (r#"{"grpcServerPort": 8081,}"#, "line 1"),
+    ] {
+        write("rmq-proxy.json", text);
+        let (ok, output) = print();
+        assert!(!ok && output.contains(advice), "{text}: {output}");
     }
 }
 

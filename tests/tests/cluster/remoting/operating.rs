@@ -30,7 +30,8 @@ async fn metrics_count_classic_clients_and_tools_change_live_settings() {
     counted(0.0).await;
 
     let mut tool = Connection::open(broker.addresses.client).await;
-    for refused in ["fileReservedTime=48\n", "", "log.retention_time=1h\nlog.disk_high=80\n"] {
+    for refused in ["flushDiskType=ASYNC_FLUSH\n", "", "log.retention_time=1h\nlog.disk_high=80\n"]
+    {
         assert_ne!(tool.call(Frame::new(25).with_body(refused)).await.code, 0, "{refused}");
     }
     tool.ok(Frame::new(25).with_body("log.retention_time=5h\n")).await;
