@@ -30,6 +30,11 @@ const NAMESRV_PORTS: [u16; 2] = [9876, 9877];
 /// On the first NameServer, so that it outlives any broker.
 const CONSOLE_PORT: u16 = 9880;
 const CLIENT_PORTS: [u16; 3] = [8081, 8082, 8083];
+/// A second listener, which classic clients get in routes. Their VIP channel is two ports below it,
+/// and two below 8083 is another broker.
+const CLASSIC_PORTS: [u16; 3] = [10911, 10914, 10917];
+const VIP_PORTS: [u16; 3] = [10909, 10912, 10915];
+const CLASSIC_LISTENER: [&str; 2] = ["--set", "remoting.listener=2"];
 const METRICS_PORTS: [u16; 3] = [5557, 5558, 5559];
 /// Below Linux's ephemeral range, so that no outgoing connection holds one of them.
 const RAFT_PORTS: [u16; 3] = [20911, 20912, 20913];
@@ -89,7 +94,16 @@ impl LocalCluster {
                 "the cluster in {directory} was created with {before}; use that, or another --dataDir"
             );
         }
-        for port in [&NAMESRV_PORTS[..], &CLIENT_PORTS, &METRICS_PORTS, &RAFT_PORTS].concat() {
+        for port in [
+            &NAMESRV_PORTS[..],
+            &CLIENT_PORTS,
+            &CLASSIC_PORTS,
+            &VIP_PORTS,
+            &METRICS_PORTS,
+            &RAFT_PORTS,
+        ]
+        .concat()
+        {
             let address = self.address(port);
             TcpListener::bind(&address)
                 .with_context(|| format!("cannot listen on {address} (try --portOffset 100)"))?;
@@ -111,24 +125,29 @@ impl LocalCluster {
         let mut servers = Vec::new();
         for (id, address) in (1..).zip(&nameservers) {
             servers.push(Server::spawn("namesrv", id, address, &self.data_dir, |command| {
+                command.args(CLASSIC_LISTENER);
                 if id == 1 {
                     command.args(["--console", &console.to_string()]);
                 }
             })?);
         }
-        for ((id, port), metrics) in (1..).zip(CLIENT_PORTS).zip(METRICS_PORTS) {
+        for (((id, port), classic), metrics) in
+            (1..).zip(CLIENT_PORTS).zip(CLASSIC_PORTS).zip(METRICS_PORTS)
+        {
             let broker =
                 Server::spawn("broker", id, &self.address(port), &self.data_dir, |command| {
                     command.args(["--broker-name", "broker-a", "--node-id", &id.to_string()]);
                     command.args(["--raft-peers", &peers, "--namesrv", &nameservers.join(",")]);
                     command.args(["--metrics", &self.address(metrics)]);
                     command.arg("--data-dir").arg(self.data_dir.join(format!("broker-{id}")));
-                    command.args(["--set", "auto_create_topics=true"]);
+                    command.args(["--listen", &self.address(classic)]).args(CLASSIC_LISTENER);
+                    command.args([
+                        "--set",
+                        "remoting.vip=true",
+                        "--set",
+                        "auto_create_topics=true",
+                    ]);
                     command.args(self.set.iter().flat_map(|setting| ["--set", setting]));
-                    // Its VIP port is the first broker's port, which serves those clients too.
-                    if CLIENT_PORTS.contains(&(port - 2)) {
-                        command.args(["--set", "remoting.vip=false"]);
-                    }
                 });
             servers.push(broker?);
         }

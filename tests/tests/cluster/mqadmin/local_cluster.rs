@@ -1,13 +1,15 @@
 //! `mqadmin localCluster`, run from installed binaries.
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use proto::remoting::Frame;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde_json::Value;
 use tests::address::Host;
 use tests::binaries::{program, repository};
+use tests::classic::Connection;
 use tests::cluster::{CATCH_UP, alone};
 use tests::eventually;
 use tests::process::{Process, run_to_end};
@@ -85,6 +87,25 @@ async fn refusal(directory: &Path, host: Host, more: &[&str]) -> String {
     output
 }
 
+/// The Dashboard and Java 4.3 connect two ports below each address of a route.
+async fn each_broker_has_its_own_vip_port(host: Host) {
+    let mut name_server = Connection::open((host.ip(), 9876).into()).await;
+    let routed = eventually("three brokers are listed", CATCH_UP, async || {
+        let cluster = name_server.ok(Frame::new(106)).await.body;
+        let cluster: Value = serde_json::from_slice(&cluster).expect("JSON");
+        let addresses = cluster["brokerAddrTable"]["broker-a"]["brokerAddrs"].as_object();
+        addresses.filter(|all| all.len() == 3).cloned().ok_or_else(|| cluster.to_string())
+    })
+    .await;
+    for address in routed.values() {
+        let address: SocketAddr =
+            address.as_str().and_then(|it| it.parse().ok()).expect("an address");
+        let mut vip = Connection::open((address.ip(), address.port() - 2).into()).await;
+        let settings = String::from_utf8_lossy(&vip.ok(Frame::new(26)).await.body).into_owned();
+        assert!(settings.contains(&format!("listenPort={}\n", address.port())), "{settings}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_installed_cluster_survives_a_kill_and_keeps_its_data_across_restarts() {
     let _alone = alone().await;
@@ -104,6 +125,8 @@ async fn an_installed_cluster_survives_a_kill_and_keeps_its_data_across_restarts
         output
     };
     admin("sendMessage -t orders -p before-kill").await;
+    each_broker_has_its_own_vip_port(host).await;
+    admin(&format!("getBrokerConfig -b {}:8083", host.ip())).await;
     assert!(refusal(directory, host, &[]).await.contains("already running"));
     let servers = report["servers"].as_array().expect("servers");
     kill_process(pid(&servers[2]["pid"]), Signal::KILL).expect("broker-1 runs");
