@@ -28,6 +28,7 @@ fn complete(code: i32) -> Frame {
         ("group", GROUP),
         ("groupName", GROUP),
         ("clientId", "c"),
+        ("parentTopic", TOPIC),
         ("username", "ann"),
         ("subject", "User:ann"),
     ];
@@ -43,11 +44,14 @@ async fn every_request_needs_a_user_with_its_permissions() {
     let secured = Secured::start(Cluster::of(1), &[]).await;
     secured.admin(&format!("updateTopic -c DefaultCluster -t {TOPIC} -w 1")).await;
     secured.user("ann", &["Topic:orders", "Group:billing"]).await;
+    secured.user("cid", &["Topic:other"]).await;
+    secured.admin("createAcl -s User:cid -r Cluster:* -a Get -d Allow").await;
     secured.user("bob", &["Topic:other", "Group:billing"]).await;
     for address in secured.cluster.access_points() {
         let open = async |user: &str, key: &str| Connection::open(address).await.signing(user, key);
         let (mut ann, mut bob) =
             (open("ann", &secret_key("ann")).await, open("bob", &secret_key("bob")).await);
+        let mut cid = open("cid", &secret_key("cid")).await;
         until_served(&mut ann).await;
         eventually("bob is known", ELECTION, async || match bob.call(Frame::new(106)).await {
             response if response.code == 0 => Ok(()),
@@ -57,7 +61,7 @@ async fn every_request_needs_a_user_with_its_permissions() {
 
         for mut stranger in [Connection::open(address).await, open("ann", "wrong").await] {
             let mut refused = 0;
-            for code in (0..500).chain(3000..3020).chain(200_050..200_060) {
+            for code in (0..500).chain(3000..3020).chain(200_050..200_090) {
                 let response = stranger.call(complete(code)).await;
                 assert!(
                     [NOT_SUPPORTED, NO_PERMISSION].contains(&response.code),
@@ -86,6 +90,11 @@ async fn every_request_needs_a_user_with_its_permissions() {
             send_back(ticket(&sent)),
             Frame::new(33).with("offset", ticket(&sent)),
             of_queue(32),
+            of_queue(12)
+                .with("key", "ID")
+                .with("indexType", "U")
+                .with("beginTimestamp", 0)
+                .with("endTimestamp", i64::MAX),
             of_queue(105),
             of_queue(202),
             put_topic(TOPIC),
@@ -105,6 +114,16 @@ async fn every_request_needs_a_user_with_its_permissions() {
         ] {
             assert_eq!(bob.call(request.clone()).await.code, NO_PERMISSION, "{request:?}");
             assert_ne!(ann.call(request.clone()).await.code, NO_PERMISSION, "{request:?}");
+        }
+        // These need a permission on the cluster.
+        for code in [25, 26, 318, 319, 200_074, 200_075, 200_076] {
+            assert_eq!(ann.call(complete(code)).await.code, NO_PERMISSION, "{code}");
+            let may_get = ![25, 318].contains(&code);
+            assert_eq!(cid.call(complete(code)).await.code != NO_PERMISSION, may_get, "{code}");
+        }
+        for code in 200_077..=200_079 {
+            assert_eq!(cid.call(complete(code)).await.code, NO_PERMISSION, "{code}");
+            assert_ne!(ann.call(complete(code)).await.code, NO_PERMISSION, "{code}");
         }
         assert_eq!(
             ann.call(complete(3001).with_body(r#"{"password":"p"}"#)).await.code,
