@@ -98,7 +98,7 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
             let Queue { topic, id } = queue(request.queue.as_ref())?;
             let (group, offset) = (request.group.parse()?, QueueOffset(request.offset));
             let commit = CommitOffset { group, topic, queue: id, offset };
-            broker.classic_commit(commit, request.rewind(), deadline).await?;
+            return broker.classic_commit(commit, request.rewind(), deadline).await;
         }
         Operation::Bounds(bounds) => {
             let (queue, time) = (queue(bounds.queue.as_ref())?, bounds.time_ms.map(Timestamp));

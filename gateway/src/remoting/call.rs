@@ -97,8 +97,16 @@ impl Call {
                 "the body is over the limit of {JSON_BYTES} bytes"
             )));
         }
-        serde_json::from_slice(&self.frame.body)
+        remoting::json::parse(&self.frame.body)
             .map_err(|error| Rejection::invalid(format!("the body is invalid: {error}")))
+    }
+
+    /// Refuses a request that sets a field which has no equivalent here.
+    pub(super) fn refuse_field(&self, name: &str) -> Result<(), Rejection> {
+        match self.text(name).trim() {
+            "" => Ok(()),
+            _ => Err(Rejection::invalid(format!("the field {name} is not supported by RaftMQ"))),
+        }
     }
 
     pub(super) fn topic(&self) -> Result<Topic, Rejection> {
@@ -140,12 +148,15 @@ impl Call {
         }
     }
 
-    /// A broker group for a request that any leader can serve; preferably the request's own.
+    /// A broker group for a request that any leader can serve: the request's own, unless that is
+    /// unavailable.
     pub(super) async fn any_broker_group(&self) -> Result<BrokerName, Rejection> {
-        if let Ok(group) = self.broker_group().await {
+        let leaders = &self.server.leaders;
+        if let Ok(group) = self.broker_group().await
+            && leaders.is_available(&group)
+        {
             return Ok(group);
         }
-        let leaders = &self.server.leaders;
         let mut groups = leaders.groups(&self.caller).await?;
         let is_led =
             |name: &BrokerName| leaders.view().group(name).is_some_and(|it| it.leader.is_some());

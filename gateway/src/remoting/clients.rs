@@ -18,6 +18,7 @@ use proto::{
     remoting::Frame,
 };
 use tokio::{sync::watch, time::timeout};
+use tracing::warn;
 
 use super::connection::Connection;
 use crate::{Caller, status::remoting::Rejection};
@@ -26,6 +27,8 @@ use crate::{Caller, status::remoting::Rejection};
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a heartbeat waits until it is announced to its leaders.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
+/// At most one refused heartbeat is logged in this interval.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum bytes of all registrations: they must fit in one announcement.
 const CLIENTS_BYTES: usize = GRPC_BYTES / 2;
 
@@ -48,6 +51,8 @@ struct Table {
     /// By broker group: the connections that changed since its last announcement.
     changed: HashMap<BrokerName, HashSet<u64>>,
     sequence: u64,
+    /// When a refused heartbeat was last logged, and how many were refused since.
+    warned: Option<(Instant, u64)>,
 }
 
 #[derive(Debug)]
@@ -110,6 +115,20 @@ impl Clients {
             self.note_change(&mut table, connection.id);
         }
         Ok(())
+    }
+
+    /// Logs a refused heartbeat, rate-limited because every client repeats it.
+    pub(super) fn warn_of_refusal(&self, connection: &Connection, rejection: &Rejection) {
+        let suppressed = match &mut self.lock().warned {
+            Some((at, suppressed)) if at.elapsed() < WARNING_INTERVAL => return *suppressed += 1,
+            warned => warned.replace((Instant::now(), 0)).map_or(0, |(_, suppressed)| suppressed),
+        };
+        // The remark of a response is bounded.
+        let (peer, reason) = (connection.peer, Frame::from(rejection.clone()).remark);
+        warn!(
+            %peer, ?reason, suppressed,
+            "heartbeat of a classic client refused; its consumers get no queues"
+        );
     }
 
     pub(super) fn remove(&self, connection: u64) {

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     net::SocketAddr,
     sync::{
         Arc, Mutex, MutexGuard,
@@ -30,14 +31,22 @@ static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 /// A queue of a broker group, as read by one consumer group.
 pub(super) type CursorKey = (ConsumerGroup, BrokerName, Queue);
 
-/// A connection's pull and commit history for one [`CursorKey`].
+/// What a connection has done in the queue of one [`CursorKey`].
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
-    pub(super) last_pull: Option<u64>,
-    /// The client seeked to below this committed offset, so its next commit may go back too.
-    pub(super) rewound_from: Option<u64>,
+    pub(super) has_pulled: bool,
+    /// The offset that the client was told to continue at since its last pull.
+    pub(super) told: Option<u64>,
     /// The last commit that was piggybacked on a pull.
     pub(super) last_commit: Option<(u64, Instant)>,
+}
+
+/// The commits and unlocks in progress.
+#[derive(Debug, Default)]
+struct Changes {
+    sequences: BTreeSet<u64>,
+    /// The same, each after a hash of its queue.
+    by_queue: BTreeSet<(u64, u64)>,
 }
 
 #[derive(Debug)]
@@ -51,18 +60,35 @@ pub(super) struct Connection {
     closed: watch::Sender<bool>,
     next_opaque: AtomicI32,
     awaited: Mutex<HashMap<i32, oneshot::Sender<Frame>>>,
-    /// The sequence numbers of the commits and unlocks in progress.
-    changes: watch::Sender<BTreeSet<u64>>,
+    changes: watch::Sender<Changes>,
     cursors: Mutex<HashMap<CursorKey, Cursor>>,
 }
 
 /// A commit or unlock in progress.
 #[derive(Debug)]
-pub(super) struct Change(Arc<Connection>, u64);
+pub(super) struct Change {
+    connection: Arc<Connection>,
+    queue: u64,
+    sequence: u64,
+}
+
+impl Change {
+    /// Waits for the earlier commits to the same queue, so that the last one sent is the one that
+    /// stays. Each has a deadline.
+    pub(super) async fn await_turn(&self) {
+        let earlier = (self.queue, 0)..(self.queue, self.sequence);
+        let done = |changes: &Changes| changes.by_queue.range(earlier.clone()).next().is_none();
+        // Cannot fail: the connection holds the sender.
+        let _ = self.connection.changes.subscribe().wait_for(done).await;
+    }
+}
 
 impl Drop for Change {
     fn drop(&mut self) {
-        self.0.changes.send_if_modified(|changes| changes.remove(&self.1));
+        self.connection.changes.send_modify(|changes| {
+            changes.sequences.remove(&self.sequence);
+            changes.by_queue.remove(&(self.queue, self.sequence));
+        });
     }
 }
 
@@ -110,6 +136,10 @@ impl Connection {
         self.closed.send_replace(true);
     }
 
+    pub(super) fn is_closed(&self) -> bool {
+        *self.closed.borrow()
+    }
+
     pub(super) async fn closed(&self) {
         // Cannot fail: `self` holds the sender.
         let _ = self.closed.subscribe().wait_for(|closed| *closed).await;
@@ -140,14 +170,21 @@ impl Connection {
         self.awaited.lock().expect("no holder panics")
     }
 
-    pub(super) fn begin_change(self: &Arc<Self>, sequence: u64) -> Change {
-        self.changes.send_if_modified(|changes| !changes.insert(sequence));
-        Change(Arc::clone(self), sequence)
+    pub(super) fn begin_change(self: &Arc<Self>, sequence: u64, request: &Frame) -> Change {
+        let names = ["consumerGroup", "topic", "queueId", "bname"].map(|name| request.field(name));
+        let queue = BuildHasherDefault::<DefaultHasher>::default().hash_one(names);
+        self.changes.send_if_modified(|changes| {
+            changes.sequences.insert(sequence);
+            changes.by_queue.insert((queue, sequence));
+            // Nobody waits for a later change.
+            false
+        });
+        Change { connection: Arc::clone(self), queue, sequence }
     }
 
     /// Waits for the commits and unlocks that preceded a request. Each has a deadline.
     pub(super) async fn changes_before(&self, sequence: u64) {
-        let done = |changes: &BTreeSet<u64>| changes.first().is_none_or(|first| *first >= sequence);
+        let done = |changes: &Changes| changes.sequences.range(..sequence).next().is_none();
         // Cannot fail: `self` holds the sender.
         let _ = self.changes.subscribe().wait_for(done).await;
     }

@@ -68,7 +68,7 @@ impl Dispatcher {
                 | code::UPDATE_CONSUMER_OFFSET
                 | code::UNLOCK_BATCH_MQ
         );
-        let change = changes.then(|| call.connection.begin_change(call.sequence));
+        let change = changes.then(|| call.connection.begin_change(call.sequence, &call.frame));
         tokio::spawn(async move {
             match handle(&mut call, change).await {
                 Err(rejection) if would_be_misread(&call.frame, &rejection) => {
@@ -99,7 +99,7 @@ async fn handle(call: &mut Call, change: Option<Change>) -> Outcome {
     match call.frame.code {
         code::PULL_MESSAGE | code::LITE_PULL_MESSAGE => pull::pull(call, change).await,
         code::QUERY_CONSUMER_OFFSET => offsets::query(call).await,
-        code::UPDATE_CONSUMER_OFFSET => offsets::update(call).await,
+        code::UPDATE_CONSUMER_OFFSET => offsets::update(call, change).await,
         code::SEARCH_OFFSET_BY_TIMESTAMP => offsets::search(call).await,
         code::GET_MAX_OFFSET => offsets::max(call).await,
         code::GET_MIN_OFFSET => offsets::min(call).await,
@@ -116,7 +116,7 @@ async fn handle(call: &mut Call, change: Option<Change>) -> Outcome {
         code::SEND_REPLY_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => reply::reply(call).await,
         code::RECALL_MESSAGE => send::recall(call).await,
         code::QUERY_ASSIGNMENT => assignment::query(call).await,
-        code::SET_MESSAGE_REQUEST_MODE => assignment::set_mode(call),
+        code::SET_MESSAGE_REQUEST_MODE => assignment::set_mode(call).await,
         code::POP_MESSAGE => pop::pop(call).await,
         code::ACK_MESSAGE => pop::ack(call).await,
         code::CHANGE_MESSAGE_INVISIBLETIME => pop::change_invisible(call).await,

@@ -23,13 +23,13 @@ const REQUEST_CODE_NOT_SUPPORTED: i32 = 3;
 const MESSAGE_ILLEGAL: i32 = 13;
 /// Not applied; retryable.
 const SERVICE_NOT_AVAILABLE: i32 = 14;
-const NO_PERMISSION: i32 = 16;
+pub(crate) const NO_PERMISSION: i32 = 16;
 pub(crate) const TOPIC_NOT_EXIST: i32 = 17;
 pub(crate) const PULL_NOT_FOUND: i32 = 19;
 pub(crate) const PULL_RETRY_IMMEDIATELY: i32 = 20;
 pub(crate) const PULL_OFFSET_MOVED: i32 = 21;
 pub(crate) const QUERY_NOT_FOUND: i32 = 22;
-const SUBSCRIPTION_PARSE_FAILED: i32 = 23;
+pub(crate) const SUBSCRIPTION_PARSE_FAILED: i32 = 23;
 pub(crate) const SUBSCRIPTION_NOT_EXIST: i32 = 24;
 pub(crate) const SUBSCRIPTION_GROUP_NOT_EXIST: i32 = 26;
 const INVALID_PARAMETER: i32 = 29;

@@ -237,7 +237,7 @@ impl Remoting {
         Ok(Answer::Lookup { offset: found.map(|entry| entry.offset) })
     }
 
-    /// As a member of the group: the commit of a tool may move an offset back.
+    /// As a member of the group: the commit of a tool would replace a reset.
     async fn commit(
         &mut self,
         at: SocketAddr,

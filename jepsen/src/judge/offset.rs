@@ -1,9 +1,9 @@
 //! Checks consumer offsets as registers, and that a restarted consumer resumes at its group's
 //! committed offset.
 //!
-//! A commit below the current offset has no effect. That is irrelevant when a single client commits
-//! increasing offsets to a queue, but after a reassignment the previous owner's commit may arrive
-//! late.
+//! Over gRPC, a commit below the current offset has no effect. That is irrelevant when a single
+//! client commits increasing offsets to a queue, but after a reassignment the previous owner's
+//! commit may arrive late. Over remoting every commit is a write, as in any register.
 
 use std::collections::BTreeMap;
 

@@ -13,7 +13,7 @@ RAFT = 1
 DURABILITY = "two of three replicas have fsynced"
 
 
-def _start(cluster: Cluster, binaries: Path) -> str:
+def _start(cluster: Cluster, binaries: Path, *settings: str) -> str:
     """Returns the NameServer's address."""
     name_server = cluster.address(NAME_SERVER)
     cluster.start_server("namesrv", [binaries / "namesrv", "--listen", name_server])
@@ -28,7 +28,7 @@ def _start(cluster: Cluster, binaries: Path) -> str:
             "data-dir": cluster.directory / f"node{node}",
         }
         arguments = [f"--{flag}={value}" for flag, value in flags.items()]
-        cluster.start_replica(f"node{node}", [binaries / "broker", *arguments])
+        cluster.start_replica(f"node{node}", [binaries / "broker", *arguments, *settings])
     cluster.until(lambda: _leader(cluster))
     return name_server
 
@@ -71,7 +71,8 @@ def _echo(cluster: Cluster, paths: Paths) -> Iterator[Contender]:
 
 
 def _remoting(cluster: Cluster, paths: Paths) -> Iterator[Contender]:
-    _start(cluster, paths.binaries)
+    # As for RocketMQ.
+    _start(cluster, paths.binaries, "--set=remoting.max_pull_messages=256")
     yield remoting("raftmq-remoting", DURABILITY, cluster, paths)
 
 

@@ -40,6 +40,8 @@ pub(crate) struct Event {
 pub(crate) struct History {
     pub(crate) events: Vec<Event>,
     pub(crate) failures: Vec<String>,
+    /// The broker group, queue and offset of each request 15.
+    pub(crate) commits: BTreeSet<(String, u32, u64)>,
 }
 
 pub(crate) type Histories = BTreeMap<&'static str, History>;
@@ -47,6 +49,7 @@ pub(crate) type Histories = BTreeMap<&'static str, History>;
 #[derive(Debug)]
 pub(crate) struct Load {
     pub(crate) version: &'static str,
+    pub(crate) topic: String,
     process: Process,
 }
 
@@ -64,7 +67,7 @@ impl Load {
         let log = cluster.scratch.path().join(format!("{topic}.log"));
         let mut process = Process::new(topic.to_owned(), "java".into(), arguments, log);
         process.start();
-        Self { version, process }
+        Self { version, topic: topic.to_owned(), process }
     }
 
     pub(crate) fn histories(&self) -> Histories {
@@ -84,6 +87,11 @@ impl Load {
                     queue: queue.parse().expect("a queue"),
                     offset: offset.parse().expect("an offset"),
                 }),
+                [_, _, "commit", broker, queue, offset] => {
+                    // Clients send -1 for a queue without an offset.
+                    let (queue, offset) = (queue.parse().expect("a queue"), offset.parse().ok());
+                    history.commits.extend(offset.map(|offset| (broker.to_owned(), queue, offset)));
+                }
                 _ => history.failures.push(line.to_owned()),
             }
         }

@@ -7,7 +7,7 @@ use proto::remoting::Frame;
 use serde_json::{Value, json};
 use tests::classic::Connection;
 
-use crate::load::CONSUMERS;
+use crate::load::{CONSUMERS, Load};
 
 const QUERY_OFFSET: i32 = 14;
 const LOCK_QUEUES: i32 = 41;
@@ -24,8 +24,10 @@ pub(crate) struct Queue {
 pub(crate) struct Probe {
     connection: Connection,
     queues: Vec<Queue>,
-    /// By consumer group and queue.
-    committed: BTreeMap<(String, Queue), u64>,
+    /// By consumer and queue.
+    committed: BTreeMap<(&'static str, Queue), u64>,
+    /// Each time that an offset went back: the consumer, the queue, from where and to where.
+    rewinds: Vec<(&'static str, Queue, u64, u64)>,
     refusals: usize,
 }
 
@@ -33,14 +35,14 @@ impl Probe {
     /// The orderly consumers must hold all `queues` by now.
     pub(crate) async fn open(access_point: SocketAddr, queues: Vec<Queue>) -> Self {
         let connection = Connection::open(access_point).await;
-        Self { connection, queues, committed: BTreeMap::new(), refusals: 0 }
+        Self { connection, queues, committed: BTreeMap::new(), rewinds: Vec::new(), refusals: 0 }
     }
 
     pub(crate) async fn check(&mut self) {
         for queue in self.queues.clone() {
             self.lock_is_refused(&queue).await;
             for consumer in CONSUMERS {
-                self.offset_did_not_go_back(format!("{}-{consumer}", queue.topic), &queue).await;
+                self.read_offset(consumer, &queue).await;
             }
         }
     }
@@ -51,6 +53,19 @@ impl Probe {
         match self.refusals > 0 && advanced == self.queues.len() * CONSUMERS.len() {
             true => Ok(()),
             false => Err(format!("{self:?}")),
+        }
+    }
+
+    /// An offset goes back only if its consumer asks for that. A client does so when its commit
+    /// timer loses a race with a pull that carries a newer offset.
+    pub(crate) fn assert_no_offset_was_lost(&self, load: &Load) {
+        let histories = load.histories();
+        for (consumer, queue, from, to) in self.rewinds.iter().filter(|it| it.1.topic == load.topic)
+        {
+            assert!(
+                histories[consumer].commits.contains(&(queue.broker.clone(), queue.id, *to)),
+                "{consumer} went back from {from} to {to} in {queue:?}"
+            );
         }
     }
 
@@ -68,9 +83,9 @@ impl Probe {
         }
     }
 
-    async fn offset_did_not_go_back(&mut self, group: String, queue: &Queue) {
+    async fn read_offset(&mut self, consumer: &'static str, queue: &Queue) {
         let request = Frame::new(QUERY_OFFSET)
-            .with("consumerGroup", &group)
+            .with("consumerGroup", format!("{}-{consumer}", queue.topic))
             .with("topic", &queue.topic)
             .with("bname", &queue.broker)
             .with("queueId", queue.id);
@@ -79,7 +94,9 @@ impl Probe {
             OFFSET_NOT_FOUND => 0,
             _ => response.field("offset").and_then(|it| it.parse().ok()).expect("an offset"),
         };
-        let before = self.committed.insert((group.clone(), queue.clone()), offset).unwrap_or(0);
-        assert!(offset >= before, "{group} went back from {before} to {offset} in {queue:?}");
+        let before = self.committed.insert((consumer, queue.clone()), offset).unwrap_or(0);
+        if offset < before {
+            self.rewinds.push((consumer, queue.clone(), before, offset));
+        }
     }
 }

@@ -147,6 +147,7 @@ impl Run {
             probe.has_evidence()
         })
         .await;
+        self.loads.iter().for_each(|load| probe.assert_no_offset_was_lost(load));
         assert!(failures.is_empty(), "sends failed: {failures:#?}");
     }
 }

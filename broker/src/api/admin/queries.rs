@@ -43,7 +43,11 @@ impl LocalAdmin {
             None => return Err(Error::BadSetting { field: "to", why }),
         };
         let queue = request.queue_id.map(QueueId);
-        let reset = self.broker().reset_offsets(group, topic, queue, spot, deadline()).await?;
+        let reset = self
+            .broker()
+            .reset_offsets(group.clone(), topic.clone(), queue, spot, deadline())
+            .await?;
+        self.broker().reset_lock_holders(group, topic, &reset);
         let name = self.broker().name();
         let queues = reset.iter().map(|reset| queue_reset(name, reset)).collect();
         Ok(ResetOffsetsResponse { error: None, queues })

@@ -160,14 +160,15 @@ impl ClassicClients {
         timeout_at(until.into(), response).await.ok()?.ok()?
     }
 
-    /// Sends a push once to each member of a consumer group, without waiting.
-    pub(crate) fn push_to_members(&self, group: &str, content: &Content) {
+    /// Sends each member of a consumer group its push, if any, once and without waiting.
+    pub(crate) fn push_to_members(&self, group: &str, push: impl Fn(&Client) -> Option<Content>) {
         let mut table = self.lock();
         let connections = table.members.get(group).into_iter().flatten();
         let by_client: HashMap<String, ConnectionId> =
             connections.map(|id| (table.clients[id].client_id.clone(), *id)).collect();
         for (client, connection) in by_client {
-            if table.push(connection, 0, content.clone()).is_none() {
+            let Some(content) = push(&table.clients[&connection]) else { continue };
+            if table.push(connection, 0, content).is_none() {
                 tracing::warn!(client, "request to a classic client dropped: its outbox is full");
             }
         }

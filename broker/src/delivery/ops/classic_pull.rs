@@ -8,7 +8,6 @@ use std::{
 use proto::{
     ConsumerGroup, Queue, QueueOffset,
     classic::{self, Response, Stored},
-    limits,
     v2::{FilterExpression, FilterType},
 };
 use tokio::time::timeout_at;
@@ -21,6 +20,7 @@ use super::{
 use crate::{
     Error,
     engine::{Broker, broker::RESPONSE_BYTES},
+    node::config::keys::MAX_PULL_MESSAGES,
 };
 
 /// How long a pull waits for the heartbeat that carries its subscription.
@@ -62,7 +62,8 @@ impl Broker {
             queue: queue.id,
             offset: QueueOffset(request.offset),
             filter: self.filters.filter(Some(&filter))?,
-            batch: (request.max_messages as usize).clamp(1, limits::PULL_BATCH),
+            batch: (request.max_messages as usize)
+                .clamp(1, self.settings.book.values().get(&MAX_PULL_MESSAGES)),
             wait_until,
             deadline,
         };

@@ -116,11 +116,11 @@ impl Broker {
             return Err(Error::Rejected(Rejection::GroupDisabled));
         }
         self.check_quotas(quota_targets(&pull.group, pull.client.as_ref()))?;
-        if let Some(misplaced) = self.follow_reset(&pull, reading).await? {
-            return Ok(Pulled::misplaced(misplaced));
-        }
         let protocol =
             if matches!(body, Body::AsSent) { Protocol::Classic } else { Protocol::Grpc };
+        if let Some(misplaced) = self.follow_reset(&pull, protocol, reading).await? {
+            return Ok(Pulled::misplaced(misplaced));
+        }
         if let Some(to) = self.resume_after_restore(&pull, protocol, reading)? {
             return Ok(Pulled::misplaced(InvalidPullOffset::Reset { to }));
         }
@@ -161,7 +161,7 @@ impl Broker {
                     return Err(self.not_leader());
                 }
                 let asked = Pull { offset: began, ..pull.clone() };
-                if let Some(misplaced) = self.follow_reset(&asked, reading).await? {
+                if let Some(misplaced) = self.follow_reset(&asked, protocol, reading).await? {
                     return Ok(Pulled::misplaced(misplaced));
                 }
             }
@@ -169,10 +169,12 @@ impl Broker {
     }
 
     /// Reports a pending reset on each pull until the group pulls from the reset offset, and then
-    /// records that the reset was followed.
+    /// records that the reset was followed. A classic pull is told even then: its client may have
+    /// prefetched up to that offset, and must drop those messages.
     async fn follow_reset(
         &self,
         pull: &Pull,
+        protocol: Protocol,
         reading: ReadConsistency,
     ) -> Result<Option<InvalidPullOffset>, Error> {
         let Pull { group, topic, queue, .. } = pull;
@@ -193,7 +195,7 @@ impl Broker {
             reset: reset.id,
         });
         self.propose(&follow, pull.deadline).await?;
-        Ok(None)
+        Ok((protocol == Protocol::Classic).then_some(InvalidPullOffset::Reset { to: pull.offset }))
     }
 
     fn scan_from(

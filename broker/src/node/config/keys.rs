@@ -17,6 +17,7 @@ pub(super) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::new(FIELDS
 const SETTINGS: &[&dyn AnySetting] = &[
     &DELAY_LEVELS,
     &MAX_MESSAGE_SIZE,
+    &MAX_PULL_MESSAGES,
     #[cfg(test)]
     &TEST_SETTING,
 ];
@@ -33,6 +34,16 @@ pub(crate) const MAX_MESSAGE_SIZE: Setting<usize> = Setting::new(
     "4MiB",
     "Maximum size of a classic producer's body as sent, or of all bodies of a batch. The log holds\nmessages of up to 15 MiB, if log.segment_size is above 16 MiB. Set it on every replica.",
     proto::units::parse_size,
+);
+
+pub(crate) const MAX_PULL_MESSAGES: Setting<usize> = Setting::new(
+    "remoting.max_pull_messages",
+    "32",
+    "Maximum messages in the response to a classic pull; at most 1024. Set it on every replica.",
+    |text| {
+        let count = text.parse().ok().filter(|it| (1..=proto::limits::PULL_BATCH).contains(it));
+        count.ok_or_else(|| format!("expected 1 to {}", proto::limits::PULL_BATCH))
+    },
 );
 
 #[cfg(test)]

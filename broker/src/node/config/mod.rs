@@ -9,7 +9,7 @@ mod broker_conf;
 mod default_dir;
 mod effective;
 mod error;
-mod keys;
+pub(crate) mod keys;
 mod load;
 mod proxy_json;
 mod rocketmq;

@@ -8,7 +8,7 @@ use proto::{
     remoting,
 };
 
-use super::restore_fence::Protocol;
+use super::{commit::OffsetSpec, restore_fence::Protocol};
 use crate::{
     Error,
     engine::{Broker, Command, Rejection},
@@ -39,49 +39,66 @@ impl Broker {
         self.start_offset(group, queue, zero_if_young, deadline).await
     }
 
-    /// Commits an offset. A commit that a pending reset overrules succeeds, as in RocketMQ.
+    /// Commits an offset, and returns the group's as `offset`. `moved` means that nothing was
+    /// stored, because the group must first pull from there after a reset or a restore.
     pub(crate) async fn classic_commit(
         &self,
         commit: CommitOffset,
         rewind: Rewind,
         deadline: Instant,
-    ) -> Result<(), Error> {
+    ) -> Result<Response, Error> {
+        let at = |offset: QueueOffset, moved| {
+            Ok(Response { offset: Some(offset.0), moved, ..Response::default() })
+        };
         self.catch_up(deadline).await?;
-        let CommitOffset { group, topic, queue, offset } = &commit;
-        if self.is_future_retry_queue(&Queue { topic: topic.clone(), id: *queue }) {
-            return Ok(());
-        }
-        if self.stale_since_restore(&commit, Protocol::Classic)?.is_some() {
-            return Ok(());
-        }
-        let command = match self.view.committed_offset(group, topic, *queue) {
-            Some(committed) if committed >= *offset => {
-                if committed == *offset || !self.may_rewind(group, rewind).await? {
-                    return Ok(());
-                }
-                Command::RewindOffset(commit)
+        let CommitOffset { group, topic, queue, offset } = commit.clone();
+        if self.is_future_retry_queue(&Queue { topic: topic.clone(), id: queue }) {
+            let empty = QueueOffset(0);
+            if offset > empty {
+                return Err(Rejection::OffsetOutOfRange { min: empty, max: empty }.into());
             }
+            return at(empty, false);
+        }
+        if let Some(to) = self.stale_since_restore(&commit, Protocol::Classic)? {
+            return at(to, true);
+        }
+        let offset = offset.max(self.view.queue(&topic, queue)?.start);
+        let is_reset = self.view.pending_reset(&group, &topic, queue).is_some();
+        let command = match self.view.committed_offset(&group, &topic, queue) {
+            Some(committed) if committed == offset => return at(committed, false),
+            Some(_) if is_reset && rewind == Rewind::IfIdle => {
+                self.check_tools_may_rewind()?;
+                let spot = OffsetSpec::Offset(offset);
+                self.reset_offsets(group, topic, Some(queue), spot, deadline).await?;
+                return at(offset, false);
+            }
+            Some(committed) if is_reset => return at(committed, true),
+            Some(committed) if committed > offset => match rewind {
+                Rewind::Never => return at(committed, false),
+                Rewind::Always => Command::RewindOffset(commit),
+                Rewind::IfIdle => {
+                    self.check_tools_may_rewind()?;
+                    Command::RewindOffset(commit)
+                }
+            },
             Some(_) | None => Command::CommitOffset(commit),
         };
         match self.propose(&command, deadline).await {
-            Ok(_) | Err(Error::Rejected(Rejection::OffsetReset { .. })) => Ok(()),
+            // A higher offset is that of a commit which counts as later.
+            Ok(_) => at(offset, false),
+            Err(Error::Rejected(Rejection::OffsetReset { to })) => at(to, true),
             Err(error) => Err(error),
         }
     }
 
-    async fn may_rewind(&self, group: &ConsumerGroup, rewind: Rewind) -> Result<bool, Error> {
-        match rewind {
-            Rewind::Never => Ok(false),
-            Rewind::Always => Ok(true),
-            Rewind::IfIdle if !self.classic_consumers(group.as_str()).await?.is_empty() => {
-                Ok(false)
-            }
-            Rewind::IfIdle if self.settings.book.has_admin_secret() => Err(Error::BadSetting {
+    fn check_tools_may_rewind(&self) -> Result<(), Error> {
+        if self.settings.book.has_admin_secret() {
+            return Err(Error::BadSetting {
                 field: "admin.secret_file",
-                why: "is set, so only a member of the group can move its offset back over remoting",
-            }),
-            Rewind::IfIdle => Ok(true),
+                why: "is set, so only a consumer of the group can move its offset back over remoting",
+            });
         }
+        Ok(())
     }
 
     /// The first and next offset of a queue, and that of a time. Linearizable.

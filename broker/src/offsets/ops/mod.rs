@@ -1,7 +1,7 @@
 //! The leader's operations on offsets.
 
-mod broadcast;
 mod classic;
+mod client_reset;
 pub(crate) mod commit;
 pub(crate) mod restore_fence;
 pub(crate) mod resumed;

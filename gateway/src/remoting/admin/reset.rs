@@ -1,25 +1,25 @@
 //! Resets of a consumer group's offsets.
 
 use proto::{
-    admin::{ResetOffsetsRequest, reset_offsets_request::To},
+    admin::{ListGroupsRequest, QueueReset, ResetOffsetsRequest, reset_offsets_request::To},
     remoting::json::offset_table,
 };
 
 use super::{admin, message_queue};
-use crate::remoting::call::{Call, Outcome, success};
+use crate::{
+    remoting::call::{Call, Outcome, success},
+    status::remoting::{NO_PERMISSION, Rejection, SUBSCRIPTION_GROUP_NOT_EXIST},
+};
 
-/// Resets offsets. Running consumers learn of it from their next pull, broadcasting ones from the
-/// leader.
+/// Resets offsets on the server. `isForce` has no effect then, as in RocketMQ.
 pub(in crate::remoting) async fn reset(call: &mut Call) -> Outcome {
     let topic = call.topic()?;
     call.authorize("ResetOffset", [])?;
-    let number =
-        |name| call.optional::<i64>(name).map(|it| it.and_then(|it| u64::try_from(it).ok()));
-    let queue_id = number("queueId")?.and_then(|id| id.try_into().ok());
-    let to = match (number("offset")?.filter(|_| queue_id.is_some()), number("timestamp")?) {
-        (Some(offset), _) => To::Offset(offset),
-        (None, Some(time)) => To::TimeMs(time),
-        (None, None) => To::End(true),
+    let queue_id = call.optional::<i32>("queueId")?.and_then(|id| u32::try_from(id).ok());
+    let to = if queue_id.is_some() && call.optional::<i64>("offset")?.is_some_and(|it| it != -1) {
+        To::Offset(call.required("offset")?)
+    } else {
+        u64::try_from(call.required::<i64>("timestamp")?).map_or(To::End(true), To::TimeMs)
     };
     let request = ResetOffsetsRequest {
         group: call.required("group")?,
@@ -28,9 +28,33 @@ pub(in crate::remoting) async fn reset(call: &mut Call) -> Outcome {
         queue_id,
         to: Some(to),
     };
-    let queues = admin!(call, admin.reset_offsets, request).queues.into_iter();
-    let entries = queues.map(|it| {
+    let queues = match reset_queues(call, request).await {
+        Ok(queues) => queues,
+        Err(failure) if failure.is_transient() || failure.code == NO_PERMISSION => {
+            return Err(failure);
+        }
+        // The admin service has one code for all refusals.
+        Err(refusal) => {
+            call.server.leaders.find_topic(&call.caller, &topic).await?;
+            let is_unknown = group_exists(call).await == Ok(false);
+            let code = if is_unknown { SUBSCRIPTION_GROUP_NOT_EXIST } else { refusal.code };
+            return Err(Rejection { code, ..refusal });
+        }
+    };
+    let entries = queues.into_iter().map(|it| {
         (message_queue(topic.as_str(), it.broker_name, it.queue_id), it.to_offset.into())
     });
     Ok(success().with_body(offset_table(entries)))
+}
+
+async fn reset_queues(
+    call: &mut Call,
+    request: ResetOffsetsRequest,
+) -> Result<Vec<QueueReset>, Rejection> {
+    Ok(admin!(call, admin.reset_offsets, request).queues)
+}
+
+async fn group_exists(call: &mut Call) -> Result<bool, Rejection> {
+    let groups = admin!(call, admin.list_groups, ListGroupsRequest {}).groups;
+    Ok(groups.iter().any(|it| it.group == call.text("group")))
 }

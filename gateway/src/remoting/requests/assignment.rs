@@ -3,19 +3,25 @@
 use std::collections::BTreeSet;
 
 use proto::{
-    BrokerName, ConsumerGroup, acl::Actions, classic::request::Operation, remoting,
+    BrokerName, ConsumerGroup,
+    acl::Actions,
+    classic::request::Operation,
+    remoting::{self, json::constant},
     users::Permission,
 };
 use serde::Deserialize;
 use serde_json::json;
 
+use super::members::MESSAGE_MODELS;
 use crate::{
     remoting::call::{Call, Outcome, json, on_topic, success},
-    status::remoting::{CONSUMER_NOT_ONLINE, Rejection},
+    status::remoting::{CONSUMER_NOT_ONLINE, NO_PERMISSION, Rejection},
 };
 
 /// The queue id that means all queues of a broker.
 const ALL_QUEUES: i32 = -1;
+/// The constants of RocketMQ's `MessageRequestMode`.
+const MODES: [&str; 2] = ["PULL", "POP"];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -24,6 +30,8 @@ struct Request {
     consumer_group: String,
     #[serde(default)]
     client_id: String,
+    #[serde(default)]
+    message_model: String,
     #[serde(default)]
     mode: String,
 }
@@ -38,6 +46,11 @@ pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
     let permissions =
         [Permission::group(group.as_str(), Actions::SUB), on_topic(&topic, Actions::SUB)];
     call.authorize("QueryAssignment", permissions)?;
+    if constant(&request.message_model, &MESSAGE_MODELS) == Some("BROADCASTING") {
+        return Err(Rejection::invalid(
+            "broadcasting consumers cannot pop; set clientRebalance=true",
+        ));
+    }
     let (brokers, queue_id, mode) = if remoting::retrying_group(&topic).is_some() {
         (retry_share(call, &group, &request.client_id).await?, 0, "PULL")
     } else {
@@ -49,7 +62,8 @@ pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
             json!({ "topic": request.topic, "brokerName": broker.as_str(), "queueId": queue_id });
         json!({ "messageQueue": queue, "mode": mode })
     };
-    let assignments: Vec<_> = brokers.iter().map(assignment).collect();
+    let assignments: Vec<_> =
+        brokers.iter().filter(|it| call.server.leaders.is_available(it)).map(assignment).collect();
     Ok(json(&json!({ "messageQueueAssignments": assignments })))
 }
 
@@ -70,12 +84,18 @@ async fn retry_share(
 }
 
 /// `setConsumeMode`. The mode is always `POP`, so nothing is stored.
-pub(in crate::remoting) fn set_mode(call: &mut Call) -> Outcome {
+pub(in crate::remoting) async fn set_mode(call: &mut Call) -> Outcome {
     call.authorize("SetMessageRequestMode", [])?;
-    if call.body::<Request>()?.mode == "POP" {
-        return Ok(success());
+    let request: Request = call.body()?;
+    let topic = remoting::topic(&request.topic)?;
+    if remoting::retrying_group(&topic).is_some() {
+        return Err(Rejection::new(NO_PERMISSION, "a retry topic is always pulled"));
     }
-    Err(Rejection::invalid(
-        "consumers with clientRebalance=false always pop; set clientRebalance=true to pull",
-    ))
+    if constant(&request.mode, &MODES) != Some("POP") {
+        return Err(Rejection::invalid(
+            "consumers with clientRebalance=false always pop; set clientRebalance=true to pull",
+        ));
+    }
+    call.server.leaders.find_topic(&call.caller, &topic).await?;
+    Ok(success())
 }

@@ -6,7 +6,8 @@ use proto::{
     ConsumerGroup, Filter,
     acl::Actions,
     classic::{Consumer, Subscription, request::Operation},
-    remoting,
+    clock::wall_now,
+    remoting::{self, json::constant},
     users::Permission,
     v2::{FilterExpression, FilterType},
 };
@@ -17,74 +18,106 @@ use crate::{
     remoting::call::{Call, Outcome, json, success},
     status::{
         Refusal,
-        remoting::{CONSUMER_NOT_ONLINE, Rejection},
+        remoting::{CONSUMER_NOT_ONLINE, Rejection, SUBSCRIPTION_PARSE_FAILED},
     },
 };
 
-/// The Go client writes null for empty collections.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
+/// The constants of RocketMQ's enums, in order: the C++ client sends their ordinals.
+const CONSUME_TYPES: [&str; 3] = ["CONSUME_ACTIVELY", "CONSUME_PASSIVELY", "CONSUME_POP"];
+pub(super) const MESSAGE_MODELS: [&str; 3] = ["BROADCASTING", "CLUSTERING", "LITE_SELECTIVE"];
+const CONSUME_FROM: [&str; 6] = [
+    "CONSUME_FROM_LAST_OFFSET",
+    "CONSUME_FROM_LAST_OFFSET_AND_FROM_MIN_WHEN_BOOT_FIRST",
+    "CONSUME_FROM_MIN_OFFSET",
+    "CONSUME_FROM_MAX_OFFSET",
+    "CONSUME_FROM_FIRST_OFFSET",
+    "CONSUME_FROM_TIMESTAMP",
+];
+/// Stands for an unknown `expressionType`. Leaders refuse such a filter.
+const UNKNOWN_FILTER_TYPE: i32 = -1;
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 struct Heartbeat {
     #[serde(rename = "clientID")]
-    client_id: String,
-    producer_data_set: Option<Vec<GroupData>>,
-    consumer_data_set: Option<Vec<GroupData>>,
+    client_id: Option<String>,
+    producer_data_set: Vec<GroupData>,
+    consumer_data_set: Vec<GroupData>,
+    /// Heartbeat V2: the subscriptions are left out, since they have not changed.
+    without_sub: bool,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 struct GroupData {
     group_name: String,
-    consume_type: Option<String>,
-    message_model: Option<String>,
-    consume_from_where: Option<String>,
-    subscription_data_set: Option<Vec<SubscriptionData>>,
+    consume_type: String,
+    message_model: String,
+    consume_from_where: String,
+    subscription_data_set: Vec<SubscriptionData>,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 struct SubscriptionData {
     topic: String,
-    sub_string: Option<String>,
-    expression_type: Option<String>,
-    #[serde(default)]
-    sub_version: i64,
+    sub_string: String,
+    expression_type: String,
+    sub_version: Option<i64>,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 struct SubscriptionCheck {
     subscription_data: SubscriptionData,
 }
 
+fn filter_type(expression_type: &str) -> Option<FilterType> {
+    match expression_type {
+        "" | "TAG" => Some(FilterType::Tag),
+        "SQL92" => Some(FilterType::Sql),
+        _ => None,
+    }
+}
+
+pub(super) fn check_expression_type(name: &str) -> Result<(), Rejection> {
+    filter_type(name).map(drop).ok_or_else(|| {
+        let remark = format!("the expression type {name:?} is not supported; use TAG or SQL92");
+        Rejection::new(SUBSCRIPTION_PARSE_FAILED, remark)
+    })
+}
+
 pub(super) fn filter(expression_type: &str, expression: &str) -> FilterExpression {
-    let (kind, expression) = match (expression_type, expression.trim()) {
-        ("SQL92", _) => (FilterType::Sql, expression),
-        (_, "") => (FilterType::Tag, "*"),
-        _ => (FilterType::Tag, expression),
+    let (kind, expression) = match (filter_type(expression_type), expression.trim()) {
+        (Some(FilterType::Tag), "") => (Some(FilterType::Tag), "*"),
+        other => other,
     };
-    FilterExpression { r#type: kind.into(), expression: expression.to_owned() }
+    let kind = kind.map_or(UNKNOWN_FILTER_TYPE, Into::into);
+    FilterExpression { r#type: kind, expression: expression.to_owned() }
 }
 
 impl From<SubscriptionData> for Subscription {
     fn from(data: SubscriptionData) -> Self {
-        let (kind, text) =
-            (data.expression_type.unwrap_or_default(), data.sub_string.unwrap_or_default());
-        let topic = remoting::topic(&data.topic).map_or(data.topic, |topic| topic.to_string());
-        Self { topic, filter: Some(filter(&kind, &text)), version: data.sub_version }
+        Self {
+            filter: Some(filter(&data.expression_type, &data.sub_string)),
+            topic: remoting::topic(&data.topic).map_or(data.topic, |topic| topic.to_string()),
+            // A version is the time of a change.
+            version: data.sub_version.unwrap_or_else(|| wall_now().0.cast_signed()),
+        }
     }
 }
 
 impl From<GroupData> for Consumer {
     fn from(data: GroupData) -> Self {
         let mut subscriptions: Vec<Subscription> =
-            data.subscription_data_set.into_iter().flatten().map(Into::into).collect();
+            data.subscription_data_set.into_iter().map(Into::into).collect();
         subscriptions.sort_by(|a, b| a.topic.cmp(&b.topic));
+        let name = |text: &str, constants| constant(text, constants).unwrap_or_default().to_owned();
         Self {
             group: data.group_name,
-            consume_type: data.consume_type.unwrap_or_default(),
-            message_model: data.message_model.unwrap_or_default(),
-            consume_from_where: data.consume_from_where.unwrap_or_default(),
+            consume_type: name(&data.consume_type, &CONSUME_TYPES),
+            message_model: name(&data.message_model, &MESSAGE_MODELS),
+            consume_from_where: name(&data.consume_from_where, &CONSUME_FROM),
             subscriptions,
         }
     }
@@ -92,25 +125,39 @@ impl From<GroupData> for Consumer {
 
 /// Responds once the leader has the heartbeat, since the client asks for the group's members next.
 pub(in crate::remoting) async fn heartbeat(call: &mut Call) -> Outcome {
-    let Heartbeat { client_id, producer_data_set, consumer_data_set } = call.body()?;
-    let mut consumers: Vec<Consumer> =
-        consumer_data_set.into_iter().flatten().map(Into::into).collect();
+    if let Err(rejection) = register(call) {
+        // Clients do not report this to their application.
+        call.server.clients.warn_of_refusal(&call.connection, &rejection);
+        return Err(rejection);
+    }
+    // A client with heartbeat V2 then sends its subscriptions each time, which a new connection needs.
+    Ok(announced(call).await?.with("IS_SUB_CHANGE", true))
+}
+
+fn register(call: &mut Call) -> Result<(), Rejection> {
+    let Heartbeat { client_id, producer_data_set, consumer_data_set, without_sub } = call.body()?;
+    let mut consumers: Vec<Consumer> = consumer_data_set.into_iter().map(Into::into).collect();
     call.authorize(
         "Heartbeat",
         consumers.iter().map(|it| Permission::group(&it.group, Actions::SUB)),
     )?;
+    let client_id = client_id.unwrap_or_else(|| call.connection.peer.to_string());
     proto::ClientId::check(&client_id)?;
     // Sets arrive in any order; sort them so that a reordering is not a change.
     consumers.sort_by(|a, b| a.group.cmp(&b.group));
-    let producers: BTreeSet<_> =
-        producer_data_set.into_iter().flatten().map(|it| it.group_name).collect();
+    let producers: BTreeSet<_> = producer_data_set.into_iter().map(|it| it.group_name).collect();
     call.server.clients.update((&call.connection, &call.caller, &call.frame), true, |client| {
         client.reply_address = call.own_client_id(&client_id);
         client.client_id = client_id;
         client.producer_groups = producers.into_iter().collect();
-        client.consumers = consumers;
-    })?;
-    announced(call).await
+        for before in std::mem::replace(&mut client.consumers, consumers) {
+            if without_sub
+                && let Ok(at) = client.consumers.binary_search_by(|it| it.group.cmp(&before.group))
+            {
+                client.consumers[at].subscriptions = before.subscriptions;
+            }
+        }
+    })
 }
 
 pub(in crate::remoting) async fn unregister(call: &mut Call) -> Outcome {
@@ -129,8 +176,9 @@ pub(in crate::remoting) async fn unregister(call: &mut Call) -> Outcome {
 
 async fn announced(call: &Call) -> Outcome {
     let leaders = &call.server.leaders;
-    let groups =
+    let mut groups =
         leaders.own_group().map_or_else(|| leaders.view().groups(), |own| vec![own.clone()]);
+    groups.retain(|group| leaders.is_available(group));
     call.server.clients.await_announced(&groups).await;
     Ok(success())
 }
@@ -156,7 +204,9 @@ pub(in crate::remoting) async fn consumer_ids(call: &mut Call) -> Outcome {
 
 pub(in crate::remoting) fn check_subscription(call: &mut Call) -> Outcome {
     call.authorize("CheckClientConfig", [])?;
-    let subscription = Subscription::from(call.body::<SubscriptionCheck>()?.subscription_data);
+    let data = call.body::<SubscriptionCheck>()?.subscription_data;
+    check_expression_type(&data.expression_type)?;
+    let subscription = Subscription::from(data);
     Filter::from_expression(subscription.filter.as_ref()).map_err(Refusal::from)?;
     Ok(success())
 }

@@ -8,7 +8,10 @@ use proto::{
 };
 
 use crate::{
-    remoting::call::{Call, Outcome, on_topic, success, wire},
+    remoting::{
+        call::{Call, Outcome, on_topic, success, wire},
+        connection::Change,
+    },
     status::remoting::{QUERY_NOT_FOUND, Rejection},
 };
 
@@ -21,42 +24,60 @@ pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
         [Permission::group(group.as_str(), READ), on_topic(&queue.topic, READ)],
     )?;
     call.earlier_changes().await;
-    let zero_if_young = call.text("setZeroIfNotFound") != "false";
+    let zero_if_young =
+        call.frame.field("setZeroIfNotFound").is_none_or(|it| it.eq_ignore_ascii_case("true"));
     let query =
         classic::QueryOffset { group: group.to_string(), queue: wire(&queue), zero_if_young };
-    match call.at_leader(Operation::QueryOffset(query)).await?.offset {
-        Some(offset) => Ok(success().with("offset", offset)),
-        None => {
-            Err(Rejection::new(QUERY_NOT_FOUND, "the consumer group has no offset in this queue"))
-        }
-    }
+    let key = (group, call.broker_group().await?, queue);
+    let offset = call.at(&key.1, Operation::QueryOffset(query)).await?.offset.ok_or_else(|| {
+        Rejection::new(QUERY_NOT_FOUND, "the consumer group has no offset in this queue")
+    })?;
+    call.connection.cursor(&key, |cursor| cursor.told = Some(offset));
+    Ok(success().with("offset", offset))
 }
 
-/// An offset goes back only on purpose: after a seek, or by a tool while the group is offline. A
-/// late commit from a queue's former owner changes nothing.
-pub(in crate::remoting) async fn update(call: &mut Call) -> Outcome {
+/// Stores an offset, whether it is ahead of the group's or behind it, or responds why not.
+///
+/// The first call to the leader can only advance the offset, so it is harmless if it is repeated or
+/// arrives late. A second call moves the offset back.
+pub(in crate::remoting) async fn update(call: &mut Call, change: Option<Change>) -> Outcome {
     let (group, queue): (ConsumerGroup, _) = (call.required("consumerGroup")?, call.queue()?);
     let on_group = Permission::group(group.as_str(), Actions::SUB.or(Actions::UPDATE));
     call.authorize("UpdateConsumerOffset", [on_group, on_topic(&queue.topic, READ)])?;
-    // Clients send -1 for a queue of which they have consumed nothing.
-    let Ok(offset) = u64::try_from(call.required::<i64>("commitOffset")?) else {
-        return Ok(success());
-    };
-    let is_member = call.server.clients.is_member(call.connection.id, group.as_str());
+    let offset: u64 = call.required("commitOffset")?;
     let key = (group, call.broker_group().await?, queue);
-    let rewind = call.connection.cursor(&key, |cursor| {
-        match cursor.rewound_from.take_if(|committed| offset != *committed) {
-            Some(committed) if offset < committed => Rewind::Always,
-            _ if is_member || cursor.last_pull.is_some() => Rewind::Never,
-            _ => Rewind::IfIdle,
-        }
-    });
-    if rewind == Rewind::Always {
-        call.earlier_changes().await;
+    let is_consumer = call.server.clients.is_member(call.connection.id, key.0.as_str())
+        || call.connection.cursor(&key, |cursor| cursor.has_pulled);
+    // Go waits for no response to a commit, but does not mark it as one-way.
+    let is_awaited = !call.frame.is_one_way() && call.frame.language != "GO";
+    let commit = |rewind: Rewind| {
+        let (group, queue) = (key.0.to_string(), wire(&key.2));
+        let commit = classic::Commit { group, queue, offset, rewind: rewind.into() };
+        call.at(&key.1, Operation::Commit(commit))
+    };
+    if let Some(change) = &change {
+        change.await_turn().await;
     }
-    let (group, queue) = (key.0.to_string(), wire(&key.2));
-    let commit = classic::Commit { group, queue, offset, rewind: rewind.into() };
-    call.at(&key.1, Operation::Commit(commit)).await?;
+    let mut stored = commit(Rewind::Never).await?;
+    // A tool may replace a reset, and a consumer must follow it. A leader of an older release
+    // reports no offset.
+    let needs_rewind = match stored.moved {
+        true => is_awaited && !is_consumer,
+        false => stored.offset.is_none_or(|stored| stored > offset),
+    };
+    if needs_rewind {
+        if is_awaited && call.connection.is_closed() {
+            // The client has given up, and may have committed more over another connection.
+            return Err(Rejection::failed("the connection closed before the offset went back"));
+        }
+        stored = commit(if is_consumer { Rewind::Always } else { Rewind::IfIdle }).await?;
+    }
+    if stored.moved {
+        return Err(Rejection::invalid(format!(
+            "the consumer group was reset or restored; pull from offset {} before committing",
+            stored.offset()
+        )));
+    }
     Ok(success())
 }
 
@@ -71,6 +92,7 @@ pub(in crate::remoting) async fn max(call: &mut Call) -> Outcome {
 /// The first offset stored at the time or later; for an upper boundary, the last one stored at the
 /// time or earlier.
 pub(in crate::remoting) async fn search(call: &mut Call) -> Outcome {
+    call.refuse_field("liteTopic")?;
     let time = u64::try_from(call.required::<i64>("timestamp")?).unwrap_or_default();
     let upper = u64::from(call.text("boundaryType").eq_ignore_ascii_case("upper"));
     let found = bounds(call, Some(time + upper)).await?;

@@ -8,7 +8,7 @@ use tests::Cluster;
 use tests::classic::Connection;
 use tests::rpc::resource;
 
-use super::{TOPIC, commit, committed, heartbeat, of_queue, pull, send, until_served};
+use super::{TOPIC, committed, heartbeat, of_queue, pull, send, until_served};
 
 fn contains(frame: &Frame, text: &str) -> bool {
     frame.body.windows(text.len()).any(|window| window == text.as_bytes())
@@ -114,7 +114,7 @@ async fn messages_cross_between_the_protocols() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pull_never_guesses_its_filter_and_an_offset_goes_back_only_on_purpose() {
+async fn a_pull_never_guesses_its_filter() {
     let (cluster, mut member) = started().await;
     for _ in 0..4 {
         member.ok(send(TOPIC, "x")).await;
@@ -127,18 +127,5 @@ async fn a_pull_never_guesses_its_filter_and_an_offset_goes_back_only_on_purpose
     assert_eq!(member.call(pushed(0, 6)).await.code, 24);
     member.ok(pushed(0, 6).with("expressionType", "TAG")).await;
     member.ok(pushed(2, 5)).await;
-
-    member.ok(commit(4)).await;
-    member.ok(commit(3)).await;
-    let mut tool = Connection::open(cluster.nameservers[0].address).await;
-    tool.ok(commit(0)).await;
-    assert_eq!(committed(&mut member).await, "4");
-
-    member.ok(pushed(1, 5)).await;
-    member.ok(commit(2)).await;
-    assert_eq!(committed(&mut member).await, "2");
-    member.ok(Frame::new(35).with("consumerGroup", super::GROUP)).await;
-    tool.ok(commit(1)).await;
-    assert_eq!(committed(&mut member).await, "1");
     cluster.finish().await;
 }

@@ -79,3 +79,57 @@ async fn the_vip_port_serves_a_client_that_mqadmin_lists_and_whose_topic_shrinks
     until_route(name_server, "/queueDatas/0/readQueueNums", &json!(2)).await;
     cluster.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_broker_group_leaves_the_route_until_it_is_back() {
+    let cluster = Cluster::of(1).groups(2).start().await;
+    cluster.topic(TOPIC, 1).await;
+    let until_named = async |request: Frame, expected: &[&str]| {
+        eventually("the broker groups are as expected", ELECTION, async || {
+            let mut connection = Connection::open(cluster.nameservers[0].address).await;
+            let response = connection.call(request.clone()).await;
+            let text = String::from_utf8_lossy(&response.body);
+            let named = ["broker-a", "broker-b"].into_iter().filter(|name| text.contains(name));
+            if named.eq(expected.iter().copied()) { Ok(()) } else { Err(format!("{response:?}")) }
+        })
+        .await;
+    };
+    let route = |topic| Frame::new(105).with("topic", topic);
+    until_named(route(TOPIC), &["broker-a", "broker-b"]).await;
+    assert!(cluster.groups[1].nodes[0].stop().await.success());
+    let assignment = json!({ "topic": TOPIC, "consumerGroup": "billing" }).to_string();
+    let assignment = Frame::new(400).with_body(assignment);
+    for request in [route(TOPIC), route("%RETRY%billing"), Frame::new(106), assignment] {
+        until_named(request, &["broker-a"]).await;
+    }
+    assert!(cluster.groups[0].nodes[0].stop().await.success());
+    until_named(route(TOPIC), &[]).await;
+    cluster.groups.iter().for_each(tests::BrokerGroup::start);
+    until_named(route(TOPIC), &["broker-a", "broker-b"]).await;
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_group_stays_in_the_route_while_it_can_elect_a_leader() {
+    let cluster = Cluster::of(3).start().await;
+    cluster.topic(TOPIC, 1).await;
+    let at = cluster.nameservers[0].address;
+    let (mut client, route) = (Connection::open(at).await, Frame::new(105).with("topic", TOPIC));
+    let master = |route: &Frame| body(route)["brokerDatas"][0]["brokerAddrs"]["0"].clone();
+    eventually("the route has all replicas", ELECTION, async || {
+        let route = client.call(route.clone()).await;
+        let addresses = String::from_utf8_lossy(&route.body).matches("\"127.").count();
+        if addresses == 3 { Ok(()) } else { Err(format!("{route:?}")) }
+    })
+    .await;
+    let (leader, _) = cluster.leader().await;
+    leader.kill();
+    eventually("the route has another master", ELECTION, async || {
+        let master = master(&client.ok(route.clone()).await);
+        let master = master.as_str().expect("a master").to_owned();
+        if master == leader.addresses.client.to_string() { Err(master) } else { Ok(()) }
+    })
+    .await;
+    leader.start();
+    cluster.finish().await;
+}

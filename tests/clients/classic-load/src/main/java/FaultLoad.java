@@ -7,25 +7,29 @@ import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
+import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendCallback;
 import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.client.producer.SendStatus;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
+import org.apache.rocketmq.remoting.RPCHook;
+import org.apache.rocketmq.remoting.protocol.RemotingCommand;
 
 /**
  * `FaultLoad NAMESRV TOPIC`: a sync, an async and a selector producer, and a concurrent and an
  * orderly push consumer, all with default settings, until it is killed. The consumer groups are
  * TOPIC-push and TOPIC-orderly.
  *
- * <p>Prints a line for each event: `MILLISECONDS CLIENT ok BODY BROKER QUEUE OFFSET` or
- * `MILLISECONDS CLIENT failed ERROR`.
+ * <p>Prints a line for each event: `MILLISECONDS CLIENT ok BODY BROKER QUEUE OFFSET`,
+ * `MILLISECONDS CLIENT commit BROKER QUEUE OFFSET` or `MILLISECONDS CLIENT failed ERROR`.
  */
 final class FaultLoad {
   private static final long SEND_INTERVAL_MS = 25;
   private static final int ASYNC_IN_FLIGHT = 256;
   private static final int START_ATTEMPTS = 3;
+  private static final int UPDATE_CONSUMER_OFFSET = 15;
   private static final long START = System.nanoTime();
 
   private interface Send {
@@ -61,7 +65,7 @@ final class FaultLoad {
   /** On a busy machine, the first request of a JVM can time out while its classes are loaded. */
   private void consume(String name, Consumer<DefaultMQPushConsumer> addListener) throws Exception {
     for (int attempt = 1; ; attempt++) {
-      var consumer = new DefaultMQPushConsumer(topic + "-" + name);
+      var consumer = new DefaultMQPushConsumer(topic + "-" + name, commitLogger(name), new AllocateMessageQueueAveragely());
       consumer.setNamesrvAddr(nameServers);
       consumer.subscribe(topic, "*");
       addListener.accept(consumer);
@@ -75,6 +79,24 @@ final class FaultLoad {
         }
       }
     }
+  }
+
+  private RPCHook commitLogger(String name) {
+    return new RPCHook() {
+      @Override
+      public void doBeforeRequest(String address, RemotingCommand request) {
+        if (request.getCode() == UPDATE_CONSUMER_OFFSET) {
+          request.makeCustomHeaderToNet();
+          var fields = request.getExtFields();
+          if (topic.equals(fields.get("topic"))) {
+            print(name, String.join(" ", "commit", fields.get("bname"), fields.get("queueId"), fields.get("commitOffset")));
+          }
+        }
+      }
+
+      @Override
+      public void doAfterResponse(String address, RemotingCommand request, RemotingCommand response) {}
+    };
   }
 
   private void produce(String name, Send send) throws Exception {
