@@ -93,6 +93,16 @@ pub fn install_go() -> PathBuf {
         .join("client")
 }
 
+/// Installs the wheel of the C++ client, and returns its interpreter and our script. The gRPC client
+/// has the same module name, so each has its own virtual environment.
+#[must_use]
+pub fn install_python() -> (PathBuf, PathBuf) {
+    let sources = binaries::repository().join("tests/clients/classic-python");
+    let directory = binaries::target().join("clients/classic-python");
+    let python = crate::official::install_python(&sources, directory).join("bin/python");
+    (python, sources.join("client.py"))
+}
+
 /// Runs scenarios, with these Java system properties.
 ///
 /// # Panics

@@ -130,7 +130,7 @@ fn is_current(directory: &Path, wanted: &str) -> bool {
     fs::read_to_string(directory.join("installed")).is_ok_and(|text| text == wanted)
 }
 
-fn install_python(sources: &Path, directory: PathBuf) -> PathBuf {
+pub(crate) fn install_python(sources: &Path, directory: PathBuf) -> PathBuf {
     let requirements = sources.join("requirements.txt");
     let wanted = fs::read_to_string(&requirements).expect("requirements.txt");
     if !is_current(&directory, &wanted) {

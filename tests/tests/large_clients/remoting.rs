@@ -1,6 +1,11 @@
 //! Classic clients other than those of `make test`.
 
-use tests::{Cluster, classic, http_server};
+use futures::future::join_all;
+use proto::remoting::Frame;
+use tests::classic::Connection;
+use tests::cluster::ELECTION;
+use tests::network::on_loopback_only;
+use tests::{Cluster, classic, eventually, http_server};
 use tokio::net::TcpListener;
 
 use crate::TIMEOUT;
@@ -27,6 +32,64 @@ async fn the_classic_go_client_works_through_a_follower() {
         tests::process::run_to_end(&program, &[&follower], cluster.scratch.path(), TIMEOUT).await;
     assert!(status.success() && output.contains("ok half"), "{output}");
     cluster.finish().await;
+}
+
+#[test]
+fn the_classic_cpp_client_works() {
+    let (python, script) = classic::install_python();
+    on_loopback_only("remoting::the_classic_cpp_client_works", async {
+        let cluster = Cluster::of(3).start().await;
+        let name_server = cluster.nameservers[0].address.to_string();
+        // The library writes its logs and broadcast offsets there.
+        let home = format!("HOME={}", cluster.scratch.path().display());
+        let (python, script) = (python.to_string_lossy(), script.to_string_lossy());
+        join_all(["sends", "pull", "retries", "orderly", "broadcast"].map(async |scenario| {
+            cluster.topic(scenario, 1).await;
+            let arguments = [&*home, &python, &script, &name_server, scenario];
+            let (status, output) = tests::process::run_to_end(
+                "env".as_ref(),
+                &arguments,
+                cluster.scratch.path(),
+                TIMEOUT,
+            )
+            .await;
+            assert!(status.success() && output.contains(&format!("ok {scenario}")), "{output}");
+            eprintln!("{output}");
+        }))
+        .await;
+        cluster.finish().await;
+    });
+}
+
+#[test]
+fn classic_java_consumers_resume() {
+    let class_paths = ["4.9.8", classic::CURRENT].map(classic::install);
+    on_loopback_only("remoting::classic_java_consumers_resume", async {
+        for class_path in class_paths {
+            let cluster = Cluster::of(1).groups(2).start().await;
+            cluster.topic("halfStopped", 1).await;
+            assert!(cluster.groups[1].nodes[0].stop().await.success());
+            let mut producer = Connection::open(cluster.nodes[0].addresses.client).await;
+            eventually("a message is stored", ELECTION, async || {
+                let send = Frame::new(310).with("b", "halfStopped").with("e", 0).with_body("m");
+                let response = producer.call(send).await;
+                if response.code == 0 { Ok(()) } else { Err(response.remark) }
+            })
+            .await;
+            let name_server = cluster.nameservers[0].address.to_string();
+            let run = async |scenarios: &[&str]| {
+                let main = [&["Scenarios", &name_server], scenarios].concat();
+                let output = classic::java(&class_path, &[], &[], &main).await;
+                classic::assert_passed(&output, scenarios);
+                output.lines().filter(|it| it.contains(" after ")).for_each(|it| eprintln!("{it}"));
+            };
+            run(&["Resuming.halfStopped"]).await;
+            cluster.groups[1].start();
+            cluster.groups[1].leader().await;
+            run(&["Resuming.replay", "Resuming.skipPrefetched", "Resuming.skipUnfetched"]).await;
+            cluster.finish().await;
+        }
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
