@@ -116,7 +116,8 @@ impl Broker {
         }
         let most = query.most.clamp(1, MAX_RESULTS);
         let (candidates, more) = match &query.question {
-            MessageQuery::Id(_) | MessageQuery::Key(_) if !is_indexed(&query.topic) => {
+            MessageQuery::Id(_) | MessageQuery::Key(_) if query.topic.is_dead_letters() => {
+                // They are in no index: the state machine moves them without reading them.
                 let (view, query) = (self.view.clone(), query.clone());
                 run_blocking(move || {
                     scan(&view, &query, most, |entry| may_match(&view, &query, entry))
@@ -281,12 +282,6 @@ impl Broker {
         self.catch_up(deadline).await?;
         self.view.backlog(group, topic).map(Self::sum_lite)
     }
-}
-
-/// Dead letters and retries are in no index, because the state machine moves them without reading
-/// them.
-pub(super) fn is_indexed(topic: &Topic) -> bool {
-    proto::name::owning_group(topic.as_str()).is_none()
 }
 
 /// Reads the message. One that was relocated meanwhile is read again later, and compared then.

@@ -9,7 +9,7 @@ use proto::{
     tag_hash,
 };
 
-use super::query::{Found, MAX_RESULTS, MessageQuery, Query, is_indexed, may_match, scan};
+use super::query::{Found, MAX_RESULTS, MessageQuery, Query, may_match, scan};
 use crate::{Error, engine::Broker, topics::state::entries::QueueEntry};
 
 /// A page takes no further message once it has this many bytes.
@@ -37,7 +37,7 @@ impl Broker {
         }
         let is_left = move |entry: &QueueEntry| start.is_none_or(|start| age(entry) >= age(&start));
         let (hash, by_tag) = (tag_hash(&search.text), search.by_tag);
-        let (mut candidates, _) = if !by_tag && is_indexed(&query.topic) {
+        let (mut candidates, _) = if !by_tag && !query.topic.is_dead_letters() {
             self.candidates(&query, hash)?
         } else {
             let (view, query) = (self.view.clone(), query.clone());
