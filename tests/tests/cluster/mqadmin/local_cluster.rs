@@ -88,7 +88,11 @@ async fn refusal(directory: &Path, host: Host, more: &[&str]) -> String {
 }
 
 /// The Dashboard and Java 4.3 connect two ports below each address of a route.
-async fn each_broker_has_its_own_vip_port(host: Host) {
+#[tokio::test(flavor = "multi_thread")]
+async fn each_broker_has_its_own_vip_port_and_keeps_its_address() {
+    let _alone = alone().await;
+    let (scratch, host) = (Scratch::new(), Host::reserve());
+    let (cluster, _) = LocalCluster::start(program("mqadmin"), scratch.path(), host, true).await;
     let mut name_server = Connection::open((host.ip(), 9876).into()).await;
     let routed = eventually("three brokers are listed", CATCH_UP, async || {
         let cluster = name_server.ok(Frame::new(106)).await.body;
@@ -104,6 +108,12 @@ async fn each_broker_has_its_own_vip_port(host: Host) {
         let settings = String::from_utf8_lossy(&vip.ok(Frame::new(26)).await.body).into_owned();
         assert!(settings.contains(&format!("listenPort={}\n", address.port())), "{settings}");
     }
+    let line = format!("getBrokerConfig -n {0}:9876 -b {0}:8083", host.ip());
+    let arguments: Vec<&str> = line.split(' ').collect();
+    let (status, output) =
+        run_to_end(&program("mqadmin"), &arguments, scratch.path(), CATCH_UP).await;
+    assert!(status.success(), "{output}");
+    cluster.interrupt().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -125,8 +135,6 @@ async fn an_installed_cluster_survives_a_kill_and_keeps_its_data_across_restarts
         output
     };
     admin("sendMessage -t orders -p before-kill").await;
-    each_broker_has_its_own_vip_port(host).await;
-    admin(&format!("getBrokerConfig -b {}:8083", host.ip())).await;
     assert!(refusal(directory, host, &[]).await.contains("already running"));
     let servers = report["servers"].as_array().expect("servers");
     kill_process(pid(&servers[2]["pid"]), Signal::KILL).expect("broker-1 runs");
