@@ -38,9 +38,7 @@ pub use self::{
     compression::{decompress, gunzip},
     config::{ADVERTISE_KEY, ROUTE_KEY, RemotingConfig, RemotingRoute, VIP_KEY},
 };
-use crate::{
-    Directory, Gateway, Io, Local, Protected, access_point::AccessPoint, layers::dialect::Values,
-};
+use crate::{Directory, Gateway, Io, Local, Protected, access_point::AccessPoint, layers::Values};
 
 /// Serves classic clients on the ports of a gateway.
 pub struct Remoting {

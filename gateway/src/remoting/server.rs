@@ -6,7 +6,7 @@ use proto::{BrokerName, admin::admin_server::Admin, users::users_server::Users};
 use tokio::sync::watch;
 
 use super::{clients::Clients, config::RemotingConfig, leaders::Leaders};
-use crate::{auth::Authorizer, layers::dialect::Values};
+use crate::{auth::Authorizer, layers::Values};
 
 pub(super) struct Server {
     pub(super) config: RemotingConfig,

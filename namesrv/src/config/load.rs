@@ -1,7 +1,7 @@
 //! Loads the settings from all layers and validates them.
 
 use gateway::{
-    layers::{Assignment, LayerError, Layers, Properties, assignments, dialect::Values},
+    layers::{Assignment, LayerError, Layers, Properties, Values, assignments},
     server_config::SettingValues,
 };
 

@@ -5,8 +5,8 @@ use std::{fmt::Display, net::IpAddr};
 
 use gateway::{
     layers::{
-        Assignment, LayerError, Properties,
-        dialect::{BROKER, Dialect, Values},
+        Assignment, LayerError, Properties, Values,
+        dialect::{BROKER, Dialect},
     },
     remoting::VIP_KEY,
 };
@@ -24,8 +24,13 @@ const ALL_INTERFACES: &str = "0.0.0.0";
 const LOOPBACK: &str = "127.0.0.1";
 
 /// Earlier releases ignored these keys, so a value that is invalid here must not stop the broker.
-const OPTIONAL: [&str; 4] =
-    ["messageDelayLevel", "maxMessageSize", "slaveReadEnable", "diskSpaceWarningLevelRatio"];
+const OPTIONAL: [&str; 5] = [
+    "messageDelayLevel",
+    "maxMessageSize",
+    "maxTransferCountOnMessageInMemory",
+    "slaveReadEnable",
+    "diskSpaceWarningLevelRatio",
+];
 
 const NEEDS_PEERS: &str = "replicas form a Raft group and elect their master. List three nodes in each file, as dLegerPeers=n0-HOST:40911;n1-HOST:40911;n2-HOST:40911, and give each its dLegerSelfId";
 const NEEDS_SECRET: &str = "no raft_secret_file: replicas on other machines will refuse this node. Add raft_secret_file=FILE to each file, with the same secret of at least 16 bytes";
@@ -151,6 +156,9 @@ impl Translation {
     pub(super) fn mapped_keys(&mut self) -> Result<(), LayerError> {
         for mapping in self.dialect.mappings() {
             let Some(entry) = self.file.take(mapping.theirs) else { continue };
+            if entry.value.contains(" #") {
+                self.warnings.push(about(&entry, "# starts a comment only at the start of a line"));
+            }
             match (mapping.translate(&entry), OPTIONAL.contains(&mapping.theirs)) {
                 (setting, false) => self.settings.push(setting?),
                 (Ok(setting), true) => self.optional.push(setting),

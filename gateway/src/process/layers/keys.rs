@@ -13,6 +13,9 @@ const DISTANCE_MAX: usize = 6;
 const SYNONYMS: [[&str; 2]; 2] =
     [["tls.certificate_file", "tls.certificates"], ["tls.key_file", "tls.key"]];
 
+/// The effective value of each setting, as text.
+pub type Values = BTreeMap<String, String>;
+
 /// The name and help text of a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Key {

@@ -21,7 +21,7 @@ use serde_json::Value;
 
 pub use self::{
     assignments::{Assignment, NotAnAssignment, assignments, environment},
-    keys::{Key, Keys, key},
+    keys::{Key, Keys, Values, key},
     properties::Properties,
 };
 

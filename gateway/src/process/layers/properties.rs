@@ -6,7 +6,7 @@ use java_properties::{LineContent, PropertiesIter};
 
 use serde_json::Value;
 
-use super::{Assignment, Keys, LayerError, dialect::Values, flat, read_text};
+use super::{Assignment, Keys, LayerError, Values, flat, read_text};
 
 /// RocketMQ's key and ours.
 const TLS_FILES: [(&str, &str); 3] = [

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     auth::InvalidSetting,
-    layers::{Key, Keys, Layers, dialect::Values, flat, text},
+    layers::{Key, Keys, Layers, Values, flat, text},
 };
 
 /// All settings of one server. It lives in a `static`.

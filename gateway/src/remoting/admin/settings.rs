@@ -11,13 +11,13 @@ use proto::{
 
 use super::admin;
 use crate::{
-    layers::{
-        Assignment, Properties,
-        dialect::{BROKER, Values},
-    },
+    layers::{Assignment, Properties, Values, dialect::BROKER},
     remoting::call::{Call, Outcome, success},
     status::remoting::Rejection,
 };
+
+/// The limit of classic producers while `max_delay` is not set.
+const CLASSIC_MAX_DELAY: &str = "3days";
 
 pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
     let config = broker_config(call).await?;
@@ -25,7 +25,11 @@ pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
     let group = call.server.leaders.view().group(&config.broker_name.parse()?);
     let leads = group.is_some_and(|group| group.leader_id == Some(config.node_id));
     let is_async = values.get("flush").is_some_and(|flush| flush == "async");
-    let mut theirs = BROKER.report(&values);
+    let mut classic = values.clone();
+    if config.entries.iter().any(|it| it.key == "max_delay" && it.origin == "default") {
+        classic.insert("max_delay".to_owned(), CLASSIC_MAX_DELAY.to_owned());
+    }
+    let mut theirs = BROKER.report(&classic);
     theirs.extend(listener(call, &values));
     theirs.extend([
         // As in routes.

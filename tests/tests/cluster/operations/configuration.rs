@@ -62,7 +62,7 @@ fn each_key_is_mapped_or_warned_about_by_its_kind() {
     let text = "brokerName=a\nmessageDelayLevel=1s 20s 1d\nmaxMessageSize=8388608\n\
         rejectTransactionMessage=true\nenablePropertyFilter=TRUE\ninSyncReplicas=2\n\
         initAuthenticationUser={\"password\":\"hunter2\"}\nauth.mod=enforce\ntlsMode=required\n\
-        flushIntervalCommitLog=1\ntls.test.mode.enable=false\n";
+        flushIntervalCommitLog=1\ntls.test.mode.enable=false\nbrokerClusterName=east # ours\n";
     let (ok, output) = print_config("broker.conf", text);
     assert!(
         ok && !output.contains("enablePropertyFilter") && !output.contains("hunter2"),
@@ -78,6 +78,7 @@ fn each_key_is_mapped_or_warned_about_by_its_kind() {
             "initAuthenticationUser in broker.conf:7: not applied",
             "auth.mod in broker.conf:8: unknown key, not applied; did you mean auth.mode? That stays \"off\"",
             "did you mean tls.mode?",
+            "# starts a comment only at the start of a line",
             "ignored keys: flushIntervalCommitLog, tls.test.mode.enable\n",
         ],
     );

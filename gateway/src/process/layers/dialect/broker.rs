@@ -26,6 +26,7 @@ const MAPPED: &[Mapping] = &[
     mapped("defaultTopicQueueNums", "auto_create_queues", Number),
     mapped("maxMessageSize", "remoting.max_message_size", Bytes),
     mapped("messageDelayLevel", "remoting.delay_levels", Text),
+    mapped("maxTransferCountOnMessageInMemory", "remoting.max_pull_messages", Number),
     mapped("timerMaxDelaySec", "max_delay", Time("s")),
     mapped("transactionTimeOut", "transaction.timeout", Time("ms")),
     mapped("transactionCheckInterval", "transaction.check_interval", Time("ms")),
@@ -125,11 +126,6 @@ const CONSUMING: &[Fixed] = &[
         "a redelivered message has its original topic",
     ),
     fixed("priorityOrderAsc", "true", "a higher number is a higher priority"),
-    fixed(
-        "maxTransferCountOnMessageInMemory",
-        "32",
-        "a pull of Java 4.x or Go gets at most 32 messages, and one of 5.x what it asks for",
-    ),
     fixed(
         "enableCleanExpiredOffset",
         "false",

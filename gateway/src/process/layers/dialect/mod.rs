@@ -8,7 +8,7 @@ mod table;
 pub use self::{
     broker::BROKER,
     proxy::PROXY,
-    table::{Dialect, Mapping, Values},
+    table::{Dialect, Mapping},
 };
 
 #[cfg(test)]
@@ -18,6 +18,7 @@ mod tests {
     use proto::limits;
 
     use super::*;
+    use crate::layers::Values;
 
     #[test]
     fn values_are_reported_in_rocketmqs_units() {

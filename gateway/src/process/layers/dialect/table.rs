@@ -1,17 +1,12 @@
 //! The kinds of RocketMQ's keys, and the conversion of their values.
 
-use std::collections::BTreeMap;
-
 use humantime_serde::re::humantime::parse_duration;
 use proto::{
     address::{split_address, strip_brackets},
     units::parse_size,
 };
 
-use crate::layers::{Assignment, LayerError, Properties};
-
-/// The effective value of each of our settings, as text.
-pub type Values = BTreeMap<String, String>;
+use crate::layers::{Assignment, LayerError, Properties, Values};
 
 /// The keys of one of RocketMQ's servers that matter here. Its other keys tune parts that we do not
 /// have.

@@ -23,7 +23,7 @@ final class Inspecting {
         "brokerName brokerClusterName brokerId brokerRole brokerPermission flushDiskType"
             + " fileReservedTime maxMessageSize messageDelayLevel msgTraceTopicName traceOn"
             + " traceTopicEnable slaveReadEnable autoCreateTopicEnable autoCreateSubscriptionGroup"
-            + " defaultTopicQueueNums transactionTimeOut transactionCheckMax regionId"
+            + " defaultTopicQueueNums transactionTimeOut transactionCheckMax regionId timerMaxDelaySec"
             + " authenticationEnabled enablePropertyFilter clientCallbackExecutorThreads";
     for (String key : keys.split(" ")) {
       stage.observe(key, () -> shown.getProperty(key));
