@@ -8,7 +8,7 @@ use libfuzzer_sys::fuzz_target;
 use prost::Message as _;
 use proto::remoting::record::{self, Delivery};
 use proto::remoting::send::Envelope;
-use proto::remoting::{Frame, properties};
+use proto::remoting::{Frame, HEADER_BYTES, properties};
 use proto::{EncodedMessage, Timestamp, classic::Message, v2};
 
 const HOST: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 10911);
@@ -59,6 +59,9 @@ fn stream(bytes: &[u8], chunk: usize) {
     for frame in read.0 {
         // Escapes and replacement characters may take a header over its limit.
         let Ok(head) = frame.encode_head() else { continue };
+        if head.len() > HEADER_BYTES {
+            continue;
+        }
         assert_eq!(frames(&[&head[..], &frame.body].concat(), usize::MAX), (vec![frame], false));
     }
 }

@@ -156,6 +156,16 @@ impl<'a> EncodedMessage<'a> {
         crate::classic::Classic::decode(self.classic).map_or(0, |classic| classic.compression)
     }
 
+    /// Whether a gRPC producer compressed the body.
+    pub fn is_gzip(&self) -> bool {
+        self.body_encoding == i32::from(v2::Encoding::Gzip)
+    }
+
+    /// The same message with another body, which is not GZIP.
+    pub fn with_plain_body<'b>(&'b self, body: &'b [u8]) -> EncodedMessage<'b> {
+        EncodedMessage { body_encoding: v2::Encoding::Identity.into(), ..self.with_body(body) }
+    }
+
     /// The same message with another body.
     pub fn with_body<'b>(&'b self, body: &'b [u8]) -> EncodedMessage<'b> {
         EncodedMessage { body, system: self.system.clone(), others: self.others.clone(), ..*self }

@@ -44,6 +44,11 @@ pub const MESSAGE_BYTES: usize = BODY_BYTES + PROPERTIES_BYTES + 64 * KIB;
 pub const MESSAGES_PER_SEND: usize = 4096;
 /// Bytes of all messages in one SendMessage: they become one command of the log.
 pub const SEND_BYTES: usize = 6 * MIB;
+/// Messages in one batch of a classic producer: they become one command of the log.
+pub(crate) const CLASSIC_BATCH: usize = u16::MAX as usize;
+/// Bytes of a body that still fits a frame of the remoting protocol with everything else. It bounds
+/// `remoting.max_message_size`, and the decompression for a reader of the other protocol.
+pub const CLASSIC_BODY_BYTES: usize = 15 * MIB;
 /// Bytes of one gRPC message that a server accepts. Far above [`SEND_BYTES`], so that an oversized
 /// send gets a RocketMQ status instead of a transport error.
 pub const GRPC_BYTES: usize = 64 * MIB;

@@ -151,7 +151,8 @@ pub fn check_all(
 }
 
 /// Like [`check_all`], for a classic client. RocketMQ is more lenient there: it accepts an empty
-/// body, and any character in properties, tag and keys.
+/// body, and any character in properties, tag and keys. The body limit applies to a batch as a
+/// whole.
 pub fn check_classic(
     messages: &[v2::Message],
     topic: &Topic,
@@ -165,17 +166,14 @@ pub fn check_classic(
         }
         let system =
             message.system_properties.as_ref().ok_or(InvalidMessage::NoSystemProperties)?;
-        if !message.body.is_empty() {
-            check_body(&message.body, rules.max_body)?;
-        }
         MessageId::check(&system.message_id).map_err(InvalidMessage::MessageId)?;
         check_times(system, rules.max_delay, now)?;
         if messages.len() > 1 && message_type(message) == v2::MessageType::Transaction {
             return Err(InvalidMessage::TransactionNotAlone);
         }
     }
-    let (found, max) = (messages.iter().map(prost::Message::encoded_len).sum(), limits::SEND_BYTES);
-    if found > max { Err(InvalidMessage::RequestTooLarge { found, max }) } else { Ok(()) }
+    let (found, max) = (messages.iter().map(|message| message.body.len()).sum(), rules.max_body);
+    if found > max { Err(InvalidMessage::BodyTooLarge { found, max }) } else { Ok(()) }
 }
 
 /// Whether RocketMQ reserves this property key.

@@ -71,7 +71,9 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
     broker.serves_classic().await?;
     let mut response = Response::default();
     match request.operation.ok_or(Error::Unsupported("this operation of classic clients"))? {
-        Operation::Send(sends) => response.sends = send(broker, sends, deadline).await?,
+        Operation::Send(sends) => {
+            (response.sends, response.queues) = send(broker, sends, deadline).await?;
+        }
         Operation::Pull(pull) => {
             let (group, queue) = (pull.group.parse()?, queue(pull.queue.as_ref())?);
             return broker.classic_pull(group, queue, pull, deadline).await;
@@ -183,13 +185,16 @@ async fn send(
     broker: &Broker,
     sends: classic::Sends,
     deadline: Instant,
-) -> Result<Vec<classic::SendResult>, Error> {
+) -> Result<(Vec<classic::SendResult>, Vec<classic::Queue>), Error> {
     let results = broker.classic_sends(&queue(sends.queue.as_ref())?, sends, deadline).await?;
     let alone = results.len() == 1;
-    let result = |result: Result<classic::SendResult, Error>| match result {
-        Ok(stored) => Ok(stored),
+    let result = |result: Result<(classic::SendResult, QueueId), Error>| match result {
+        Ok((stored, id)) => Ok((stored, classic::Queue { id: id.0, ..Default::default() })),
         Err(error) => match status::for_client(&error) {
-            Ok(status) => Ok(classic::SendResult { status: Some(status), ..Default::default() }),
+            Ok(status) => {
+                let refused = classic::SendResult { status: Some(status), ..Default::default() };
+                Ok((refused, classic::Queue::default()))
+            }
             Err(_) if alone => Err(error),
             Err(_) => Err(Error::Unknown),
         },

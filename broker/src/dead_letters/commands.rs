@@ -218,11 +218,18 @@ impl Encoding for SendBack {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Retry {
     pub reconsume_times: u32,
-    /// The offset message id of its first delivery.
+    /// The offset message id of its first delivery. From feature level 6 on, a space and the delay
+    /// level follow; that of a dead letter is 0.
     pub origin_id: MessageId,
 }
 
 impl Retry {
+    /// The two parts of [`Self::origin_id`].
+    pub(crate) fn origin_and_level(&self) -> (&str, Option<&str>) {
+        let text = self.origin_id.as_str();
+        text.split_once(' ').map_or((text, None), |(origin, level)| (origin, Some(level)))
+    }
+
     /// Whether entries of this topic can have a retry record.
     pub(crate) fn may_be_in(topic: &Topic) -> bool {
         topic.is_dead_letters() || proto::remoting::retrying_group(topic).is_some()

@@ -32,7 +32,10 @@ use crate::{
     },
     offsets::ops::resumed,
     quotas::ops::buckets,
-    settings::ops::tunables::{self, Tunables},
+    settings::ops::{
+        classic::ClassicSettings,
+        tunables::{self, Tunables},
+    },
     topics::ops::traffic,
 };
 
@@ -139,6 +142,7 @@ pub struct Broker {
     /// Cached message groups of FIFO messages that await delivery.
     pub(crate) blocks: MessageGroupCache,
     turns: Box<[AtomicU32]>,
+    pub(crate) classic_settings: ClassicSettings,
     pub(crate) tunables: RwLock<Arc<Tunables>>,
     stopping: watch::Sender<bool>,
 }
@@ -172,6 +176,7 @@ impl Broker {
             resumed: resumed::Resumed::default(),
             blocks: MessageGroupCache::default(),
             turns: (0..TURN_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
+            classic_settings: ClassicSettings::new(&settings.book),
             tunables: RwLock::new(Arc::new(tunables::tunables(
                 &settings.book.merge(&view.live_settings()).config,
             ))),

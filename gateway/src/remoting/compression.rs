@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use proto::limits::BODY_BYTES;
+use proto::limits::CLASSIC_BODY_BYTES;
 
 /// The compression bit of a sysFlag.
 const COMPRESSED: i32 = 1;
@@ -14,7 +14,7 @@ const ZSTD: i32 = 2;
 const ZLIB: i32 = 3;
 
 /// Decompresses a body according to the sysFlag of a classic producer. `None` if it is not
-/// compressed, is corrupt, or would exceed the body size limit.
+/// compressed, is corrupt, or would exceed [`CLASSIC_BODY_BYTES`].
 pub fn decompress(sys_flag: i32, body: &[u8]) -> Option<Vec<u8>> {
     if sys_flag & COMPRESSED == 0 {
         return None;
@@ -34,8 +34,8 @@ pub fn gunzip(body: &[u8]) -> Option<Vec<u8>> {
 
 fn read(decoder: impl Read) -> Option<Vec<u8>> {
     let mut plain = Vec::new();
-    let length = decoder.take(BODY_BYTES as u64 + 1).read_to_end(&mut plain).ok()?;
-    (length <= BODY_BYTES).then_some(plain)
+    let length = decoder.take(CLASSIC_BODY_BYTES as u64 + 1).read_to_end(&mut plain).ok()?;
+    (length <= CLASSIC_BODY_BYTES).then_some(plain)
 }
 
 #[cfg(test)]
@@ -51,9 +51,9 @@ mod tests {
 
     #[test]
     fn only_an_intact_body_within_the_limit_is_decompressed() {
-        let largest = vec![7; BODY_BYTES];
+        let largest = vec![7; CLASSIC_BODY_BYTES];
         assert!(decompress(0x301, &zlib(&largest)) == Some(largest));
-        assert_eq!(decompress(0x1, &zlib(&vec![7; BODY_BYTES + 1])), None);
+        assert_eq!(decompress(0x1, &zlib(&vec![7; CLASSIC_BODY_BYTES + 1])), None);
         assert_eq!(decompress(0x300, &zlib(b"hi")), None);
         for flag in [0x1, 0x101, 0x201, 0x701] {
             assert_eq!(decompress(flag, b"not compressed at all"), None);

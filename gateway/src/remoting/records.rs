@@ -13,13 +13,14 @@ use proto::{
 use super::compression::gunzip;
 use crate::status::remoting::Rejection;
 
-/// No record is added once a body has this many bytes. With one more record it still fits a frame.
+/// Bytes of the records of one frame, unless the first alone is larger. A pop has no more.
 const BODY_BYTES: usize = 8 << 20;
 
 /// A record is usually at most this much longer than the stored message.
 const RECORD_OVERHEAD: usize = 192;
 
-/// Decodes a stored message, and decompresses a gRPC producer's GZIP body if possible.
+/// Decodes a stored message. An older leader leaves a gRPC producer's GZIP body to be decompressed
+/// here.
 pub(super) fn decode(stored: Bytes) -> Result<Message, Rejection> {
     let mut message = Message::decode(stored).map_err(Rejection::failed)?;
     let system = message.system_properties.as_ref();
@@ -42,17 +43,26 @@ pub(super) fn write(
     let mut out = Vec::with_capacity(bytes.sum());
     for Stored { message, ticket } in messages {
         let message = decode(message)?;
-        if out.len() >= BODY_BYTES {
+        if !append(&message, Delivery { ticket, store_host, cluster, half: false }, &mut out)? {
             return Ok((out, Some(message.system_properties.unwrap_or_default().queue_offset())));
         }
-        let delivery = Delivery { ticket, store_host, cluster, half: false };
-        record::write(&message, delivery, &mut out).map_err(Rejection::failed)?;
     }
     Ok((out, None))
 }
 
-/// The records of popped messages, each changed by `stamp`. Those that do not fit a frame once they
-/// are decompressed are left out, and come back after their invisible duration.
+/// Appends a record if it is the first, or fits.
+fn append(message: &Message, delivery: Delivery<'_>, out: &mut Vec<u8>) -> Result<bool, Rejection> {
+    let before = out.len();
+    record::write(message, delivery, out).map_err(Rejection::failed)?;
+    let fits = before == 0 || out.len() <= BODY_BYTES;
+    if !fits {
+        out.truncate(before);
+    }
+    Ok(fits)
+}
+
+/// The records of popped messages, each changed by `stamp`. Only an older leader grants more than
+/// fit; the rest then come back after their invisible duration.
 pub(super) fn popped(
     messages: Vec<Stored>,
     store_host: SocketAddr,
@@ -61,13 +71,11 @@ pub(super) fn popped(
 ) -> Result<Vec<u8>, Rejection> {
     let mut out = Vec::new();
     for Stored { message, ticket } in messages {
-        if out.len() >= BODY_BYTES {
-            break;
-        }
         let mut message = decode(message)?;
         stamp(&mut message).ok_or_else(|| Rejection::failed("a popped message has no handle"))?;
-        let delivery = Delivery { ticket, store_host, cluster, half: false };
-        record::write(&message, delivery, &mut out).map_err(Rejection::failed)?;
+        if !append(&message, Delivery { ticket, store_host, cluster, half: false }, &mut out)? {
+            break;
+        }
     }
     Ok(out)
 }

@@ -14,7 +14,7 @@ use thiserror::Error;
 pub use sql::{Expression, InvalidSql};
 pub use tags::{TagFilter, tag_hash};
 
-use crate::{EncodedMessage, encoded_message::Malformed, v2};
+use crate::{EncodedMessage, classic, encoded_message::Malformed, remoting::PropertyMap, v2};
 
 /// An invalid filter expression.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -76,7 +76,10 @@ impl Filter {
         let read = EncodedMessage::read(message)?;
         let wanted = match self {
             Self::Tags(tags) => tags.matches(read.tag()),
-            Self::Sql(expression) => expression.matches(&v2::Message::decode(message.clone())?),
+            Self::Sql(expression) => {
+                let message = classic::Message::decode(message.clone())?;
+                expression.matches_map(&PropertyMap::new(&message, ""))
+            }
         };
         Ok(wanted.then_some(read))
     }

@@ -56,7 +56,9 @@ impl Frame {
         let header = out.len() - 8;
         let length = 4 + header + self.body.len();
         let within = |size: usize, max| u32::try_from(size).ok().filter(|_| size <= max);
-        let header = within(header, HEADER_BYTES).ok_or(InvalidFrame::HeaderTooLarge(header))?;
+        // The response to a batch has an id for each message.
+        let max = if self.is_response() { FRAME_BYTES } else { HEADER_BYTES };
+        let header = within(header, max).ok_or(InvalidFrame::HeaderTooLarge(header))?;
         let length = within(length, FRAME_BYTES).ok_or(InvalidFrame::TooLarge(length))?;
         out[..4].copy_from_slice(&length.to_be_bytes());
         out[4..8].copy_from_slice(&header.to_be_bytes());

@@ -1,6 +1,56 @@
 //! Delay levels, and the delivery time that the properties of a classic message ask for.
 
-use std::{str::FromStr, sync::LazyLock, time::Duration};
+use std::{collections::HashMap, str::FromStr, sync::LazyLock, time::Duration};
+
+use super::{properties, send::InvalidSend};
+use crate::Timestamp;
+
+/// The properties that delay a message. The first one that is set counts.
+pub const PROPERTIES: [&str; 4] = [properties::DELAY, DELAY_SEC, DELAY_MS, DELIVER_MS];
+const DELAY_SEC: &str = "TIMER_DELAY_SEC";
+const DELAY_MS: &str = "TIMER_DELAY_MS";
+const DELIVER_MS: &str = "TIMER_DELIVER_MS";
+
+/// When a message is to be delivered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Delay {
+    pub due: Timestamp,
+    /// The effective level, if the message asks for one.
+    pub level: Option<usize>,
+}
+
+impl Delay {
+    /// The delay that these reserved properties ask for at `now`.
+    ///
+    /// # Errors
+    /// The property that counts is not a number.
+    pub fn of(
+        reserved: &HashMap<String, String>,
+        levels: &DelayLevels,
+        now: Timestamp,
+    ) -> Result<Option<Self>, InvalidSend> {
+        let number = |name: &'static str| {
+            let parse = |text: &String| text.parse().map_err(|_| InvalidSend::NotANumber(name));
+            reserved.get(name).map(parse).transpose()
+        };
+        if let Some((level, delay)) = number(properties::DELAY)?.and_then(|it| levels.get(it)) {
+            return Ok(Some(Self { due: now.plus(delay), level: Some(level) }));
+        }
+        // A consumer forwards a message whose timer has fired.
+        if reserved.contains_key(properties::TIMER_OUT_MS) {
+            return Ok(None);
+        }
+        let timers = [(DELAY_SEC, now.0, 1000), (DELAY_MS, now.0, 1), (DELIVER_MS, 0, 1)];
+        for (name, base, unit) in timers {
+            if let Some(count) = number(name)? {
+                let due = Timestamp(base.saturating_add_signed(count.saturating_mul(unit)));
+                return Ok(Some(Self { due, level: None }));
+            }
+        }
+        Ok(None)
+    }
+}
 
 /// The delay of each level.
 #[derive(Clone, Debug, PartialEq, Eq)]

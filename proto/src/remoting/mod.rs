@@ -6,6 +6,7 @@ mod frame;
 mod header;
 pub mod json;
 pub mod properties;
+mod property_map;
 pub mod recall;
 pub mod record;
 mod search;
@@ -19,6 +20,7 @@ use std::time::Duration;
 
 pub use self::{
     frame::{Fields, Frame, InvalidFrame, Serialization},
+    property_map::PropertyMap,
     search::Search,
     ticket::{EntryTicket, Ticket},
 };
@@ -26,10 +28,12 @@ use crate::{ClientId, ConsumerGroup, InvalidName, Topic};
 
 /// Bytes of a frame, as in RocketMQ. So the first byte of a connection is 0.
 pub const FRAME_BYTES: usize = (16 << 20) - 1;
-/// Bytes of a frame's header: the properties of a message fit even if JSON escapes every byte.
+/// Bytes of a received frame's header: the properties of a message fit even if JSON escapes every
+/// byte.
 pub const HEADER_BYTES: usize = 256 << 10;
-/// Bytes of the properties of a sent message. A record holds 32,767; the server adds the rest.
-pub const PROPERTIES_BYTES: usize = 31 << 10;
+/// Bytes of the properties of a sent message. A record holds 32,767; the rest is for those that a
+/// retry or a pop cannot do without.
+pub const PROPERTIES_BYTES: usize = (32 << 10) - 512;
 
 /// The topic that clients write traces to. Its name is reserved, so it is stored under another one.
 const TRACE_TOPIC: &str = "RMQ_SYS_TRACE_TOPIC";

@@ -10,17 +10,16 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use bytes::BufMut;
 
-use super::properties::{self, push};
+use super::PropertyMap;
 use crate::{
     Timestamp, Topic,
     classic::{Classic, Message},
     encoded_message::Malformed,
-    v2::{MessageType, SystemProperties},
+    v2::MessageType,
 };
 
 /// In sysFlag: whether the body is compressed, and how.
 pub const COMPRESSION_BITS: i32 = 0x701;
-const PREPARED: i32 = 0x4;
 const COMMITTED: i32 = 0x8;
 const BORN_HOST_V6: i32 = 0x10;
 const STORE_HOST_V6: i32 = 0x20;
@@ -55,12 +54,12 @@ pub fn write(
     let plain = Classic::default();
     let classic = message.classic.as_ref().unwrap_or(&plain);
     let born_host = system.born_host.parse().unwrap_or(UNKNOWN_HOST);
-    let text = text(message, system, classic, delivery);
+    let text = PropertyMap::new(message, delivery.cluster).to_text();
     let time = |time: Option<_>| time.map_or(0, |time| Timestamp::from(&time).0);
     let bit = |set: bool, bit: i32| if set { bit } else { 0 };
     let transactional = system.message_type == i32::from(MessageType::Transaction);
     let sys_flag = classic.compression & COMPRESSION_BITS
-        | bit(transactional, if delivery.half { PREPARED } else { COMMITTED })
+        | bit(transactional && !delivery.half, COMMITTED)
         | bit(born_host.ip().to_canonical().is_ipv6(), BORN_HOST_V6)
         | bit(delivery.store_host.ip().to_canonical().is_ipv6(), STORE_HOST_V6);
     let short_topic = i8::try_from(topic.len());
@@ -104,37 +103,4 @@ fn put_host(out: &mut Vec<u8>, host: SocketAddr) {
         IpAddr::V6(ip) => out.put_slice(&ip.octets()),
     }
     out.put_u32(host.port().into());
-}
-
-/// Encodes the properties. If a name repeats, a client keeps the later value.
-fn text(
-    message: &Message,
-    system: &SystemProperties,
-    classic: &Classic,
-    delivery: Delivery<'_>,
-) -> String {
-    let mut text = String::with_capacity(256);
-    for (name, value) in message.user_properties.iter().chain(&classic.properties) {
-        push(&mut text, name, value);
-    }
-    let transactional = system.message_type == i32::from(MessageType::Transaction);
-    let origin = system.dead_letter_queue.as_ref();
-    let origin = origin.filter(|_| !classic.properties.contains_key(properties::RETRY_TOPIC));
-    for (name, value) in [
-        (properties::UNIQ_KEY, Some(system.message_id.as_str())),
-        (properties::TAGS, system.tag.as_deref()),
-        (properties::KEYS, Some(&system.keys.join(" "))),
-        (properties::SHARDING_KEY, system.message_group.as_deref()),
-        (properties::PRIORITY, system.priority.map(|it| it.to_string()).as_deref()),
-        (properties::TRACE_CONTEXT, system.trace_context.as_deref()),
-        // Clients set a message's transaction id only if it has this.
-        (properties::TRANSACTION, transactional.then_some("true")),
-        (properties::RETRY_TOPIC, origin.map(|origin| origin.topic.as_str())),
-        (properties::CLUSTER, Some(delivery.cluster)),
-        (properties::REGION, Some(properties::DEFAULT_REGION)),
-        (properties::TRACE_ON, Some("true")),
-    ] {
-        push(&mut text, name, value.unwrap_or_default());
-    }
-    text
 }

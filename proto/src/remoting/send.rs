@@ -4,7 +4,12 @@ use std::{net::SocketAddr, time::Duration};
 
 use bytes::{Buf, Bytes};
 
-use super::{PROPERTIES_BYTES, delay_of_level, properties, record::COMPRESSION_BITS};
+use super::{
+    PROPERTIES_BYTES,
+    delay::{DEFAULT_LEVELS, Delay},
+    properties,
+    record::COMPRESSION_BITS,
+};
 use crate::{
     MessageGroup, Timestamp, Topic,
     classic::{Classic, Message},
@@ -32,7 +37,7 @@ pub enum InvalidSend {
     NotANumber(&'static str),
     #[error("the batch is truncated")]
     Truncated,
-    #[error("the batch has more than {} messages", limits::MESSAGES_PER_SEND)]
+    #[error("the batch has more than {} messages", limits::CLASSIC_BATCH)]
     TooManyMessages,
 }
 
@@ -44,7 +49,7 @@ pub struct Envelope {
     pub reconsume_times: i32,
     pub born: Timestamp,
     pub born_host: SocketAddr,
-    /// Delays count from here.
+    /// Delays count from here, unless the leader counts them again in log time.
     pub now: Timestamp,
     /// Random. Messages without an id get one derived from it.
     pub nonce: u128,
@@ -73,7 +78,7 @@ impl Envelope {
         }
         let mut messages = Vec::new();
         while !input.is_empty() {
-            if messages.len() == limits::MESSAGES_PER_SEND {
+            if messages.len() == limits::CLASSIC_BATCH {
                 return Err(InvalidSend::TooManyMessages);
             }
             let mut head = take(&mut input, 20)?.slice(12..);
@@ -103,7 +108,7 @@ impl Envelope {
             reconsume_times: self.reconsume_times,
             ..Classic::default()
         };
-        let (mut level, mut half) = (None, false);
+        let mut half = false;
         for (name, value) in properties::parse(text) {
             match name {
                 properties::UNIQ_KEY => value.clone_into(&mut system.message_id),
@@ -111,6 +116,10 @@ impl Envelope {
                 properties::KEYS => {
                     let keys = value.split(' ').filter(|key| !key.is_empty());
                     system.keys = keys.map(str::to_owned).collect();
+                    if system.keys.len() != value.split(' ').count() {
+                        // The keys alone would lose the further spaces.
+                        classic.properties.insert(name.to_owned(), value.to_owned());
+                    }
                 }
                 properties::TRACE_CONTEXT => system.trace_context = Some(value.to_owned()),
                 properties::SHARDING_KEY if MessageGroup::check(value).is_ok() => {
@@ -122,10 +131,6 @@ impl Envelope {
                     system.priority = Some(priority?).filter(|priority| *priority >= 0);
                 }
                 properties::TRANSACTION => half = value.eq_ignore_ascii_case("true"),
-                "DELAY" => {
-                    level = Some(value.parse().map_err(|_| InvalidSend::NotANumber("DELAY"))?);
-                    classic.properties.insert(name.to_owned(), value.to_owned());
-                }
                 _ if TRANSIENT.contains(&name) => {}
                 _ if message::is_reserved(name) => {
                     classic.properties.insert(name.to_owned(), value.to_owned());
@@ -136,37 +141,16 @@ impl Envelope {
         if system.message_id.is_empty() {
             system.message_id = format!("{:032X}", self.nonce.wrapping_add(nth as u128));
         }
+        let delay = Delay::of(&classic.properties, &DEFAULT_LEVELS, self.now)?;
         if half && super::retrying_group(&self.topic).is_none() {
             system.message_type = MessageType::Transaction.into();
-            let immunity = message.user_properties.get("CHECK_IMMUNITY_TIME_IN_SECONDS");
+            let immunity = message.user_properties.get(properties::CHECK_IMMUNITY);
             let immunity = immunity.and_then(|text| text.parse().ok()).map(Duration::from_secs);
             system.orphaned_transaction_recovery_duration =
                 immunity.map(|wait| clock::to_wire(wait.min(limits::TRANSACTION_RECOVERY)));
         } else {
-            system.delivery_timestamp = self.due(level, &classic)?.map(Into::into);
+            system.delivery_timestamp = delay.map(|delay| delay.due.into());
         }
         Ok(Message { system_properties: Some(system), classic: Some(classic), ..message })
-    }
-
-    /// The delivery time, from the first of RocketMQ's four delay properties that is set.
-    fn due(&self, level: Option<i64>, classic: &Classic) -> Result<Option<Timestamp>, InvalidSend> {
-        if let Some(delay) = level.and_then(delay_of_level) {
-            return Ok(Some(self.now.plus(delay)));
-        }
-        let now = self.now.0;
-        let timers = [
-            ("TIMER_DELAY_SEC", now, 1000),
-            ("TIMER_DELAY_MS", now, 1),
-            ("TIMER_DELIVER_MS", 0, 1),
-        ];
-        for (name, base, unit) in timers {
-            if let Some(text) = classic.properties.get(name) {
-                let number: i64 = text.parse().map_err(|_| InvalidSend::NotANumber(name))?;
-                return Ok(Some(Timestamp(
-                    base.saturating_add_signed(number.saturating_mul(unit)),
-                )));
-            }
-        }
-        Ok(None)
     }
 }

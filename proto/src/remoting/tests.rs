@@ -147,7 +147,7 @@ fn a_json_header_may_have_unquoted_values_and_nulls() {
 
 #[test]
 fn a_sent_message_is_a_grpc_message() {
-    let message = sent("UNIQ_KEY=AB;TAGS=t;KEYS=a  b;WAIT=true;color=red;MIN_OFFSET=3");
+    let message = sent("UNIQ_KEY=AB;TAGS=t;KEYS=a b;WAIT=true;color=red;MIN_OFFSET=3");
     let read = v2::Message::decode(&message.encode_to_vec()[..]).unwrap();
     let system = read.system_properties.unwrap();
     assert_eq!((&*system.message_id, system.tag.as_deref()), ("AB", Some("t")));
@@ -164,7 +164,35 @@ fn delays_follow_rocketmqs_precedence() {
     assert_eq!(due("DELAY=0"), None);
     assert_eq!(due("TIMER_DELAY_MS=5;TIMER_DELAY_SEC=9"), Some(10_000));
     assert_eq!(due("TIMER_DELIVER_MS=77"), Some(77));
+    assert_eq!(due("TIMER_DELAY_SEC=9;TIMER_OUT_MS=3"), None);
     assert_eq!(due("TRAN_MSG=true;DELAY=2"), None);
+}
+
+#[test]
+fn a_filter_reads_the_properties_of_the_record() {
+    let message = sent("TAGS=t;KEYS=a  b;__SHARDINGKEY=s;TRAN_MSG=true;PGROUP=g;color=red");
+    let map = PropertyMap::new(&message, "c");
+    let text = map.to_text();
+    assert_eq!(properties::parse(&text).count(), 11, "{text:?}");
+    for (name, value) in properties::parse(&text) {
+        assert_eq!(map.get(name), Some(value), "{name}");
+    }
+    assert_eq!((map.get("KEYS"), map.get("DELAY")), (Some("a  b"), None));
+}
+
+#[test]
+fn a_full_record_leaves_out_only_the_servers_notes() {
+    let mut message = sent(&format!("p={}", "x".repeat(PROPERTIES_BYTES - 2)));
+    let added = [("RETRY_TOPIC", 127), ("ORIGIN_MESSAGE_ID", 56), ("POP_CK", 200)];
+    let reserved = &mut message.classic.get_or_insert_default().properties;
+    reserved.extend(added.map(|(name, bytes)| (name.to_owned(), "x".repeat(bytes))));
+    reserved.insert("REAL_TOPIC".to_owned(), "x".repeat(127));
+    let text = PropertyMap::new(&message, "c").to_text();
+    let names: Vec<_> = properties::parse(&text).map(|(name, _)| name).collect();
+    for name in ["p", "UNIQ_KEY", "RETRY_TOPIC", "ORIGIN_MESSAGE_ID", "POP_CK", "CLUSTER"] {
+        assert!(names.contains(&name), "{name} in {names:?}");
+    }
+    assert!(!names.contains(&"REAL_TOPIC"));
 }
 
 #[test]

@@ -18,7 +18,10 @@ use crate::{
     Error,
     dead_letters::commands::{AppendDeadLetter, Retry, SendBack, dead_letter_topic},
     delivery::ops::assemble::Packed,
-    engine::{Broker, Command, Outcome, Rejection, error::store, unexpected},
+    engine::{
+        Broker, Command, Outcome, Rejection, commands::level::CLASSIC_SETTINGS, error::store,
+        unexpected,
+    },
     send::{commands::NewMessage, ops::classic::new_messages},
 };
 
@@ -49,11 +52,13 @@ impl Broker {
         let retries = remoting::retry_topic(&group);
         self.ensure_retry_topic(&retries, deadline).await?;
         let message = self.classic_message(queue, offset)?;
-        let (times, origin_id) = match self.retry_of(&queue.topic, queue.id, offset)?? {
-            Some(earlier) => (signed(earlier.reconsume_times), earlier.origin_id),
+        let (times, mut origin_id) = match self.retry_of(&queue.topic, queue.id, offset)?? {
+            Some(earlier) => {
+                (signed(earlier.reconsume_times), earlier.origin_and_level().0.to_owned())
+            }
             None => {
                 let times = message.classic.map_or(0, |classic| classic.reconsume_times.max(0));
-                (times, request.origin_message_id.parse()?)
+                (times, request.origin_message_id)
             }
         };
         let level = match request.delay_level {
@@ -61,13 +66,19 @@ impl Broker {
             level => level.into(),
         };
         let exhausted = times >= self.max_reconsume_times(&group, request.max_reconsume_times);
-        let delay_ms = remoting::delay_of_level(level).filter(|_| !exhausted).map(millis);
+        let delay = self.classic_settings.delay_levels.get(level).filter(|_| !exhausted);
+        let delay_ms = delay.map(|(_, delay)| millis(delay));
+        // An older replica would deliver the level as part of the id.
+        if self.view.level() >= CLASSIC_SETTINGS {
+            origin_id = format!("{origin_id} {}", delay.map_or(0, |(level, _)| level));
+        }
 
         let system_properties = message.system_properties.map(Into::into);
         let head = [v2::Message { system_properties, ..Default::default() }];
         let NewMessage { dedupe, key_hashes, .. } =
             new_messages(&retries, &head, vec![Bytes::new()], &request.nonce).remove(0);
-        let retry = Retry { reconsume_times: times.unsigned_abs() + 1, origin_id };
+        let retry =
+            Retry { reconsume_times: times.unsigned_abs() + 1, origin_id: origin_id.parse()? };
         let (topic, queue) = (queue.topic.clone(), queue.id);
         let back = SendBack { group, topic, queue, offset, delay_ms, retry, dedupe, key_hashes };
         self.propose(&Command::SendBack(back), deadline).await.map(drop)
@@ -87,12 +98,12 @@ impl Broker {
         }
         let Ok(retry) = self.retry_of(topic, queue, offset)? else { return Ok(None) };
         let Some(retry) = retry else { return Ok(Some(packed)) };
-        let bytes = retried(packed.bytes, stored, &retry)
+        let bytes = retried(packed.bytes, stored, topic, &retry)
             .map_err(|error| Error::unreadable(position, len, &error))?;
         Ok(Some(Packed { bytes, ..packed }))
     }
 
-    fn retry_of(
+    pub(crate) fn retry_of(
         &self,
         topic: &Topic,
         queue: QueueId,
@@ -157,21 +168,51 @@ impl Broker {
     }
 }
 
-/// The first topic is that of the `stored` message. A copy that a client sent to its retry topic
-/// has both properties already.
-fn retried(packed: Bytes, stored: &Bytes, retry: &Retry) -> Result<Bytes, Malformed> {
-    let first = classic::Message::decode(stored.clone())?.topic;
-    let first = Topic::from_resource(first.as_ref()).map_err(|_| Malformed)?;
+fn retried(
+    packed: Bytes,
+    stored: &Bytes,
+    topic: &Topic,
+    retry: &Retry,
+) -> Result<Bytes, Malformed> {
+    let first = classic::Message::decode(stored.clone())?.topic.unwrap_or_default();
     let mut message = classic::Message::decode(packed)?;
-    let classic = message.classic.get_or_insert_default();
-    classic.reconsume_times = signed(retry.reconsume_times);
-    for (name, value) in [
-        (properties::RETRY_TOPIC, remoting::topic_name(first.as_str())),
-        (properties::ORIGIN_MESSAGE_ID, retry.origin_id.as_str()),
-    ] {
-        classic.properties.entry(name.to_owned()).or_insert_with(|| value.to_owned());
-    }
+    retry.add_to(&mut message, &first, topic)?;
     Ok(message.encode_to_vec().into())
+}
+
+impl Retry {
+    /// Gives a message that was sent to `first`, and is now a retry or a dead letter in `topic`, the
+    /// properties of RocketMQ's copy.
+    pub(crate) fn add_to(
+        &self,
+        message: &mut classic::Message,
+        first: &v2::Resource,
+        topic: &Topic,
+    ) -> Result<(), Malformed> {
+        let first = Topic::from_resource(Some(first)).map_err(|_| Malformed)?;
+        let (origin_id, level) = self.origin_and_level();
+        let classic = message.classic.get_or_insert_default();
+        classic.reconsume_times = signed(self.reconsume_times);
+        // A copy that a client sent to its retry topic has these already.
+        for (name, value) in [
+            (properties::RETRY_TOPIC, remoting::topic_name(first.as_str())),
+            (properties::ORIGIN_MESSAGE_ID, origin_id),
+        ] {
+            classic.properties.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+        }
+        let was_retried = !topic.is_dead_letters() || self.reconsume_times > 1;
+        let group = proto::name::owning_group(topic.as_str()).filter(|_| was_retried);
+        let retries = group.and_then(|it| it.parse().ok()).map(|it| remoting::retry_topic(&it));
+        for (name, value) in [
+            (properties::WAIT, Some("false")),
+            (properties::DELAY, level),
+            (properties::REAL_TOPIC, retries.as_ref().map(Topic::as_str)),
+            (properties::REAL_QID, retries.as_ref().map(|_| "0")),
+        ] {
+            classic.properties.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+        }
+        Ok(())
+    }
 }
 
 fn signed(times: u32) -> i32 {

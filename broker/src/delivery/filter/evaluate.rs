@@ -4,13 +4,11 @@
 //! Messages are read without holding a lock, and the results are used when the call plans its
 //! batch. A message that has not been evaluated by then is left to the next round.
 
-use std::sync::Arc;
-
 use commitlog::position::LogOffset;
 use gateway::run_blocking;
-use proto::{QueueId, filter::Expression};
+use proto::QueueId;
 
-use super::filter_state::Verdicts;
+use super::{filter_state::Verdicts, properties::Prefilter};
 use crate::{
     Error,
     delivery::{
@@ -43,7 +41,7 @@ impl Broker {
         poll: &ReceiveRequest,
         subscription: &SubscriptionKey,
         first: QueueId,
-        expression: &Arc<Expression>,
+        expression: &Prefilter,
         skipped: &mut Skipped,
     ) -> Result<Verdicts, Error> {
         let (candidates, bytes) = {
@@ -57,7 +55,7 @@ impl Broker {
         if bytes <= INLINE_BYTES {
             return read(&self.view, &candidates, expression, poll.batch);
         }
-        let (view, expression, enough) = (self.view.clone(), Arc::clone(expression), poll.batch);
+        let (view, expression, enough) = (self.view.clone(), expression.clone(), poll.batch);
         run_blocking(move || read(&view, &candidates, &expression, enough)).await
     }
 }
@@ -89,17 +87,14 @@ fn candidates(
 fn read(
     view: &View,
     candidates: &[Candidate],
-    expression: &Expression,
+    expression: &Prefilter,
     enough: usize,
 ) -> Result<Verdicts, Error> {
     let mut verdicts = Verdicts::default();
     let mut wanted = 0;
     for Candidate { position, len } in candidates {
-        let message = match view.message(*position, *len) {
-            // It expired or was relocated; the next round sees its new location.
-            Err(_) if view.is_gone(*position) => continue,
-            read => read?,
-        };
+        // The next round sees the new location of a relocated message.
+        let Some(message) = view.message_if_held(*position, *len)? else { continue };
         let matches = expression.matches(&message);
         verdicts.add(*position, matches);
         wanted += usize::from(matches);

@@ -3,3 +3,4 @@
 pub(crate) mod cache;
 mod evaluate;
 pub(crate) mod filter_state;
+pub(crate) mod properties;

@@ -1,11 +1,17 @@
 //! Builds the message that a consumer receives from the stored one.
 
 use bytes::Bytes;
+use gateway::remoting::{decompress, gunzip};
 use md5::{Digest, Md5};
 use prost::Message as _;
 use proto::{
     EncodedMessage, Filter, QueueId, QueueOffset, ReceiptHandle, TagFilter, Timestamp, Topic,
-    clock::to_wire, encoded_message::Malformed, receipt_handle::group_hash, v2,
+    classic,
+    clock::to_wire,
+    encoded_message::Malformed,
+    receipt_handle::group_hash,
+    remoting::{self, properties},
+    v2,
 };
 
 use super::request::ReceiveRequest;
@@ -32,6 +38,7 @@ pub(crate) enum Body {
     Decompressed,
     /// Decompressed, for a client that accepts a CRC-32 digest.
     DecompressedWithCrc32,
+    /// For classic clients, which do not know the GZIP of gRPC producers: only that is decompressed.
     AsSent,
 }
 
@@ -42,9 +49,13 @@ fn pack(
     known: v2::SystemProperties,
     (digest, body): (fn(&[u8]) -> v2::Digest, Body),
 ) -> Result<Packed, Malformed> {
-    let compression = if body == Body::AsSent { 0 } else { message.classic_compression() };
-    let plain = gateway::remoting::decompress(compression, message.body());
-    let replaced = plain.as_deref().map(|plain| message.with_body(plain));
+    let plain = match body {
+        Body::AsSent => message.is_gzip().then(|| gunzip(message.body())).flatten(),
+        Body::Decompressed | Body::DecompressedWithCrc32 => {
+            decompress(message.classic_compression(), message.body())
+        }
+    };
+    let replaced = plain.as_deref().map(|plain| message.with_plain_body(plain));
     let message = replaced.as_ref().unwrap_or(message);
     // A classic record has a checksum of its own.
     let body_digest = (body != Body::AsSent).then(|| digest(message.body()));
@@ -103,8 +114,13 @@ impl Broker {
                 (crc32, body),
             )
         };
-        let packed = filter.read_matching(&stored).and_then(|wanted| wanted.map(pack).transpose());
-        match packed.map_err(|error| Error::unreadable(position, len, &error))? {
+        let wanted =
+            self.read_matching(filter, (topic, queue, offset), (position, len), &stored)?;
+        match wanted
+            .map(pack)
+            .transpose()
+            .map_err(|error| Error::unreadable(position, len, &error))?
+        {
             Some(packed) if body == Body::AsSent => {
                 self.with_retry((topic, queue, offset), (position, len), packed, &stored)
             }
@@ -146,13 +162,24 @@ impl Broker {
         show().map_err(|error: Malformed| Error::unreadable(half.position, half.len, &error))
     }
 
-    /// Like [`Self::half`], for a classic producer.
+    /// Like [`Self::half`], for a classic producer, with the properties of RocketMQ's check.
     pub(crate) fn half_as_sent(&self, half: &Transaction) -> Result<Bytes, Error> {
         let stored = self.view.stored_at(half.position, half.len)?;
         let known = self.location_properties(half.queue, QueueOffset(0), Some(half.born));
-        let decoded_message =
-            EncodedMessage::read(&stored).and_then(|read| read.with(&half.topic, known));
-        decoded_message.map_err(|error| Error::unreadable(half.position, half.len, &error))
+        let show = || {
+            let packed = EncodedMessage::read(&stored)?.with(&half.topic, known)?;
+            let mut message = classic::Message::decode(packed)?;
+            let added = [
+                (properties::REAL_TOPIC, remoting::topic_name(half.topic.as_str()).to_owned()),
+                (properties::REAL_QID, half.queue.to_string()),
+                (properties::WAIT, false.to_string()),
+                ("TRANSACTION_CHECK_TIMES", (u64::from(half.checks) + 1).to_string()),
+            ];
+            let reserved = &mut message.classic.get_or_insert_default().properties;
+            reserved.extend(added.map(|(name, value)| (name.to_owned(), value)));
+            Ok(message.encode_to_vec().into())
+        };
+        show().map_err(|error: Malformed| Error::unreadable(half.position, half.len, &error))
     }
 
     /// The system properties for a message's queue, offset and store time.

@@ -20,7 +20,7 @@ use super::{
     assemble::{Body, Packed, assemble},
     request::{PROPOSAL_RESERVE, ReceiveRequest},
     reservations::Reservation,
-    unconfirmed::Outgoing,
+    unconfirmed::{DeliveryBatch, Outgoing, ResponseOutcome},
 };
 use crate::{
     Error,
@@ -54,6 +54,22 @@ const RELEASE_DELAY: Duration = Duration::from_secs(1);
 
 /// Timeout of background cleanup commands.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Bytes of a response with several messages once their bodies are decompressed. The records of a
+/// pop must fit the 8 MiB that an access point puts into a frame.
+const POP_BYTES: usize = (8 << 20) - (128 << 10);
+const RECEIVE_BYTES: usize = 64 << 20;
+
+/// The granted messages of a call, sorted by what becomes of them.
+#[derive(Default)]
+struct Assembled {
+    messages: Vec<Delivered>,
+    /// Those that do not match the filter after all: tag hash collisions, dead letters, and
+    /// redeliveries from before the filter changed.
+    unwanted: Vec<Handle>,
+    /// Those that do not fit the response.
+    cut: Vec<Outgoing>,
+}
 
 /// The delivered messages. Their bytes count as in flight until this is dropped.
 #[derive(Debug, Default)]
@@ -233,17 +249,15 @@ impl Broker {
         if self.is_fifo_group(poll) {
             return self.try_take_in_order(poll, subscription, skipped).await;
         }
-        let expression = match &poll.filter {
-            Filter::Sql(expression) => expression,
-            Filter::Tags(tags) => {
-                let hashes = tags.hashes();
-                let filter_state = hashes.as_deref().map_or(FilterState::All, FilterState::Tags);
-                let first = self.first_queue(poll, subscription);
-                return Ok(self
-                    .scan(poll, subscription, first, filter_state, skipped)
-                    .await?
-                    .pending_pop());
-            }
+        let Some(expression) = &self.prefilter(poll) else {
+            let hashes = match &poll.filter {
+                Filter::Tags(tags) => tags.hashes(),
+                Filter::Sql(_) => None,
+            };
+            let filter_state = hashes.as_deref().map_or(FilterState::All, FilterState::Tags);
+            let first = self.first_queue(poll, subscription);
+            let scan = self.scan(poll, subscription, first, filter_state, skipped).await?;
+            return Ok(scan.pending_pop());
         };
         loop {
             let first = self.first_queue(poll, subscription);
@@ -425,10 +439,11 @@ impl Broker {
         let read = move || broker.read_all(&asked, &granted, &plan, body);
         let read = self.read_response(extent, read).await;
         match read {
-            Ok((messages, unwanted)) => {
+            Ok(Assembled { messages, unwanted, cut }) => {
                 let bodies = messages.iter().map(|delivered| delivered.message.body);
                 self.charge(quota_targets(&poll.group, Some(&poll.client)), bodies);
                 self.ack_filtered(poll, unwanted);
+                self.release_unseen(poll, cut);
                 Ok(Delivery { messages, _lease: Some(lease) })
             }
             Err(error) => {
@@ -439,27 +454,32 @@ impl Broker {
         }
     }
 
-    /// Returns the messages, and the handles of those that do not match the filter after all: tag
-    /// hash collisions, and redeliveries from before the filter changed.
     fn read_all(
         &self,
         poll: &ReceiveRequest,
         granted: &[Granted],
         plan: &Plan,
         body: Body,
-    ) -> Result<(Vec<Delivered>, Vec<Handle>), Error> {
-        let mut messages = Vec::with_capacity(granted.len());
-        let mut unwanted = Vec::new();
+    ) -> Result<Assembled, Error> {
+        let mut all = Assembled::default();
+        all.messages.reserve(granted.len());
+        let (mut bytes, max) = (0, if body == Body::AsSent { POP_BYTES } else { RECEIVE_BYTES });
         let (mut first, mut again) = (Tally::default(), Tally::default());
         for granted in granted {
             let handle = handle_of(granted);
+            let Granted { since, attempt, before, repeated, .. } = *granted;
+            let outgoing = Outgoing { handle, since, attempt, before, repeated };
+            if !all.cut.is_empty() {
+                all.cut.push(outgoing);
+                continue;
+            }
             let entry = (&poll.topic, granted.queue, granted.offset);
             let seen = (granted.position, granted.len);
             // It may have expired since, and its delivery with it.
             let Some(stored) = self.view.message_of(entry, seen)? else { continue };
             let unreadable = |error| Error::unreadable(granted.position, granted.len, &error);
-            let Some(message) = poll.filter.read_matching(&stored).map_err(unreadable)? else {
-                unwanted.push(handle);
+            let Some(message) = self.read_matching(&poll.filter, entry, seen, &stored)? else {
+                all.unwanted.push(handle);
                 continue;
             };
             let stamp = plan.stamps.get(&(granted.queue, granted.offset)).copied();
@@ -474,16 +494,29 @@ impl Broker {
                 Body::Decompressed | Body::DecompressedWithCrc32 => Some(message),
             };
             let Some(message) = message else { continue };
+            bytes += message.bytes.len();
+            if bytes > max && !all.messages.is_empty() {
+                all.cut.push(outgoing);
+                continue;
+            }
             let tally = if granted.attempt > 1 { &mut again } else { &mut first };
             tally.add(Tally::of(message.body));
-            let Granted { since, attempt, before, repeated, .. } = *granted;
-            let outgoing = Outgoing { handle, since, attempt, before, repeated };
-            messages.push(Delivered { message, outgoing });
+            all.messages.push(Delivered { message, outgoing });
         }
         let subscription = (&poll.group, &poll.topic);
         self.metrics.delivered(subscription, first, false);
         self.metrics.delivered(subscription, again, true);
-        Ok((messages, unwanted))
+        Ok(all)
+    }
+
+    /// Makes granted messages visible again at once, without counting an attempt.
+    fn release_unseen(self: &Arc<Self>, poll: &ReceiveRequest, deliveries: Vec<Outgoing>) {
+        if deliveries.is_empty() {
+            return;
+        }
+        let (group, topic, client) = (poll.group.clone(), poll.topic.clone(), poll.client.clone());
+        let unseen = ResponseOutcome { passed: 0, read: false };
+        self.release_batch(DeliveryBatch { group, topic, client, deliveries }, unseen);
     }
 
     /// Acknowledges filtered messages, which count as consumed.

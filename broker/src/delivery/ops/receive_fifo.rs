@@ -7,7 +7,7 @@ use std::{future::poll_fn, sync::Arc, task::Poll};
 
 use commitlog::position::LogOffset;
 use gateway::run_blocking;
-use proto::{Filter, QueueId, clock::millis, tag_hash, v2};
+use proto::{Filter, QueueId, classic::Message, clock::millis, tag_hash};
 
 use super::{
     receive::PendingPop,
@@ -18,7 +18,7 @@ use crate::{
     Error,
     delivery::{
         commands::pop_fifo::{FifoPick, PopFifo},
-        filter::filter_state::FilterState,
+        filter::{filter_state::FilterState, properties::Prefilter},
         plan::{
             fifo::{InspectedMessages, plan_in_order},
             skipped::Skipped,
@@ -33,7 +33,7 @@ use crate::{
 const MAX_ROUNDS: usize = 32;
 
 /// The block of a message. Messages without a message group share one.
-fn block_of(message: &v2::Message) -> u64 {
+fn block_of(message: &Message) -> u64 {
     let system = message.system_properties.as_ref();
     tag_hash(system.and_then(|system| system.message_group.as_deref()).unwrap_or_default())
 }
@@ -41,16 +41,13 @@ fn block_of(message: &v2::Message) -> u64 {
 /// Whether a message matches the filter, and its block; `None` if it is gone.
 fn read_block(
     view: &View,
-    filter: &Filter,
+    filter: Option<&Prefilter>,
     position: LogOffset,
     len: u32,
 ) -> Result<Option<(LogOffset, bool, u64)>, Error> {
-    let message = match view.message(position, len) {
-        Err(_) if view.is_gone(position) => return Ok(None),
-        read => read?,
-    };
-    // Tags were compared by hash, and are compared by name before the message is sent.
-    let wanted = matches!(filter, Filter::Tags(_)) || filter.matches(&message);
+    let Some(message) = view.message_if_held(position, len)? else { return Ok(None) };
+    // Every filter is applied again before the message is sent.
+    let wanted = filter.is_none_or(|filter| filter.matches(&message));
     Ok(Some((position, wanted, block_of(&message))))
 }
 
@@ -110,10 +107,11 @@ impl Broker {
         unread: Vec<(LogOffset, u32)>,
     ) -> Result<Vec<(LogOffset, bool, u64)>, Error> {
         let cold = unread.first().is_some_and(|(position, _)| self.is_cold(*position));
-        let (view, filter) = (self.view.clone(), poll.filter.clone());
+        let (view, filter) = (self.view.clone(), self.prefilter(poll));
         let read = move || {
             let blocks = unread.into_iter();
-            let blocks = blocks.map(|(position, len)| read_block(&view, &filter, position, len));
+            let blocks =
+                blocks.map(|(position, len)| read_block(&view, filter.as_ref(), position, len));
             blocks.filter_map(Result::transpose).collect()
         };
         if cold { run_blocking(read).await } else { read() }

@@ -24,6 +24,10 @@ pub(crate) const SHARED_RECORDS: u32 = 2;
 /// From this level on, classic clients are served.
 pub(crate) const CLASSIC: u32 = 4;
 
+/// From this level on, a classic message may need a command of over 8 MiB, and a retry records its
+/// delay level.
+pub(crate) const CLASSIC_SETTINGS: u32 = 6;
+
 /// Raises the group's feature level, unless it is already that high. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaiseLevel {

@@ -103,7 +103,10 @@ const FIELDS: &[&[Key]] = &[
             "Create an unknown topic when it is first used, for any message type.",
         ),
         key("auto_create_queues", "Queues of a topic that is created on use."),
-        key("max_delay", "Maximum delay of a message; at most 10 years."),
+        key(
+            "max_delay",
+            "Maximum delay of a message; at most 10 years. Unless it is set, classic producers may ask for\n3 days, as in RocketMQ. It does not limit remoting.delay_levels.",
+        ),
     ],
     shared::ROUTE_KEYS,
     &[

@@ -19,6 +19,7 @@ mod validate;
 pub use args::{Args, Command};
 pub use effective::{EffectiveConfig, Entry, MergedConfig};
 pub use error::ConfigError;
+pub(crate) use keys::{DELAY_LEVELS, MAX_MESSAGE_SIZE};
 pub use load::Loaded;
 pub use units::{Addresses, Peers, PerListener, Size};
 

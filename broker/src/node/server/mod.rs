@@ -472,6 +472,7 @@ fn raft_config(
     };
     raft.secret = secret(&config.raft_secret_file)?;
     raft.segment_size = config.log.segment_size.0;
+    raft.limits.command_bytes = crate::settings::ops::classic::command_bytes(config);
     raft.snapshot_rate = config.raft.snapshot_rate.0;
     raft.scrub_rate = config.raft.scrub_rate.0;
     raft.scrub_interval = config.raft.scrub_interval;

@@ -1,33 +1,46 @@
 //! Stores the messages of classic producers, in the queue that they chose.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::join_all;
 use prost::Message as _;
 use proto::{
-    ClientId, InvalidMessage, Queue, QueueId, SendMessageRequest, Topic, classic, message,
+    ClientId, InvalidMessage, Queue, QueueId, Topic, classic,
+    message::{self, Rules},
     remoting::{self, Ticket, properties},
     v2::{self, MessageType},
 };
 
-use super::append::{Sent, check_writable, new_message, priority_queue};
+use super::{
+    append::{Sent, check_writable, new_message, priority_queue},
+    classic_properties::{drop_excluded_priority, refuse_unsupported},
+};
 use crate::{
     Error,
-    engine::{Broker, State, error::LiteError},
-    send::commands::NewMessage,
+    engine::{Broker, State, commands::level, error::LiteError},
+    send::commands::{Append, NewMessage},
+    settings::ops::classic::ClassicSettings,
+    timers::commands::TimerId,
     topics::commands::TopicConfig,
 };
 
+/// The prefix of RocketMQ's light message queues.
+const LMQ_PREFIX: &str = "%LMQ%";
+
 impl Broker {
-    /// Proposes independent sends in order. Each is stored atomically.
+    /// Proposes independent sends in order. Each is stored atomically, in the queue that is returned
+    /// with its result.
     pub(crate) async fn classic_sends(
         &self,
         queue: &Queue,
         sends: classic::Sends,
         deadline: Instant,
-    ) -> Result<Vec<Result<classic::SendResult, Error>>, Error> {
+    ) -> Result<Vec<Result<(classic::SendResult, QueueId), Error>>, Error> {
         let topic = &queue.topic;
+        if topic.as_str().starts_with(LMQ_PREFIX) {
+            return Err(Error::Unsupported("LMQ (a topic that starts with %LMQ%)"));
+        }
         let create = sends.create_queues.min(self.auto_create_queues());
         self.classic_traffic.sent();
         if remoting::retrying_group(topic).is_some() {
@@ -87,33 +100,67 @@ impl Broker {
         (queue, config): (&Queue, &TopicConfig),
         send: classic::Send,
         deadline: Instant,
-    ) -> Result<classic::SendResult, Error> {
+    ) -> Result<(classic::SendResult, QueueId), Error> {
         let topic = &queue.topic;
         let _lease = self.admit(&send.messages)?;
-        let request = SendMessageRequest { messages: send.messages };
-        let messages = message::decode(&request)?;
-        let (rules, now) = (self.tunables().rules, self.view.clock().wall());
+        let (mut encoded, now) = (send.messages, self.view.now());
+        let mut decoded = decode(&encoded)?;
+        let classic = decoded[0].classic.get_or_insert_default();
+        let times = classic.reconsume_times;
+        let producer_group = classic.properties.get(properties::PRODUCER_GROUP).cloned();
+        let dead_for = remoting::retrying_group(topic).filter(|group| {
+            encoded.len() == 1 && self.is_dead_letter(group, queue, times, send.max_reconsume_times)
+        });
+        if dead_for.is_some() {
+            classic.properties.insert(properties::DELAY.to_owned(), "0".to_owned());
+        }
+        for (message, bytes) in decoded.iter_mut().zip(&mut encoded) {
+            refuse_unsupported(message, queue)?;
+            let lost_priority = drop_excluded_priority(message);
+            if self.schedule(message, queue, now)? || lost_priority {
+                *bytes = message.encode_to_vec().into();
+            }
+            self.check_stored_size(bytes.len())?;
+        }
+        let mut messages: Vec<_> = decoded.into_iter().map(without_classic_part).collect();
+        // `schedule` has checked the delays.
+        let rules =
+            Rules { max_body: self.classic_settings.max_message_size, max_delay: Duration::MAX };
         message::check_classic(&messages, topic, &rules, now)?;
-        let id = priority_queue(config, &messages)?.unwrap_or(queue.id);
+        let id = queue_of_priority(config, &messages)?.unwrap_or(queue.id);
         let queue = &Queue { topic: topic.clone(), id };
         self.charge_send(client, topic, &messages)?;
-        let mut new = new_messages(topic, &messages, request.messages, &send.nonce);
+        let mut new = new_messages(topic, &messages, encoded, &send.nonce);
 
         let mut sender = None;
         if message::message_type(&messages[0]) == MessageType::Transaction {
-            let mut properties = classic_part(&new[0])?.properties;
-            let group = properties.remove(properties::PRODUCER_GROUP).ok_or(Error::NoClientId)?;
-            sender = Some(remoting::half_sender(&group)?);
-        } else if let (Some(group), [only]) = (remoting::retrying_group(topic), &new[..]) {
-            let times = classic_part(only)?.reconsume_times;
-            if self.is_dead_letter(&group, queue, times, send.max_reconsume_times) {
-                let ticket = self.append_dead_letter(group, times, new.remove(0), deadline).await?;
-                return Ok(classic::SendResult { tickets: vec![ticket], ..Default::default() });
-            }
+            sender = Some(remoting::half_sender(&producer_group.ok_or(Error::NoClientId)?)?);
+            self.extend_immunity(&mut messages[0]);
+        } else if let Some(group) = dead_for {
+            let ticket = self.append_dead_letter(group, times, new.remove(0), deadline).await?;
+            return Ok((classic::SendResult { tickets: vec![ticket], ..Default::default() }, id));
         }
-        let place = (topic.clone(), queue.id);
-        let sent = self.append(sender.as_ref(), place, messages, new, deadline).await?;
-        Ok(self.send_result(queue, &sent))
+        let (place, dedupe) = ((topic.clone(), id), new[0].dedupe);
+        let mut sent = self.append(sender.as_ref(), place, messages, new, deadline).await?;
+        if let (Some(handle), Some(dedupe)) = (&mut sent[0].recall, dedupe) {
+            let timer = TimerId { due: handle.due, number: handle.number };
+            let due = self.view.read(|state| state.first_due(dedupe, timer, timer.due.since(now)));
+            // The message is stored, so a failure here must not read as a refusal.
+            handle.due = due.map_err(|_| Error::Unknown)?;
+        }
+        Ok((self.send_result(queue, &sent), id))
+    }
+
+    /// Refuses a message that some leader of the group could not relocate.
+    fn check_stored_size(&self, bytes: usize) -> Result<(), Error> {
+        let (max, needed) = (self.classic_settings.max_stored, level::CLASSIC_SETTINGS);
+        if bytes > max {
+            return Err(Error::TooLarge { bytes, max });
+        }
+        if bytes > ClassicSettings::MAX_STORED_BEFORE_6 && self.view.level() < needed {
+            return Err(Error::Level { needed, level: self.view.level() });
+        }
+        Ok(())
     }
 
     fn send_result(&self, queue: &Queue, sent: &[Sent]) -> classic::SendResult {
@@ -132,9 +179,32 @@ impl Broker {
     }
 }
 
-fn classic_part(message: &NewMessage) -> Result<classic::Classic, Error> {
-    let decoded = classic::Message::decode(message.bytes.clone());
-    Ok(decoded.map_err(|_| InvalidMessage::Undecodable { at: 0 })?.classic.unwrap_or_default())
+/// At least one message, and no more than a command holds.
+fn decode(encoded: &[Bytes]) -> Result<Vec<classic::Message>, InvalidMessage> {
+    let decode = |(at, bytes): (usize, &Bytes)| {
+        classic::Message::decode(bytes.clone()).map_err(|_| InvalidMessage::Undecodable { at })
+    };
+    match (encoded.len(), Append::MAX_MESSAGES) {
+        (0, _) => Err(InvalidMessage::NoMessage),
+        (found, max) if found > max => Err(InvalidMessage::TooManyMessages { found, max }),
+        _ => encoded.iter().enumerate().map(decode).collect(),
+    }
+}
+
+fn without_classic_part(message: classic::Message) -> v2::Message {
+    let classic::Message { topic, user_properties, system_properties, body, .. } = message;
+    v2::Message { topic, user_properties, system_properties: system_properties.map(Box::new), body }
+}
+
+/// As in RocketMQ, the priority of a single message chooses its queue in a topic of any type.
+fn queue_of_priority(
+    config: &TopicConfig,
+    messages: &[v2::Message],
+) -> Result<Option<QueueId>, Error> {
+    let [only] = messages else { return priority_queue(config, messages) };
+    let priority = only.system_properties.as_ref().and_then(|system| system.priority);
+    let priority = priority.and_then(|priority| u32::try_from(priority).ok());
+    Ok(priority.map(|priority| QueueId(priority.min(config.queues.saturating_sub(1)))))
 }
 
 /// Deduplicated by the nonce of their request, never by id: a client that sends one message

@@ -2,5 +2,6 @@
 
 pub(crate) mod append;
 pub(crate) mod classic;
+mod classic_properties;
 mod grpc;
 pub(crate) mod injected_bugs;

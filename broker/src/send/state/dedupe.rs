@@ -92,6 +92,12 @@ impl Dedupe {
         (recent && young && seen.topic == topic).then_some((seen.queue, seen.offset))
     }
 
+    /// The log time at which a send was first stored.
+    pub(crate) fn stamp_of(&self, id: u128) -> Option<Timestamp> {
+        let low = *self.index[shard(id)].find(hash(id), |low| self.at(*low).id == id)?;
+        Some(self.stamp(self.number(low)))
+    }
+
     pub(crate) fn remember(&mut self, seen: DedupEntry, stamp: Timestamp) {
         let fold = DigestHasher(self.digest).bytes(&seen.id.to_be_bytes());
         self.digest = fold.word(seen.queue.0.into()).word(seen.offset.0).0;

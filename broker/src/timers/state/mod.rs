@@ -3,5 +3,6 @@
 pub(crate) mod append;
 mod fire;
 mod recall;
+mod repeated;
 pub(crate) mod timers;
 pub(crate) mod view;

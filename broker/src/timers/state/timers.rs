@@ -154,7 +154,7 @@ impl Timers {
     }
 
     /// The timer, if it is pending.
-    fn find(&self, kv: &dyn Kv, id: TimerId) -> Result<Option<Timer>, store::Error> {
+    pub(super) fn find(&self, kv: &dyn Kv, id: TimerId) -> Result<Option<Timer>, store::Error> {
         Ok(match (self.is_near(id), self.unwritten.get(&id)) {
             (true, _) => self.near.get(&id).cloned(),
             (false, Some(unwritten)) => unwritten.clone(),

@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use proto::{
-    BrokerName, Queue,
+    BrokerName, Queue, QueueId,
     classic::{SendResult, Sends, request::Operation},
     remoting,
 };
@@ -98,8 +98,9 @@ impl Lanes {
     }
 }
 
-/// Forwards a batch, and returns one result per send.
-async fn forward(batch: &[Waiting]) -> Result<Vec<SendResult>, Rejection> {
+/// Forwards a batch, and returns the result and the queue of each send. An older leader names no
+/// queues.
+async fn forward(batch: &[Waiting]) -> Result<Vec<(SendResult, Option<QueueId>)>, Rejection> {
     let Some(Waiting { call, prepared, .. }) = batch.last() else { return Ok(Vec::new()) };
     let sends = Sends {
         queue: wire(&prepared.queue),
@@ -107,9 +108,10 @@ async fn forward(batch: &[Waiting]) -> Result<Vec<SendResult>, Rejection> {
         client_id: call.client_id(),
         sends: batch.iter().map(|it| it.prepared.send.clone()).collect(),
     };
-    let results = call.at(&prepared.group, Operation::Send(sends)).await?.sends;
-    match results.len() == batch.len() {
-        true => Ok(results),
+    let response = call.at(&prepared.group, Operation::Send(sends)).await?;
+    let mut queues = response.queues.iter().map(|queue| QueueId(queue.id));
+    match response.sends.len() == batch.len() {
+        true => Ok(response.sends.into_iter().map(|result| (result, queues.next())).collect()),
         false => Err(Rejection::failed("the leader's response is incomplete; outcome unknown")),
     }
 }

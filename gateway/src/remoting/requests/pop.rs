@@ -32,6 +32,7 @@ use crate::{
 };
 
 const CHECKPOINT: &str = "POP_CK";
+const ORIGIN_GROUP: &str = "ORIGIN_GROUP";
 /// The `initMode` of every `consumeFromWhere` but `CONSUME_FROM_FIRST_OFFSET`.
 const FROM_END: i32 = 1;
 /// The fourth number of a checkpoint that the client has rebuilt.
@@ -80,17 +81,25 @@ pub(in crate::remoting) async fn pop(call: &mut Call) -> Outcome {
         // Without this field the client replaces the checkpoints. It does not use the value.
         .with("startOffsetInfo", "0 0 0");
     let (host, cluster) = (call.store_host(&broker), call.server.cluster_of(&broker));
-    let stamp = |message: &mut Message| stamp(message, &broker, now, invisible_ms);
+    let stamp = |message: &mut Message| stamp(message, (&broker, &group), now, invisible_ms);
     Ok(response.with_body(records::popped(messages, host, &cluster, stamp)?))
 }
 
-/// Adds the checkpoint and the reconsume count of a delivery.
-fn stamp(message: &mut Message, broker: &BrokerName, now: u64, invisible_ms: u64) -> Option<()> {
+/// Adds the checkpoint and the reconsume count of a delivery, and its group to a redelivery.
+fn stamp(
+    message: &mut Message,
+    (broker, group): (&BrokerName, &ConsumerGroup),
+    now: u64,
+    invisible_ms: u64,
+) -> Option<()> {
     let system = message.system_properties.as_ref()?;
     let ReceiptHandle { queue, offset, delivery, .. } =
         system.receipt_handle.as_ref()?.parse().ok()?;
     let classic = message.classic.get_or_insert_default();
     classic.reconsume_times = system.delivery_attempt? - 1;
+    if classic.reconsume_times > 0 {
+        classic.properties.insert(ORIGIN_GROUP.to_owned(), group.to_string());
+    }
     let checkpoint =
         format!("{delivery} {now} {invisible_ms} 0 0 {broker} {} {}", queue.0, offset.0);
     classic.properties.insert(CHECKPOINT.to_owned(), checkpoint);
@@ -105,6 +114,9 @@ pub(in crate::remoting) async fn ack(call: &mut Call) -> Outcome {
 
 pub(in crate::remoting) async fn change_invisible(call: &mut Call) -> Outcome {
     let (handle, delivery) = delivery(call, "ChangeInvisibleTime").await?;
+    if call.text("suspend") == "true" {
+        return Err(Rejection::invalid("the field suspend is not supported over remoting"));
+    }
     let invisible_ms = call.required("invisibleTime")?;
     let change = ChangeInvisible { delivery: Some(delivery), invisible_ms };
     call.at(&handle.broker, Operation::ChangeInvisible(change)).await?;
@@ -120,6 +132,9 @@ async fn delivery(
     name: &'static str,
 ) -> Result<(ReceiptHandle, Delivery), Rejection> {
     let (group, _) = authorize(call, name)?;
+    if !call.text("liteTopic").is_empty() {
+        return Err(Rejection::invalid("the field liteTopic is not supported over remoting"));
+    }
     let numbers: Vec<&str> = call.text("extraInfo").splitn(5, ' ').collect();
     let delivery = match numbers[..] {
         [_, delivery, _, REBUILT, _] | [delivery, _, _, _, _] => delivery.parse().ok(),

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Long and short names of the fields that are passed on.
-const FIELDS: [(&str, &str); 9] = [
+const FIELDS: [(&str, &str); 10] = [
     ("producerGroup", "a"),
     ("topic", "b"),
     ("defaultTopic", "c"),
@@ -26,7 +26,8 @@ const FIELDS: [(&str, &str); 9] = [
     ("sysFlag", "f"),
     ("bornTimestamp", "g"),
     ("flag", "h"),
-    ("properties", "i"),
+    ("reconsumeTimes", "j"),
+    ("unitMode", "k"),
 ];
 
 pub(in crate::remoting) async fn reply(call: &mut Call) -> Outcome {
@@ -39,13 +40,26 @@ pub(in crate::remoting) async fn reply(call: &mut Call) -> Outcome {
     let broker = call.any_broker_group().await?;
     let host = call.store_host(&broker);
 
-    let passed_on = FIELDS.map(|(long, short)| (long, field(long, short).to_owned()));
+    let now = clock::wall_now().0.to_string();
+    let mut text = String::new();
+    let stamps = [
+        (properties::REGION, properties::DEFAULT_REGION),
+        (properties::TRACE_ON, "true"),
+        ("PUSH_REPLY_TIME", &now),
+    ];
+    for (name, value) in properties::parse(field("properties", "i")).chain(stamps) {
+        properties::push(&mut text, name, value);
+    }
+    let passed_on = FIELDS.into_iter().filter_map(|(long, short)| {
+        Some((long, call.frame.field(name(&call.frame, long, short))?.to_owned()))
+    });
     let added = [
+        ("properties", text),
         ("bornHost", call.caller.peer.to_string()),
         ("storeHost", host.to_string()),
-        ("storeTimestamp", clock::wall_now().0.to_string()),
+        ("storeTimestamp", now),
     ];
-    let fields = passed_on.into_iter().chain(added).map(|(name, value)| (name.to_owned(), value));
+    let fields = passed_on.chain(added).map(|(name, value)| (name.to_owned(), value));
     let (fields, body) = (fields.collect(), call.frame.body.clone());
     let request = Some(classic::Frame {
         code: PUSH_REPLY_MESSAGE_TO_CLIENT,
@@ -57,7 +71,9 @@ pub(in crate::remoting) async fn reply(call: &mut Call) -> Outcome {
     match call.at(&broker, Operation::Relay(relay)).await?.frame {
         Some(response) if response.code == SUCCESS => Ok(success()
             .with("msgId", Ticket::message_id(host, 0))
-            .with("queueId", 0)
+            .with(properties::REGION, properties::DEFAULT_REGION)
+            .with(properties::TRACE_ON, true)
+            .with("queueId", field("queueId", "e").parse::<u32>().unwrap_or_default())
             .with("queueOffset", 0)),
         Some(_) | None => {
             Err(Rejection::failed(format!("failed to push the reply to client {to}")))

@@ -2,12 +2,12 @@
 
 use prost::Message as _;
 use proto::{
-    BrokerName, Queue, QueueId, Timestamp,
+    BrokerName, Queue, QueueId, Timestamp, Topic,
     acl::Actions,
     classic::{self, request::Operation},
     clock,
     remoting::{self, Frame, Ticket, properties, recall, send::Envelope},
-    v2::MessageType,
+    v2::{Code, MessageType},
 };
 
 use super::routes::TEMPLATE_TOPIC;
@@ -33,7 +33,7 @@ pub(in crate::remoting) struct Prepared {
     /// The queue count if the send may create its topic; else 0.
     pub(super) create_queues: u32,
     pub(super) send: classic::Send,
-    /// The message id, if this is a half message.
+    /// The id of the message or batch, which RocketMQ returns for every send.
     pub(super) transaction_id: Option<String>,
 }
 
@@ -73,16 +73,23 @@ pub(in crate::remoting) async fn prepare(call: &mut Call) -> Result<Prepared, Re
                 body,
             )?],
         };
-    let transaction_id = match &mut messages[..] {
-        [only] => register_producer(call, only)?,
-        _ => None,
+    let mut own = properties::parse(call.text(name("properties", "i")));
+    let mut transaction_id =
+        own.find(|(name, _)| *name == properties::UNIQ_KEY).map(|(_, id)| id.to_owned());
+    if let [only] = &mut messages[..] {
+        register_producer(call, only)?;
+        let id = only.system_properties.as_ref().map(|system| &system.message_id);
+        transaction_id = transaction_id.or_else(|| id.cloned());
+    }
+    let id = match QueueId::try_from(number("queueId", "e")?) {
+        Ok(id) => id,
+        Err(_) => random_queue(call, &group, &topic).await,
     };
     let from_template = call.text(name("defaultTopic", "c")) == TEMPLATE_TOPIC;
     let create_queues = if from_template { number("defaultTopicQueueNums", "d")? } else { 0 };
     Ok(Prepared {
         group,
-        // A negative id leaves the choice to the broker.
-        queue: Queue { topic, id: QueueId::try_from(number("queueId", "e")?).unwrap_or_default() },
+        queue: Queue { topic, id },
         create_queues: create_queues.try_into().unwrap_or_default(),
         send: classic::Send {
             nonce: envelope.nonce.to_be_bytes().to_vec().into(),
@@ -93,14 +100,18 @@ pub(in crate::remoting) async fn prepare(call: &mut Call) -> Result<Prepared, Re
     })
 }
 
+/// The queue of a send with a negative queue id, which leaves the choice to the broker.
+async fn random_queue(call: &Call, group: &BrokerName, topic: &Topic) -> QueueId {
+    let route = call.server.leaders.find_topic(&call.caller, topic).await.ok();
+    let own = route.iter().flat_map(|route| &route.placement).find(|(name, _)| name == group);
+    QueueId(rand::random_range(0..own.map_or(1, |(_, queues)| *queues).max(1)))
+}
+
 /// A transaction check or a reply may come before the producer's first heartbeat, so the message
-/// registers its connection. Returns the id of a half message.
-fn register_producer(
-    call: &Call,
-    message: &mut classic::Message,
-) -> Result<Option<String>, Rejection> {
+/// registers its connection.
+fn register_producer(call: &Call, message: &mut classic::Message) -> Result<(), Rejection> {
     let (Some(system), Some(classic)) = (&message.system_properties, &mut message.classic) else {
-        return Ok(None);
+        return Ok(());
     };
     let half = system.message_type() == MessageType::Transaction;
     // A consumer that resends a request for a retry is not the client waiting for the reply.
@@ -128,18 +139,29 @@ fn register_producer(
             },
         )?;
     }
-    Ok(half.then(|| system.message_id.clone()))
+    Ok(())
 }
 
-/// Builds the response to a send from the leader's result.
-pub(super) fn response(call: &Call, prepared: &Prepared, result: classic::SendResult) -> Outcome {
+/// Builds the response to a send from the leader's result, and the queue that it names, if any.
+pub(super) fn response(
+    call: &Call,
+    prepared: &Prepared,
+    (mut result, queue): (classic::SendResult, Option<QueueId>),
+) -> Outcome {
+    if let Some(status) = &mut result.status {
+        match status.code() {
+            Code::MessageBodyTooLarge => status.message += " (remoting.max_message_size)",
+            Code::IllegalDeliveryTime => status.message += " (max_delay)",
+            _ => {}
+        }
+    }
     Rejection::check(result.status)?;
     let host = call.store_host(&prepared.group);
     let ids: Vec<String> =
         result.tickets.iter().map(|bits| Ticket::message_id(host, *bits)).collect();
     let mut response = success()
         .with("msgId", ids.join(","))
-        .with("queueId", prepared.queue.id)
+        .with("queueId", queue.unwrap_or(prepared.queue.id))
         .with("queueOffset", result.offset)
         .with(properties::REGION, properties::DEFAULT_REGION)
         .with(properties::TRACE_ON, true);

@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 
 use super::{Comparison, Expression, Match, Node};
-use crate::v2;
+use crate::{remoting::PropertyMap, v2};
 
 /// The value of a subexpression. `Null` is neither true nor false.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -28,20 +28,18 @@ impl Expression {
     /// Whether the expression is true for this message.
     #[must_use]
     pub fn matches(&self, message: &v2::Message) -> bool {
-        self.matches_properties(|name| property(message, name))
+        self.matches_map(&PropertyMap::of_grpc(message))
+    }
+
+    /// Like [`Self::matches`], for a message of either protocol.
+    #[must_use]
+    pub fn matches_map(&self, properties: &PropertyMap<'_>) -> bool {
+        self.matches_properties(|name| properties.get(name))
     }
 
     /// Like [`Self::matches`], with a function that looks up properties.
     pub fn matches_properties<'a>(&'a self, properties: impl Fn(&str) -> Option<&'a str>) -> bool {
         truth(&self.0, &properties) == Ok(Some(true))
-    }
-}
-
-/// `TAGS` is the tag; every other name is a user property.
-fn property<'a>(message: &'a v2::Message, name: &str) -> Option<&'a str> {
-    match name {
-        "TAGS" => super::super::tag(message),
-        _ => message.user_properties.get(name).map(String::as_str),
     }
 }
 

@@ -1,14 +1,13 @@
 //! Messages that are sent back: their retries and dead letters point to the stored body.
 
-use std::collections::BTreeMap;
-
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use proto::admin::{self, change_request::Change};
-use proto::remoting::{Frame, properties};
+use proto::remoting::Frame;
 use tests::classic::Connection;
 use tests::cluster::{CATCH_UP, ELECTION};
 use tests::{Cluster, eventually};
 
+use super::messages::{Record, records};
 use super::pop::pop;
 use super::{GROUP, TOPIC, of_queue, pull, send, send_back, ticket, until_served};
 
@@ -16,27 +15,12 @@ const RETRIES: &str = "%RETRY%billing";
 const LETTERS: &str = "%DLQ%billing";
 const BODY_BYTES: u32 = 256 << 10;
 
-/// The first record of a response, with IPv4 hosts.
-#[derive(Debug, PartialEq)]
-struct Record {
-    ticket: u64,
-    reconsume_times: u32,
-    properties: BTreeMap<String, String>,
-}
-
 impl Record {
-    /// Checks that it has the body that was sent.
-    fn read(mut input: Bytes) -> Self {
-        let (ticket, reconsume_times) = (input.slice(28..).get_u64(), input.slice(72..).get_u32());
-        input.advance(84);
-        let length = input.get_u32() as usize;
-        assert!(input.split_to(length) == body(), "the body has changed");
-        let length = input.get_u8().into();
-        input.advance(length);
-        let length = input.get_u16().into();
-        let text = String::from_utf8(input.split_to(length).to_vec()).expect("UTF-8");
-        let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
-        Self { ticket, reconsume_times, properties: properties::parse(&text).map(owned).collect() }
+    /// The first record of a response. Checks that it has the body that was sent.
+    fn read(input: Bytes) -> Self {
+        let record = records(input).remove(0);
+        assert!(record.body == body(), "the body has changed");
+        record
     }
 
     fn assert_retry_of(&self, sent: &Frame, times: u32) {
