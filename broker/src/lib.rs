@@ -36,6 +36,7 @@ mod send;
 mod settings;
 mod timers;
 mod topics;
+mod traffic;
 mod transactions;
 mod users;
 

@@ -8,7 +8,7 @@ use std::{
 
 use gateway::{Caller, LeaderError, status::refusal};
 use proto::{
-    Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId,
+    ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId,
     admin::Connection,
     classic::{
         self, Request, Response, operations_server::Operations, query::By, request::Operation,
@@ -21,7 +21,7 @@ use crate::{
     Error,
     clients::commands::QueueLocks,
     engine::Broker,
-    node::metrics::label::Rpc,
+    node::metrics::label::{REMOTING, Rpc},
     offsets::commands::CommitOffset,
     queries::ops::query::{MessageQuery, Query},
     transactions::commands::Verdict,
@@ -61,7 +61,9 @@ impl GrpcAdapter {
                 .map(|status| Response { status: Some(status), ..Response::default() }),
         };
         if let Some(rpc) = rpc {
-            self.count(rpc, start, &response, |it| it.status.as_ref().map(|status| status.code));
+            let status = response.as_ref().ok().and_then(|it| it.status.as_ref());
+            let code = status.map_or(0, |status| status.code);
+            self.broker.metrics.call_completed(REMOTING, rpc, code, start.elapsed());
         }
         response
     }
@@ -75,8 +77,12 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
             (response.sends, response.queues) = send(broker, sends, deadline).await?;
         }
         Operation::Pull(pull) => {
-            let (group, queue) = (pull.group.parse()?, queue(pull.queue.as_ref())?);
-            return broker.classic_pull(group, queue, pull, deadline).await;
+            let (group, queue): (ConsumerGroup, _) =
+                (pull.group.parse()?, queue(pull.queue.as_ref())?);
+            response = broker.classic_pull(group.clone(), queue.clone(), pull, deadline).await?;
+            if let Some(next) = response.offset {
+                broker.pulled.note(group, queue, next, response.committed);
+            }
         }
         Operation::Pop(pop) => response.messages = broker.classic_pop(pop, deadline).await?,
         Operation::Ack(it) => {
@@ -117,8 +123,11 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
             response.messages = broker.classic_query(query(request)?, deadline).await?;
         }
         Operation::SendBack(back) => {
-            let (group, queue) = (back.group.parse()?, queue(back.queue.as_ref())?);
-            broker.send_back(group, &queue, back, deadline).await?;
+            let (group, queue): (ConsumerGroup, _) =
+                (back.group.parse()?, queue(back.queue.as_ref())?);
+            let offset = QueueOffset(back.offset);
+            broker.send_back(group.clone(), &queue, back, deadline).await?;
+            broker.count_send_back(group, &queue, offset);
         }
         Operation::EndTransaction(end) => {
             let id =
@@ -168,7 +177,7 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
     Ok(response)
 }
 
-/// The consumer groups that have offsets in a topic, or a classic member that subscribes to it.
+/// The consumer groups that have offsets in a topic, or a member that subscribes to it.
 fn groups_of(broker: &Broker, topic: &Topic) -> Vec<String> {
     let known = broker.view().consumptions(topic, QueueId(0), QueueOffset(0));
     let mut groups: BTreeSet<_> = known.into_iter().map(|(group, _)| group.to_string()).collect();
@@ -176,6 +185,9 @@ fn groups_of(broker: &Broker, topic: &Topic) -> Vec<String> {
         |it: &&classic::Consumer| it.subscriptions.iter().any(|to| to.topic == topic.as_str());
     for (_, client) in broker.classic.find(|_| true) {
         groups.extend(client.consumers.iter().filter(subscribes).map(|it| it.group.clone()));
+    }
+    for (_, client) in broker.clients().iter().filter(|(_, it)| it.topics.contains_key(topic)) {
+        groups.extend(client.group.as_ref().map(ToString::to_string));
     }
     groups.into_iter().collect()
 }

@@ -5,7 +5,7 @@ use std::{
         Arc, Mutex, MutexGuard, RwLock,
         atomic::{AtomicU32, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use proto::{BrokerName, Topic};
@@ -30,13 +30,14 @@ use crate::{
         disk::{Disk, DiskSettings},
         metrics::registry::Metrics,
     },
-    offsets::ops::resumed,
+    offsets::ops::{pulled::PullOffsets, resumed},
     quotas::ops::buckets,
     settings::ops::{
         classic::ClassicSettings,
         tunables::{self, Tunables},
     },
     topics::ops::traffic,
+    traffic::ops::Recorder,
 };
 
 /// Timeout of a lookup. Callers have deadlines of a few seconds.
@@ -124,6 +125,8 @@ pub struct Broker {
     pub(crate) readers: Arc<PullWaiters>,
     pub(crate) reservations: Reservations,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) recorder: Recorder,
+    pub(crate) pulled: PullOffsets,
     pub(crate) disk: Disk,
     pub(crate) send_budget: Arc<Budget>,
     pub(crate) receive_budget: Arc<Budget>,
@@ -168,6 +171,8 @@ impl Broker {
             role: group.role(),
             readers: view.readers(),
             reservations: Reservations::default(),
+            recorder: Recorder::default(),
+            pulled: PullOffsets::default(),
             filters: FilterCache::default(),
             buckets: buckets::Buckets::default(),
             client_channels: ClientChannels::default(),
@@ -255,12 +260,19 @@ impl Broker {
         (first, bytes): (Option<LogOffset>, u64),
         read: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        let permit = match first.is_some_and(|position| self.is_cold(position)) {
-            true => Arc::clone(&self.cold_reads).acquire_owned().await.ok(),
-            false if bytes <= INLINE_BYTES => return read(),
-            false => None,
+        let start = Instant::now();
+        let is_cold = first.is_some_and(|position| self.is_cold(position));
+        let response = if is_cold || bytes > INLINE_BYTES {
+            let permit = match is_cold {
+                true => Arc::clone(&self.cold_reads).acquire_owned().await.ok(),
+                false => None,
+            };
+            gateway::run_blocking(move || (read(), permit).0).await
+        } else {
+            read()
         };
-        gateway::run_blocking(move || (read(), permit).0).await
+        self.metrics.latency.read(start.elapsed());
+        response
     }
 
     /// Ends all long polls with an empty response, and prevents new ones from waiting. Closes the

@@ -46,5 +46,6 @@ async fn stop(broker: &Broker, leader_tasks: &mut JoinSet<()>) {
     broker.reservations.clear();
     broker.view().subscribers().clear();
     broker.classic.clear();
+    broker.pulled.clear();
     broker.clear_unconfirmed();
 }

@@ -3,7 +3,7 @@
 use proto::clock::wall_now;
 
 use super::metrics::rates::{Rates, Windows};
-use crate::engine::Broker;
+use crate::{engine::Broker, traffic::commands::Series};
 
 impl Broker {
     /// Message rates.
@@ -28,16 +28,26 @@ impl Broker {
             let consumers = clients.iter().filter(|(_, client)| client.group.is_some()).count();
             (consumers, clients.iter().count() - consumers)
         };
+        let classic = self.classic_counts();
+        let (consumers, producers) =
+            (consumers + classic.all_consumers, producers + classic.application_producers);
+        let applied_end = self.view.read(|state| state.applied_end);
+        let unapplied = applied_end.filter(|_| status.applied < status.last);
+        let unapplied = unapplied.map_or(0, |end| span.end.saturating_sub(end.0));
+        let now = self.view.now();
+        let timer_late = self.view.next_timer().map_or(0, |due| now.since(due).as_secs());
         let mut table = vec![
             ("bootTimestamp", rates.started().0.to_string()),
             ("brokerActive", status.role.is_leader().to_string()),
             ("brokerVersionDesc", concat!("RaftMQ ", env!("CARGO_PKG_VERSION")).to_owned()),
             ("commitLogDirCapacity", space.total.to_string()),
+            ("commitLogDirFree", space.free.to_string()),
             ("commitLogDiskRatio", percent(space.used_percent())),
             ("commitLogMaxOffset", span.end.to_string()),
             ("commitLogMinOffset", span.start.to_string()),
             ("consumerClients", consumers.to_string()),
             ("consumerGroups", self.view.consumer_groups().len().to_string()),
+            ("dispatchBehindBytes", unapplied.to_string()),
             (
                 "dispatchBehindEntries",
                 (index(status.committed) - index(status.applied).min(index(status.committed)))
@@ -45,7 +55,6 @@ impl Broker {
             ),
             ("earliestMessageTimeStamp", kept.since.map_or(0, |since| since.0).to_string()),
             ("featureLevel", self.view.level().to_string()),
-            ("getFoundTps", windows(rates.got_windows())),
             ("getMessageSizeTotal", got.bytes.to_string()),
             ("getMessageTimesTotal", got.messages.to_string()),
             ("longPolls", self.waiting.len().to_string()),
@@ -53,7 +62,6 @@ impl Broker {
             ("putMessageAverageSize", average.to_string()),
             ("putMessageSizeTotal", put.bytes.to_string()),
             ("putMessageTimesTotal", put.messages.to_string()),
-            ("putTps", windows(rates.put_windows())),
             ("raftApplied", index(status.applied).to_string()),
             ("raftCommitted", index(status.committed).to_string()),
             ("raftLast", index(status.last).to_string()),
@@ -65,23 +73,53 @@ impl Broker {
             ("runtime", runtime(proto::clock::millis(wall_now().since(rates.started())))),
             ("sendBytesInProgress", self.send_budget.used().to_string()),
             ("timerPending", self.view.timers_pending().to_string()),
+            ("timerReadBehind", timer_late.to_string()),
             ("topics", self.view.topics().len().to_string()),
             ("transactionsParked", unresolved.parked.to_string()),
             ("transactionsPending", unresolved.pending.to_string()),
+            ("unsyncedBytes", self.group.unsynced_bytes().to_string()),
         ];
-        let today = |name, flow: [u64; 3]| {
-            let [yesterday, morning, now]: [&'static str; 3] = name;
-            [(yesterday, flow[0]), (morning, flow[1]), (now, flow[2])]
-        };
-        let puts =
-            ["msgPutTotalYesterdayMorning", "msgPutTotalTodayMorning", "msgPutTotalTodayNow"];
-        let gets =
-            ["msgGetTotalYesterdayMorning", "msgGetTotalTodayMorning", "msgGetTotalTodayNow"];
-        let days = today(puts, rates.put_days()).into_iter().chain(today(gets, rates.got_days()));
-        table.extend(days.map(|(name, count)| (name, count.to_string())));
+        table.extend(rate_entries(rates));
+        table.extend(self.metrics.latency.entries());
+        for (series, names) in DAYS {
+            let counts = self.traffic(Some(&series)).days(&series);
+            table.extend(names.into_iter().zip(counts.map(|count| count.to_string())));
+        }
         table.sort_unstable();
         table
     }
+}
+
+const DAYS: [(Series, [&str; 3]); 2] = [
+    (
+        Series::Put,
+        ["msgPutTotalYesterdayMorning", "msgPutTotalTodayMorning", "msgPutTotalTodayNow"],
+    ),
+    (
+        Series::Got,
+        ["msgGetTotalYesterdayMorning", "msgGetTotalTodayMorning", "msgGetTotalTodayNow"],
+    ),
+];
+
+fn rate_entries(rates: &Rates) -> [(&'static str, String); 7] {
+    let calls = |series| rates.windows(&series, |count| count.calls).0;
+    let (polls, mut hits) = (calls(Series::Polls), calls(Series::Got));
+    let mut misses = polls;
+    for (hits, misses) in hits.iter_mut().zip(&mut misses) {
+        // A response with first and repeated deliveries is counted as two.
+        *hits = hits.min(*misses);
+        *misses -= *hits;
+    }
+    let of_minute = |series| format!("{:.1}", rates.windows(&series, |it| it.messages).0[1]);
+    [
+        ("putTps", windows(rates.put_windows())),
+        ("getFoundTps", windows(rates.got_windows())),
+        ("getHitTps", windows(Windows(hits))),
+        ("getMissTps", windows(Windows(misses))),
+        ("getTotalTps", windows(Windows(polls))),
+        ("timerEnqueueTps", of_minute(Series::Delayed)),
+        ("timerDequeueTps", of_minute(Series::Fired)),
+    ]
 }
 
 /// Formats the 10 s, 1 min and 10 min rates as RocketMQ does.

@@ -9,7 +9,7 @@ use crate::{
     clients, dead_letters,
     delivery::tasks::{auto_renew, in_flight_limits, lost_responses},
     engine::{Broker, level_task},
-    retention, timers, transactions,
+    retention, timers, traffic, transactions,
 };
 
 /// Starts all leader tasks. They end when `leader_tasks` is shut down.
@@ -25,6 +25,7 @@ pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
     leader_tasks.spawn(transactions::task::run(Arc::clone(broker)));
     leader_tasks.spawn(timers::task::run(Arc::clone(broker)));
     leader_tasks.spawn(retention::task::run(Arc::clone(broker)));
+    leader_tasks.spawn(traffic::task::run(Arc::clone(broker)));
     let (waiting, view) = (Arc::clone(&broker.waiting), broker.view().clone());
     leader_tasks.spawn(async move { waiting.watch_due_times(|| view.now()).await });
 }

@@ -8,10 +8,11 @@ use proto::{
     admin::{
         AddSubscriptionsRequest, AddSubscriptionsResponse, BrokerStatsRequest, BrokerStatsResponse,
         ChangeMembershipRequest, ChangeMembershipResponse, ChangeRequest, ChangeResponse,
-        ClusterStatusRequest, ClusterStatusResponse, DescribeTopicRequest, DescribeTopicResponse,
-        DigestRequest, DigestResponse, DrainRequest, DrainResponse, Error, GetConfigRequest,
-        GetConfigResponse, GroupProgressRequest, GroupProgressResponse, GroupStatus,
-        ListAttributesRequest, ListAttributesResponse, ListConnectionsRequest,
+        ClusterStatusRequest, ClusterStatusResponse, DescribeClientsRequest,
+        DescribeClientsResponse, DescribeTopicRequest, DescribeTopicResponse, DigestRequest,
+        DigestResponse, DrainRequest, DrainResponse, Error, GetConfigRequest, GetConfigResponse,
+        GetTrafficRequest, GetTrafficResponse, GroupProgressRequest, GroupProgressResponse,
+        GroupStatus, ListAttributesRequest, ListAttributesResponse, ListConnectionsRequest,
         ListConnectionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
         ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse, ListPendingRequest,
         ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest,
@@ -579,6 +580,25 @@ impl Admin for Fanout {
         Err(Status::failed_precondition(
             "this node is not a broker; send the request to the broker",
         ))
+    }
+
+    async fn get_traffic(
+        &self,
+        request: Request<GetTrafficRequest>,
+    ) -> Result<Response<GetTrafficResponse>, Status> {
+        let (caller, name) = (caller(&request), request.get_ref().broker_name.clone());
+        let found = self.call_if_known::<calls::GetTraffic>(&caller, &name, request.into_inner());
+        respond!(GetTrafficResponse, found.await)
+    }
+
+    async fn describe_clients(
+        &self,
+        request: Request<DescribeClientsRequest>,
+    ) -> Result<Response<DescribeClientsResponse>, Status> {
+        let (caller, name) = (caller(&request), request.get_ref().broker_name.clone());
+        let found =
+            self.call_if_known::<calls::DescribeClients>(&caller, &name, request.into_inner());
+        respond!(DescribeClientsResponse, found.await)
     }
 
     async fn get_config(

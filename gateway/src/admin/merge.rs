@@ -153,9 +153,9 @@ pub(super) fn progress(lists: impl IntoIterator<Item = QueueProgress>) -> Vec<Qu
 
 /// The most recently seen entry of each client and consumer group. Every leader lists every client.
 pub(super) fn connections(lists: impl IntoIterator<Item = Connection>) -> Vec<Connection> {
-    let mut merged: BTreeMap<(String, String), Connection> = BTreeMap::new();
+    let mut merged: BTreeMap<(String, String, i32), Connection> = BTreeMap::new();
     for connection in lists {
-        let key = (connection.group.clone(), connection.client_id.clone());
+        let key = (connection.group.clone(), connection.client_id.clone(), connection.client_type);
         let known = merged.get(&key);
         if known.is_none_or(|known| connection.last_seen_ms_ago < known.last_seen_ms_ago) {
             merged.insert(key, connection);

@@ -7,6 +7,7 @@ mod fanout;
 mod lite;
 mod members;
 mod merge;
+mod newer_calls;
 mod nodes;
 mod official;
 mod protected;

@@ -100,6 +100,14 @@ declare! {
     admin::ListQuotasRequest, "ListQuotas", |_| [Permission::cluster(GET)];
     admin::RaftStatusRequest, "RaftStatus", |_| [Permission::cluster(GET)];
     admin::BrokerStatsRequest, "BrokerStats", |_| [Permission::cluster(GET)];
+    admin::GetTrafficRequest, "GetTraffic", |r| match r.kind() {
+        admin::get_traffic_request::Kind::SendRate => [Permission::topic(&r.topic, GET.or(PUT))],
+        _ => [Permission::cluster(GET)],
+    };
+    admin::DescribeClientsRequest, "DescribeClients", |r| match r.group.as_str() {
+        "" => [Permission::cluster(GET)],
+        group => [Permission::group(group, GET)],
+    };
     admin::GetConfigRequest, "GetConfig", |_| [Permission::cluster(GET)];
     admin::DigestRequest, "Digest", |_| [Permission::cluster(GET)];
     users::ListUsersRequest, "ListUsers", |_| [Permission::cluster(GET)];

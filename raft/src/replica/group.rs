@@ -166,6 +166,12 @@ impl<O: Send + 'static> Group<O> {
         Some(log.start..log.end)
     }
 
+    /// Bytes of this node's log that are not durable yet.
+    pub fn unsynced_bytes(&self) -> u64 {
+        let log = self.inner.shared.log.get().map(|log| log.state());
+        log.map_or(0, |log| log.end.0.saturating_sub(log.synced.0))
+    }
+
     /// Statistics of this node's log fsyncs since the process started.
     pub fn log_syncs(&self) -> commitlog::SyncStats {
         self.inner.shared.log.get().map_or_else(Default::default, |log| log.syncs())

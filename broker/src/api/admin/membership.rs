@@ -168,6 +168,7 @@ pub(super) async fn drain(broker: &Broker, request: DrainRequest) -> DrainRespon
         let text = format!("this is node {own} of broker {}", broker.name());
         return DrainResponse { error: Some(error(Fate::Rejected, text)) };
     }
+    broker.record_traffic().await;
     let drained = broker.group.drain(request.on).await;
     let error = drained.err().map(|problem| {
         let source = std::error::Error::source(&problem).map(|source| format!(": {source}"));

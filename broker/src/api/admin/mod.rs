@@ -6,6 +6,7 @@ pub(crate) mod guard;
 mod lite;
 pub(crate) mod local;
 mod membership;
+mod monitoring;
 mod node;
 mod queries;
 pub(crate) mod queues;

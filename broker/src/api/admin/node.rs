@@ -18,31 +18,38 @@ use crate::{
     delivery::state::in_flight_view::InFlightAt,
     engine::Broker,
     node::{config::Entry, metrics::rates::Flow},
+    traffic::commands::Series,
 };
 
 pub(super) fn stats(broker: &Broker) -> BrokerStatsResponse {
     let status = broker.group.status();
-    let runtime = broker.runtime().into_iter();
-    let (topics, groups) = (broker.rates().topics(), broker.rates().groups());
-    BrokerStatsResponse {
-        error: None,
+    let mut response = BrokerStatsResponse {
         broker_name: broker.name().to_string(),
         node_id: status.node_id.0,
         leads: status.role.is_leader(),
-        runtime: runtime.map(|(key, value)| RuntimeEntry { key: key.into(), value }).collect(),
-        topics: topics
-            .into_iter()
-            .map(|(topic, of)| TopicFlow { topic: topic.to_string(), flow: Some(flow(&of)) })
-            .collect(),
-        groups: groups
-            .into_iter()
-            .map(|(group, topic, of)| GroupFlow {
-                group: group.to_string(),
-                topic: topic.to_string(),
-                flow: Some(flow(&of)),
-            })
-            .collect(),
+        runtime: runtime(broker),
+        ..BrokerStatsResponse::default()
+    };
+    let mut flows = broker.rates().flows();
+    flows.values_mut().for_each(|flow| flow.messages_in_a_day = 0);
+    for (series, messages) in broker.traffic(None).last_day() {
+        flows.entry(series.clone()).or_default().messages_in_a_day = messages;
     }
+    for (series, of) in flows {
+        let flow = Some(flow(&of));
+        if let Series::Sent(topic) = &series {
+            response.topics.push(TopicFlow { topic: topic.to_string(), flow });
+        } else if let Series::Delivered(group, topic) = &series {
+            let (group, topic) = (group.to_string(), topic.to_string());
+            response.groups.push(GroupFlow { group, topic, flow });
+        }
+    }
+    response
+}
+
+pub(super) fn runtime(broker: &Broker) -> Vec<RuntimeEntry> {
+    let entries = broker.runtime().into_iter();
+    entries.map(|(key, value)| RuntimeEntry { key: key.into(), value }).collect()
 }
 
 fn flow(flow: &Flow) -> admin::Flow {

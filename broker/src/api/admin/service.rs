@@ -8,9 +8,10 @@ use proto::{
     admin::{
         AddSubscriptionsRequest, AddSubscriptionsResponse, BrokerStatsRequest, BrokerStatsResponse,
         ChangeMembershipRequest, ChangeMembershipResponse, ChangeRequest, ChangeResponse,
-        ClusterStatusRequest, ClusterStatusResponse, Connection, DescribeTopicRequest,
-        DescribeTopicResponse, DigestRequest, DigestResponse, DrainRequest, DrainResponse,
-        Error as WireError, ExponentialBackoff, GetConfigRequest, GetConfigResponse, GroupConfig,
+        ClusterStatusRequest, ClusterStatusResponse, Connection, DescribeClientsRequest,
+        DescribeClientsResponse, DescribeTopicRequest, DescribeTopicResponse, DigestRequest,
+        DigestResponse, DrainRequest, DrainResponse, Error as WireError, ExponentialBackoff,
+        GetConfigRequest, GetConfigResponse, GetTrafficRequest, GetTrafficResponse, GroupConfig,
         GroupProgressRequest, GroupProgressResponse, GroupStatus, ListAttributesRequest,
         ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse, ListGroupsRequest,
         ListGroupsResponse, ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest,
@@ -34,7 +35,7 @@ use tonic::{Request, Response, Status};
 use super::{
     changes, lite,
     local::{LocalAdmin, deadline, to_wire_error},
-    membership, node, queues,
+    membership, monitoring, node, queues,
     topics::{placement_to, spec_of, topic_info},
 };
 use crate::{
@@ -434,6 +435,8 @@ impl Admin for LocalAdmin {
     }
 
     async fn digest(&self, _: Request<DigestRequest>) -> Result<Response<DigestResponse>, Status> {
+        // Otherwise the digest of an idle group could still change.
+        self.broker.record_traffic().await;
         let (applied_index, digest) = self.broker.view().digest();
         Ok(Response::new(DigestResponse {
             broker_name: self.broker.name().to_string(),
@@ -531,6 +534,32 @@ impl Admin for LocalAdmin {
         Ok(Response::new(node::stats(&self.broker)))
     }
 
+    async fn get_traffic(
+        &self,
+        request: Request<GetTrafficRequest>,
+    ) -> Result<Response<GetTrafficResponse>, Status> {
+        self.leading()?;
+        let mut response = GetTrafficResponse::default();
+        match monitoring::traffic(&self.broker, request.get_ref()) {
+            Ok(found) => response = found,
+            Err(error) => response.error = Some(to_wire_error(&error)?),
+        }
+        Ok(Response::new(response))
+    }
+
+    async fn describe_clients(
+        &self,
+        request: Request<DescribeClientsRequest>,
+    ) -> Result<Response<DescribeClientsResponse>, Status> {
+        self.leading()?;
+        let mut response = DescribeClientsResponse::default();
+        match monitoring::clients(&self.broker, request.get_ref()).await {
+            Ok(found) => response = found,
+            Err(error) => response.error = Some(to_wire_error(&error)?),
+        }
+        Ok(Response::new(response))
+    }
+
     async fn get_config(
         &self,
         _: Request<GetConfigRequest>,
@@ -604,6 +633,7 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let wanted = request.into_inner().node_id;
         let to = (wanted > 0).then_some(NodeId(wanted));
+        self.broker.record_traffic().await;
         Ok(Response::new(match self.broker.group.transfer_leader(to).await {
             Ok(leader) => TransferLeaderResponse { error: None, leader_id: leader.0 },
             Err(error) => {

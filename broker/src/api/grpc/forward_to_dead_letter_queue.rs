@@ -7,7 +7,10 @@ use proto::{
 };
 
 use super::adapter::GrpcAdapter;
-use crate::api::status;
+use crate::{
+    api::status,
+    traffic::commands::{Count, Series},
+};
 
 impl GrpcAdapter {
     pub(super) async fn forward_to_dead_letter_queue(
@@ -18,7 +21,10 @@ impl GrpcAdapter {
         let outcome = async {
             let group = ConsumerGroup::from_resource(request.group.as_ref())?;
             let topic = Topic::from_resource(request.topic.as_ref())?;
-            self.broker.dead_letter(group, topic, &request.receipt_handle, caller.deadline).await
+            let series = Series::SentBack(group.clone(), topic.clone());
+            self.broker.dead_letter(group, topic, &request.receipt_handle, caller.deadline).await?;
+            self.broker.rates().add([series], Count::ONE);
+            Ok(())
         };
         let status = match outcome.await {
             Ok(()) => status::ok(),

@@ -40,6 +40,7 @@ use crate::{
         AddSubscriptions, CloseQueues, DeleteTopic, PutQueues, PutTopic, RemoveDrainedTopic,
         RetireTopic,
     },
+    traffic::commands::RecordTraffic,
     transactions::commands::{
         AppendHalf, CheckTransactions, EndTransaction, ExpireTransactions, ParkTransactions,
     },
@@ -162,13 +163,14 @@ commands! {
 
 commands! {
     /// The commands from feature level 6 on. [`Command`] is released and can gain no variant.
-    pub(crate) enum Added |state, _at, c| {
+    pub(crate) enum Added |state, at, c| {
         PutQueues(PutQueues): tag 140, level 6 =>
             state.put_queues(c).unwrap_or_else(Outcome::Rejected);
         AddSubscriptions(AddSubscriptions): tag 141, level 6 =>
             state.add_subscriptions(&c).unwrap_or_else(Outcome::Rejected);
         RemoveDrainedTopic(RemoveDrainedTopic): tag 142, level 6 =>
             state.remove_drained_topic(c).unwrap_or_else(Outcome::Rejected);
+        RecordTraffic(RecordTraffic): tag 150, level 6 => state.record_traffic(at, &c);
     }
 }
 

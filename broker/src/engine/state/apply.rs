@@ -104,6 +104,7 @@ impl State {
             self.unflushed.work += command.work();
             outcomes.push(command.apply(self, at)?);
             self.retained.reached(end, self.stamp);
+            self.applied_end = Some(end);
         }
         self.dedupe.write(&mut self.change.batch, self.stamp);
         Ok(outcomes)

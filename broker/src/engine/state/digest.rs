@@ -45,6 +45,7 @@ impl State {
         fold = fold.word(self.level.into());
         fold = self.timers.fold(fold);
         fold = self.retained.fold(fold);
+        fold = self.traffic.fold(fold);
         let (sends, sends_digest) = self.dedupe.counters();
         Digest(fold.word(sends).word(sends_digest).word(self.keys.counters().next).0)
     }

@@ -35,6 +35,7 @@ use crate::{
         self,
         state::{tails::Tails, topics::Topics},
     },
+    traffic::state::Traffic,
     transactions::state::transactions::Transactions,
     users::state::records::Users,
 };
@@ -84,6 +85,9 @@ pub struct State {
     pub(crate) level: u32,
     pub(crate) timers: Timers,
     pub(crate) retained: Retained,
+    pub(crate) traffic: Traffic,
+    /// The end of the last command that this process applied. Only for statistics.
+    pub(crate) applied_end: Option<LogOffset>,
     /// The changes of the current call of `apply` so far.
     pub(crate) change: Change,
     /// The amount written since the last flush.
@@ -181,6 +185,8 @@ impl State {
             level,
             timers: Timers::load(&*kv)?,
             retained,
+            traffic: Traffic::load(&*kv)?,
+            applied_end: None,
             change: Change::default(),
             unflushed: Unflushed::default(),
             marks: Marks::default(),

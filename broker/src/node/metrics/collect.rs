@@ -8,7 +8,10 @@ use proto::{
     v2::{ClientType, MessageType},
 };
 
-use super::gauges::{BrokerGroupStats, ClientLibrary, Lag, TypeStats};
+use super::{
+    classic_clients::ClassicCounts,
+    gauges::{BrokerGroupStats, ClientLibrary, Lag, TypeStats},
+};
 use crate::{Error, dead_letters::commands::dead_letter_topic, engine::Broker};
 
 /// Maximum pairs of consumer group and topic per scrape; many more would overload Prometheus.
@@ -58,9 +61,10 @@ impl Broker {
         Ok(Some(group_stats))
     }
 
-    /// The lag by priority of the consumer groups in `group_stats`, and the number of lite topics.
+    /// The lag by priority of the consumer groups in `group_stats`, and the numbers of lite topics
+    /// and classic clients.
     pub(crate) fn type_stats(&self, group_stats: &BrokerGroupStats) -> TypeStats {
-        let mut stats = TypeStats::default();
+        let mut stats = TypeStats { classic: self.classic_counts(), ..TypeStats::default() };
         for (group, topic) in group_stats.lags.keys() {
             let accepts = self.view.topic(topic).map(|config| config.accepts).unwrap_or_default();
             if accepts.contains(&MessageType::Priority) && stats.priority_lags.len() < MAX_SERIES {
@@ -77,6 +81,10 @@ impl Broker {
             stats.lite_topics.extend(counts.take(MAX_SERIES));
         });
         stats
+    }
+
+    pub(crate) fn classic_counts(&self) -> ClassicCounts {
+        ClassicCounts::of(self.classic.find(|_| true).iter().map(|(_, client)| &**client))
     }
 
     fn add_lags(

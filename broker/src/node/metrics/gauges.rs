@@ -1,6 +1,12 @@
 //! Gauges that are computed at scrape time, under RocketMQ 5's metric names.
 
-use std::{collections::BTreeMap, fmt::Debug, hash::Hash, iter::once, sync::atomic::AtomicI64};
+use std::{
+    collections::BTreeMap,
+    fmt::Debug,
+    hash::Hash,
+    iter::{once, repeat},
+    sync::atomic::AtomicI64,
+};
 
 use prometheus_client::{
     encoding::EncodeLabelSet,
@@ -9,7 +15,10 @@ use prometheus_client::{
 };
 use proto::{ConsumerGroup, Topic};
 
-use super::label::{GRPC, NOT_SYSTEM, Name, NodeLabels, OfTopic};
+use super::{
+    classic_clients::ClassicCounts,
+    label::{GRPC, NOT_SYSTEM, Name, NodeLabels, OfTopic, REMOTING},
+};
 
 /// A consumer group's lag in a topic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -58,13 +67,14 @@ pub struct BrokerGroupStats {
     pub consumers: BTreeMap<(ConsumerGroup, &'static str, ClientLibrary), u64>,
 }
 
-/// The metrics of PRIORITY and LITE topics.
+/// The metrics of PRIORITY and LITE topics, and of classic clients.
 #[derive(Debug, Default)]
 pub(crate) struct TypeStats {
     /// Messages that are not consumed, by priority.
     pub(crate) priority_lags: BTreeMap<(ConsumerGroup, Topic, u32), u64>,
     /// By parent topic.
     pub(crate) lite_topics: BTreeMap<Topic, u64>,
+    pub(crate) classic: ClassicCounts,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -142,6 +152,13 @@ fn by_topic(counts: &BTreeMap<Topic, u64>) -> impl Iterator<Item = (OfTopic, u64
     counts.iter().map(|(topic, count)| (OfTopic { topic: Name(topic.clone()) }, *count))
 }
 
+fn by_protocol<T: IntoIterator>(
+    grpc: T,
+    classic: T,
+) -> impl Iterator<Item = (&'static str, T::Item)> {
+    repeat(GRPC).zip(grpc).chain(repeat(REMOTING).zip(classic))
+}
+
 impl BrokerGroupStats {
     pub(super) fn registry(&self, base: &NodeLabels, by_type: &TypeStats) -> Registry {
         let mut registry = base.registry();
@@ -154,7 +171,7 @@ impl BrokerGroupStats {
         gauge(&mut registry, "consumer_priority_lag_messages", help, lags);
         let help = "Lite topics of a parent topic";
         gauge(&mut registry, "lite_topic_number", help, by_topic(&by_type.lite_topics));
-        self.connected(&mut registry);
+        self.connected(&mut registry, &by_type.classic);
         plain(&mut registry, "topic_number", "Topics", self.topics);
         plain(&mut registry, "consumer_group_number", "Consumer groups", self.consumer_groups);
         let help = "Unresolved transactions";
@@ -206,20 +223,22 @@ impl BrokerGroupStats {
         );
     }
 
-    fn connected(&self, registry: &mut Registry) {
-        let producers = self.producers.iter().map(|(library, count)| {
+    fn connected(&self, registry: &mut Registry, classic: &ClassicCounts) {
+        let producers = by_protocol(&self.producers, &classic.producers);
+        let producers = producers.map(|(protocol_type, (library, count))| {
             let ClientLibrary { language, version } = library.clone();
-            (Producer { language, version, protocol_type: GRPC }, *count)
+            (Producer { language, version, protocol_type }, *count)
         });
         gauge(registry, "producer_connections", "Connected producers", producers);
-        let consumers = self.consumers.iter().map(|((group, mode, library), count)| {
+        let consumers = by_protocol(&self.consumers, &classic.consumers);
+        let consumers = consumers.map(|(protocol_type, ((group, mode, library), count))| {
             let ClientLibrary { language, version } = library.clone();
             let labels = Consumer {
                 consumer_group: Name(group.clone()),
                 language,
                 version,
                 consume_mode: mode,
-                protocol_type: GRPC,
+                protocol_type,
                 is_system: NOT_SYSTEM,
             };
             (labels, *count)

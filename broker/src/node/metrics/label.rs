@@ -67,6 +67,7 @@ pub(super) fn count(value: usize) -> u64 {
 /// Value of every `is_system` label: RaftMQ has no system topics or groups.
 pub(super) const NOT_SYSTEM: &str = "false";
 pub(super) const GRPC: &str = "grpc";
+pub(crate) const REMOTING: &str = "remoting";
 
 /// The labels that distinguish this node's metrics from those of other nodes.
 #[derive(Debug, Clone, Default)]

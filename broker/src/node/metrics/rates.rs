@@ -1,9 +1,8 @@
-//! Message rates over RocketMQ's time windows, in total and by topic and consumer group. Counted by
-//! this process while it is the leader.
+//! Message rates over RocketMQ's time windows, in total and by topic and consumer group, as this
+//! process counted them. `crate::traffic` has the broker group's counts.
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
-    hash::Hash,
     sync::{Mutex, MutexGuard},
     time::{Duration, Instant},
 };
@@ -11,18 +10,22 @@ use std::{
 use proto::{ConsumerGroup, Timestamp, Topic, clock::wall_now};
 
 use super::label::count;
+use crate::traffic::{
+    commands::{Count, Series},
+    state::MAX_SERIES,
+};
 
 /// Sampling interval of the counters.
 pub const TICK: Duration = Duration::from_secs(10);
-/// Samples kept, covering 10 minutes.
+/// Samples kept of a total, covering 10 minutes.
 const TICKS: usize = 60;
 /// Samples per minute.
-const MINUTE: usize = 6;
+pub(super) const MINUTE: usize = 6;
 const HOUR: Duration = Duration::from_hours(1);
 const HOURS: usize = 24;
 const DAY_MS: u64 = 24 * 3600 * 1000;
-/// Maximum topics, and pairs of consumer group and topic, that are counted individually.
-const MAX_SERIES: usize = 10_000;
+/// The shortest time that a rate is averaged over.
+const SHORTEST_WINDOW: Duration = Duration::from_secs(1);
 
 /// A count of messages and bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -63,42 +66,24 @@ pub struct Flow {
     pub total: Tally,
 }
 
-/// Counters that are sampled every [`TICK`].
-#[derive(Debug, Default)]
-struct Series {
-    now: Tally,
-    /// Recent samples, oldest first. A new series has fewer.
-    samples: VecDeque<Tally>,
+/// The counts of one series, sampled every [`TICK`].
+#[derive(Debug)]
+struct Counter {
+    now: Count,
+    /// The part of `now` that [`Rates::take_unrecorded`] has returned.
+    taken: Count,
+    /// Recent samples, oldest first; never empty. A new series was 0 at the last tick.
+    samples: VecDeque<Count>,
     /// Message counts at the last full hours.
     hours: VecDeque<u64>,
+    /// Message counts at the last two midnights (UTC).
+    midnights: [u64; 2],
 }
 
-impl Series {
-    pub(crate) fn sample(&mut self, most: usize, hour: bool) {
-        self.samples.push_back(self.now);
-        if self.samples.len() > most {
-            self.samples.pop_front();
-        }
-        if hour {
-            self.hours.push_back(self.now.messages);
-            if self.hours.len() > HOURS {
-                self.hours.pop_front();
-            }
-        }
-    }
-
-    /// The increase over the last `back` samples, and the number of samples actually covered.
-    fn since(&self, back: usize) -> (Tally, usize) {
-        let back = back.min(self.samples.len());
-        let then = match self.samples.len().checked_sub(back) {
-            Some(at) if back > 0 => self.samples[at],
-            _ => Tally::default(),
-        };
-        let more = Tally {
-            messages: self.now.messages - then.messages,
-            bytes: self.now.bytes - then.bytes,
-        };
-        (more, back)
+impl Counter {
+    fn new(now: Count) -> Self {
+        let (taken, samples) = (Count::default(), [Count::default()].into());
+        Self { now, taken, samples, hours: VecDeque::new(), midnights: [0; 2] }
     }
 
     fn in_a_day(&self) -> u64 {
@@ -111,27 +96,17 @@ impl Series {
     fn is_idle(&self) -> bool {
         self.hours.len() == HOURS && self.in_a_day() == 0
     }
-}
 
-/// Message counts at the last two midnights (UTC).
-#[derive(Debug, Default)]
-struct Days {
-    yesterday: u64,
-    today: u64,
+    fn total(&self) -> Tally {
+        Tally { messages: self.now.messages, bytes: self.now.bytes }
+    }
 }
 
 struct RateState {
-    put: Series,
-    got: Series,
-    put_days: Days,
-    got_days: Days,
+    counters: HashMap<Series, Counter>,
     day: u64,
-    topics: HashMap<Topic, Series>,
-    groups: HashMap<ConsumerGroup, HashMap<Topic, Series>>,
-    pairs: usize,
-    /// Times of the samples, oldest first.
+    /// Times of the samples, oldest first; never empty.
     sample_times: VecDeque<Instant>,
-    begun: Instant,
     hour: Instant,
 }
 
@@ -151,16 +126,9 @@ impl Default for Rates {
 impl Rates {
     fn begun_at(started: Timestamp, begun: Instant) -> Self {
         let state = RateState {
-            put: Series::default(),
-            got: Series::default(),
-            put_days: Days::default(),
-            got_days: Days::default(),
+            counters: HashMap::new(),
             day: started.0 / DAY_MS,
-            topics: HashMap::new(),
-            groups: HashMap::new(),
-            pairs: 0,
-            sample_times: VecDeque::new(),
-            begun,
+            sample_times: [begun].into(),
             hour: begun,
         };
         Self { started, state: Mutex::new(state) }
@@ -170,27 +138,35 @@ impl Rates {
         self.state.lock().expect("no holder panics")
     }
 
-    /// Counts stored messages.
-    pub(super) fn sent(&self, topic: &Topic, more: Tally) {
-        let mut state = self.state();
-        state.put.now.add(more);
-        if let Some(series) = find(&mut state.topics, topic, MAX_SERIES) {
-            series.now.add(more);
+    /// Adds a count to each of the series.
+    pub(crate) fn add(&self, all: impl IntoIterator<Item = Series>, more: Count) {
+        let counters = &mut self.state().counters;
+        for series in all {
+            if let Some(counter) = counters.get_mut(&series) {
+                counter.now = counter.now.plus(more);
+            } else if counters.len() < MAX_SERIES || series.is_total() {
+                counters.insert(series, Counter::new(more));
+            }
         }
     }
 
-    /// Counts delivered messages.
-    pub(super) fn delivered(&self, (group, topic): (&ConsumerGroup, &Topic), more: Tally) {
-        let mut state = self.state();
-        state.got.now.add(more);
-        let state = &mut *state;
-        let Some(topics) = find(&mut state.groups, group, MAX_SERIES) else { return };
-        let before = topics.len();
-        let bound = before + MAX_SERIES.saturating_sub(state.pairs);
-        if let Some(series) = find(topics, topic, bound) {
-            series.now.add(more);
+    /// The counts since the last [`Self::take_unrecorded`], of one series or of all.
+    pub(crate) fn unrecorded(&self, only: Option<&Series>) -> Vec<(Series, Count)> {
+        let counters = &self.state().counters;
+        match only {
+            Some(series) => Vec::from_iter(counters.get_key_value(series).and_then(unrecorded)),
+            None => counters.iter().filter_map(unrecorded).collect(),
         }
-        state.pairs += topics.len() - before;
+    }
+
+    /// The counts since the last call.
+    pub(crate) fn take_unrecorded(&self) -> Vec<(Series, Count)> {
+        let take = |(series, counter): (&Series, &mut Counter)| {
+            let found = unrecorded((series, counter));
+            counter.taken = counter.now;
+            found
+        };
+        self.state().counters.iter_mut().filter_map(take).collect()
     }
 
     /// Samples the counters. Call it every [`TICK`].
@@ -199,39 +175,24 @@ impl Rates {
     }
 
     fn sample_at(&self, now: Instant, wall: Timestamp) {
-        let mut state = self.state();
-        let state = &mut *state;
-        let hour = now.saturating_duration_since(state.hour) >= HOUR;
-        if hour {
+        let state = &mut *self.state();
+        let is_new_hour = now.saturating_duration_since(state.hour) >= HOUR;
+        let is_new_day = std::mem::replace(&mut state.day, wall.0 / DAY_MS) != state.day;
+        if is_new_hour {
             state.hour = now;
         }
-        state.sample_times.push_back(now);
-        if state.sample_times.len() > TICKS {
-            state.sample_times.pop_front();
-        }
-        state.put.sample(TICKS, hour);
-        state.got.sample(TICKS, hour);
-        state.topics.values_mut().for_each(|series| series.sample(MINUTE, hour));
-        state
-            .groups
-            .values_mut()
-            .flat_map(HashMap::values_mut)
-            .for_each(|p| p.sample(MINUTE, hour));
-        if hour {
-            state.topics.retain(|_, series| !series.is_idle());
-            state.groups.values_mut().for_each(|topics| topics.retain(|_, p| !p.is_idle()));
-            state.groups.retain(|_, topics| !topics.is_empty());
-            state.pairs = state.groups.values().map(HashMap::len).sum();
-        }
-        let day = wall.0 / DAY_MS;
-        if day != state.day {
-            state.day = day;
-            for (days, series) in
-                [(&mut state.put_days, &state.put), (&mut state.got_days, &state.got)]
-            {
-                (days.yesterday, days.today) = (days.today, series.now.messages);
+        push(&mut state.sample_times, now, TICKS);
+        state.counters.retain(|series, counter| {
+            let kept = if series.is_total() { TICKS } else { MINUTE };
+            push(&mut counter.samples, counter.now, kept);
+            if is_new_hour {
+                push(&mut counter.hours, counter.now.messages, HOURS);
             }
-        }
+            if is_new_day {
+                counter.midnights = [counter.midnights[1], counter.now.messages];
+            }
+            series.is_total() || !counter.is_idle()
+        });
     }
 
     /// When the process started.
@@ -241,104 +202,130 @@ impl Rates {
 
     /// Total of stored messages.
     pub fn put(&self) -> Tally {
-        self.state().put.now
+        self.state().counters.get(&Series::Put).map(Counter::total).unwrap_or_default()
     }
 
     /// Total of delivered messages.
     pub fn got(&self) -> Tally {
-        self.state().got.now
+        self.state().counters.get(&Series::Got).map(Counter::total).unwrap_or_default()
     }
 
     /// Messages stored per second.
     pub fn put_windows(&self) -> Windows {
-        let state = self.state();
-        state.windows(&state.put, Instant::now())
+        self.windows(&Series::Put, |count| count.messages)
     }
 
     /// Messages delivered per second.
     pub fn got_windows(&self) -> Windows {
-        let state = self.state();
-        state.windows(&state.got, Instant::now())
+        self.windows(&Series::Got, |count| count.messages)
     }
 
-    /// Messages stored up to yesterday's midnight, today's, and now.
+    pub(crate) fn windows(&self, series: &Series, unit: fn(Count) -> u64) -> Windows {
+        self.state().windows(series, unit, Instant::now())
+    }
+
+    /// The count of the last minute, and the exact length of that window.
+    pub(crate) fn last_minute(&self, series: &Series) -> (Count, Duration) {
+        self.state().since(series, MINUTE, Instant::now())
+    }
+
+    /// Messages that this process stored up to yesterday's midnight, today's, and now.
     pub fn put_days(&self) -> [u64; 3] {
-        let state = self.state();
-        [state.put_days.yesterday, state.put_days.today, state.put.now.messages]
+        self.days(&Series::Put)
     }
 
-    /// Messages delivered up to yesterday's midnight, today's, and now.
+    /// Messages that this process delivered up to yesterday's midnight, today's, and now.
     pub fn got_days(&self) -> [u64; 3] {
-        let state = self.state();
-        [state.got_days.yesterday, state.got_days.today, state.got.now.messages]
+        self.days(&Series::Got)
+    }
+
+    fn days(&self, series: &Series) -> [u64; 3] {
+        let days = |it: &Counter| [it.midnights[0], it.midnights[1], it.now.messages];
+        self.state().counters.get(series).map(days).unwrap_or_default()
     }
 
     /// Send throughput per topic, sorted by name.
     pub fn topics(&self) -> Vec<(Topic, Flow)> {
-        let (state, now) = (self.state(), Instant::now());
-        let sorted: BTreeMap<_, _> = state.topics.iter().collect();
-        sorted.into_iter().map(|(name, series)| (name.clone(), state.flow(series, now))).collect()
+        let of_topic = |(series, flow)| match series {
+            Series::Sent(topic) => Some((topic, flow)),
+            _ => None,
+        };
+        self.flows().into_iter().filter_map(of_topic).collect()
     }
 
     /// Delivery throughput per consumer group and topic, sorted by name.
     pub fn groups(&self) -> Vec<(ConsumerGroup, Topic, Flow)> {
-        let (state, now) = (self.state(), Instant::now());
-        let pairs = state.groups.iter().flat_map(|(group, topics)| {
-            topics.iter().map(move |(topic, series)| ((group, topic), series))
-        });
-        let sorted: BTreeMap<_, _> = pairs.collect();
-        let flow = |((group, topic), series): ((&ConsumerGroup, &Topic), &Series)| {
-            (group.clone(), topic.clone(), state.flow(series, now))
+        let of_group = |(series, flow)| match series {
+            Series::Delivered(group, topic) => Some((group, topic, flow)),
+            _ => None,
         };
-        sorted.into_iter().map(flow).collect()
+        self.flows().into_iter().filter_map(of_group).collect()
+    }
+
+    pub(crate) fn flows(&self) -> BTreeMap<Series, Flow> {
+        let (state, now) = (self.state(), Instant::now());
+        let flows: Vec<_> =
+            state.counters.keys().map(|series| (series.clone(), state.flow(series, now))).collect();
+        // Sends wait for the lock, so sort without it.
+        drop(state);
+        flows.into_iter().collect()
+    }
+
+    /// A consumer group's deliveries per second from each topic, over the last minute.
+    pub(crate) fn delivery_rates(&self, group: &ConsumerGroup) -> Vec<(Topic, f64)> {
+        let (state, now) = (self.state(), Instant::now());
+        let rate = |series: &Series| match series {
+            Series::Delivered(to, topic) if to == group => {
+                Some((topic.clone(), state.flow(series, now).messages_per_second))
+            }
+            _ => None,
+        };
+        state.counters.keys().filter_map(rate).collect()
     }
 }
 
 impl RateState {
-    /// Seconds since the sample `back` samples ago, or since the start.
-    fn elapsed(&self, back: usize, now: Instant) -> f64 {
-        let since = match self.sample_times.len().checked_sub(back) {
-            Some(at) if back > 0 => self.sample_times[at],
-            // A series without samples is no older than the last sample.
-            _ => self.sample_times.back().copied().unwrap_or(self.begun),
+    /// The increase since the sample `back` samples ago or the oldest one, and the time since.
+    fn since(&self, series: &Series, back: usize, now: Instant) -> (Count, Duration) {
+        let Some(counter) = self.counters.get(series) else {
+            return (Count::default(), SHORTEST_WINDOW);
         };
-        now.saturating_duration_since(since).as_secs_f64().max(1.0)
+        let back = back.min(counter.samples.len());
+        let then = counter.samples[counter.samples.len() - back];
+        let time = self.sample_times[self.sample_times.len() - back];
+        (counter.now.minus(then), now.saturating_duration_since(time).max(SHORTEST_WINDOW))
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "a rate is for people")]
-    fn windows(&self, series: &Series, now: Instant) -> Windows {
-        Windows([1, MINUTE, TICKS].map(|back| {
-            let (more, back) = series.since(back);
-            more.messages as f64 / self.elapsed(back, now)
+    /// The shortest window begins at the last sample but one, since the last may be just now.
+    fn windows(&self, series: &Series, unit: fn(Count) -> u64, now: Instant) -> Windows {
+        Windows([2, MINUTE, TICKS].map(|back| {
+            let (more, elapsed) = self.since(series, back, now);
+            unit(more) as f64 / elapsed.as_secs_f64()
         }))
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "a rate is for people")]
     fn flow(&self, series: &Series, now: Instant) -> Flow {
-        let (more, back) = series.since(MINUTE);
-        let elapsed = self.elapsed(back, now);
+        let (counter, (more, elapsed)) = (&self.counters[series], self.since(series, MINUTE, now));
         Flow {
-            messages_per_second: more.messages as f64 / elapsed,
-            bytes_per_second: more.bytes as f64 / elapsed,
-            messages_in_a_day: series.in_a_day(),
-            total: series.now,
+            messages_per_second: more.messages as f64 / elapsed.as_secs_f64(),
+            bytes_per_second: more.bytes as f64 / elapsed.as_secs_f64(),
+            messages_in_a_day: counter.in_a_day(),
+            total: counter.total(),
         }
     }
 }
 
-/// Returns the entry of `key`, inserting it unless the map has reached `bound`.
-fn find<'a, K: Hash + Eq + Clone, V: Default>(
-    map: &'a mut HashMap<K, V>,
-    key: &K,
-    bound: usize,
-) -> Option<&'a mut V> {
-    if !map.contains_key(key) {
-        if map.len() >= bound {
-            return None;
-        }
-        map.insert(key.clone(), V::default());
+/// Empty polls alone are not recorded, so that an idle broker group writes nothing.
+fn unrecorded((series, counter): (&Series, &Counter)) -> Option<(Series, Count)> {
+    let more = counter.now.minus(counter.taken);
+    (more.messages > 0).then(|| (series.clone(), more))
+}
+
+fn push<T>(recent: &mut VecDeque<T>, value: T, most: usize) {
+    if recent.len() == most {
+        recent.pop_front();
     }
-    map.get_mut(key)
+    recent.push_back(value);
 }
 
 impl std::fmt::Debug for RateState {
@@ -351,7 +338,24 @@ impl std::fmt::Debug for RateState {
 mod tests {
     use super::*;
 
-    const MESSAGE: Tally = Tally { messages: 1, bytes: 100 };
+    const MESSAGE: Count = Count { messages: 1, bytes: 100, calls: 1 };
+
+    fn send(rates: &Rates, topic: &Topic) {
+        rates.add([Series::Put, Series::Sent(topic.clone())], MESSAGE);
+    }
+
+    #[test]
+    fn a_burst_counts_for_a_minute_and_is_taken_once() {
+        let (begun, topic) = (Instant::now(), "t".parse().unwrap());
+        let rates = Rates::begun_at(Timestamp(0), begun);
+        send(&rates, &topic);
+        rates.sample_at(begun + TICK, Timestamp(0));
+        assert_eq!(rates.state().since(&Series::Put, MINUTE, begun + TICK), (MESSAGE, TICK));
+        rates.add([Series::Polls], Count { calls: 1, ..Count::default() });
+        assert_eq!(rates.unrecorded(Some(&Series::Put)), [(Series::Put, MESSAGE)]);
+        assert_eq!(rates.take_unrecorded().len(), 2);
+        assert_eq!(rates.unrecorded(None), []);
+    }
 
     #[test]
     fn rates_are_over_their_windows() {
@@ -362,19 +366,19 @@ mod tests {
         // 20 messages in each of the first 6 ticks, then none.
         for tick in 1..=12 {
             for _ in 0..(if tick <= 6 { 20 } else { 0 }) {
-                rates.sent(&topic, MESSAGE);
+                send(&rates, &topic);
             }
             rates.sample_at(at(tick), Timestamp(u64::from(tick)));
         }
         let state = rates.state();
-        let windows = state.windows(&state.put, at(12));
-        assert_eq!(windows, Windows([0.0, 0.0, 100.0 / 110.0]));
+        let windows = state.windows(&Series::Put, |count| count.messages, at(12));
+        assert_eq!(windows, Windows([0.0, 0.0, 1.0]));
         drop(state);
         for _ in 0..30 {
-            rates.sent(&topic, MESSAGE);
+            send(&rates, &topic);
         }
         let state = rates.state();
-        let flow = state.flow(&state.topics[&topic], at(13));
+        let flow = state.flow(&Series::Sent(topic), at(13));
         assert_eq!((flow.messages_per_second, flow.bytes_per_second), (0.5, 50.0));
         assert_eq!((flow.messages_in_a_day, flow.total.messages), (150, 150));
     }
@@ -383,12 +387,12 @@ mod tests {
     fn days_begin_at_midnight() {
         let begun = Instant::now();
         let rates = Rates::begun_at(Timestamp(0), begun);
-        let series = (&"g".parse().unwrap(), &"t".parse().unwrap());
-        rates.delivered(series, MESSAGE);
+        let series = [Series::Got, Series::Delivered("g".parse().unwrap(), "t".parse().unwrap())];
+        rates.add(series.clone(), MESSAGE);
         rates.sample_at(begun, Timestamp(DAY_MS));
-        rates.delivered(series, MESSAGE);
+        rates.add(series.clone(), MESSAGE);
         rates.sample_at(begun, Timestamp(2 * DAY_MS));
-        rates.delivered(series, MESSAGE);
+        rates.add(series.clone(), MESSAGE);
         assert_eq!(rates.got_days(), [1, 2, 3]);
         assert_eq!(rates.groups()[0].2.total.messages, 3);
     }
@@ -398,9 +402,9 @@ mod tests {
         let begun = Instant::now();
         let rates = Rates::begun_at(Timestamp(0), begun);
         let (idle, busy): (Topic, Topic) = ("idle".parse().unwrap(), "busy".parse().unwrap());
-        rates.sent(&idle, MESSAGE);
+        send(&rates, &idle);
         for hour in 1..=30 {
-            rates.sent(&busy, MESSAGE);
+            send(&rates, &busy);
             rates.sample_at(begun + HOUR * hour, Timestamp(0));
         }
         let topics = rates.topics();

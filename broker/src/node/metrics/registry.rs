@@ -20,13 +20,15 @@ use raft::MaintenanceStats;
 use super::{
     evictions::Evictions,
     gauges::{BrokerGroupStats, Storage, TypeStats},
-    label::{NodeLabels, Rpc, count},
+    label::{GRPC, NodeLabels, Rpc, count},
+    latency::Latency,
     rates::{Rates, Tally},
     rocketmq::Events,
 };
 use crate::{
     engine::commands::outcome::RecallOutcome,
     retention::state::view::RetentionStats,
+    traffic::commands::{Count, Series},
     transactions::{commands::Verdict, state::view::Unresolved},
 };
 
@@ -118,6 +120,7 @@ pub struct Sample {
 pub struct Metrics {
     pub(super) registry: Mutex<Registry>,
     rates: Rates,
+    pub(crate) latency: Latency,
     rocketmq: Events,
     pub(crate) evictions: Evictions,
     calls: Family<Call, Counter>,
@@ -276,6 +279,7 @@ impl Metrics {
             evictions: Evictions::register(&mut registry),
             registry: Mutex::new(registry),
             rates: Rates::default(),
+            latency: Latency::default(),
             rocketmq: Events::new(base),
             calls,
             seconds,
@@ -298,9 +302,24 @@ impl Metrics {
 
     /// Records an RPC that completed with this RocketMQ status code (0: returned to the gateway).
     pub fn rpc_completed(&self, rpc: Rpc, code: i32, took: Duration) {
+        self.call_completed(GRPC, rpc, code, took);
+    }
+
+    pub(crate) fn call_completed(
+        &self,
+        protocol: &'static str,
+        rpc: Rpc,
+        code: i32,
+        took: Duration,
+    ) {
+        if rpc == Rpc::Send && code != 0 {
+            self.latency.sent(took);
+        } else if matches!(rpc, Rpc::Pull | Rpc::Receive) && code != 0 {
+            self.rates.add([Series::Polls], Count { calls: 1, ..Count::default() });
+        }
         self.calls.get_or_create(&Call { rpc: rpc.name(), code }).inc();
         self.seconds.get_or_create(&Labels { rpc: rpc.name() }).observe(took.as_secs_f64());
-        self.rocketmq.rpc_completed(rpc, code, took);
+        self.rocketmq.rpc_completed(protocol, rpc, code, took);
     }
 
     /// Records the stored messages of one call: their total size as received, and each body's size.
@@ -312,7 +331,14 @@ impl Metrics {
     ) {
         self.sent_messages.inc_by(count(bodies.len()));
         self.sent_bytes.inc_by(count(bytes));
-        self.rates.sent(topic, Tally { messages: count(bodies.len()), bytes: count(bytes) });
+        let of_kind = match kind {
+            MessageType::Transaction => Some(Series::Half),
+            MessageType::Delay => Some(Series::Delayed),
+            _ => None,
+        };
+        let series = [Series::Put, Series::Sent(topic.clone())].into_iter().chain(of_kind);
+        self.rates
+            .add(series, Count { messages: count(bodies.len()), bytes: count(bytes), calls: 1 });
         self.rocketmq.sent((topic, kind), bytes, bodies);
     }
 
@@ -326,7 +352,8 @@ impl Metrics {
         if again {
             self.redelivered_messages.inc_by(all.messages);
         }
-        self.rates.delivered(place, all);
+        let series = [Series::Got, Series::Delivered(place.0.clone(), place.1.clone())];
+        self.rates.add(series, Count { messages: all.messages, bytes: all.bytes, calls: 1 });
         self.rocketmq.delivered(place, all, again);
     }
 
@@ -353,6 +380,7 @@ impl Metrics {
     /// Records how late a delayed message entered its queue.
     pub fn fired(&self, late: Duration) {
         self.timer_lateness.observe(late.as_secs_f64());
+        self.rates.add([Series::Fired], Count::ONE);
     }
 
     /// Records the outcome of a recall.

@@ -11,7 +11,7 @@ use proto::{ConsumerGroup, Timestamp, Topic, v2::MessageType};
 
 use super::{
     gauges::{BrokerGroupStats, Storage, TypeStats},
-    label::{GRPC, NOT_SYSTEM, Name, NodeLabels, OfTopic, Rpc, count},
+    label::{NOT_SYSTEM, Name, NodeLabels, OfTopic, Rpc, count},
     rates::Tally,
 };
 use crate::transactions::commands::Verdict;
@@ -137,10 +137,16 @@ impl Events {
         }
     }
 
-    pub(crate) fn rpc_completed(&self, rpc: Rpc, code: i32, took: Duration) {
+    pub(crate) fn rpc_completed(
+        &self,
+        protocol: &'static str,
+        rpc: Rpc,
+        code: i32,
+        took: Duration,
+    ) {
         let waits = matches!(rpc, Rpc::Receive | Rpc::Pull);
         let call = Call {
-            protocol_type: GRPC,
+            protocol_type: protocol,
             request_code: rpc.name(),
             response_code: code,
             is_long_polling: if waits { "true" } else { "false" },

@@ -344,6 +344,7 @@ impl Server {
         info!("stopping");
         endpoints.stop();
         reporters.flush(&broker).await;
+        broker.record_traffic().await;
         let transferred = transfer_leadership(&broker).await;
         drop(reporters);
         registration.unregister().await;
@@ -528,6 +529,11 @@ async fn sample_rates(broker: Arc<Broker>) {
     loop {
         ticks.tick().await;
         broker.metrics.rates().sample();
+        broker.metrics.latency.sample();
+        if broker.leading().is_err() {
+            // Recorded in a later term, they would count for the wrong hour.
+            broker.rates().take_unrecorded();
+        }
     }
 }
 

@@ -1,0 +1,121 @@
+//! The admin RPCs for the broker group's traffic and clients.
+
+use std::time::Duration;
+
+use proto::{
+    ConsumerGroup, Filter,
+    admin::{
+        ClientInfo, DescribeClientsRequest, DescribeClientsResponse, GetTrafficRequest,
+        GetTrafficResponse, PullOffset, TrafficWindow, get_traffic_request::Kind,
+    },
+    v2::{self, ClientType, FilterType},
+};
+
+use super::node;
+use crate::{
+    Error,
+    engine::Broker,
+    traffic::{
+        commands::{Count, Series},
+        keys::Span,
+    },
+};
+
+/// The shortest time that a rate by hour or day is averaged over.
+const SHORTEST_WINDOW: Duration = Duration::from_mins(1);
+
+pub(super) fn traffic(
+    broker: &Broker,
+    request: &GetTrafficRequest,
+) -> Result<GetTrafficResponse, Error> {
+    let mut response = GetTrafficResponse::default();
+    let (group, topic) = (request.group.parse(), request.topic.parse());
+    let series = match request.kind() {
+        Kind::Runtime => {
+            response.runtime = node::runtime(broker);
+            return Ok(response);
+        }
+        Kind::AllSent => Series::Put,
+        Kind::AllDelivered => Series::Got,
+        Kind::Half => Series::Half,
+        Kind::Delayed => Series::Delayed,
+        Kind::Sent | Kind::SendRate => Series::Sent(topic?),
+        Kind::Delivered => Series::Delivered(group?, topic?),
+        Kind::SentBack => Series::SentBack(group?, topic?),
+        _ => return Err(Error::Unsupported("this kind of traffic")),
+    };
+    response.minute = Some(window(broker.rates().last_minute(&series)));
+    if request.kind() != Kind::SendRate {
+        let traffic = broker.traffic(Some(&series));
+        [response.hour, response.day] = [Span::TenMinutes, Span::Hour].map(|span| {
+            let (count, length) = traffic.window(span, &series);
+            Some(window((count, length.max(SHORTEST_WINDOW))))
+        });
+    }
+    Ok(response)
+}
+
+fn window((count, length): (Count, Duration)) -> TrafficWindow {
+    let mut window = TrafficWindow::default();
+    (window.messages, window.bytes, window.calls) = (count.messages, count.bytes, count.calls);
+    window.seconds = length.as_secs_f64();
+    window
+}
+
+pub(super) async fn clients(
+    broker: &Broker,
+    request: &DescribeClientsRequest,
+) -> Result<DescribeClientsResponse, Error> {
+    broker.await_announcements().await?;
+    let mut response = DescribeClientsResponse::default();
+    response.is_supported = true;
+    if request.group.is_empty() {
+        response.clients = grpc_clients(broker, None);
+        response.clients.extend(classic_producers(broker));
+        return Ok(response);
+    }
+    let group: ConsumerGroup = request.group.parse()?;
+    response.clients = grpc_clients(broker, Some(&group));
+    response.is_absent = broker.view().consumer_group(&group).is_none();
+    let rates = broker.rates().delivery_rates(&group).into_iter();
+    response.deliveries_per_second = rates.map(|(topic, rate)| (topic.to_string(), rate)).collect();
+    for (queue, offset) in broker.pull_offsets(&group) {
+        let mut it = PullOffset::default();
+        (it.topic, it.queue_id, it.offset) = (queue.topic.to_string(), queue.id.0, offset.0);
+        response.pull_offsets.push(it);
+    }
+    Ok(response)
+}
+
+/// The members of a consumer group, or the producers.
+fn grpc_clients(broker: &Broker, group: Option<&ConsumerGroup>) -> Vec<ClientInfo> {
+    let (clients, mut found) = (broker.clients(), Vec::new());
+    for (id, client) in clients.iter().filter(|(_, client)| client.group.as_ref() == group) {
+        let mut info = ClientInfo::default();
+        (info.client_id, info.address) = (id.to_string(), client.address.clone());
+        (info.client_type, info.language) = (client.kind.into(), client.language.clone());
+        info.last_seen_ms_ago = Some(proto::clock::millis(client.last_seen.elapsed()));
+        for (topic, filter) in &client.topics {
+            let is_sql = matches!(filter, Some(Filter::Sql(_)));
+            let filter = v2::FilterExpression {
+                r#type: if is_sql { FilterType::Sql } else { FilterType::Tag }.into(),
+                expression: filter.as_ref().map(ToString::to_string).unwrap_or_default(),
+            };
+            info.topics.insert(topic.to_string(), filter);
+        }
+        found.push(info);
+    }
+    found
+}
+
+fn classic_producers(broker: &Broker) -> impl Iterator<Item = ClientInfo> {
+    let producers = broker.classic.find(|client| !client.producer_groups.is_empty());
+    producers.into_iter().map(|(_, client)| {
+        let mut info = ClientInfo::default();
+        (info.client_id, info.address) = (client.client_id.clone(), client.address.clone());
+        (info.client_type, info.language) = (ClientType::Producer.into(), client.language.clone());
+        info.classic_version = Some(client.version);
+        info.producer_groups.clone_from(&client.producer_groups);
+        info
+    })
+}
