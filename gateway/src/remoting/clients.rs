@@ -160,6 +160,11 @@ impl Clients {
         self.lock().entries.get(&connection).map(|entry| entry.client.client_id.clone())
     }
 
+    /// The time of the last heartbeat, by client id.
+    pub(super) fn heartbeats(&self) -> HashMap<String, Instant> {
+        self.lock().entries.values().map(|it| (it.client.client_id.clone(), it.last_seen)).collect()
+    }
+
     pub(super) fn is_member(&self, connection: u64, group: &str) -> bool {
         let table = self.lock();
         let entry = table.entries.get(&connection);

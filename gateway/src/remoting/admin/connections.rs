@@ -3,30 +3,36 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use proto::{
-    ConsumerGroup,
+    BrokerName, ConsumerGroup,
     acl::Actions,
-    classic::{self, Client, Relay, request::Operation},
+    admin::{ClientInfo, DescribeClientsRequest, DescribeClientsResponse},
+    classic::{self, Client, Consumer, Relay, Subscription, request::Operation},
+    clock::{millis, wall_now},
     remoting::{self, Frame},
     users::Permission,
-    v2::FilterType,
+    v2::{ClientType, FilterType},
 };
 use serde_json::{Value, json};
 
+use super::admin;
 use crate::{
     remoting::call::{Call, Outcome, json},
     status::remoting::{CONSUMER_NOT_ONLINE, Rejection},
 };
 
+/// The version ordinal of RocketMQ 5.5.0, whose protocol this is. As there, gRPC clients are listed
+/// with it.
+pub(super) const VERSION: i32 = 513;
 /// A client may dump all its threads for its response.
 const RUNNING_INFO_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(in crate::remoting) async fn consumer_connections(call: &mut Call) -> Outcome {
     let group: ConsumerGroup = call.required("consumerGroup")?;
     call.authorize("GetConsumerConnections", [Permission::group(group.as_str(), Actions::GET)])?;
-    let members = call
-        .at(&call.any_broker_group().await?, Operation::Consumers(group.to_string()))
-        .await?
-        .clients;
+    let broker = call.any_broker_group().await?;
+    let mut members = call.at(&broker, Operation::Consumers(group.to_string())).await?.clients;
+    let grpc = describe_clients(call, &broker, group.as_str()).await?.clients;
+    members.extend(grpc.into_iter().map(as_classic));
     let consumers = || members.iter().flat_map(|client| &client.consumers);
     let offline =
         || Rejection::new(CONSUMER_NOT_ONLINE, format!("the consumer group[{group}] not online"));
@@ -38,12 +44,13 @@ pub(in crate::remoting) async fn consumer_connections(call: &mut Call) -> Outcom
         let (topic, filter) =
             (remoting::topic_name(&to.topic), to.filter.clone().unwrap_or_default());
         let is_sql = filter.r#type() == FilterType::Sql;
-        let tags =
-            filter.expression.split("||").map(str::trim).filter(|tag| !is_sql && *tag != "*");
+        let tags = filter.expression.split("||").map(str::trim);
+        let tags: Vec<_> = tags.filter(|tag| !is_sql && !["*", ""].contains(tag)).collect();
         let data = json!({
             "topic": topic,
             "subString": filter.expression,
-            "tagsSet": tags.collect::<Vec<_>>(),
+            "tagsSet": tags,
+            "codeSet": tags.iter().copied().map(java_hash).collect::<Vec<_>>(),
             "subVersion": to.version,
             "expressionType": if is_sql { "SQL92" } else { "TAG" },
         });
@@ -60,11 +67,11 @@ pub(in crate::remoting) async fn consumer_connections(call: &mut Call) -> Outcom
 
 pub(in crate::remoting) async fn producer_connections(call: &mut Call) -> Outcome {
     call.authorize("GetProducerConnections", [Permission::cluster(Actions::GET)])?;
-    let group: String = call.required("producerGroup")?;
-    let found = call
-        .at(&call.any_broker_group().await?, Operation::Producers(group.clone()))
-        .await?
-        .clients;
+    let (group, broker): (String, _) =
+        (call.required("producerGroup")?, call.any_broker_group().await?);
+    let mut found = call.at(&broker, Operation::Producers(group.clone())).await?.clients;
+    let all = describe_clients(call, &broker, "").await?.clients;
+    found.extend(all.into_iter().filter(|it| it.topics.contains_key(&group)).map(as_classic));
     if found.is_empty() {
         return Err(Rejection::failed(format!("the producer group[{group}] not exist")));
     }
@@ -72,7 +79,80 @@ pub(in crate::remoting) async fn producer_connections(call: &mut Call) -> Outcom
 }
 
 pub(in crate::remoting) async fn all_producers(call: &mut Call) -> Outcome {
-    Err(Rejection::unsupported(call.frame.code))
+    let found = describe_clients(call, &call.any_broker_group().await?, "").await?;
+    if !found.is_supported {
+        return Err(super::nodes::older_leader());
+    }
+    let heartbeats = call.server.clients.heartbeats();
+    let mut groups = BTreeMap::<String, BTreeMap<_, _>>::new();
+    for info in found.clients {
+        // Another access point reports a classic client only while its heartbeats arrive.
+        let heartbeat = heartbeats.get(&info.client_id).map(|at| millis(at.elapsed()));
+        let age = info.last_seen_ms_ago.or(heartbeat).unwrap_or(0);
+        let client = as_classic(info);
+        let producer = json!({
+            "clientId": client.client_id,
+            "remoteIP": format!("/{}", client.address),
+            "language": client.language,
+            "version": client.version,
+            "lastUpdateTimestamp": wall_now().0.saturating_sub(age),
+        });
+        for group in client.producer_groups {
+            groups.entry(group).or_default().insert(client.client_id.clone(), producer.clone());
+        }
+    }
+    let lists = groups.iter().map(|(group, by_id)| (group, Vec::from_iter(by_id.values())));
+    Ok(json(&json!({ "data": lists.collect::<BTreeMap<_, _>>() })))
+}
+
+/// For an empty `group`, the producers.
+pub(super) async fn describe_clients(
+    call: &mut Call,
+    broker: &BrokerName,
+    group: &str,
+) -> Result<DescribeClientsResponse, Rejection> {
+    let mut request = DescribeClientsRequest::default();
+    (request.broker_name, request.group) = (broker.to_string(), group.to_owned());
+    Ok(admin!(call, admin.describe_clients, request))
+}
+
+/// As RocketMQ's proxy registers a gRPC client: a producer is in a group named after each topic.
+fn as_classic(info: ClientInfo) -> Client {
+    let (kind, version) = (info.client_type(), info.classic_version.unwrap_or(VERSION));
+    let language = match info.language.as_str() {
+        name if info.classic_version.is_some() => name,
+        name @ ("JAVA" | "CPP" | "RUST" | "PYTHON" | "PHP" | "NODE_JS" | "RUBY") => name,
+        "GOLANG" => "GO",
+        "DOT_NET" => "DOTNET",
+        _ => "OTHER",
+    };
+    let mut client = Client {
+        language: language.to_owned(),
+        version,
+        client_id: info.client_id,
+        address: info.address,
+        producer_groups: info.producer_groups,
+        ..Client::default()
+    };
+    if kind == ClientType::Producer {
+        client.producer_groups.extend(info.topics.into_keys());
+        return client;
+    }
+    let is_pushed = matches!(kind, ClientType::PushConsumer | ClientType::LitePushConsumer);
+    let subscription = |(topic, filter)| Subscription { topic, filter: Some(filter), version: 0 };
+    client.consumers.push(Consumer {
+        consume_type: if is_pushed { "CONSUME_PASSIVELY" } else { "CONSUME_ACTIVELY" }.to_owned(),
+        message_model: "CLUSTERING".to_owned(),
+        consume_from_where: "CONSUME_FROM_LAST_OFFSET".to_owned(),
+        subscriptions: info.topics.into_iter().map(subscription).collect(),
+        ..Consumer::default()
+    });
+    client
+}
+
+/// `String.hashCode`.
+fn java_hash(text: &str) -> i32 {
+    text.encode_utf16().fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(unit.into()))
 }
 
 /// One entry per client, although it may be connected to several nodes.
@@ -86,8 +166,14 @@ fn connections(clients: &[Client]) -> Vec<Value> {
 pub(in crate::remoting) async fn running_info(call: &mut Call) -> Outcome {
     let (group, client_id): (ConsumerGroup, String) =
         (call.required("consumerGroup")?, call.required("clientId")?);
-    call.authorize("GetConsumerRunningInfo", [Permission::group(group.as_str(), Actions::GET)])?;
     call.set_timeout(RUNNING_INFO_TIMEOUT);
+    let grpc = describe_clients(call, &call.any_broker_group().await?, group.as_str()).await?;
+    if grpc.clients.iter().any(|member| member.client_id == client_id) {
+        return Err(Rejection::failed(format!(
+            "consumer {client_id} is a gRPC client, which reports no running info"
+        )));
+    }
+    call.authorize("GetConsumerRunningInfo", [Permission::group(group.as_str(), Actions::GET)])?;
     let names = ["consumerGroup", "clientId", "jstackEnable"].into_iter();
     let fields = names
         .filter_map(|name| Some((name.to_owned(), call.frame.field(name)?.to_owned())))
