@@ -21,6 +21,8 @@ use crate::scratch::Scratch;
 /// The client version of `make test`.
 pub const CURRENT: &str = "5.5.0";
 const SPRING_STARTER: &str = "2.3.5";
+/// The version of `rocketmq-tools` in Apache's rocketmq-exporter.
+const EXPORTER_TOOLS: &str = "4.9.4";
 const GRPC_SPRING_STARTER: &str = "2.3.1";
 /// The scenarios that every client version runs, on a cluster that creates topics on use.
 pub const SCENARIOS: [&str; 15] = [
@@ -66,6 +68,12 @@ pub fn install_spring() -> String {
 #[must_use]
 pub fn install_grpc_spring() -> String {
     build("grpc-spring", GRPC_SPRING_STARTER)
+}
+
+/// Builds the replay of rocketmq-exporter's calls, and returns its class path.
+#[must_use]
+pub fn install_exporter() -> String {
+    build("classic-exporter", EXPORTER_TOOLS)
 }
 
 fn build(project: &str, version: &str) -> String {

@@ -16,6 +16,9 @@ mod signing;
 #[path = "large_clients/differential/mod.rs"]
 mod differential;
 
+#[path = "large_clients/exporter.rs"]
+mod exporter;
+
 #[path = "large_clients/grpc_differential.rs"]
 mod grpc_differential;
 
