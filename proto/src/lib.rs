@@ -32,6 +32,7 @@ mod responses;
 pub mod scope;
 mod send_message;
 pub mod text;
+pub mod topic_attributes;
 pub mod transaction_id;
 pub mod units;
 pub mod wire;

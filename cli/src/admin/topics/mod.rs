@@ -1,9 +1,10 @@
 //! Commands for topics and their queues.
 
 pub(super) mod allocate;
-pub(super) mod attributes;
 pub(super) mod lite;
 pub(super) mod queue_counts;
 pub(super) mod route;
 pub(super) mod topic;
 pub(super) mod write_permission;
+
+pub(super) use proto::topic_attributes as attributes;
