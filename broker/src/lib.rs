@@ -29,6 +29,7 @@ mod groups;
 mod lite;
 mod node;
 mod offsets;
+mod options;
 mod queries;
 mod quotas;
 mod retention;

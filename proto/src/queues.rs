@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 
 use crate::{
     Topic,
-    admin::{Pending, QueueConfig, pending::Kind},
+    admin::{Pending, QueueConfig, TopicOptions, pending::Kind},
     remoting::retrying_group,
     v2::Permission,
 };
@@ -55,6 +55,25 @@ pub fn read_count_after(read: u32, write: u32, new_write: u32) -> u32 {
 #[must_use]
 pub fn is_internal(topic: &Topic) -> bool {
     topic.is_dead_letters() || retrying_group(topic).is_some()
+}
+
+impl TopicOptions {
+    /// These options with those that are present in `changes`. Defaults are left out, so that equal
+    /// options have one encoding.
+    #[must_use]
+    pub fn changed(self, changes: Self) -> Self {
+        fn pick<T: Default + PartialEq>(new: Option<T>, old: Option<T>) -> Option<T> {
+            new.or(old).filter(|value| *value != T::default())
+        }
+        Self {
+            order: pick(changes.order, self.order),
+            order_conf: pick(changes.order_conf, self.order_conf),
+            sys_flag: pick(changes.sys_flag, self.sys_flag),
+            multi_tag: pick(changes.multi_tag, self.multi_tag),
+            write_wiped: pick(changes.write_wiped, self.write_wiped),
+            static_queues: pick(changes.static_queues, self.static_queues),
+        }
+    }
 }
 
 impl QueueConfig {

@@ -20,7 +20,7 @@ use super::{grpc::adapter::GrpcAdapter, status};
 use crate::{
     Error,
     clients::commands::QueueLocks,
-    engine::Broker,
+    engine::{Broker, error::Failure},
     node::metrics::label::{REMOTING, Rpc},
     offsets::commands::CommitOffset,
     queries::ops::query::{MessageQuery, Query},
@@ -57,8 +57,12 @@ impl GrpcAdapter {
         };
         let response = match run(&self.broker, request, caller.deadline).await {
             Ok(response) => Ok(Response { status: Some(status::ok()), ..response }),
-            Err(error) => status::for_client(&error)
-                .map(|status| Response { status: Some(status), ..Response::default() }),
+            Err(failure) => status::for_client(&failure.to_released()).map(|mut status| {
+                if !matches!(failure, Failure::Released(_)) {
+                    status.message = failure.to_string();
+                }
+                Response { status: Some(status), ..Response::default() }
+            }),
         };
         if let Some(rpc) = rpc {
             let status = response.as_ref().ok().and_then(|it| it.status.as_ref());
@@ -69,16 +73,30 @@ impl GrpcAdapter {
     }
 }
 
-async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Result<Response, Error> {
+async fn run(
+    broker: &Arc<Broker>,
+    request: Request,
+    deadline: Instant,
+) -> Result<Response, Failure> {
     broker.serves_classic().await?;
     let mut response = Response::default();
+    let physical = |wire: Option<&classic::Queue>| broker.physical_queue(queue(wire)?);
     match request.operation.ok_or(Error::Unsupported("this operation of classic clients"))? {
         Operation::Send(sends) => {
-            (response.sends, response.queues) = send(broker, sends, deadline).await?;
+            let (named, target) =
+                (queue(sends.queue.as_ref())?.id, physical(sends.queue.as_ref())?);
+            (response.sends, response.queues) = send(broker, &target, sends, deadline).await?;
+            // The client knows the queue of a static topic by its logical id.
+            for stored in response.queues.iter_mut().filter(|it| it.id == target.id.0) {
+                stored.id = named.0;
+            }
         }
         Operation::Pull(pull) => {
             let (group, queue): (ConsumerGroup, _) =
-                (pull.group.parse()?, queue(pull.queue.as_ref())?);
+                (pull.group.parse()?, physical(pull.queue.as_ref())?);
+            if pull.filter.is_none() {
+                broker.check_broadcasting(&group)?;
+            }
             response = broker.classic_pull(group.clone(), queue.clone(), pull, deadline).await?;
             if let Some(next) = response.offset {
                 broker.pulled.note(group, queue, next, response.committed);
@@ -97,20 +115,20 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
             broker.change_invisible(group, topic, &it.receipt_handle, invisible, deadline).await?;
         }
         Operation::QueryOffset(query) => {
-            let (group, queue) = (query.group.parse()?, queue(query.queue.as_ref())?);
+            let (group, queue) = (query.group.parse()?, physical(query.queue.as_ref())?);
             let offset =
                 broker.classic_offset(&group, &queue, query.zero_if_young, deadline).await?;
             response.offset = offset.map(|offset| offset.0);
         }
         Operation::Commit(request) => {
-            let Queue { topic, id } = queue(request.queue.as_ref())?;
+            let Queue { topic, id } = physical(request.queue.as_ref())?;
             let (group, offset) = (request.group.parse()?, QueueOffset(request.offset));
             let commit = CommitOffset { group, topic, queue: id, offset };
-            return broker.classic_commit(commit, request.rewind(), deadline).await;
+            return Ok(broker.classic_commit(commit, request.rewind(), deadline).await?);
         }
         Operation::Bounds(bounds) => {
-            let (queue, time) = (queue(bounds.queue.as_ref())?, bounds.time_ms.map(Timestamp));
-            return broker.bounds(&queue, time, deadline).await;
+            let (queue, time) = (physical(bounds.queue.as_ref())?, bounds.time_ms.map(Timestamp));
+            return Ok(broker.bounds(&queue, time, deadline).await?);
         }
         Operation::Locate(classic::Locate { ticket, topic, message_id }) => {
             let topic = (!topic.is_empty()).then(|| topic.parse::<Topic>()).transpose()?;
@@ -126,8 +144,10 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
             let (group, queue): (ConsumerGroup, _) =
                 (back.group.parse()?, queue(back.queue.as_ref())?);
             let offset = QueueOffset(back.offset);
-            broker.send_back(group.clone(), &queue, back, deadline).await?;
-            broker.count_send_back(group, &queue, offset);
+            if !broker.has_option(&group, |options| options.retries_disabled) {
+                broker.send_back(group.clone(), &queue, back, deadline).await?;
+                broker.count_send_back(group, &queue, offset);
+            }
         }
         Operation::EndTransaction(end) => {
             let id =
@@ -139,16 +159,20 @@ async fn run(broker: &Arc<Broker>, request: Request, deadline: Instant) -> Resul
             broker.classic_recall(&recall.topic.parse()?, &recall.recall_handle, deadline).await?;
         }
         Operation::Lock(request) => {
-            let held = broker.lock_queues(locks(&request)?, deadline).await?;
-            response.queues = held.iter().map(wire).collect();
+            let held = broker.lock_queues(locks(broker, &request)?, deadline).await?;
+            let is_held =
+                |it: &classic::Queue| physical(Some(it)).is_ok_and(|it| held.contains(&it));
+            response.queues = request.queues.into_iter().filter(is_held).collect();
         }
-        Operation::Unlock(request) => broker.unlock_queues(locks(&request)?, deadline).await?,
+        Operation::Unlock(request) => {
+            broker.unlock_queues(locks(broker, &request)?, deadline).await?
+        }
         Operation::Announce(announce) => {
             let known = broker.classic.announce(announce, broker.settings.clients, Instant::now());
             response.unknown_access_point = !known;
         }
         Operation::Watch(boot_id) => match broker.classic_pushes(boot_id, deadline).await? {
-            Some(pushes) => response.pushes = pushes,
+            Some(pushes) => response.pushes = broker.without_disabled_notifications(pushes),
             None => response.unknown_access_point = true,
         },
         Operation::Consumers(group) => {
@@ -195,10 +219,11 @@ fn groups_of(broker: &Broker, topic: &Topic) -> Vec<String> {
 /// If one send must be retried at another leader, all are: their nonces prevent duplicates.
 async fn send(
     broker: &Broker,
+    queue: &Queue,
     sends: classic::Sends,
     deadline: Instant,
 ) -> Result<(Vec<classic::SendResult>, Vec<classic::Queue>), Error> {
-    let results = broker.classic_sends(&queue(sends.queue.as_ref())?, sends, deadline).await?;
+    let results = broker.classic_sends(queue, sends, deadline).await?;
     let alone = results.len() == 1;
     let result = |result: Result<(classic::SendResult, QueueId), Error>| match result {
         Ok((stored, id)) => Ok((stored, classic::Queue { id: id.0, ..Default::default() })),
@@ -223,12 +248,16 @@ fn wire(queue: &Queue) -> classic::Queue {
     classic::Queue { topic: queue.topic.to_string(), id: queue.id.0 }
 }
 
-fn locks(wire: &classic::Locks) -> Result<QueueLocks, Error> {
+fn locks(broker: &Broker, wire: &classic::Locks) -> Result<QueueLocks, Failure> {
     let (found, max) = (wire.queues.len(), QueueLocks::MAX_QUEUES);
     if found > max {
-        return Err(Error::TooManyEntries { found, max });
+        return Err(Error::TooManyEntries { found, max }.into());
     }
-    let queues = wire.queues.iter().map(|one| queue(Some(one))).collect::<Result<_, _>>()?;
+    let queues = wire
+        .queues
+        .iter()
+        .map(|one| broker.physical_queue(queue(Some(one))?))
+        .collect::<Result<_, _>>()?;
     Ok(QueueLocks { group: wire.group.parse()?, client: wire.client_id.parse()?, queues })
 }
 

@@ -210,6 +210,10 @@ pub(crate) enum Failure {
     /// Removing the topic would lose this pending work.
     #[error("the topic is not drained on this broker: {}", listed(.0))]
     NotDrained(Vec<Pending>),
+    #[error("consumer group {0} may not broadcast: its consumeBroadcastEnable is false")]
+    BroadcastDisabled(proto::ConsumerGroup),
+    #[error("queue {} of the static topic {} is on another broker", .0.id, .0.topic)]
+    LogicalQueueElsewhere(proto::Queue),
 }
 
 impl From<InvalidName> for Failure {
@@ -223,6 +227,8 @@ impl Failure {
     pub(crate) fn to_released(&self) -> Error {
         match self {
             Self::Released(error) => error.clone(),
+            Self::BroadcastDisabled(_) => Error::Rejected(Rejection::GroupDisabled),
+            Self::LogicalQueueElsewhere(queue) => Error::NotWritable(queue.topic.clone()),
             Self::NotDrained(pending) => {
                 let most = |kinds: &[Kind]| {
                     let of_kind = pending.iter().filter(|it| kinds.contains(&it.kind()));

@@ -104,7 +104,9 @@ impl Broker {
         deadline: Instant,
     ) -> Result<Vec<(ConsumerGroup, GroupConfig)>, Error> {
         self.catch_up(deadline).await?;
-        Ok(self.view.consumer_groups())
+        let mut groups = self.view.consumer_groups();
+        self.view.read(|state| groups.retain(|(group, _)| !state.is_deleted_group(group)));
+        Ok(groups)
     }
 
     /// One entry of [`Self::list_groups`].
@@ -114,7 +116,8 @@ impl Broker {
         deadline: Instant,
     ) -> Result<Option<(ConsumerGroup, GroupConfig)>, Error> {
         self.catch_up(deadline).await?;
-        Ok(self.view.consumer_group(&group).map(|config| (group, config)))
+        let is_deleted = self.view.read(|state| state.is_deleted_group(&group));
+        Ok(self.view.consumer_group(&group).filter(|_| !is_deleted).map(|config| (group, config)))
     }
 
     /// Removes the consumer group with its progress.

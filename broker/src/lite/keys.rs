@@ -117,6 +117,10 @@ pub(crate) fn put_attributes(batch: &mut Batch, id: u32, version: u64, attribute
     batch.put(Family::State, &key(prefix, id), &value);
 }
 
+pub(crate) fn delete_group_attributes(batch: &mut Batch, id: ConsumerGroupId) {
+    batch.delete(Family::State, &key(store::prefix::GROUP_ATTRIBUTES, id.0));
+}
+
 pub(crate) fn load_attributes(
     kv: &dyn Kv,
     mut visit: impl FnMut(u32, u64, Attributes),

@@ -13,18 +13,20 @@ use proto::{
         DigestResponse, DrainRequest, DrainResponse, Error, GetConfigRequest, GetConfigResponse,
         GetTrafficRequest, GetTrafficResponse, GroupProgressRequest, GroupProgressResponse,
         GroupStatus, ListAttributesRequest, ListAttributesResponse, ListConnectionsRequest,
-        ListConnectionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
-        ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse, ListPendingRequest,
-        ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest,
-        ListQuotasResponse, ListTimersRequest, ListTimersResponse, ListTopicsRequest,
-        ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
+        ListConnectionsResponse, ListGroupOptionsRequest, ListGroupOptionsResponse,
+        ListGroupsRequest, ListGroupsResponse, ListInFlightRequest, ListInFlightResponse,
+        ListLiteTopicsRequest, ListLiteTopicsResponse, ListPendingRequest, ListPendingResponse,
+        ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest, ListQuotasResponse,
+        ListTimersRequest, ListTimersResponse, ListTopicsRequest, ListTopicsResponse,
+        ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
         MakeSnapshotResponse, NodeStatus, PutAttributesRequest, PutAttributesResponse,
-        PutGroupRequest, PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
-        QueryMessagesResponse, RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest,
+        PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest, PutGroupResponse,
+        PutTopicRequest, PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse,
+        RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest,
         RedriveDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
         ResolveTransactionRequest, ResolveTransactionResponse, TrackMessageRequest,
         TrackMessageResponse, TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest,
-        UpdateTopicResponse, admin_server::Admin, change_request::Change, error::Fate,
+        UpdateTopicResponse, admin_server::Admin, error::Fate,
     },
 };
 use tonic::{Request, Response, Status, metadata::MetadataMap};
@@ -162,31 +164,6 @@ impl Fanout {
     ) -> Result<Responses<O::Response>, Error> {
         let groups = self.groups(caller).await?;
         Ok(Responses::of(self.call_each::<O>(caller, groups, request).await, error))
-    }
-
-    /// Applies a change. The target of a deletion is reported absent only if no group has it.
-    async fn apply_change(&self, caller: &Caller, change: Change) -> Result<ChangeResponse, Error> {
-        let change = self.versioned(caller, change).await?;
-        // Group switches and quotas must succeed in every broker group; the other changes only
-        // where their target exists.
-        let everywhere = match change {
-            Change::RetireTopic(retire) => {
-                self.retire(caller, retire).await?;
-                return Ok(ChangeResponse::default());
-            }
-            Change::PutLiveSetting(setting) => {
-                self.put_live_setting(caller, setting).await?;
-                return Ok(ChangeResponse::default());
-            }
-            Change::SwitchGroup(_) | Change::PutQuota(_) => true,
-            Change::DeleteTopic(_) | Change::DeleteGroup(_) | Change::PutRetention(_) => false,
-        };
-        let request = ChangeRequest { change: Some(change) };
-        let responses = self.call_all::<calls::Change>(caller, request, |a| a.error.take()).await?;
-        let error = if everywhere { responses.error() } else { responses.error_unless_known() };
-        let absent = !responses.succeeded.is_empty()
-            && responses.succeeded.iter().all(|response| response.absent);
-        error.map_or(Ok(ChangeResponse { error: None, absent }), Err)
     }
 
     /// Lists the transactions of every broker group, or of the one that the `after` cursor names.
@@ -392,6 +369,23 @@ impl Admin for Fanout {
                 groups: merge::groups(responses.succeeded.into_iter().flat_map(|list| list.groups)),
             })
         )
+    }
+
+    async fn put_group_options(
+        &self,
+        request: Request<PutGroupOptionsRequest>,
+    ) -> Result<Response<PutGroupOptionsResponse>, Status> {
+        let caller = caller(&request);
+        let set = self.set_group_options(&caller, request.into_inner()).await;
+        respond!(PutGroupOptionsResponse, set.map(|()| PutGroupOptionsResponse::default()))
+    }
+
+    async fn list_group_options(
+        &self,
+        request: Request<ListGroupOptionsRequest>,
+    ) -> Result<Response<ListGroupOptionsResponse>, Status> {
+        let caller = caller(&request);
+        respond!(ListGroupOptionsResponse, self.group_options(&caller, request.into_inner()).await)
     }
 
     async fn group_progress(

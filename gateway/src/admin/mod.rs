@@ -4,6 +4,7 @@
 mod calls;
 mod erased;
 mod fanout;
+mod group_options;
 mod lite;
 mod members;
 mod merge;

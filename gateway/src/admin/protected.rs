@@ -81,6 +81,8 @@ fn filter(response: &mut dyn Any, access: &Access) {
         list.queues.retain(|config| sees_topic(&config.topic));
     } else if let Some(list) = response.downcast_mut::<admin::ListGroupsResponse>() {
         list.groups.retain(|config| sees_group(&config.group));
+    } else if let Some(list) = response.downcast_mut::<admin::ListGroupOptionsResponse>() {
+        list.options.retain(|options| sees_group(&options.group));
     } else if let Some(list) = response.downcast_mut::<admin::ListConnectionsResponse>()
         && !access.may(&Permission::cluster(Actions::GET))
     {

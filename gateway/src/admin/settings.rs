@@ -7,7 +7,7 @@ use futures::{StreamExt, TryStreamExt, future::join_all, stream};
 use proto::{
     BrokerName,
     admin::{
-        ChangeRequest, DescribeTopicRequest, Error, GroupConfig, ListGroupsRequest,
+        ChangeRequest, ChangeResponse, DescribeTopicRequest, Error, GroupConfig, ListGroupsRequest,
         ListQuotasRequest, LiveSetting, PutGroupRequest, Quota, SwitchGroup,
         change_request::Change,
     },
@@ -18,7 +18,7 @@ use super::{Fanout, calls, fanout::chosen, merge, merge::Responses};
 use crate::{Caller, forward::retry::Retry};
 
 /// Maximum concurrent writes when copying settings to a new group.
-const COPY_CONCURRENCY: usize = 32;
+pub(super) const COPY_CONCURRENCY: usize = 32;
 
 /// A version higher than `known`.
 pub(super) fn next_version(known: u64) -> u64 {
@@ -54,13 +54,38 @@ impl Fanout {
         responses.error().map_or(Ok(()), Err)
     }
 
-    /// Assigns a setting change the version under which all groups apply it. Other changes pass
-    /// unchanged.
-    pub(super) async fn versioned(
+    /// Applies a change. The target of a deletion is reported absent only if no group has it.
+    pub(super) async fn apply_change(
         &self,
         caller: &Caller,
-        mut change: Change,
-    ) -> Result<Change, Error> {
+        change: Change,
+    ) -> Result<ChangeResponse, Error> {
+        let change = self.versioned(caller, change).await?;
+        // Group switches and quotas must succeed in every broker group; the other changes only
+        // where their target exists.
+        let everywhere = match change {
+            Change::RetireTopic(retire) => {
+                self.retire(caller, retire).await?;
+                return Ok(ChangeResponse::default());
+            }
+            Change::PutLiveSetting(setting) => {
+                self.put_live_setting(caller, setting).await?;
+                return Ok(ChangeResponse::default());
+            }
+            Change::SwitchGroup(_) | Change::PutQuota(_) => true,
+            Change::DeleteTopic(_) | Change::DeleteGroup(_) | Change::PutRetention(_) => false,
+        };
+        let request = ChangeRequest { change: Some(change) };
+        let responses = self.call_all::<calls::Change>(caller, request, |a| a.error.take()).await?;
+        let error = if everywhere { responses.error() } else { responses.error_unless_known() };
+        let absent = !responses.succeeded.is_empty()
+            && responses.succeeded.iter().all(|response| response.absent);
+        error.map_or(Ok(ChangeResponse { error: None, absent }), Err)
+    }
+
+    /// Assigns a setting change the version under which all groups apply it. Other changes pass
+    /// unchanged.
+    async fn versioned(&self, caller: &Caller, mut change: Change) -> Result<Change, Error> {
         match &mut change {
             Change::SwitchGroup(switch) => {
                 let known = self.known_group(caller, &switch.group).await?.switch_version;
@@ -93,11 +118,7 @@ impl Fanout {
 
     /// Changes a live setting in one broker group or in all. Each leader validates it against its
     /// own configuration, so some may accept it and others reject it; the error names the latter.
-    pub(super) async fn put_live_setting(
-        &self,
-        caller: &Caller,
-        setting: LiveSetting,
-    ) -> Result<(), Error> {
+    async fn put_live_setting(&self, caller: &Caller, setting: LiveSetting) -> Result<(), Error> {
         let groups = self.groups(caller).await?;
         let named = [setting.broker_name.clone()];
         let named = if setting.broker_name.is_empty() { &[][..] } else { &named[..] };

@@ -9,7 +9,7 @@ use proto::{
     admin::{
         ChangeRequest, DescribeTopicRequest, Error, ListQueueConfigsRequest, PutTopicRequest,
         PutTopicResponse, QueueConfig, Retention, RetireTopic, TopicConfig, TopicInfo,
-        UpdateTopicRequest, UpdateTopicResponse, change_request::Change, error::Fate,
+        TopicOptions, UpdateTopicRequest, UpdateTopicResponse, change_request::Change, error::Fate,
     },
     clock, queues,
     remoting::retrying_group,
@@ -43,6 +43,7 @@ struct Update {
     edit: Edit,
     /// `None`: unchanged.
     accepts: Option<Vec<i32>>,
+    options: TopicOptions,
     create_only: bool,
 }
 
@@ -53,6 +54,8 @@ struct Layout {
     hosts: Hosts,
     /// The hosts below [`queues::LEVEL`], which store only the route.
     below_level: Vec<BrokerName>,
+    /// Changes of the options, by host.
+    options: BTreeMap<BrokerName, TopicOptions>,
 }
 
 /// Each broker group's description of a topic.
@@ -103,14 +106,16 @@ impl Layout {
         TopicConfig { topic, queues, permission: self.hosts.permission().into(), accepts }
     }
 
-    /// A host that cannot store its edited counts, or that would erase queues for them.
+    /// A host that cannot store its edited counts or options, or that would erase queues for them.
     fn lacks_level_for(&self, edited: &Hosts) -> Option<&BrokerName> {
         let permission = edited.permission();
+        let none = TopicOptions::default;
         let lacks = |name: &&BrokerName| {
-            edited.0.get(*name).is_some_and(|counts| {
-                let had = self.hosts.0.get(*name).map_or(0, |before| before.read);
-                *counts != Counts::plain(counts.write, permission) || counts.read < had
-            })
+            self.options.get(*name).is_some_and(|it| none().changed(it.clone()) != none())
+                || edited.0.get(*name).is_some_and(|counts| {
+                    let had = self.hosts.0.get(*name).map_or(0, |before| before.read);
+                    *counts != Counts::plain(counts.write, permission) || counts.read < had
+                })
         };
         self.below_level.iter().find(lacks)
     }
@@ -194,6 +199,7 @@ impl Fanout {
             broker_names: Some(request.broker_names),
             edit: Edit { read: None, write: Some(config.queues), permission },
             accepts: Some(config.accepts),
+            options: TopicOptions::default(),
             create_only: request.create_only,
         };
         let (version, layout) = self.apply(caller, update).await?;
@@ -211,6 +217,7 @@ impl Fanout {
             broker_names: Some(request.broker_names).filter(|names| !names.is_empty()),
             edit: Edit { read: request.read_queues, write: request.write_queues, permission },
             accepts: Some(request.accepts).filter(|accepts| !accepts.is_empty()),
+            options: request.options.unwrap_or_default(),
             create_only: false,
         };
         let (version, layout) = self.apply(caller, update).await?;
@@ -231,7 +238,10 @@ impl Fanout {
 
     /// Returns the topic's new version and layout.
     async fn apply(&self, caller: &Caller, update: Update) -> Result<(u64, Layout), Error> {
-        let Update { topic, broker_names, edit, accepts, create_only } = update;
+        let Update { topic, broker_names, edit, accepts, mut options, create_only } = update;
+        if edit.permission.is_some() {
+            options.write_wiped.get_or_insert(false);
+        }
         let groups = self.groups(caller).await?;
         let mut chosen = chosen(&groups, broker_names.as_deref().unwrap_or_default())?;
         let versions = self.versions(caller, &groups, &topic).await;
@@ -253,6 +263,7 @@ impl Fanout {
         versions.require_reachable(&names)?;
 
         let mut layout = self.layout(caller, topic.clone(), before, &names).await?;
+        layout.options = chosen.iter().map(|name| (name.clone(), options.clone())).collect();
         let mut edited = layout.hosts.clone();
         edited.edit(&chosen, edit);
         if edited.0.values().all(|counts| counts.write == 0) {
@@ -265,8 +276,8 @@ impl Fanout {
         }
         if let Some(name) = layout.lacks_level_for(&edited) {
             let message = format!(
-                "nothing was changed anywhere: fewer queues, a separate read count and a permission \
-                 for one broker need feature level {}; upgrade all replicas of {name}",
+                "nothing was changed anywhere: fewer queues, a separate read count, a permission \
+                 for one broker, and ordered or static topics need feature level {}; upgrade all replicas of {name}",
                 queues::LEVEL
             );
             return Err(Error { fate: Fate::NotDone.into(), message });
@@ -284,6 +295,7 @@ impl Fanout {
         }
         if groups.len() > 1 && !new.is_empty() {
             self.copy_attributes(caller, &topic, &new).await?;
+            self.copy_group_options(caller, &new).await?;
         }
         Ok((version, layout))
     }
@@ -300,8 +312,13 @@ impl Fanout {
         request.topic = topic.to_string();
         let accepts = route.map_or(&[MessageType::Normal][..], |route| &route.accepts);
         let accepts = accepts.iter().map(|kind| i32::from(*kind)).collect();
-        let mut layout =
-            Layout { topic, accepts, hosts: Hosts::default(), below_level: Vec::new() };
+        let mut layout = Layout {
+            topic,
+            accepts,
+            hosts: Hosts::default(),
+            below_level: Vec::new(),
+            options: BTreeMap::new(),
+        };
         for (name, response) in
             self.call_each::<QueueConfigs>(caller, names.to_vec(), request).await
         {
@@ -355,6 +372,7 @@ impl Fanout {
                         (request.read_queues, request.write_queues) =
                             (Some(counts.read), Some(counts.write));
                         request.permission = Some(counts.permission.into());
+                        request.options = layout.options.get(group).cloned();
                         let update = self.call::<calls::UpdateTopic>(caller, group, retry, request);
                         update.await.map(|response| response.error)
                     };

@@ -92,8 +92,10 @@ declare! {
         group.into_iter().chain([Permission::topic(&r.topic, GET)])
     };
     admin::ListQueueConfigsRequest, "ListQueueConfigs",
-        |r| (!r.topic.is_empty()).then(|| Permission::topic(&r.topic, GET.or(PUT))).into_iter()
+        |r| (!r.topic.is_empty()).then(|| Permission::topic(&r.topic, GET.or(PUT).or(DELETE))).into_iter()
             .chain(r.with_subscriptions.then(|| Permission::cluster(GET)));
+    admin::ListGroupOptionsRequest, "ListGroupOptions",
+        |r| (!r.group.is_empty()).then(|| Permission::group(&r.group, GET.or(PUT)));
     admin::ListPendingRequest, "ListPending", |_| [Permission::cluster(GET)];
     // Leaders send it without an operator's token. It does no more than a consumer's first commit.
     admin::AddSubscriptionsRequest, "AddSubscriptions", |_| [Permission::cluster(UPDATE)];
@@ -122,6 +124,10 @@ declare! {
         |r| [Permission::group(r.config.as_ref().map_or("", |config| &config.group), PUT)];
     admin::PutAttributesRequest, "PutAttributes", |r| match &r.attributes {
         Some(attributes) => [named(attributes.kind(), &attributes.name, PUT)],
+        None => [Permission::cluster(UPDATE)],
+    };
+    admin::PutGroupOptionsRequest, "PutGroupOptions", |r| match &r.options {
+        Some(it) => [Permission::group(&it.group, if it.deleted { DELETE } else { PUT })],
         None => [Permission::cluster(UPDATE)],
     };
     admin::ChangeRequest, "Change", |r| [change(r.change.as_ref())];

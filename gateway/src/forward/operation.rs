@@ -1,6 +1,7 @@
 //! The operations that go to a leader, each with a local and a remote implementation.
 
 pub(crate) mod classic;
+pub(crate) mod group_options;
 pub(crate) mod offsets;
 pub(crate) mod queues;
 

@@ -87,7 +87,8 @@ mod tests {
     use super::*;
 
     /// The calls that the release guards.
-    const GUARDED: [&str; 16] = [
+    const GUARDED: [&str; 17] = [
+        "/raftmq.admin.v1.Admin/PutGroupOptions",
         "/raftmq.admin.v1.Admin/UpdateTopic",
         "/raftmq.admin.v1.Admin/PutAttributes",
         "/raftmq.admin.v1.Admin/PutTopic",
@@ -107,9 +108,10 @@ mod tests {
     ];
 
     /// Calls of these services that need no token: they only read, or do what any consumer can.
-    const OPEN: [&str; 27] = [
+    const OPEN: [&str; 28] = [
         "GetTraffic",
         "DescribeClients",
+        "ListGroupOptions",
         "AddSubscriptions",
         "ListQueueConfigs",
         "ListPending",

@@ -56,6 +56,7 @@ pub(crate) async fn list(
             (wire.read_queues, wire.write_queues) = (config.counts.read, config.counts.write);
             wire.permission = config.counts.permission.into();
             (wire.last_write_queues, wire.version) = (config.last_write, topic.config().version);
+            wire.options = state.options_of_topic(topic.name()).cloned();
             wire.subscriptions = subscriptions.remove(topic.name()).unwrap_or_default();
             wire
         };

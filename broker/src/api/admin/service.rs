@@ -13,19 +13,21 @@ use proto::{
         DigestResponse, DrainRequest, DrainResponse, Error as WireError, ExponentialBackoff,
         GetConfigRequest, GetConfigResponse, GetTrafficRequest, GetTrafficResponse, GroupConfig,
         GroupProgressRequest, GroupProgressResponse, GroupStatus, ListAttributesRequest,
-        ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse, ListGroupsRequest,
-        ListGroupsResponse, ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest,
-        ListLiteTopicsResponse, ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest,
-        ListQueueConfigsResponse, ListQuotasRequest, ListQuotasResponse, ListTimersRequest,
-        ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
-        ListTransactionsResponse, MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus,
-        PutAttributesRequest, PutAttributesResponse, PutGroupRequest, PutGroupResponse,
-        PutTopicRequest, PutTopicResponse, QueryMessagesRequest, QueryMessagesResponse, QueueInfo,
-        RaftStatusRequest, RaftStatusResponse, RedriveDeadLettersRequest,
-        RedriveDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
-        ResolveTransactionRequest, ResolveTransactionResponse, TrackMessageRequest,
-        TrackMessageResponse, Transaction, TransferLeaderRequest, TransferLeaderResponse,
-        UpdateTopicRequest, UpdateTopicResponse, admin_server::Admin, error::Fate as WireFate,
+        ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse,
+        ListGroupOptionsRequest, ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse,
+        ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest, ListLiteTopicsResponse,
+        ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest, ListQueueConfigsResponse,
+        ListQuotasRequest, ListQuotasResponse, ListTimersRequest, ListTimersResponse,
+        ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse,
+        MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus, PutAttributesRequest,
+        PutAttributesResponse, PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest,
+        PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
+        QueryMessagesResponse, QueueInfo, RaftStatusRequest, RaftStatusResponse,
+        RedriveDeadLettersRequest, RedriveDeadLettersResponse, ResetOffsetsRequest,
+        ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse,
+        TrackMessageRequest, TrackMessageResponse, Transaction, TransferLeaderRequest,
+        TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse, admin_server::Admin,
+        error::Fate as WireFate,
     },
     v2::Code,
 };
@@ -111,7 +113,8 @@ impl Admin for LocalAdmin {
             let request = request.into_inner();
             let counts = queues::counts(&request)?;
             let spec = spec_of(request.route.unwrap_or_default())?;
-            self.broker.put_queues(spec, Some(counts), deadline()).await
+            let options = request.options.unwrap_or_default();
+            self.broker.put_queues(spec, Some(counts), options, deadline()).await
         };
         let mut response = UpdateTopicResponse::default();
         response.error = outcome.await.err().as_ref().map(to_wire_error).transpose()?;
@@ -260,6 +263,31 @@ impl Admin for LocalAdmin {
                 ListGroupsResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
             }
         }))
+    }
+
+    async fn put_group_options(
+        &self,
+        request: Request<PutGroupOptionsRequest>,
+    ) -> Result<Response<PutGroupOptionsResponse>, Status> {
+        self.leading()?;
+        let options = request.into_inner().options.unwrap_or_default();
+        let put = self.broker.put_group_options(&options, deadline()).await;
+        let mut response = PutGroupOptionsResponse::default();
+        response.error = put.err().as_ref().map(to_wire_error).transpose()?;
+        Ok(Response::new(response))
+    }
+
+    async fn list_group_options(
+        &self,
+        request: Request<ListGroupOptionsRequest>,
+    ) -> Result<Response<ListGroupOptionsResponse>, Status> {
+        self.leading()?;
+        let mut response = ListGroupOptionsResponse::default();
+        match self.broker.list_group_options(&request.get_ref().group, deadline()).await {
+            Ok(options) => response.options = options,
+            Err(error) => response.error = Some(to_wire_error(&error)?),
+        }
+        Ok(Response::new(response))
     }
 
     async fn group_progress(

@@ -31,6 +31,7 @@ use crate::{
     groups::commands::{DeleteGroup, PutGroup, SwitchGroup},
     lite::commands::LiteCommand,
     offsets::commands::{CommitOffset, FollowReset, ResetOffsets},
+    options::commands::{PutGroupOptions, PutTopicOptions},
     quotas::commands::PutQuota,
     retention::commands::{Expire, PutRetention, Relocate},
     send::commands::Append,
@@ -170,6 +171,10 @@ commands! {
             state.add_subscriptions(&c).unwrap_or_else(Outcome::Rejected);
         RemoveDrainedTopic(RemoveDrainedTopic): tag 142, level 6 =>
             state.remove_drained_topic(c).unwrap_or_else(Outcome::Rejected);
+        PutTopicOptions(PutTopicOptions): tag 143, level 6 =>
+            state.put_topic_options(c).unwrap_or_else(Outcome::Rejected);
+        PutGroupOptions(PutGroupOptions): tag 144, level 6 =>
+            state.put_group_options(c).unwrap_or_else(Outcome::Rejected);
         RecordTraffic(RecordTraffic): tag 150, level 6 => state.record_traffic(at, &c);
     }
 }
@@ -295,9 +300,23 @@ mod tests {
         let counts = QueueCounts { read: 8, write: 4, permission: v2::Permission::Read };
         let subscribe =
             Subscribe { group: "g".parse().unwrap(), topic: topic.clone(), since: Timestamp(258) };
-        let commands: [(Added, &[u8]); 3] = [
+        let queues = PutQueues { topic: topic.clone(), config, counts };
+        let (group, options) = (subscribe.group.clone(), Bytes::from_static(b"\x10\x01"));
+        let commands: [(Added, &[u8]); 5] = [
             (
-                Added::PutQueues(PutQueues { topic: topic.clone(), config, counts }),
+                Added::PutTopicOptions(PutTopicOptions {
+                    queues: queues.clone(),
+                    options: Bytes::from_static(b"\x08\x01"),
+                }),
+                b"\x8f\0\x01t\0\0\0\0\x04\x01\x01\0\x01\0\x01b\0\0\0\0\0\0\0\0\0\0\0\x07\
+                  \0\0\0\x08\0\0\0\x04\x02\0\x02\x08\x01",
+            ),
+            (
+                Added::PutGroupOptions(PutGroupOptions { group, options }),
+                b"\x90\0\x01g\0\x02\x10\x01",
+            ),
+            (
+                Added::PutQueues(queues),
                 b"\x8c\0\x01t\0\0\0\0\x04\x01\x01\0\x01\0\x01b\0\0\0\0\0\0\0\0\0\0\0\x07\
                   \0\0\0\x08\0\0\0\x04\x02",
             ),

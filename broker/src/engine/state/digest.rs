@@ -35,6 +35,7 @@ impl State {
             fold = fold.bytes(&bytes);
         }
         fold = self.lite.fold_subscriptions(fold);
+        fold = self.group_options.fold(self.topic_options.fold(fold));
         fold = self.fold_quotas(fold);
         for (of, version) in self.settings.iter() {
             fold = fold.word(of.kind as u64).bytes(of.name.as_bytes()).word(version);

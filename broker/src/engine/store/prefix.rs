@@ -56,6 +56,8 @@ prefixes! {
     LITE_SUBSCRIPTION = 0x4a, "lite-subscription";
     TOPIC_ATTRIBUTES = 0x4b, "topic-attributes";
     GROUP_ATTRIBUTES = 0x4c, "group-attributes";
+    TOPIC_OPTIONS = 0x4d, "topic-options";
+    GROUP_OPTIONS = 0x4e, "group-options";
     TRAFFIC = 0x50, "traffic";
     LEVEL = 0x5f, "level";
 }

@@ -24,6 +24,7 @@ impl State {
             self.remove_setting_version(kind, c.group.to_string());
         }
         self.lite.remove_group(id);
+        self.group_options.remove(&mut self.change.batch, id.0);
         self.groups.remove(id);
         engine::keys::purge::group(&mut self.change.batch, id);
         self.change.effects.push(Effect::GroupChanged { group: c.group });

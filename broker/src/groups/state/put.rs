@@ -18,6 +18,7 @@ impl State {
                 Err(rejection) => Outcome::Rejected(rejection),
             };
         };
+        self.undelete_group(id);
         if *self.groups.config(id) != c.config {
             keys::group::put(&mut self.change.batch, id, &c.group, &c.config);
             self.groups.replace(id, c.config);
@@ -32,7 +33,10 @@ impl State {
         group: &ConsumerGroup,
     ) -> Result<ConsumerGroupId, Rejection> {
         match self.groups.id(group) {
-            Some(id) => Ok(id),
+            Some(id) => {
+                self.undelete_group(id);
+                Ok(id)
+            }
             None => self.create_group(group.clone(), GroupConfig::default()),
         }
     }

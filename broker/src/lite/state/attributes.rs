@@ -6,7 +6,7 @@ use proto::{
 };
 
 use crate::{
-    engine::{Effect, Outcome, Rejection, State},
+    engine::{Effect, Outcome, Rejection, State, store::ConsumerGroupId},
     lite::{commands::Attributes, keys},
 };
 
@@ -34,6 +34,12 @@ impl State {
         keys::put_attributes(&mut self.change.batch, id, version, &attributes);
         self.lite.set_attributes(id, version, attributes);
         Ok(Outcome::Done)
+    }
+
+    /// For a group that is bound to no topic, and so has no lite subscriptions.
+    pub(crate) fn remove_group_attributes(&mut self, id: ConsumerGroupId) {
+        self.lite.remove_group(id);
+        keys::delete_group_attributes(&mut self.change.batch, id);
     }
 
     /// The version of the attributes that `new` would replace; 0 if there are none.

@@ -41,7 +41,9 @@ impl Broker {
         if topic.as_str().starts_with(LMQ_PREFIX) {
             return Err(Error::Unsupported("LMQ (a topic that starts with %LMQ%)"));
         }
-        let create = sends.create_queues.min(self.auto_create_queues());
+        // As in RocketMQ, tools probe a broker through the topic that has its name.
+        let is_probe = topic.as_str() == self.name().as_str();
+        let create = if is_probe { 1 } else { sends.create_queues.min(self.auto_create_queues()) };
         self.classic_traffic.sent();
         if remoting::retrying_group(topic).is_some() {
             // Routes list a retry queue on every broker group, also on one that was just retired.

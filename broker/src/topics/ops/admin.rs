@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, time::Instant};
 
 use proto::{
     BrokerName, QueueId, QueueOffset, Topic,
+    admin::TopicOptions,
     clock::wall_now,
     v2::{MessageType, Permission},
 };
@@ -52,7 +53,7 @@ impl Broker {
         spec: TopicSpec,
         deadline: Instant,
     ) -> Result<TopicConfig, Error> {
-        self.put_queues(spec, None, deadline).await
+        self.put_queues(spec, None, TopicOptions::default(), deadline).await
     }
 
     pub(super) fn topic_config(&self, spec: &TopicSpec) -> Result<TopicConfig, Error> {

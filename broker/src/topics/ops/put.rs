@@ -2,12 +2,13 @@
 
 use std::time::Instant;
 
-use proto::{Topic, queues};
+use proto::{Topic, admin::TopicOptions, queues};
 
 use super::admin::TopicSpec;
 use crate::{
     Error,
     engine::{Added, Broker, Command, Outcome, unexpected},
+    options::commands::PutTopicOptions,
     topics::commands::{
         AddSubscriptions, PutQueues, PutTopic, QueueCounts, Subscribe, TopicConfig,
     },
@@ -19,6 +20,7 @@ impl Broker {
         &self,
         spec: TopicSpec,
         counts: Option<QueueCounts>,
+        options: TopicOptions,
         deadline: Instant,
     ) -> Result<TopicConfig, Error> {
         self.leading()?;
@@ -26,7 +28,8 @@ impl Broker {
         let TopicSpec { topic, create_only, .. } = spec;
         let (write, permission) = (config.queues, config.permission);
         let plain = QueueCounts { read: write.max(1), write, permission };
-        let is_plain = counts.is_none_or(|counts| counts == plain);
+        let options = self.changed_topic_options(&topic, options)?;
+        let is_plain = options.is_none() && counts.is_none_or(|counts| counts == plain);
 
         let mut created = false;
         if is_plain && self.view.topic(&topic).is_none() {
@@ -47,7 +50,13 @@ impl Broker {
                 });
                 let counts = counts.unwrap_or(QueueCounts { read, ..plain });
                 let put = PutQueues { topic: topic.clone(), config: config.clone(), counts };
-                created = is_new(&self.submit(Added::PutQueues(put).encode(), deadline).await?);
+                let put = match options {
+                    Some(options) => {
+                        Added::PutTopicOptions(PutTopicOptions { queues: put, options })
+                    }
+                    None => Added::PutQueues(put),
+                };
+                created = is_new(&self.submit(put.encode(), deadline).await?);
             }
         }
         tracing::info!(%topic, version = config.version, created, "topic set");

@@ -32,6 +32,7 @@ impl State {
         self.exclusive.retain(|(topic, ..), _| *topic != id);
         self.restore_points.retain(|(topic, _), _| *topic != id);
         self.lite.topics.remove(&id);
+        self.topic_options.remove(&mut self.change.batch, id.0);
         self.topics.remove(id);
         engine::keys::purge::topic(&mut self.change.batch, id);
         self.topics_version += 1;

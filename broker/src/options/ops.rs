@@ -1,0 +1,103 @@
+//! Changes options, and applies them to the requests of classic clients.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use proto::{
+    ConsumerGroup, Queue, QueueId, Topic,
+    admin::{GroupOptions, TopicOptions},
+    classic::{Push, push::Content},
+    queues,
+};
+
+use super::commands::{OPTIONS_BYTES, PutGroupOptions};
+use crate::{
+    Error,
+    clients::ops::classic_registry::{broadcasts, consumer},
+    engine::{Added, Broker, error::Failure},
+};
+
+impl Broker {
+    /// The topic's encoded options with these changes; `None` if they change nothing.
+    pub(crate) fn changed_topic_options(
+        &self,
+        topic: &Topic,
+        changes: TopicOptions,
+    ) -> Result<Option<Bytes>, Error> {
+        let old = self.view.read(|it| it.options_of_topic(topic).cloned()).unwrap_or_default();
+        let new = old.clone().changed(changes);
+        (new != old).then(|| encode(&new)).transpose()
+    }
+
+    pub(crate) async fn put_group_options(
+        &self,
+        options: &GroupOptions,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        self.await_level(queues::LEVEL).await?;
+        let put = PutGroupOptions { group: options.group.parse()?, options: encode(options)? };
+        self.submit(Added::PutGroupOptions(put).encode(), deadline).await?;
+        tracing::info!(?options, "consumer group options set");
+        Ok(())
+    }
+
+    /// The options of one consumer group, or of all if `group` is empty.
+    pub(crate) async fn list_group_options(
+        &self,
+        group: &str,
+        deadline: Instant,
+    ) -> Result<Vec<GroupOptions>, Error> {
+        self.catch_up(deadline).await?;
+        let is_wanted = |it: &&GroupOptions| !it.deleted && (group.is_empty() || it.group == group);
+        Ok(self.view.read(|it| it.group_options.values().filter(is_wanted).cloned().collect()))
+    }
+
+    /// Whether a consumer group has an option.
+    pub(crate) fn has_option(
+        &self,
+        group: &ConsumerGroup,
+        option: fn(&GroupOptions) -> bool,
+    ) -> bool {
+        self.view.read(|state| state.options_of_group(group).is_some_and(option))
+    }
+
+    /// Refuses the pull of a push consumer if its group broadcasts, and may not.
+    pub(crate) fn check_broadcasting(&self, group: &ConsumerGroup) -> Result<(), Failure> {
+        let broadcasting = || {
+            let members = self.classic.consumers(group.as_str());
+            members.iter().filter_map(|it| consumer(it, group.as_str())).any(broadcasts)
+        };
+        if self.has_option(group, |options| options.broadcast_disabled) && broadcasting() {
+            return Err(Failure::BroadcastDisabled(group.clone()));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn without_disabled_notifications(&self, mut pushes: Vec<Push>) -> Vec<Push> {
+        pushes.retain(|push| {
+            let Some(Content::GroupChanged(group)) = &push.content else { return true };
+            !group.parse().is_ok_and(|group| self.has_option(&group, |it| it.notify_disabled))
+        });
+        pushes
+    }
+
+    /// The queue that a classic client means: it addresses a static topic by logical ids.
+    pub(crate) fn physical_queue(&self, queue: Queue) -> Result<Queue, Failure> {
+        let found = self.view.read(|state| {
+            let ids = &state.options_of_topic(&queue.topic)?.static_queues.as_ref()?.logical_ids;
+            Some((0..).zip(ids).find(|(_, id)| **id == queue.id.0).map(|(id, _)| QueueId(id)))
+        });
+        match found {
+            None => Ok(queue),
+            Some(Some(id)) => Ok(Queue { id, ..queue }),
+            Some(None) => Err(Failure::LogicalQueueElsewhere(queue)),
+        }
+    }
+}
+
+fn encode(options: &impl prost::Message) -> Result<Bytes, Error> {
+    if options.encoded_len() > OPTIONS_BYTES {
+        return Err(Error::BadSetting { field: "options", why: "must be at most 16 KiB" });
+    }
+    Ok(options.encode_to_vec().into())
+}

@@ -1,0 +1,6 @@
+//! The replicated options.
+
+mod apply;
+pub(crate) mod table;
+#[cfg(test)]
+mod tests;
