@@ -75,6 +75,11 @@ pub(super) fn store_host(
     routed.unwrap_or(connection.local)
 }
 
+/// Whether a broker name is the made-up one under which clients know the queues of static topics.
+fn is_logical(broker_name: &str) -> bool {
+    broker_name.starts_with("__syslo__")
+}
+
 impl Call {
     /// Parses an optional field.
     pub(super) fn optional<T: FromStr>(&self, name: &str) -> Result<Option<T>, Rejection> {
@@ -134,8 +139,12 @@ impl Call {
 
     /// The request's broker group: the one that it names, else this node's, else the only one.
     pub(super) async fn broker_group(&self) -> Result<BrokerName, Rejection> {
-        if let Some(name) = self.frame.field("bname").or_else(|| self.frame.field("n")) {
-            return Ok(name.parse()?);
+        match self.frame.field("bname").or_else(|| self.frame.field("n")) {
+            Some(name) if self.frame.field("queueId").is_some() && is_logical(name) => {
+                return self.host_of(name, &self.queue()?).await;
+            }
+            Some(name) if !is_logical(name) => return Ok(name.parse()?),
+            Some(_) | None => {}
         }
         if let Some(own) = self.server.leaders.own_group() {
             return Ok(own.clone());
@@ -146,6 +155,27 @@ impl Call {
                 "the request names no broker, and this NameServer has several; send it to a broker (remoting.route = broker)",
             )),
         }
+    }
+
+    /// The broker group of a queue, given the broker name that the client knows it by.
+    pub(super) async fn host_of(&self, name: &str, queue: &Queue) -> Result<BrokerName, Rejection> {
+        if !is_logical(name) {
+            return Ok(name.parse()?);
+        }
+        let leaders = &self.server.leaders;
+        let route = leaders.find_topic(&self.caller, &queue.topic).await?;
+        let mut hosts = Box::pin(leaders.queue_configs_of(&route)).await.into_iter().flatten();
+        let host = hosts.find(|host| {
+            let queues = host.options.as_ref().and_then(|it| it.static_queues.as_ref());
+            queues.is_some_and(|queues| queues.logical_ids.contains(&queue.id.0))
+        });
+        let missing = || {
+            Rejection::failed(format!(
+                "no reachable broker has queue {} of {}",
+                queue.id, queue.topic
+            ))
+        };
+        Ok(host.ok_or_else(missing)?.broker_name.parse()?)
     }
 
     /// A broker group for a request that any leader can serve: the request's own, unless that is

@@ -10,7 +10,10 @@ use tokio::sync::OwnedSemaphorePermit;
 use tracing::debug;
 
 use super::{
-    admin::{connections, groups, lite, messages, nodes, progress, reset, settings, topics, users},
+    admin::{
+        absent, connections, groups, lite, messages, nodes, order_conf, progress, reset, settings,
+        static_topics, topic_lists, topics, users, write_permission,
+    },
     call::{Call, Outcome},
     connection::{Change, Connection},
     request_code as code,
@@ -127,29 +130,26 @@ async fn handle(call: &mut Call, change: Option<Change>) -> Outcome {
 async fn administer(call: &mut Call) -> Outcome {
     match call.frame.code {
         code::QUERY_MESSAGE => messages::query(call).await,
-        code::UPDATE_AND_CREATE_TOPIC => topics::put(call).await,
-        code::GET_ALL_TOPIC_CONFIG => topics::all_configs(call).await,
+        code::GET_ALL_TOPIC_CONFIG => topic_lists::all_configs(call).await,
         code::UPDATE_BROKER_CONFIG => settings::update_config(call).await,
         code::GET_BROKER_CONFIG => settings::config(call).await,
         code::GET_BROKER_RUNTIME_INFO => nodes::runtime(call).await,
         code::GET_EARLIEST_MSG_STORETIME => messages::earliest_time(call).await,
         code::VIEW_MESSAGE_BY_ID => messages::view(call).await,
-        code::DELETE_KV_CONFIG | code::DELETE_TOPIC_IN_NAMESRV => topics::nothing_to_delete(call),
-        code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => groups::put(call).await,
+        code::GET_KV_CONFIG => order_conf::get(call).await,
+        code::GET_KVLIST_BY_NAMESPACE => order_conf::list(call).await,
         code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG => groups::all_configs(call).await,
         code::GET_TOPIC_STATS_INFO => progress::topic_stats(call).await,
         code::GET_CONSUMER_CONNECTION_LIST => connections::consumer_connections(call).await,
         code::GET_PRODUCER_CONNECTION_LIST => connections::producer_connections(call).await,
         code::GET_ALL_TOPIC_LIST_FROM_NAMESERVER | code::GET_TOPICS_BY_CLUSTER => {
-            topics::names(call).await
+            topic_lists::names(call).await
         }
-        code::DELETE_SUBSCRIPTIONGROUP => groups::delete(call).await,
         code::GET_CONSUME_STATS => progress::progress(call).await,
-        code::DELETE_TOPIC_IN_BROKER => topics::delete(call).await,
         code::INVOKE_BROKER_TO_RESET_OFFSET => reset::reset(call).await,
         code::QUERY_TOPIC_CONSUME_BY_WHO => progress::consumer_groups(call).await,
         code::GET_SYSTEM_TOPIC_LIST_FROM_NS | code::GET_SYSTEM_TOPIC_LIST_FROM_BROKER => {
-            topics::system_names(call)
+            topic_lists::system_names(call)
         }
         code::GET_CONSUMER_RUNNING_INFO => connections::running_info(call).await,
         code::CONSUME_MESSAGE_DIRECTLY => messages::consume_directly(call).await,
@@ -158,7 +158,7 @@ async fn administer(call: &mut Call) -> Outcome {
         code::UPDATE_NAMESRV_CONFIG => settings::update_name_server_config(call),
         code::GET_NAMESRV_CONFIG => settings::name_server_config(call).await,
         code::GET_ALL_PRODUCER_INFO => connections::all_producers(call).await,
-        code::GET_TOPIC_CONFIG => topics::config(call).await,
+        code::GET_TOPIC_CONFIG => topic_lists::config(call).await,
         code::GET_SUBSCRIPTIONGROUP_CONFIG => groups::config(call).await,
         code::AUTH_CREATE_USER => users::create(call).await,
         code::AUTH_UPDATE_USER => users::update(call).await,
@@ -175,7 +175,28 @@ async fn administer(call: &mut Call) -> Outcome {
         code::GET_LITE_CLIENT_INFO => lite::client(call).await,
         code::GET_LITE_GROUP_INFO => lite::group(call).await,
         code::TRIGGER_LITE_DISPATCH => lite::dispatch(call).await,
-        other => Err(Rejection::unsupported(other)),
+        other => change_metadata(call, other).await,
+    }
+}
+
+async fn change_metadata(call: &mut Call, code: i32) -> Outcome {
+    match code {
+        code::UPDATE_AND_CREATE_TOPIC => topics::put(call).await,
+        code::UPDATE_AND_CREATE_TOPIC_LIST => topics::put_list(call).await,
+        code::UPDATE_AND_CREATE_STATIC_TOPIC => static_topics::put(call).await,
+        code::DELETE_TOPIC_IN_BROKER => topics::delete(call).await,
+        code::DELETE_TOPIC_IN_NAMESRV => topics::delete_route(call),
+        code::WIPE_WRITE_PERM_OF_BROKER => write_permission::wipe(call).await,
+        code::ADD_WRITE_PERM_OF_BROKER => write_permission::add(call).await,
+        code::PUT_KV_CONFIG => order_conf::put(call).await,
+        code::DELETE_KV_CONFIG => order_conf::delete(call).await,
+        code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => groups::put(call).await,
+        code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST => groups::put_list(call).await,
+        code::DELETE_SUBSCRIPTIONGROUP => groups::delete(call).await,
+        code::CLEAN_EXPIRED_CONSUMEQUEUE
+        | code::CLEAN_UNUSED_TOPIC
+        | code::DELETE_EXPIRED_COMMITLOG => absent::clean_up(call),
+        other => Err(absent::refuse(other)),
     }
 }
 

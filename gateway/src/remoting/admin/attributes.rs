@@ -1,36 +1,88 @@
-//! The lite and priority attributes that tools set with a topic or a consumer group.
+//! The lite and priority attributes of topics and consumer groups.
+
+use std::collections::{BTreeMap, HashMap};
 
 use proto::{
+    acl::Actions,
     admin::{Attributes, LimitedKind, ListAttributesRequest, PutAttributesRequest},
-    lite::{self, GroupAttributes, TopicAttributes},
+    lite::{self, AttributeMap, GroupAttributes, TopicAttributes},
+    users::Permission,
 };
 
 use super::admin;
-use crate::{remoting::call::Call, status::remoting::Rejection};
+use crate::{auth::Access, remoting::call::Call, status::remoting::Rejection};
 
-/// Applies the `changes` (`+name=value`, `-name`) that name a lite or priority attribute.
-pub(super) async fn edit(
+/// The attributes of a JSON body as changes. A name without a sign is set, as in an export.
+pub(super) fn changes(attributes: Option<BTreeMap<String, String>>) -> Vec<String> {
+    let change = |(name, value): (String, String)| match name.chars().next() {
+        Some('-') => name,
+        Some('+') => format!("{name}={value}"),
+        _ => format!("+{name}={value}"),
+    };
+    attributes.into_iter().flatten().map(change).collect()
+}
+
+pub(super) async fn get(
     call: &mut Call,
     kind: LimitedKind,
-    name: String,
-    mut changes: Vec<String>,
-) -> Result<(), Rejection> {
-    let known =
-        if kind == LimitedKind::Topic { TopicAttributes::NAMES } else { GroupAttributes::NAMES };
-    changes.retain(|change| {
-        let name = change.trim().trim_start_matches(['+', '-']).split('=').next();
-        name.is_some_and(|name| known.contains(&name) || name == "lite.sub.wildcard")
-    });
-    if changes.is_empty() {
-        return Ok(());
+    name: &str,
+) -> Result<AttributeMap, Rejection> {
+    let request = ListAttributesRequest { kind: kind.into(), name: name.to_owned() };
+    let listed = admin!(call, admin.list_attributes, request).attributes;
+    Ok(listed.into_iter().next().unwrap_or_default().values)
+}
+
+/// The attributes of those of these topics or consumer groups that the caller may read.
+pub(super) async fn all(
+    call: &mut Call,
+    kind: LimitedKind,
+    names: Vec<String>,
+) -> Result<HashMap<String, AttributeMap>, Rejection> {
+    let may_list = |access: &Access| access.may(&Permission::cluster(Actions::GET));
+    if call.caller.access.as_ref().is_none_or(may_list) {
+        let all = admin!(call, admin.list_attributes, ListAttributesRequest::default()).attributes;
+        return Ok(all
+            .into_iter()
+            .filter(|it| it.kind() == kind)
+            .map(|it| (it.name, it.values))
+            .collect());
     }
-    let kind = kind.into();
-    let listed =
-        admin!(call, admin.list_attributes, ListAttributesRequest { kind, name: name.clone() });
-    let mut values = listed.attributes.into_iter().next().unwrap_or_default().values;
-    lite::edit(&mut values, changes.iter().map(String::as_str))
-        .map_err(|error| Rejection::invalid(error.to_string()))?;
-    let attributes = Some(Attributes { kind, name, values, version: 0 });
-    admin!(call, admin.put_attributes, PutAttributesRequest { attributes });
+    let mut found = HashMap::new();
+    for name in names {
+        let permission = match kind {
+            LimitedKind::Topic => Permission::topic(&name, Actions::GET),
+            _ => Permission::group(&name, Actions::GET),
+        };
+        if call.caller.access.as_ref().is_some_and(|access| access.may(&permission)) {
+            found.insert(name.clone(), get(call, kind, &name).await?);
+        }
+    }
+    Ok(found)
+}
+
+/// The validated attributes after `changes`; `None` if there is no change.
+pub(super) async fn edited(
+    call: &mut Call,
+    kind: LimitedKind,
+    name: &str,
+    changes: &[String],
+) -> Result<Option<Attributes>, Rejection> {
+    if changes.is_empty() {
+        return Ok(None);
+    }
+    let mut values = get(call, kind, name).await?;
+    lite::edit(&mut values, changes.iter().map(String::as_str)).map_err(Rejection::invalid)?;
+    match kind {
+        LimitedKind::Topic => TopicAttributes::parse(&values).map(drop),
+        _ => GroupAttributes::parse(&values).map(drop),
+    }
+    .map_err(Rejection::invalid)?;
+    Ok(Some(Attributes { kind: kind.into(), name: name.to_owned(), values, version: 0 }))
+}
+
+pub(super) async fn put(call: &mut Call, attributes: Option<Attributes>) -> Result<(), Rejection> {
+    if attributes.is_some() {
+        admin!(call, admin.put_attributes, PutAttributesRequest { attributes });
+    }
     Ok(())
 }

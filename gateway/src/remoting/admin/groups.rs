@@ -1,98 +1,145 @@
-//! The settings of consumer groups.
+//! Creates, lists and deletes consumer groups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
-use proto::admin::{
-    ChangeRequest, GroupConfig, LimitedKind, ListGroupsRequest, PutGroupRequest, SwitchGroup,
-    change_request::Change,
+use proto::{
+    ConsumerGroup,
+    acl::Actions,
+    admin::{
+        Attributes, ChangeRequest, GroupConfig, GroupOptions, LimitedKind, ListGroupOptionsRequest,
+        ListGroupsRequest, PutGroupOptionsRequest, PutGroupRequest, SwitchGroup,
+        change_request::Change,
+    },
+    lite::AttributeMap,
+    users::Permission,
 };
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{admin, data_version};
+use super::{
+    admin, attributes, data_version,
+    group_config::{GroupSettings, SubscriptionGroupConfig, to_json},
+};
 use crate::{
     remoting::call::{Call, Outcome, json, success},
     status::remoting::{Rejection, SUBSCRIPTION_GROUP_NOT_EXIST},
 };
 
+const PUT: &str = "UpdateAndCreateSubscriptionGroup";
+
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Settings {
-    group_name: String,
-    consume_enable: Option<bool>,
-    consume_message_orderly: Option<bool>,
-    retry_max_times: Option<u32>,
-    /// `+name` with its value, or `-name`.
-    attributes: Option<BTreeMap<String, String>>,
+struct GroupList {
+    group_config_list: Vec<SubscriptionGroupConfig>,
 }
 
-/// RocketMQ's default number of retries.
-const RETRIES: u32 = 16;
-
-/// Creates or updates a consumer group in every broker group of the cluster. Its backoff is kept.
 pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
-    let settings: Settings = call.body()?;
-    let group = settings.group_name;
-    let before = list(call).await?.into_iter().find(|it| it.group == group).unwrap_or_default();
-    let config = GroupConfig {
-        group: group.clone(),
-        fifo: settings.consume_message_orderly.unwrap_or_default(),
-        max_attempts: settings.retry_max_times.unwrap_or(RETRIES).saturating_add(1),
-        backoff_ms: before.backoff_ms,
-        exponential_backoff: before.exponential_backoff,
-        ..GroupConfig::default()
+    call.authorize(PUT, [])?;
+    put_all(call, vec![call.body()?]).await
+}
+
+pub(in crate::remoting) async fn put_list(call: &mut Call) -> Outcome {
+    call.authorize(PUT, [])?;
+    put_all(call, call.body::<GroupList>()?.group_config_list).await
+}
+
+/// Creates or updates consumer groups in every broker group of the cluster. Nothing is changed if
+/// one of them has a field that cannot be honoured.
+async fn put_all(call: &mut Call, groups: Vec<SubscriptionGroupConfig>) -> Outcome {
+    let put = |it: &SubscriptionGroupConfig| {
+        Permission::group(it.group(), Actions::CREATE.or(Actions::UPDATE))
     };
-    admin!(call, admin.put_group, PutGroupRequest { config: Some(config) });
-    let changes =
-        settings.attributes.into_iter().flatten().map(|(name, value)| {
-            if name.starts_with('+') { format!("{name}={value}") } else { name }
-        });
-    super::attributes::edit(call, LimitedKind::Group, group.clone(), changes.collect()).await?;
-    let enabled = settings.consume_enable.unwrap_or(true);
-    if enabled == before.disabled {
-        let switch = Change::SwitchGroup(SwitchGroup { group, enabled, version: 0 });
-        admin!(call, admin.change, ChangeRequest { change: Some(switch) });
+    call.authorize(PUT, groups.iter().map(put))?;
+    let (mut parsed, mut known) = (Vec::new(), options(call, "").await?);
+    for group in groups {
+        let mut before = known.remove(group.group()).unwrap_or_default();
+        let settings = group.parse(&before)?;
+        let (name, changes) = (&settings.config.group, &settings.attribute_changes);
+        let attributes = attributes::edited(call, LimitedKind::Group, name, changes).await?;
+        (before.group, before.version) = (name.clone(), 0);
+        parsed.push((settings, before, attributes));
+    }
+    let disabled: Vec<_> = list(call).await?.into_iter().filter(|it| it.disabled).collect();
+    for (settings, before, attributes) in parsed {
+        let was_disabled = disabled.iter().any(|it| it.group == settings.config.group);
+        write(call, settings, (&before, was_disabled), attributes).await?;
     }
     Ok(success())
 }
 
-/// Deletes a consumer group and its offsets in every broker group of the cluster.
+async fn write(
+    call: &mut Call,
+    GroupSettings { config, options, .. }: GroupSettings,
+    (options_before, was_disabled): (&GroupOptions, bool),
+    attributes: Option<Attributes>,
+) -> Result<(), Rejection> {
+    let switch = SwitchGroup { group: config.group.clone(), enabled: !config.disabled, version: 0 };
+    admin!(call, admin.put_group, PutGroupRequest { config: Some(config) });
+    if switch.enabled == was_disabled {
+        admin!(call, admin.change, ChangeRequest { change: Some(Change::SwitchGroup(switch)) });
+    }
+    attributes::put(call, attributes).await?;
+    if options != *options_before {
+        put_options(call, options).await?;
+    }
+    Ok(())
+}
+
+async fn put_options(call: &mut Call, options: GroupOptions) -> Result<(), Rejection> {
+    let mut request = PutGroupOptionsRequest::default();
+    request.options = Some(options);
+    admin!(call, admin.put_group_options, request);
+    Ok(())
+}
+
+/// Deletes a consumer group in every broker group of the cluster; its offsets only on request.
 pub(in crate::remoting) async fn delete(call: &mut Call) -> Outcome {
-    admin!(
-        call,
-        admin.change,
-        ChangeRequest { change: Some(Change::DeleteGroup(call.required("groupName")?)) }
-    );
+    let group = call.required::<ConsumerGroup>("groupName")?.to_string();
+    // Clients before 4.8.0 call the field `removeOffset`.
+    if call.optional("cleanOffset")?.or(call.optional("removeOffset")?) == Some(true) {
+        admin!(call, admin.change, ChangeRequest { change: Some(Change::DeleteGroup(group)) });
+    } else {
+        let mut options = GroupOptions::default();
+        (options.group, options.deleted) = (group, true);
+        put_options(call, options).await?;
+    }
     Ok(success())
 }
 
 pub(in crate::remoting) async fn all_configs(call: &mut Call) -> Outcome {
-    let groups = list(call).await?;
-    let table: BTreeMap<_, _> = groups.iter().map(|it| (&it.group, group_config(it))).collect();
+    let (groups, options) = (list(call).await?, options(call, "").await?);
+    let names = groups.iter().map(|it| it.group.clone()).collect();
+    let attributes = attributes::all(call, LimitedKind::Group, names).await?;
+    let (no_options, no_attributes) = (GroupOptions::default(), AttributeMap::new());
+    let entry = |it: &GroupConfig| {
+        let options = options.get(&it.group).unwrap_or(&no_options);
+        let attributes = attributes.get(&it.group).unwrap_or(&no_attributes);
+        (it.group.clone(), to_json(it, options, attributes))
+    };
+    let table: BTreeMap<_, _> = groups.iter().map(entry).collect();
     Ok(json(
         &json!({ "subscriptionGroupTable": table, "forbiddenTable": {}, "dataVersion": data_version() }),
     ))
 }
 
 pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
-    let groups = list(call).await?;
-    let found = groups.iter().find(|it| it.group == call.text("group"));
-    Ok(json(&group_config(
-        found.ok_or_else(|| {
-            Rejection::new(SUBSCRIPTION_GROUP_NOT_EXIST, "no such consumer group")
-        })?,
-    )))
+    let group = call.text("group").to_owned();
+    let found = list(call).await?.into_iter().find(|it| it.group == group);
+    let config = found
+        .ok_or_else(|| Rejection::new(SUBSCRIPTION_GROUP_NOT_EXIST, "no such consumer group"))?;
+    let options = options(call, &group).await?.remove(&group).unwrap_or_default();
+    let attributes = attributes::get(call, LimitedKind::Group, &group).await?;
+    Ok(json(&to_json(&config, &options, &attributes)))
 }
 
 pub(super) async fn list(call: &mut Call) -> Result<Vec<GroupConfig>, Rejection> {
     Ok(admin!(call, admin.list_groups, ListGroupsRequest {}).groups)
 }
 
-fn group_config(config: &GroupConfig) -> Value {
-    json!({
-        "groupName": config.group,
-        "consumeEnable": !config.disabled,
-        "consumeMessageOrderly": config.fifo,
-        "retryMaxTimes": config.max_attempts.saturating_sub(1),
-    })
+/// The options of one consumer group, or of all if `group` is empty.
+async fn options(call: &mut Call, group: &str) -> Result<HashMap<String, GroupOptions>, Rejection> {
+    let mut request = ListGroupOptionsRequest::default();
+    group.clone_into(&mut request.group);
+    let listed = admin!(call, admin.list_group_options, request).options;
+    Ok(listed.into_iter().map(|it| (it.group.clone(), it)).collect())
 }

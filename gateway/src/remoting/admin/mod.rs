@@ -3,17 +3,23 @@
 //! Those services authorize and audit each call. No call carries an operator's token, so leaders
 //! with `admin.secret_file` refuse every change.
 
+pub(super) mod absent;
 mod attributes;
 pub(super) mod connections;
+mod group_config;
 pub(super) mod groups;
 pub(super) mod lite;
 pub(super) mod messages;
 pub(super) mod nodes;
+pub(super) mod order_conf;
 pub(super) mod progress;
 pub(super) mod reset;
 pub(super) mod settings;
+pub(super) mod static_topics;
+pub(super) mod topic_lists;
 pub(super) mod topics;
 pub(super) mod users;
+pub(super) mod write_permission;
 
 use std::time::Duration;
 

@@ -1,166 +1,222 @@
-//! Admin requests for topics.
+//! Creates, changes and deletes topics. Tools send these requests to each broker group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use proto::{
-    BrokerName,
     acl::Actions,
     admin::{
-        ChangeRequest, DescribeTopicRequest, LimitedKind, ListGroupsRequest,
-        ListQueueConfigsRequest, ListTopicsRequest, QueueConfig, TopicInfo, UpdateTopicRequest,
+        Attributes, ChangeRequest, DescribeTopicRequest, LimitedKind, ListQueueConfigsRequest,
+        QueueConfig, Retention, RetireTopic, TopicOptions, UpdateTopicRequest,
         change_request::Change,
     },
-    queues, remoting,
-    v2::MessageType,
+    queues::{self, can_read, can_write},
+    remoting,
+    topic_attributes::{self, MIXED},
 };
-use serde_json::{Value, json};
+use serde::Deserialize;
 
-use super::{admin, data_version};
+use super::{admin, attributes};
 use crate::{
     remoting::{
-        call::{Call, Outcome, json, on_topic, success},
-        requests::routes::{READ, WRITE, perm},
+        call::{Call, Outcome, on_topic, success},
+        requests::routes::{READ, TEMPLATE_TOPIC, WRITE},
     },
     status::{Refusal, remoting::Rejection},
 };
 
-const MESSAGE_TYPE: &str = "message.type";
-const MIXED: [MessageType; 4] =
-    [MessageType::Normal, MessageType::Fifo, MessageType::Delay, MessageType::Transaction];
+/// The queues of a `TopicConfig` that names none.
+const DEFAULT_QUEUES: u32 = 16;
 
-/// Sets the counts and the permission on one broker group; tools send it to each. A new topic
-/// without a message type accepts all.
+/// RocketMQ's `TopicConfig`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct TopicConfig {
+    topic_name: String,
+    read_queue_nums: Option<u32>,
+    write_queue_nums: Option<u32>,
+    perm: Option<u32>,
+    topic_filter_type: Option<String>,
+    topic_sys_flag: Option<u32>,
+    order: Option<bool>,
+    attributes: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct TopicList {
+    topic_config_list: Vec<TopicConfig>,
+}
+
+/// A validated change of one topic.
+pub(super) struct Update {
+    pub(super) request: UpdateTopicRequest,
+    retention_ms: Option<u64>,
+    attributes: Option<Attributes>,
+}
+
 pub(in crate::remoting) async fn put(call: &mut Call) -> Outcome {
-    let topic = call.topic()?;
-    call.authorize(
-        "UpdateAndCreateTopic",
-        [on_topic(&topic, Actions::CREATE.or(Actions::UPDATE))],
-    )?;
-    let attributes = call.text("attributes").split(',');
-    let kind = attributes
-        .filter_map(|it| it.strip_prefix('+')?.split_once('='))
-        .find(|(key, _)| *key == MESSAGE_TYPE);
-    let accepts = match kind.map(|(_, name)| name) {
-        Some("MIXED" | "UNSPECIFIED") => MIXED.to_vec(),
-        Some(name) => vec![
-            MessageType::from_str_name(name)
-                .ok_or_else(|| Rejection::invalid(format!("unknown message type {name}")))?,
-        ],
+    if let Some(update) = from_header(call).await? {
+        write(call, update).await?;
+    }
+    Ok(success())
+}
+
+/// Nothing is changed if one of the topics has a setting that cannot be honoured.
+pub(in crate::remoting) async fn put_list(call: &mut Call) -> Outcome {
+    call.authorize("UpdateAndCreateTopicList", [])?;
+    let mut updates = Vec::new();
+    for mut config in call.body::<TopicList>()?.topic_config_list {
+        config.read_queue_nums.get_or_insert(DEFAULT_QUEUES);
+        let changes = attributes::changes(config.attributes.take()).join(",");
+        updates.extend(validate(call, config, &changes).await?);
+    }
+    for update in updates {
+        write(call, update).await?;
+    }
+    Ok(success())
+}
+
+/// The change in the header of a request; `None` if there is nothing to do.
+pub(super) async fn from_header(call: &mut Call) -> Result<Option<Update>, Rejection> {
+    call.authorize("UpdateAndCreateTopic", [])?;
+    let config = TopicConfig {
+        topic_name: call.text("topic").to_owned(),
+        read_queue_nums: call.optional("readQueueNums")?,
+        write_queue_nums: Some(call.required("writeQueueNums")?),
+        perm: Some(call.required("perm")?),
+        topic_filter_type: call.optional("topicFilterType")?,
+        topic_sys_flag: call.optional("topicSysFlag")?,
+        order: call.optional("order")?,
+        attributes: None,
+    };
+    let changes = call.text("attributes").to_owned();
+    validate(call, config, &changes).await
+}
+
+async fn validate(
+    call: &mut Call,
+    config: TopicConfig,
+    changes: &str,
+) -> Result<Option<Update>, Rejection> {
+    let topic = remoting::topic(&config.topic_name)?;
+    let permission = on_topic(&topic, Actions::CREATE.or(Actions::UPDATE));
+    call.authorize("UpdateAndCreateTopic", [permission])?;
+    let refuse = |why: String| Rejection::invalid(format!("topic {topic}: {why}"));
+    let changes = topic_attributes::parse(changes).map_err(|error| refuse(error.to_string()))?;
+    let write = config.write_queue_nums.unwrap_or(DEFAULT_QUEUES);
+    let bits = config.perm.unwrap_or(READ | WRITE);
+    if bits & !(READ | WRITE) != 0 {
+        return Err(refuse(format!(
+            "perm {bits} is not supported; 2 is write, 4 is read, 6 is both"
+        )));
+    }
+    if topic.as_str() == TEMPLATE_TOPIC {
+        return Err(refuse("set auto_create_topics and auto_create_queues instead".to_owned()));
+    }
+    if topic.as_str().starts_with("%LMQ%") {
+        return Err(refuse("light message queues (LMQ) are not supported".to_owned()));
+    }
+    if remoting::retrying_group(&topic).is_some() {
+        let is_unchanged = (config.read_queue_nums.unwrap_or(1), write, bits)
+            == (1, 1, READ | WRITE)
+            && changes.retention_ms.is_none();
+        let why = "a retry topic always has one queue, both permissions and no attributes";
+        return if is_unchanged { Ok(None) } else { Err(refuse(why.to_owned())) };
+    }
+    let mut options = TopicOptions::default();
+    options.multi_tag = match config.topic_filter_type.as_deref() {
+        None | Some("" | "SINGLE_TAG") => Some(false),
+        Some("MULTI_TAG") => Some(true),
+        Some(other) => return Err(refuse(format!("unknown topicFilterType {other}"))),
+    };
+    options.order = Some(config.order.unwrap_or_default());
+    options.sys_flag = Some(config.topic_sys_flag.unwrap_or_default());
+    // A new topic without a message type accepts all.
+    let accepts = match changes.types {
+        Some(types) => types,
         None => match call.server.leaders.find_topic(&call.caller, &topic).await {
             Err(Refusal::TopicNotFound(_)) => MIXED.to_vec(),
             known => known?.accepts.clone(),
         },
     };
-    let bits: u32 = call.required("perm")?;
     let mut request = UpdateTopicRequest::default();
     request.topic = topic.to_string();
     request.broker_names = vec![call.broker_group().await?.to_string()];
-    request.read_queues = call.optional("readQueueNums")?;
-    request.write_queues = Some(call.required("writeQueueNums")?);
+    (request.read_queues, request.write_queues) = (config.read_queue_nums, Some(write));
     request.permission = Some(queues::permission(bits & READ != 0, bits & WRITE != 0).into());
     request.accepts = accepts.into_iter().map(Into::into).collect();
-    admin!(call, admin.update_topic, request);
-    let changes = call.text("attributes").split(',').map(str::to_owned).collect();
-    super::attributes::edit(call, LimitedKind::Topic, topic.to_string(), changes).await?;
-    Ok(success())
+    request.options = Some(options);
+    let attributes =
+        attributes::edited(call, LimitedKind::Topic, topic.as_str(), &changes.lite).await?;
+    Ok(Some(Update { request, retention_ms: changes.retention_ms, attributes }))
 }
 
-/// Deletes a topic in every broker group of the cluster.
+pub(super) async fn write(call: &mut Call, update: Update) -> Result<(), Rejection> {
+    let topic = update.request.topic.clone();
+    admin!(call, admin.update_topic, update.request);
+    attributes::put(call, update.attributes).await?;
+    if let Some(ms) = update.retention_ms {
+        let info =
+            admin!(call, admin.describe_topic, DescribeTopicRequest { topic: topic.clone() });
+        let bytes = info.topic.unwrap_or_default().retention_bytes;
+        let change = Some(Change::PutRetention(Retention { topic, ms, bytes, version: 0 }));
+        admin!(call, admin.change, ChangeRequest { change });
+    }
+    Ok(())
+}
+
+/// Deletes a topic with its messages on this broker group. Other groups keep theirs.
 pub(in crate::remoting) async fn delete(call: &mut Call) -> Outcome {
-    admin!(
-        call,
-        admin.change,
-        ChangeRequest { change: Some(Change::DeleteTopic(call.topic()?.to_string())) }
-    );
+    let topic = call.topic()?;
+    call.authorize("DeleteTopic", [on_topic(&topic, Actions::DELETE)])?;
+    let broker = call.broker_group().await?;
+    let hosts = queue_configs(call, topic.as_str()).await?;
+    let (here, others): (Vec<_>, Vec<_>) =
+        hosts.into_iter().partition(|host| host.broker_name == broker.as_str());
+    let change = if others.is_empty() {
+        Change::DeleteTopic(topic.to_string())
+    } else {
+        let is_writable = |it: &QueueConfig| it.write_queues > 0 && can_write(it.allowed());
+        if here.iter().any(is_writable) && !others.iter().any(is_writable) {
+            make_read_only(call, &[others, here].concat()).await?;
+        }
+        let (topic, broker_name) = (topic.to_string(), broker.to_string());
+        Change::RetireTopic(RetireTopic { topic, broker_name, force: true })
+    };
+    admin!(call, admin.change, ChangeRequest { change: Some(change) });
     Ok(success())
 }
 
-/// Tools delete a topic's route and order configuration from NameServers, which store neither here.
-pub(in crate::remoting) fn nothing_to_delete(call: &mut Call) -> Outcome {
+/// A topic cannot lose its last writable broker group, unless it is read-only everywhere.
+async fn make_read_only(call: &mut Call, hosts: &[QueueConfig]) -> Result<(), Rejection> {
+    for host in hosts {
+        let mut request = update_of(host);
+        request.write_queues = Some(host.last_write_queues.max(1));
+        request.permission = Some(queues::permission(can_read(host.allowed()), false).into());
+        admin!(call, admin.update_topic, request);
+    }
+    Ok(())
+}
+
+/// A request that changes nothing yet of a topic on one broker group.
+pub(super) fn update_of(host: &QueueConfig) -> UpdateTopicRequest {
+    let mut request = UpdateTopicRequest::default();
+    (request.topic, request.broker_names) = (host.topic.clone(), vec![host.broker_name.clone()]);
+    request
+}
+
+/// The settings of one topic, or of all if `topic` is empty, on each broker group.
+pub(super) async fn queue_configs(
+    call: &mut Call,
+    topic: &str,
+) -> Result<Vec<QueueConfig>, Rejection> {
+    let mut request = ListQueueConfigsRequest::default();
+    topic.clone_into(&mut request.topic);
+    Ok(admin!(call, admin.list_queue_configs, request).queues)
+}
+
+/// Tools delete a topic's route from NameServers, which follow the brokers by themselves.
+pub(in crate::remoting) fn delete_route(call: &mut Call) -> Outcome {
     call.authorize("DeleteInNameServer", [])?;
     Ok(success())
-}
-
-/// Lists topic names, plus a retry topic for each consumer group: tools find the groups that way.
-pub(in crate::remoting) async fn names(call: &mut Call) -> Outcome {
-    let mut topics = admin!(call, admin.list_topics, ListTopicsRequest {}).topics;
-    let groups = admin!(call, admin.list_groups, ListGroupsRequest {}).groups;
-    if let Some(cluster) = call.frame.field("cluster") {
-        let is_there =
-            |name: &str| name.parse().is_ok_and(|name| call.server.cluster_of(&name) == cluster);
-        topics.retain(|info| info.placement.iter().any(|share| is_there(&share.broker_name)));
-    }
-    let topics = topics
-        .iter()
-        .filter_map(|info| Some(remoting::topic_name(&info.config.as_ref()?.topic).to_owned()));
-    let retries = groups
-        .iter()
-        .filter_map(|it| Some(remoting::retry_topic(&it.group.parse().ok()?).to_string()));
-    Ok(json(&json!({ "topicList": topics.chain(retries).collect::<BTreeSet<_>>() })))
-}
-
-/// Timers, transactions and offsets are state here, so no topic holds them.
-pub(in crate::remoting) fn system_names(call: &mut Call) -> Outcome {
-    call.authorize("GetSystemTopicList", [])?;
-    Ok(json(&json!({ "topicList": [] })))
-}
-
-pub(in crate::remoting) async fn all_configs(call: &mut Call) -> Outcome {
-    let topics = admin!(call, admin.list_topics, ListTopicsRequest {}).topics;
-    let broker = call.broker_group().await?;
-    let queues = admin!(call, admin.list_queue_configs, ListQueueConfigsRequest::default()).queues;
-    let queues = queues.iter().filter(|it| it.broker_name == broker.as_str());
-    let queues: BTreeMap<_, _> = queues.map(|it| (it.topic.as_str(), it)).collect();
-    let config = |info| config_at(info, &broker, |topic| queues.get(topic).copied());
-    let table: BTreeMap<_, _> = topics.iter().filter_map(config).collect();
-    Ok(json(&json!({ "topicConfigTable": table, "dataVersion": data_version() })))
-}
-
-pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
-    let topic = call.topic()?;
-    call.authorize("GetTopicConfig", [on_topic(&topic, Actions::GET)])?;
-    if remoting::retrying_group(&topic).is_some() {
-        return Ok(json(&topic_config(topic.as_str(), (1, 1), READ | WRITE, "MIXED")));
-    }
-    let broker = call.broker_group().await?;
-    call.server.leaders.find_topic(&call.caller, &topic).await?;
-    let info =
-        admin!(call, admin.describe_topic, DescribeTopicRequest { topic: topic.to_string() }).topic;
-    let mut request = ListQueueConfigsRequest::default();
-    request.topic = topic.to_string();
-    let queues = admin!(call, admin.list_queue_configs, request).queues;
-    let queues = queues.iter().find(|it| it.broker_name == broker.as_str());
-    let config = info.as_ref().and_then(|info| config_at(info, &broker, |_| queues));
-    Ok(json(&config.ok_or(Refusal::TopicNotFound(topic))?.1))
-}
-
-/// The name and settings of a topic, if the broker group has it.
-fn config_at<'a, 'q>(
-    info: &'a TopicInfo,
-    broker: &BrokerName,
-    queues_of: impl Fn(&str) -> Option<&'q QueueConfig>,
-) -> Option<(&'a str, Value)> {
-    let config = info.config.as_ref()?;
-    let share = info.placement.iter().find(|share| share.broker_name == broker.as_str())?;
-    let kind = match config.accepts[..] {
-        [only] => MessageType::try_from(only).ok()?.as_str_name(),
-        _ => "MIXED",
-    };
-    let (counts, permission) = match queues_of(&config.topic) {
-        Some(queues) => ((queues.read_queues, queues.write_queues), queues.allowed()),
-        None => ((share.queues, share.queues), config.permission.try_into().ok()?),
-    };
-    let name = remoting::topic_name(&config.topic);
-    Some((name, topic_config(name, counts, perm(permission), kind)))
-}
-
-fn topic_config(name: &str, (read, write): (u32, u32), perm: u32, kind: &str) -> Value {
-    json!({
-        "topicName": name,
-        "readQueueNums": read,
-        "writeQueueNums": write,
-        "perm": perm,
-        "topicFilterType": "SINGLE_TAG",
-        "attributes": { MESSAGE_TYPE: kind },
-    })
 }

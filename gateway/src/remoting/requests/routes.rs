@@ -4,7 +4,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
 use proto::{
-    BrokerName, Topic, acl::Actions, admin::QueueConfig, classic::request::Operation, remoting,
+    BrokerName, Topic,
+    acl::Actions,
+    admin::{QueueConfig, StaticQueues, TopicOptions},
+    classic::request::Operation,
+    remoting,
     v2::Permission,
 };
 use serde_json::{Value, json};
@@ -22,7 +26,7 @@ use crate::{
 };
 
 /// The topic whose route shows producers where a send creates a topic.
-pub(super) const TEMPLATE_TOPIC: &str = "TBW102";
+pub(in crate::remoting) const TEMPLATE_TOPIC: &str = "TBW102";
 /// Appended to the cluster name to form the name of the reply topic.
 const REPLY_SUFFIX: &str = "_REPLY_TOPIC";
 /// Bits of `perm`.
@@ -40,6 +44,13 @@ struct Share {
     readable: u32,
     writable: u32,
     perm: u32,
+    options: TopicOptions,
+}
+
+impl Share {
+    fn plain(group: BrokerName, queues: u32, perm: u32) -> Self {
+        Self { group, readable: queues, writable: queues, perm, options: TopicOptions::default() }
+    }
 }
 
 pub(in crate::remoting) fn perm(permission: Permission) -> u32 {
@@ -82,15 +93,36 @@ pub(in crate::remoting) async fn route(call: &mut Call) -> Outcome {
             "readQueueNums": share.readable,
             "writeQueueNums": share.writable,
             "perm": share.perm,
-            "topicSysFlag": 0,
+            "topicSysFlag": share.options.sys_flag(),
         })
     };
     let broker = |share: &Share| broker_data(call, &share.group, !several || names_broker);
-    Ok(json(&json!({
+    let mut route = json!({
         "brokerDatas": shares.iter().map(broker).collect::<Vec<_>>(),
         "queueDatas": shares.iter().map(queues).collect::<Vec<_>>(),
         "filterServerTable": {},
-    })))
+    });
+    for Share { group, options, .. } in &shares {
+        if let Some(queues) = &options.static_queues {
+            route["topicQueueMappingByBroker"][group.as_str()] =
+                queue_mapping(call.text("topic"), group.as_str(), queues);
+        }
+    }
+    Ok(json(&route))
+}
+
+/// A static topic's `TopicQueueMappingInfo` on one broker group.
+pub(in crate::remoting) fn queue_mapping(topic: &str, group: &str, queues: &StaticQueues) -> Value {
+    let physical_ids: BTreeMap<_, _> = queues.logical_ids.iter().zip(0_u32..).collect();
+    json!({
+        "topic": topic,
+        "bname": group,
+        "scope": queues.scope,
+        "epoch": queues.epoch,
+        "totalQueues": queues.total,
+        "dirty": false,
+        "currIdMap": physical_ids,
+    })
 }
 
 pub(in crate::remoting) async fn cluster(call: &mut Call) -> Outcome {
@@ -117,12 +149,7 @@ async fn template(call: &mut Call) -> Result<Vec<Share>, Rejection> {
             TOPIC_NOT_EXIST,
             "topics are not created on use: auto_create_topics is off",
         )),
-        queues => Ok(vec![Share {
-            group,
-            readable: queues,
-            writable: queues,
-            perm: READ | WRITE | INHERIT,
-        }]),
+        queues => Ok(vec![Share::plain(group, queues, READ | WRITE | INHERIT)]),
     }
 }
 
@@ -135,7 +162,7 @@ async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
         let mut groups = leaders.groups(&call.caller).await?;
         groups.retain(|group| is_retry || cluster == Some(&call.server.cluster_of(group)));
         if !groups.is_empty() {
-            let one_queue = |group| Share { group, readable: 1, writable: 1, perm: READ | WRITE };
+            let one_queue = |group| Share::plain(group, 1, READ | WRITE);
             return Ok(groups.into_iter().map(one_queue).collect());
         }
     }
@@ -144,9 +171,10 @@ async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
         route => route?,
     };
     let share = async |(group, writable): (BrokerName, u32), config: Option<QueueConfig>| {
+        let options = config.as_ref().and_then(|it| it.options.clone()).unwrap_or_default();
         if let Some(config) = config.as_ref().filter(|config| config.version >= route.version) {
             let (readable, writable) = (config.read_queues, config.write_queues);
-            return Share { group, readable, writable, perm: perm(config.allowed()) };
+            return Share { group, readable, writable, perm: perm(config.allowed()), options };
         }
         // The leader is down or behind, or runs a release that has only this request.
         let describe = Operation::Describe(topic.to_string());
@@ -163,6 +191,7 @@ async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
             readable: readable.max(writable).max(1),
             writable,
             perm: perm(route.permission),
+            options,
         }
     };
     let hosts = route.placement.iter().cloned().zip(leaders.queue_configs_of(&route).await);
@@ -174,14 +203,18 @@ async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
 }
 
 /// RocketMQ has a topic named after each cluster and broker, by whose route `createTopic` finds
-/// them. Here it can be neither written nor read.
+/// them. A broker's is created by its first send, such as a probe of `clusterRT`. A cluster's can be
+/// neither written nor read.
 fn groups_named(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
     let (mut groups, name) = (call.server.leaders.view().groups(), topic.as_str());
     groups.retain(|group| group.as_str() == name || call.server.cluster_of(group) == name);
     if groups.is_empty() {
         return Err(Refusal::TopicNotFound(topic.clone()).into());
     }
-    let share = |group| Share { group, readable: 1, writable: 1, perm: INHERIT };
+    let share = |group: BrokerName| {
+        let perm = if group.as_str() == name { READ | WRITE | INHERIT } else { INHERIT };
+        Share::plain(group, 1, perm)
+    };
     Ok(groups.into_iter().map(share).collect())
 }
 

@@ -61,7 +61,7 @@ async fn every_request_needs_a_user_with_its_permissions() {
 
         for mut stranger in [Connection::open(address).await, open("ann", "wrong").await] {
             let mut refused = 0;
-            for code in (0..500).chain(3000..3020).chain(200_050..200_090) {
+            for code in (0..520).chain(3000..3020).chain(200_050..200_090) {
                 let response = stranger.call(complete(code)).await;
                 assert!(
                     [NOT_SUPPORTED, NO_PERMISSION].contains(&response.code),
@@ -81,6 +81,7 @@ async fn every_request_needs_a_user_with_its_permissions() {
             .with("commitLogOffset", ticket(&half))
             .with("msgId", "ID")
             .with("commitOrRollback", 8);
+        let kv = |code| Frame::new(code).with("namespace", "ORDER_TOPIC_CONFIG").with("key", TOPIC);
         let requests = [
             send(TOPIC, "x"),
             pull(0),
@@ -98,6 +99,10 @@ async fn every_request_needs_a_user_with_its_permissions() {
             of_queue(105),
             of_queue(202),
             put_topic(TOPIC),
+            Frame::new(18)
+                .with_body(json!({ "topicConfigList": [{ "topicName": TOPIC }] }).to_string()),
+            kv(100).with("value", "broker-a:1"),
+            kv(101),
             end,
         ];
         for request in requests {
@@ -116,10 +121,13 @@ async fn every_request_needs_a_user_with_its_permissions() {
             assert_ne!(ann.call(request.clone()).await.code, NO_PERMISSION, "{request:?}");
         }
         // These need a permission on the cluster.
-        for code in [25, 26, 318, 319, 200_074, 200_075, 200_076] {
+        for code in [25, 26, 205, 306, 318, 319, 327, 200_074, 200_075, 200_076] {
             assert_eq!(ann.call(complete(code)).await.code, NO_PERMISSION, "{code}");
-            let may_get = ![25, 318].contains(&code);
+            let may_get = ![25, 205, 306, 318, 327].contains(&code);
             assert_eq!(cid.call(complete(code)).await.code != NO_PERMISSION, may_get, "{code}");
+        }
+        for code in [200, 207] {
+            assert_eq!(cid.call(complete(code)).await.code, NO_PERMISSION, "{code}");
         }
         for code in 200_077..=200_079 {
             assert_eq!(cid.call(complete(code)).await.code, NO_PERMISSION, "{code}");

@@ -6,6 +6,7 @@ mod failover;
 mod frames;
 mod java;
 mod messages;
+mod metadata;
 mod monitoring;
 mod operating;
 mod pop;

@@ -1,0 +1,202 @@
+//! RocketMQ's `SubscriptionGroupConfig`, to and from our settings of a consumer group. No I/O.
+
+use std::collections::BTreeMap;
+
+use proto::{
+    ConsumerGroup,
+    admin::{ExponentialBackoff, GroupConfig, GroupOptions},
+    lite::AttributeMap,
+};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use crate::status::remoting::Rejection;
+
+/// RocketMQ's default number of retries.
+const RETRIES: u32 = 16;
+/// The default of `ExponentialRetryPolicy`.
+const EXPONENTIAL: ExponentialBackoff =
+    ExponentialBackoff { initial_ms: 5000, max_ms: 7_200_000, multiplier: 2 };
+/// The size of an event queue that does not exist here. It is only stored.
+const MAX_EVENTS: &str = "lite.sub.client.max.event.cnt";
+
+/// The fields that RocketMQ only stores, or that choose a replica to pull from, with their defaults.
+fn informational() -> [(&'static str, Value); 6] {
+    [
+        ("consumeFromMinEnable", json!(true)),
+        ("brokerId", json!(0)),
+        ("whichBrokerWhenConsumeSlowly", json!(1)),
+        ("groupSysFlag", json!(0)),
+        ("consumeTimeoutMinute", json!(15)),
+        ("subscriptionDataSet", Value::Null),
+    ]
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct SubscriptionGroupConfig {
+    group_name: String,
+    consume_enable: Option<bool>,
+    consume_broadcast_enable: Option<bool>,
+    consume_message_orderly: Option<bool>,
+    notify_consumer_ids_changed_enable: Option<bool>,
+    retry_queue_nums: Option<i32>,
+    retry_max_times: Option<i32>,
+    group_retry_policy: Option<RetryPolicy>,
+    attributes: Option<BTreeMap<String, String>>,
+    #[serde(flatten)]
+    rest: Map<String, Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct RetryPolicy {
+    r#type: Option<String>,
+    exponential_retry_policy: Option<Exponential>,
+    customized_retry_policy: Option<Customized>,
+}
+
+#[derive(Deserialize)]
+struct Exponential {
+    initial: Option<u64>,
+    max: Option<u64>,
+    multiplier: Option<u32>,
+}
+
+#[derive(Deserialize)]
+struct Customized {
+    next: Option<Vec<u64>>,
+}
+
+/// Everything that one `SubscriptionGroupConfig` sets.
+pub(super) struct GroupSettings {
+    pub(super) config: GroupConfig,
+    pub(super) options: GroupOptions,
+    pub(super) attribute_changes: Vec<String>,
+}
+
+impl SubscriptionGroupConfig {
+    pub(super) fn group(&self) -> &str {
+        &self.group_name
+    }
+
+    /// As in RocketMQ, it replaces all fields, and edits the attributes.
+    pub(super) fn parse(mut self, before: &GroupOptions) -> Result<GroupSettings, Rejection> {
+        let group = self.group_name.parse::<ConsumerGroup>()?.to_string();
+        let retries = self.retry_max_times.map_or(Ok(RETRIES), u32::try_from);
+        let retries =
+            retries.map_err(|_| Rejection::invalid("retryMaxTimes must not be negative"))?;
+        let retry_queues = self.retry_queue_nums.unwrap_or(1);
+        if retry_queues > 1 {
+            return Err(Rejection::invalid(format!(
+                "retryQueueNums={retry_queues} is not supported: a retry topic has one queue on each broker"
+            )));
+        }
+        let mut config = GroupConfig {
+            group: group.clone(),
+            fifo: self.consume_message_orderly.unwrap_or_default(),
+            max_attempts: retries + 1,
+            disabled: self.consume_enable == Some(false),
+            ..GroupConfig::default()
+        };
+        if let Some(policy) = self.group_retry_policy {
+            policy.apply(&mut config)?;
+        }
+
+        let mut stored = Map::new();
+        for (name, default) in informational() {
+            let value = self.rest.remove(name).filter(|it| !it.is_null() && *it != default);
+            stored.extend(value.map(|value| (name.to_owned(), value)));
+        }
+        let mut max_events = stored_fields(before).remove(MAX_EVENTS);
+        let mut attribute_changes = super::attributes::changes(self.attributes);
+        attribute_changes.retain(|change| match change[1..].strip_prefix(MAX_EVENTS) {
+            Some(rest) if rest.is_empty() || rest.starts_with('=') => {
+                max_events = rest.strip_prefix('=').map(Value::from);
+                false
+            }
+            Some(_) | None => true,
+        });
+        stored.extend(max_events.map(|value| (MAX_EVENTS.to_owned(), value)));
+
+        let mut options = GroupOptions::default();
+        options.group = group;
+        options.broadcast_disabled = self.consume_broadcast_enable == Some(false);
+        options.notify_disabled = self.notify_consumer_ids_changed_enable == Some(false);
+        options.retries_disabled = retry_queues <= 0;
+        if !stored.is_empty() {
+            options.informational = Value::Object(stored).to_string();
+        }
+        Ok(GroupSettings { config, options, attribute_changes })
+    }
+}
+
+impl RetryPolicy {
+    /// A type without its parameters is the default policy.
+    fn apply(self, config: &mut GroupConfig) -> Result<(), Rejection> {
+        match self.r#type.as_deref().unwrap_or("CUSTOMIZED") {
+            "CUSTOMIZED" => match self.customized_retry_policy.and_then(|policy| policy.next) {
+                Some(next) if next.is_empty() => {
+                    return Err(Rejection::invalid("groupRetryPolicy must have a step"));
+                }
+                next => config.backoff_ms = next.unwrap_or_default(),
+            },
+            "EXPONENTIAL" => {
+                config.exponential_backoff =
+                    self.exponential_retry_policy.map(|it| ExponentialBackoff {
+                        initial_ms: it.initial.unwrap_or(EXPONENTIAL.initial_ms),
+                        max_ms: it.max.unwrap_or(EXPONENTIAL.max_ms),
+                        multiplier: it.multiplier.unwrap_or(EXPONENTIAL.multiplier),
+                    });
+            }
+            other => {
+                return Err(Rejection::invalid(format!(
+                    "groupRetryPolicy has the unknown type {other}; expected CUSTOMIZED or EXPONENTIAL"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn stored_fields(options: &GroupOptions) -> Map<String, Value> {
+    serde_json::from_str(&options.informational).unwrap_or_default()
+}
+
+pub(super) fn to_json(
+    config: &GroupConfig,
+    options: &GroupOptions,
+    attributes: &AttributeMap,
+) -> Value {
+    let policy = match config.exponential_backoff {
+        Some(ExponentialBackoff { initial_ms, max_ms, multiplier }) => json!({
+            "type": "EXPONENTIAL",
+            "exponentialRetryPolicy": { "initial": initial_ms, "max": max_ms, "multiplier": multiplier },
+        }),
+        None => {
+            json!({ "type": "CUSTOMIZED", "customizedRetryPolicy": { "next": config.backoff_ms } })
+        }
+    };
+    let mut json = json!({
+        "groupName": config.group,
+        "consumeEnable": !config.disabled,
+        "consumeBroadcastEnable": !options.broadcast_disabled,
+        "consumeMessageOrderly": config.fifo,
+        "notifyConsumerIdsChangedEnable": !options.notify_disabled,
+        "retryQueueNums": u32::from(!options.retries_disabled),
+        "retryMaxTimes": config.max_attempts.saturating_sub(1),
+        "groupRetryPolicy": policy,
+        "attributes": attributes,
+    });
+    let mut stored = stored_fields(options);
+    for (name, default) in informational() {
+        match stored.remove(name).unwrap_or(default) {
+            Value::Null => {}
+            value => json[name] = value,
+        }
+    }
+    if let Some(value) = stored.remove(MAX_EVENTS) {
+        json["attributes"][MAX_EVENTS] = value;
+    }
+    json
+}

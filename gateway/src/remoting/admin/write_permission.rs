@@ -1,0 +1,78 @@
+//! `wipeWritePerm` and `addWritePerm`: the write permission of all topics on one broker group.
+//!
+//! RocketMQ changes only the routes of one NameServer. Here the change is replicated, so it also
+//! holds after a restart.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use proto::{
+    Topic,
+    acl::Actions,
+    admin::{QueueConfig, TopicOptions, UpdateTopicRequest},
+    queues::{self, can_read, can_write},
+    users::Permission,
+};
+
+use super::topics::{queue_configs, update_of};
+use crate::{
+    remoting::call::{Call, Outcome, success},
+    status::remoting::Rejection,
+};
+
+/// Topics that are changed at a time.
+const CONCURRENCY: usize = 32;
+
+pub(in crate::remoting) async fn wipe(call: &mut Call) -> Outcome {
+    let count = update_all(call, "WipeWritePerm", |host| {
+        can_write(host.allowed()).then(|| with_permission(host, false))
+    });
+    Ok(success().with("wipeTopicCount", count.await?))
+}
+
+/// Also opens the topics that our `wipeWritePerm` closed. A topic that was made read-only by itself
+/// stays so.
+pub(in crate::remoting) async fn add(call: &mut Call) -> Outcome {
+    let count = update_all(call, "AddWritePerm", |host| {
+        let is_wiped = host.options.as_ref().is_some_and(TopicOptions::write_wiped);
+        let mut request = if is_wiped { with_permission(host, true) } else { update_of(host) };
+        request.write_queues =
+            Some(host.last_write_queues).filter(|last| host.write_queues == 0 && *last > 0);
+        (is_wiped || request.write_queues.is_some()).then_some(request)
+    });
+    Ok(success().with("addTopicCount", count.await?))
+}
+
+fn with_permission(host: &QueueConfig, write: bool) -> UpdateTopicRequest {
+    let mut request = update_of(host);
+    request.permission = Some(queues::permission(can_read(host.allowed()), write).into());
+    request.options.get_or_insert_default().write_wiped = Some(!write);
+    request
+}
+
+/// Returns the number of the broker group's topics. Retry and dead-letter topics are left out: the
+/// messages that it still delivers may move there.
+async fn update_all(
+    call: &mut Call,
+    operation: &'static str,
+    update: impl Fn(&QueueConfig) -> Option<UpdateTopicRequest>,
+) -> Result<usize, Rejection> {
+    call.authorize(operation, [Permission::cluster(Actions::UPDATE)])?;
+    let broker: String = call.required("brokerName")?;
+    if !call.server.leaders.groups(&call.caller).await?.iter().any(|it| it.as_str() == broker) {
+        return Err(Rejection::invalid(format!("there is no broker {broker}")));
+    }
+    let mut hosts = queue_configs(call, "").await?;
+    hosts.retain(|host| {
+        host.broker_name == broker
+            && !host.topic.parse::<Topic>().is_ok_and(|it| queues::is_internal(&it))
+    });
+    let (server, mut updates) = (call.server.clone(), Vec::new());
+    for request in hosts.iter().filter_map(update).collect::<Vec<_>>() {
+        let (request, admin) = (super::request(call, request).await?, &server.admin);
+        updates.push(async move {
+            let error = admin.update_topic(request).await?.into_inner().error;
+            error.map_or(Ok(()), |error| Err(Rejection::from(error)))
+        });
+    }
+    stream::iter(updates).buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
+    Ok(hosts.len())
+}
