@@ -61,7 +61,7 @@ const NO_COPY: &str = "not needed: users and policies reach every broker of the 
 const NO_KV: &str = "NameServers are stateless: settings belong to topics, groups and brokers";
 const NO_COLD: &str = "reading old messages has no limit of its own; updateQuota -g GROUP has one";
 const NO_CONTROLLER: &str = "there is no controller: replicas elect their leader, see raftStatus";
-const NO_STATIC: &str = "queues stay where they are; updateTopic -b BROKER adds a broker's";
+const NO_STATIC: &str = "Apache's mqadmin creates static topics; they cannot be remapped";
 
 /// A RocketMQ flag that our command of the same name does not define.
 struct Flag {

@@ -15,7 +15,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::backoff;
+use super::{backoff, group_options};
 use crate::{
     admin::{
         session::{Session, change, resolve},
@@ -63,9 +63,9 @@ pub struct Update {
     /// Has no effect: a new group always starts at the oldest retained message.
     #[arg(short = 'm', long = "consumeFromMinEnable", action = ArgAction::Set)]
     _from_min: Option<bool>,
-    /// Has no effect: each client decides whether it broadcasts.
+    /// Whether classic push consumers may broadcast [default for a new group: true].
     #[arg(short = 'd', long = "consumeBroadcastEnable", action = ArgAction::Set)]
-    _broadcast: Option<bool>,
+    broadcast: Option<bool>,
 }
 
 impl Update {
@@ -102,6 +102,9 @@ impl Update {
             session.call(request, |mut c, r| async move { c.put_group(r).await }).await?;
         Failure::of(response.error)?;
         lite::put(session, attributes).await?;
+        if let Some(allowed) = self.broadcast {
+            group_options::allow_broadcast(session, &self.group, allowed).await?;
+        }
         if let Some(enabled) = self.enabled {
             let group = self.group.to_string();
             change::change(
@@ -159,9 +162,9 @@ pub struct DeleteGroup {
     /// Only in this cluster.
     #[arg(short = 'c', long = "clusterName")]
     cluster: Option<String>,
-    /// Accepted for compatibility: offsets are always deleted with the group.
+    /// false: keep the offsets, for when the group is used again [default: true].
     #[arg(short = 'r', long = "removeOffset", action = clap::ArgAction::Set)]
-    _remove_offset: Option<bool>,
+    remove_offset: Option<bool>,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -169,11 +172,23 @@ pub struct DeleteGroup {
 impl DeleteGroup {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let session = &session.within(self.cluster.as_deref()).await?;
+        if self.remove_offset == Some(false) {
+            return self.keep_offsets(session).await;
+        }
         self.confirmation
             .get(&format!("delete consumer group {} with its progress", self.group))?;
         let done = change::delete(session, Change::DeleteGroup(self.group.to_string())).await?;
         let json = json!({ "done": done.name(), "group": self.group.to_string() });
         Ok(Report::new(json).line(format!("consumer group {} {done}", self.group)))
+    }
+
+    async fn keep_offsets(&self, session: &Session) -> Result<Report> {
+        self.confirmation.get(&format!("delete the settings of consumer group {}", self.group))?;
+        let exists = find(session, &self.group).await?.is_some();
+        group_options::delete_settings(session, &self.group).await?;
+        let done = if exists { change::Deleted::Now } else { change::Deleted::Absent };
+        let json = json!({ "done": done.name(), "group": self.group.to_string() });
+        Ok(Report::new(json).line(format!("consumer group {} {done}; offsets kept", self.group)))
     }
 }
 
@@ -337,6 +352,9 @@ impl Settings {
         if !attributes.is_empty() {
             json["attributes"] = json!(attributes);
         }
+        for options in group_options::list(session, self.group.as_str()).await? {
+            group_options::add_to_json(&options, &mut json);
+        }
         let mut rows = Rows::new(["setting", "value"]);
         for (name, value) in json.as_object().into_iter().flatten() {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -350,7 +368,16 @@ impl Settings {
 pub(crate) async fn all_settings(session: &Session) -> Result<Vec<Value>> {
     let mut all = groups(session).await?;
     all.sort_by(|a, b| a.group.cmp(&b.group));
-    Ok(all.iter().map(settings_json).collect())
+    let options = group_options::list(session, "").await?;
+    let options: BTreeMap<_, _> = options.iter().map(|it| (&it.group, it)).collect();
+    let settings = |config: &GroupConfig| {
+        let mut json = settings_json(config);
+        if let Some(options) = options.get(&config.group) {
+            group_options::add_to_json(options, &mut json);
+        }
+        json
+    };
+    Ok(all.iter().map(settings).collect())
 }
 
 pub(crate) fn settings_json(config: &GroupConfig) -> Value {

@@ -6,5 +6,6 @@ pub(super) mod connections;
 pub(super) mod consumer_group;
 pub(super) mod consumer_status;
 pub(super) mod dead_letters;
+pub(super) mod group_options;
 pub(super) mod in_flight;
 pub(super) mod offsets;

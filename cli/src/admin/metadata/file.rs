@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail, ensure};
 use proto::{
-    admin::{Attributes, GroupConfig, LimitedKind, Placement, Quota, TopicConfig},
+    admin::{Attributes, GroupConfig, GroupOptions, LimitedKind, Placement, Quota, TopicConfig},
     lite::AttributeMap,
 };
 
@@ -27,6 +27,7 @@ pub(super) struct ImportedTopic {
 pub(super) struct Metadata {
     pub(super) topics: Vec<ImportedTopic>,
     pub(super) groups: Vec<GroupConfig>,
+    pub(super) group_options: Vec<GroupOptions>,
     /// The lite and priority attributes of both.
     pub(super) attributes: Vec<Attributes>,
     pub(super) quotas: Vec<Quota>,
@@ -42,6 +43,17 @@ impl Metadata {
         if !values.is_empty() {
             let (kind, name) = (kind.into(), name.to_owned());
             self.attributes.push(Attributes { kind, name, values, version: 0 });
+        }
+    }
+
+    /// Each of `enabled` is true by default: broadcasting, notifications and retries.
+    pub(super) fn add_group_options(&mut self, group: &str, enabled: [Option<bool>; 3]) {
+        if enabled.contains(&Some(false)) {
+            let mut options = GroupOptions::default();
+            group.clone_into(&mut options.group);
+            [options.broadcast_disabled, options.notify_disabled, options.retries_disabled] =
+                enabled.map(|it| it == Some(false));
+            self.group_options.push(options);
         }
     }
 

@@ -8,15 +8,15 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use proto::admin::{
-    GroupConfig, ListQuotasRequest, PutGroupRequest, PutTopicRequest, Retention, SwitchGroup,
-    TopicConfig, TopicInfo, change_request::Change,
+    GroupConfig, GroupOptions, ListQuotasRequest, PutGroupRequest, PutTopicRequest, Retention,
+    SwitchGroup, TopicConfig, TopicInfo, change_request::Change,
 };
 use serde_json::{Value, json};
 
 use super::file::{ImportedTopic, Metadata};
 use crate::{
     admin::{
-        consumers::consumer_group,
+        consumers::{consumer_group, group_options},
         session::{Session, change},
         topics::{attributes, lite, topic},
         ui::progress,
@@ -71,6 +71,7 @@ impl Status {
 enum Step {
     Topic(PutTopicRequest),
     Group(GroupConfig),
+    GroupOptions(GroupOptions),
     Change(Change),
     Attributes(proto::admin::Attributes),
 }
@@ -132,6 +133,13 @@ impl Plan {
         }
         let known = consumer_group::groups(session).await?;
         let known: BTreeMap<_, _> = known.iter().map(|it| (&it.group, it)).collect();
+        // They come first: a group that has settings is not changed by a repeated import.
+        for wanted in &file.group_options {
+            if known.get(&wanted.group).is_none_or(|old| old.version == 0) {
+                let name = format!("the options of {}", wanted.group);
+                plan.steps.push((name, Step::GroupOptions(wanted.clone())));
+            }
+        }
         for wanted in &file.groups {
             plan.group(wanted, known.get(&wanted.group).copied());
         }
@@ -235,6 +243,7 @@ impl Step {
                 let put = session.call(request, |mut c, r| async move { c.put_group(r).await });
                 Failure::of(put.await?.error)
             }
+            Self::GroupOptions(options) => group_options::put(session, options).await,
             Self::Attributes(attributes) => lite::put(session, Some(attributes)).await,
             Self::Change(setting) => change::change(session, setting).await,
         }

@@ -53,6 +53,9 @@ struct Share {
 #[serde(expecting = "the settings of a consumer group")]
 struct GroupEntry {
     group: String,
+    consume_broadcast_enable: Option<bool>,
+    notify_consumer_ids_changed_enable: Option<bool>,
+    retry_enable: Option<bool>,
     consume_enable: bool,
     consume_message_orderly: bool,
     retry_max_times: u32,
@@ -143,6 +146,12 @@ impl Metadata {
         let (backoff_ms, exponential_backoff) = backoff::parse(&policy.to_string())?;
         let values = GroupAttributes::parse(&entry.attributes)?.to_map();
         self.add_attributes(LimitedKind::Group, &entry.group, values);
+        let enabled = [
+            entry.consume_broadcast_enable,
+            entry.notify_consumer_ids_changed_enable,
+            entry.retry_enable,
+        ];
+        self.add_group_options(&entry.group, enabled);
         self.groups.push(GroupConfig {
             group: entry.group,
             fifo: entry.consume_message_orderly,

@@ -70,6 +70,9 @@ struct GroupEntry {
     group_name: String,
     consume_enable: Option<bool>,
     consume_message_orderly: Option<bool>,
+    consume_broadcast_enable: Option<bool>,
+    notify_consumer_ids_changed_enable: Option<bool>,
+    retry_queue_nums: Option<i32>,
     retry_max_times: Option<u32>,
     group_retry_policy: Option<RetryPolicy>,
     attributes: Option<BTreeMap<String, String>>,
@@ -178,6 +181,14 @@ impl Metadata {
             let note = format!("retryMaxTimes {retries} of group {name}: it gets {MAX_RETRIES}");
             self.not_imported.push(note);
         }
+        if let Some(queues @ 2..) = entry.retry_queue_nums {
+            self.not_imported.push(format!("retryQueueNums {queues} of group {name}: it gets 1"));
+        }
+        let retry = entry.retry_queue_nums.map(|queues| queues > 0);
+        self.add_group_options(
+            name,
+            [entry.consume_broadcast_enable, entry.notify_consumer_ids_changed_enable, retry],
+        );
         let mut attributes = AttributeMap::new();
         for (key, value) in entry.attributes.unwrap_or_default() {
             let one = AttributeMap::from([(key.clone(), value.clone())]);
@@ -285,11 +296,21 @@ mod tests {
             (r#""message.type":"FIFO""#, r#""queue.type":"BatchCQ""#, "queue.type=BatchCQ"),
             (r#""readQueueNums":4"#, r#""readQueueNums":9"#, "readQueueNums 9"),
             (r#""retryMaxTimes":3"#, r#""retryMaxTimes":2147483647"#, "it gets 999"),
+            (r#""retryQueueNums":1"#, r#""retryQueueNums":4"#, "retryQueueNums 4"),
         ] {
             let notes = edited(from, to).unwrap().not_imported;
             assert!(notes.iter().any(|it| it.contains(note)), "{to}: {notes:?}");
         }
         assert!(Metadata::of_rocketmq(SAMPLE).unwrap().not_imported.is_empty());
+    }
+
+    #[test]
+    fn a_group_that_may_not_broadcast_keeps_that_option() {
+        assert_eq!(Metadata::of_rocketmq(SAMPLE).unwrap().group_options, []);
+        let file = edited(r#"BroadcastEnable":true"#, r#"BroadcastEnable":false"#).unwrap();
+        let disabled =
+            file.group_options.iter().filter(|it| it.broadcast_disabled && !it.retries_disabled);
+        assert_eq!(disabled.map(|it| it.group.as_str()).collect::<Vec<_>>(), ["audit", "billing"]);
     }
 
     #[test]

@@ -1,0 +1,68 @@
+//! The options of consumer groups that only classic clients use.
+
+use proto::{
+    ConsumerGroup,
+    admin::{GroupOptions, ListGroupOptionsRequest, PutGroupOptionsRequest},
+};
+
+use serde_json::Value;
+
+use crate::{
+    admin::{session::Session, topics::queue_counts::if_served},
+    failure::Failure,
+};
+
+/// The options of one group, or of all if `group` is empty. Earlier releases have none.
+pub(crate) async fn list(session: &Session, group: &str) -> Result<Vec<GroupOptions>, Failure> {
+    let mut request = ListGroupOptionsRequest::default();
+    group.clone_into(&mut request.group);
+    let listed =
+        session.call(request, |mut c, r| async move { if_served(c.list_group_options(r).await) });
+    let listed = listed.await?.unwrap_or_default();
+    Failure::of(listed.error)?;
+    Ok(listed.options)
+}
+
+/// Adds the options that differ from their defaults to the settings of a group.
+pub(crate) fn add_to_json(options: &GroupOptions, settings: &mut Value) {
+    for (key, is_disabled) in [
+        ("consume_broadcast_enable", options.broadcast_disabled),
+        ("notify_consumer_ids_changed_enable", options.notify_disabled),
+        ("retry_enable", options.retries_disabled),
+    ] {
+        if is_disabled {
+            settings[key] = false.into();
+        }
+    }
+}
+
+pub(crate) async fn allow_broadcast(
+    session: &Session,
+    group: &ConsumerGroup,
+    allowed: bool,
+) -> Result<(), Failure> {
+    let mut options = list(session, group.as_str()).await?.pop().unwrap_or_default();
+    if options.broadcast_disabled != allowed {
+        return Ok(());
+    }
+    (options.group, options.broadcast_disabled) = (group.to_string(), !allowed);
+    put(session, options).await
+}
+
+/// Deletes a group, and keeps its offsets.
+pub(crate) async fn delete_settings(
+    session: &Session,
+    group: &ConsumerGroup,
+) -> Result<(), Failure> {
+    let mut options = GroupOptions::default();
+    (options.group, options.deleted) = (group.to_string(), true);
+    put(session, options).await
+}
+
+pub(crate) async fn put(session: &Session, options: GroupOptions) -> Result<(), Failure> {
+    let mut request = PutGroupOptionsRequest::default();
+    request.options = Some(options);
+    let response =
+        session.call(request, |mut c, r| async move { c.put_group_options(r).await }).await?;
+    Failure::of(response.error)
+}
