@@ -23,6 +23,7 @@ pub const CURRENT: &str = "5.5.0";
 const SPRING_STARTER: &str = "2.3.5";
 /// The version of `rocketmq-tools` in Apache's rocketmq-exporter.
 const EXPORTER_TOOLS: &str = "4.9.4";
+const STREAMS: &str = "1.1.1";
 const GRPC_SPRING_STARTER: &str = "2.3.1";
 /// The scenarios that every client version runs, on a cluster that creates topics on use.
 pub const SCENARIOS: [&str; 15] = [
@@ -74,6 +75,12 @@ pub fn install_grpc_spring() -> String {
 #[must_use]
 pub fn install_exporter() -> String {
     build("classic-exporter", EXPORTER_TOOLS)
+}
+
+/// The same for rocketmq-streams.
+#[must_use]
+pub fn install_streams() -> String {
+    build("classic-streams", STREAMS)
 }
 
 fn build(project: &str, version: &str) -> String {
