@@ -90,7 +90,8 @@ def sends():
     first.set_keys("key")
     first.set_property("colour", "red")
     assert sender.send_sync(first).offset == 0
-    assert sender.send_orderly(message("selected"), 5).offset == 1
+    assert sender.send_batch([message("batch-1"), message("batch-2")]).offset == 1
+    assert sender.send_orderly(message("selected"), 5).offset == 3
     sender.send_sync(message("compressed" + " " * 9000))
     sender.send_sync(message("filtered", "b"))
     sender.send_oneway(message("one-way"))
@@ -98,10 +99,10 @@ def sends():
     delayed.set_delay_time_level(1)
     sender.send_sync(delayed)
     seen = consume(lambda it: (it.body.decode().strip(), it.keys, it["colour"]), "a || c")
-    plain = ["compressed", "delayed", "one-way", "selected"]
+    plain = ["batch-1", "batch-2", "compressed", "delayed", "one-way", "selected"]
     expected = [(body, b"", b"") for body in plain] + [("sync", b"key", b"red")]
     until("messages", lambda: sorted(seen), expected)
-    until("the offset", committed, 6)
+    until("the offset", committed, 8)
 
 
 def pull():

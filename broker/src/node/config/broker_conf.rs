@@ -10,7 +10,10 @@ use gateway::{
     },
     remoting::VIP_KEY,
 };
-use proto::address::{join_address, split_address, strip_brackets};
+use proto::{
+    address::{join_address, split_address, strip_brackets},
+    limits::CLASSIC_BODY_BYTES,
+};
 
 use super::{
     Config,
@@ -186,6 +189,12 @@ impl Translation {
         }
         if let Some(entry) = self.flag("cleanFileForciblyEnable", false)? {
             self.settings.push(entry.translated("log.disk_high", "100"));
+        }
+        if let Some(entry) = self.file.get("maxMessageSize")
+            && entry.value.parse().is_ok_and(|bytes: usize| bytes > CLASSIC_BODY_BYTES)
+        {
+            let advice = format!("bodies over {CLASSIC_BODY_BYTES} bytes are refused all the same");
+            self.warnings.push(about(entry, &advice));
         }
         if let Some(entry) = self.file.get("fileReservedTime").filter(|entry| entry.value == "0") {
             self.warnings.push(about(entry, "0 keeps messages forever here"));

@@ -9,8 +9,8 @@ use proto::{
     BrokerName, ConsumerGroup, Queue, QueueId, Topic,
     acl::Actions,
     admin::{
-        DescribeTopicRequest, GroupConfig, GroupProgressRequest, QueueInfo, QueueProgress,
-        error::Fate, get_traffic_request::Kind,
+        DescribeTopicRequest, GroupConfig, GroupProgressRequest, ListQueueConfigsRequest,
+        QueueInfo, QueueProgress, error::Fate, get_traffic_request::Kind,
     },
     classic::{Bounds, request::Operation},
     remoting::{self, json::offset_table},
@@ -18,7 +18,7 @@ use proto::{
 use serde_json::json;
 
 use super::{
-    ADMIN_TIMEOUT, connections::describe_clients, groups::list, message_queue,
+    ADMIN_TIMEOUT, admin, connections::describe_clients, groups::list, message_queue,
     messages::store_time, nodes::traffic, request,
 };
 use crate::{
@@ -110,7 +110,7 @@ pub(in crate::remoting) async fn all_progress(call: &mut Call) -> Outcome {
     let (mut groups, mut lag, mut in_flight) = (Vec::new(), 0, 0);
     let listed = list(call).await?;
     let only = match call.optional("isOrder")? {
-        Some(true) => Some(ordered_topics()),
+        Some(true) => Some(ordered_topics(call).await?),
         Some(false) | None => None,
     };
     call.set_timeout(ALL_PROGRESS_TIMEOUT);
@@ -135,9 +135,13 @@ pub(in crate::remoting) async fn all_progress(call: &mut Call) -> Outcome {
     )))
 }
 
-/// No topic can be marked as ordered.
-fn ordered_topics() -> BTreeSet<String> {
-    BTreeSet::new()
+/// The topics that are marked as ordered on the request's broker group.
+async fn ordered_topics(call: &mut Call) -> Result<BTreeSet<String>, Rejection> {
+    let broker = call.broker_group().await?;
+    let mut all = admin!(call, admin.list_queue_configs, ListQueueConfigsRequest::default()).queues;
+    all.retain(|it| it.broker_name == broker.as_str());
+    all.retain(|it| it.options.as_ref().is_some_and(|options| options.order == Some(true)));
+    Ok(all.into_iter().map(|it| it.topic).collect())
 }
 
 /// The topics whose progress a request asks for.

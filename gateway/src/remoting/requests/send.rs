@@ -64,15 +64,16 @@ pub(in crate::remoting) async fn prepare(call: &mut Call) -> Result<Prepared, Re
         nonce: rand::random(),
     };
     let body = call.frame.body.clone();
-    let mut messages =
-        match call.frame.code == SEND_BATCH_MESSAGE || call.text(name("batch", "m")) == "true" {
-            true => envelope.batch(body)?,
-            false => vec![envelope.message(
-                number("flag", "h")?,
-                call.text(name("properties", "i")),
-                body,
-            )?],
-        };
+    // The C++ client writes 1.
+    let is_batch = matches!(call.text(name("batch", "m")), "true" | "1");
+    let mut messages = match call.frame.code == SEND_BATCH_MESSAGE || is_batch {
+        true => envelope.batch(body)?,
+        false => vec![envelope.message(
+            number("flag", "h")?,
+            call.text(name("properties", "i")),
+            body,
+        )?],
+    };
     let mut own = properties::parse(call.text(name("properties", "i")));
     let mut transaction_id =
         own.find(|(name, _)| *name == properties::UNIQ_KEY).map(|(_, id)| id.to_owned());

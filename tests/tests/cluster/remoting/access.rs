@@ -121,7 +121,7 @@ async fn every_request_needs_a_user_with_its_permissions() {
             assert_ne!(ann.call(request.clone()).await.code, NO_PERMISSION, "{request:?}");
         }
         // These need a permission on the cluster.
-        for code in [25, 26, 205, 306, 318, 319, 327, 200_074, 200_075, 200_076] {
+        for code in [25, 26, 205, 306, 318, 319, 327, 328, 200_074, 200_075, 200_076] {
             assert_eq!(ann.call(complete(code)).await.code, NO_PERMISSION, "{code}");
             let may_get = ![25, 205, 306, 318, 327].contains(&code);
             assert_eq!(cid.call(complete(code)).await.code != NO_PERMISSION, may_get, "{code}");
