@@ -165,7 +165,7 @@ async fn run(
             response.queues = request.queues.into_iter().filter(is_held).collect();
         }
         Operation::Unlock(request) => {
-            broker.unlock_queues(locks(broker, &request)?, deadline).await?
+            broker.unlock_queues(locks(broker, &request)?, deadline).await?;
         }
         Operation::Announce(announce) => {
             let known = broker.classic.announce(announce, broker.settings.clients, Instant::now());

@@ -164,6 +164,7 @@ impl Process {
     ///
     /// Waits for the signal to take effect: until the thread that receives it is scheduled, the
     /// other threads keep running.
+    #[allow(clippy::disallowed_methods, reason = "callers are synchronous, and the wait is short")]
     pub fn pause(&mut self) {
         self.signal(Signal::STOP);
         self.paused = true;

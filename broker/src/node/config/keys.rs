@@ -47,8 +47,8 @@ pub(crate) const MAX_PULL_MESSAGES: Setting<usize> = Setting::new(
 );
 
 #[cfg(test)]
-pub(super) const TEST_SETTING: shared::Setting<u64> =
-    shared::Setting::new("limits.test", "4KiB", "For tests.", proto::units::parse_size);
+pub(super) const TEST_SETTING: Setting<u64> =
+    Setting::new("limits.test", "4KiB", "For tests.", proto::units::parse_size);
 
 /// The keys of the fields of `Config`, in print order: plain keys first, then tables.
 const FIELDS: &[&[Key]] = &[
