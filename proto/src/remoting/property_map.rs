@@ -79,7 +79,9 @@ impl<'a> PropertyMap<'a> {
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         let derived = self.derived.iter().find(|(known, _)| *known == name);
-        let stored = || self.reserved.and_then(|it| it.get(name)).or_else(|| self.user.get(name));
+        // Tag filters see only the message's tag, so SQL must not see another one.
+        let user = || self.user.get(name).filter(|_| name != "TAGS");
+        let stored = || self.reserved.and_then(|it| it.get(name)).or_else(user);
         derived.map(|(_, value)| &**value).or_else(|| stored().map(String::as_str))
     }
 
