@@ -155,6 +155,7 @@ fn a_consumer_group_is_put_and_its_progress_shown() {
     let cluster = Cluster::start();
     let put = "updateSubGroup -g billing -c DefaultCluster -s true -o true -m false -d false";
     assert!(cluster.json(put)["fifo"].as_bool().unwrap());
+    assert!(cluster.fake.0.lock().unwrap().group_options[0].broadcast_disabled);
     assert_eq!(cluster.json("consumerProgress -g billing")["lag"], 5);
     assert_eq!(cluster.json("consumerProgress")["groups"][0]["group"], "billing");
 }

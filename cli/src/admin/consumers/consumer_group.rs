@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use clap::{ArgAction, Args};
 use proto::{
     ConsumerGroup, Topic,
@@ -97,14 +97,16 @@ impl Update {
             "consumer group {} {done}: consumes {order}, {} attempts",
             config.group, config.max_attempts
         );
+        // First, because servers of an earlier release refuse it.
+        if let Some(allowed) = self.broadcast {
+            let set = group_options::allow_broadcast(session, &self.group, allowed).await;
+            set.context("set consumeBroadcastEnable, which needs feature level 6")?;
+        }
         let request = PutGroupRequest { config: Some(config) };
         let response =
             session.call(request, |mut c, r| async move { c.put_group(r).await }).await?;
         Failure::of(response.error)?;
         lite::put(session, attributes).await?;
-        if let Some(allowed) = self.broadcast {
-            group_options::allow_broadcast(session, &self.group, allowed).await?;
-        }
         if let Some(enabled) = self.enabled {
             let group = self.group.to_string();
             change::change(

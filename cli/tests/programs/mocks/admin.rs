@@ -22,6 +22,7 @@ use super::loopback::LoopbackServer;
 pub(crate) struct State {
     pub(crate) topics: Vec<admin::TopicInfo>,
     pub(crate) groups: Vec<admin::GroupConfig>,
+    pub(crate) group_options: Vec<admin::GroupOptions>,
     pub(crate) topic_requests: Vec<admin::PutTopicRequest>,
     pub(crate) resolved: Vec<admin::ResolveTransactionRequest>,
     pub(crate) changed: Vec<admin::ChangeRequest>,
@@ -104,6 +105,14 @@ impl Admin for FakeAdmin {
     ) -> RpcResult<admin::PutGroupResponse> {
         self.0.lock().unwrap().groups.push(request.into_inner().config.unwrap());
         Ok(Response::new(admin::PutGroupResponse { error: None }))
+    }
+
+    async fn put_group_options(
+        &self,
+        request: Request<admin::PutGroupOptionsRequest>,
+    ) -> RpcResult<admin::PutGroupOptionsResponse> {
+        self.0.lock().unwrap().group_options.extend(request.into_inner().options);
+        Ok(Response::new(admin::PutGroupOptionsResponse::default()))
     }
 
     async fn list_groups(
