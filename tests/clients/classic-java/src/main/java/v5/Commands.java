@@ -239,10 +239,10 @@ final class Commands extends MQAdminStartup {
     expect(name, Files.readString(directory.resolve(name)), patterns);
   }
 
-  /** The command prints no exception, and a match of each pattern. */
+  /** The command prints no error, and a match of each pattern. */
   private String works(String command, String... patterns) throws Exception {
     String output = run(command);
-    if (matches(output, "Exception[:\\n]")) {
+    if (matches(output, "(Exception[:\\n]|] error| error |Failed)")) {
       fail(command + " printed:\n" + output);
     } else {
       expect(command, output, patterns);
