@@ -144,8 +144,8 @@ pub async fn java(
     main_and_arguments: &[&str],
 ) -> String {
     let home = Scratch::new();
-    let own = format!("user.home={}", home.path().display());
-    let properties = properties.iter().copied().chain([own.as_str()]);
+    let own = ["user.home", "java.io.tmpdir"].map(|it| format!("{it}={}", home.path().display()));
+    let properties = properties.iter().copied().chain(own.iter().map(String::as_str));
     let properties: Vec<String> = properties.map(|property| format!("-D{property}")).collect();
     let mut arguments = environment.to_vec();
     arguments.extend(["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", class_path]);

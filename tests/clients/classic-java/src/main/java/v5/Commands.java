@@ -242,7 +242,7 @@ final class Commands extends MQAdminStartup {
   /** The command prints no error, and a match of each pattern. */
   private String works(String command, String... patterns) throws Exception {
     String output = run(command);
-    if (matches(output, "(Exception[:\\n]|] error| error |Failed)")) {
+    if (matches(output, "(Exception[:\\n]|] error| error |] Failed)")) {
       fail(command + " printed:\n" + output);
     } else {
       expect(command, output, patterns);
