@@ -463,8 +463,6 @@ impl Admin for LocalAdmin {
     }
 
     async fn digest(&self, _: Request<DigestRequest>) -> Result<Response<DigestResponse>, Status> {
-        // Otherwise the digest of an idle group could still change.
-        self.broker.record_traffic().await;
         let (applied_index, digest) = self.broker.view().digest();
         Ok(Response::new(DigestResponse {
             broker_name: self.broker.name().to_string(),

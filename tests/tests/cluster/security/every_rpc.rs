@@ -111,8 +111,13 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
     let follower = cluster.followers().await.remove(0);
     let nameserver = cluster.nameservers[0].address;
     let places = [leader.addresses.client, follower.addresses.client, nameserver];
+    // No send yet: its count would reach the state a moment later.
     for address in places {
-        until_sent(&client(address, &owner), TOPIC).await;
+        let rpc = client(address, &owner);
+        eventually("the owner is known", tests::cluster::ELECTION, async || {
+            rpc.query_route(TOPIC).await.map_err(|error| error.to_string())
+        })
+        .await;
     }
     let calls = all_calls();
     assert!(calls.len() > 75, "{} RPCs", calls.len());
@@ -172,6 +177,9 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
         }
     }
     assert_eq!(state().await, before, "refused calls change nothing");
+    for address in places {
+        until_sent(&client(address, &owner), TOPIC).await;
+    }
     let refusals = leader.metric("raftmq_auth_refusals_total").await.expect("a metric");
     assert!(refusals > 200.0, "{refusals}");
     let log = leader.process().log();
