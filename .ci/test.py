@@ -25,7 +25,7 @@ CARGO_TEST = [CARGO, "test", "--locked", "--workspace", "--all-features"]
 
 DOC = "doc tests"
 # They load the machine, or depend on timing.
-EXCLUSIVE = ["tests/cluster", "jepsen/suite", "tests/console", "raft/replicas", "broker/edge"]
+EXCLUSIVE = ["tests/cluster", "jepsen/suite", "tests/console", "raft/replicas", "broker/edge", "cli/programs"]
 # CPU-bound and independent of timing, so they can run at the lowest priority.
 BACKGROUND = {"broker/state_model", "commitlog/files", DOC}
 CONCURRENT_BINARIES = 2
