@@ -16,7 +16,7 @@ use tracing::warn;
 use crate::{
     audit::Audit,
     auth::{AuthConfig, AuthMode, Authorizer, InvalidSetting, keys},
-    listener::{self, ConnectionSetup, Io},
+    listener::{self, ConnectionSetup, Io, Refusals},
     transport::{self, TlsMode, Transport, TransportError},
 };
 
@@ -76,6 +76,7 @@ pub struct Security {
     transport: Transport,
     authorizer: Option<Arc<Authorizer>>,
     audit: Arc<Audit>,
+    refusals: Arc<Refusals>,
     proxies: Vec<AddressRange>,
 }
 
@@ -99,7 +100,13 @@ impl Security {
         })?;
         let (audit, clock) = (Arc::<Audit>::default(), config.auth.clock_rule()?);
         let authorizer = is_on.then(|| Authorizer::new(enforce, clock, Arc::clone(&audit)));
-        Ok(Self { transport, authorizer, audit, proxies: config.auth.proxies()? })
+        Ok(Self {
+            transport,
+            authorizer,
+            audit,
+            refusals: Arc::default(),
+            proxies: config.auth.proxies()?,
+        })
     }
 
     /// The transport for connections to other nodes.
@@ -115,6 +122,7 @@ impl Security {
     /// Adds the audit counters to a server's metrics.
     pub fn register_metrics(&self, registry: &mut Registry) {
         self.audit.register(registry);
+        self.refusals.register(registry);
     }
 
     /// Accepts clients and nodes, as [`listener::incoming_with_limit`] does.
@@ -164,6 +172,7 @@ impl Security {
         ConnectionSetup {
             transport: self.transport.clone(),
             audit: Arc::clone(&self.audit),
+            refusals: Arc::clone(&self.refusals),
             ..ConnectionSetup::default()
         }
     }

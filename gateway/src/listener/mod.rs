@@ -5,19 +5,22 @@
 mod connection;
 mod descriptors;
 mod proxy_protocol;
+mod refusals;
 mod setup;
+mod slots;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::Stream;
 use tokio::{
     net::{TcpListener, TcpStream},
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    sync::mpsc,
     time::timeout,
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{debug, warn};
 
+use self::refusals::Cause;
 #[doc(hidden)]
 pub use self::{connection::ConnectionInfo as Arrival, incoming_with_limit as incoming_at_most};
 pub use self::{
@@ -26,16 +29,15 @@ pub use self::{
 };
 pub(crate) use self::{
     descriptors::{connection_limit, peer_connection_limit},
+    refusals::Refusals,
     setup::ConnectionSetup,
+    slots::Slots,
 };
 use crate::transport::Transport;
 pub use crate::transport::{TlsConfig, TlsError};
 
 /// A connection that has not completed its setup by then is closed.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Maximum connections in setup at once; more wait in the kernel's backlog.
-const SETUPS_MAX: usize = 1024;
 
 /// The default limit of concurrent connections.
 pub const CONNECTIONS_MAX: usize = 10_000;
@@ -56,7 +58,8 @@ pub fn incoming(
     incoming_with_limit(listeners, tls, CONNECTIONS_MAX)
 }
 
-/// Like [`incoming`], with a custom limit. Connections over it are closed at once.
+/// Like [`incoming`], with a custom limit. At the limit, a connection that has begun no request
+/// is closed: the oldest one, or else the new one.
 pub fn incoming_with_limit(
     listeners: Vec<TcpListener>,
     tls: TlsConfig,
@@ -76,8 +79,7 @@ pub(crate) fn accept(
     connections: usize,
 ) -> ReceiverStream<io::Result<Io>> {
     let (ready, stream) = mpsc::channel(READY_MAX);
-    let slots = Arc::new(Semaphore::new(connections));
-    let setups = Arc::new(Semaphore::new(SETUPS_MAX));
+    let slots = Slots::new(connections, Arc::clone(&setup.refusals));
     let setup = Arc::new(setup);
     for (number, listener) in listeners.into_iter().enumerate() {
         let acceptor = Acceptor {
@@ -86,7 +88,6 @@ pub(crate) fn accept(
             setup: Arc::clone(&setup),
             ready: ready.clone(),
             slots: Arc::clone(&slots),
-            setups: Arc::clone(&setups),
         };
         tokio::spawn(acceptor.run());
     }
@@ -100,20 +101,18 @@ struct Acceptor {
     number: usize,
     setup: Arc<ConnectionSetup>,
     ready: mpsc::Sender<io::Result<Io>>,
-    slots: Arc<Semaphore>,
-    setups: Arc<Semaphore>,
+    slots: Arc<Slots>,
 }
 
 impl Acceptor {
     async fn run(self) {
         loop {
-            let permit = Arc::clone(&self.setups).acquire_owned().await.expect("never closed");
             let accepted = tokio::select! {
                 accepted = self.listener.accept() => accepted,
                 () = self.ready.closed() => return,
             };
             match accepted {
-                Ok((socket, peer)) => self.spawn_setup(socket, peer, permit),
+                Ok((socket, peer)) => self.spawn_setup(socket, peer).await,
                 Err(error) => {
                     if is_exhausted(&error) {
                         warn!(%error, "failed to accept a connection");
@@ -124,22 +123,27 @@ impl Acceptor {
         }
     }
 
-    fn spawn_setup(&self, socket: TcpStream, peer: SocketAddr, setups: OwnedSemaphorePermit) {
-        let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() else {
-            debug!(%peer, "connection closed: there are too many");
-            return;
-        };
+    async fn spawn_setup(&self, socket: TcpStream, peer: SocketAddr) {
+        let Some(slot) = self.slots.acquire(peer).await else { return };
         let (setup, ready, number) = (Arc::clone(&self.setup), self.ready.clone(), self.number);
+        let established = self.slots.unless_evicted(peer, async move {
+            let Ok(result) =
+                timeout(SETUP_TIMEOUT, Box::pin(setup.run(socket, number, slot))).await
+            else {
+                setup.refusals.record(Cause::Timeout, peer);
+                return None;
+            };
+            result
+                .inspect_err(
+                    |error| debug!(%peer, %error, "connection closed before its first request"),
+                )
+                .ok()
+        });
         tokio::spawn(async move {
-            let established = timeout(SETUP_TIMEOUT, Box::pin(setup.run(socket, number, slot)));
-            match established.await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            if let Some(io) = established.await.flatten() {
                 // Fails only if the server has stopped.
-                Ok(io) => drop(ready.send(Ok(io)).await),
-                Err(error) => {
-                    debug!(%peer, %error, "connection closed before its first request");
-                }
+                drop(ready.send(Ok(io)).await);
             }
-            drop(setups);
         });
     }
 }

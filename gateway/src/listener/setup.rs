@@ -6,17 +6,23 @@ use std::{io, net::SocketAddr, sync::Arc};
 use proto::acl::AddressRange;
 use tokio::{io::AsyncReadExt, net::TcpStream, sync::OwnedSemaphorePermit};
 
-use super::{ConnectionInfo, Io, proxy_protocol};
+use super::{ConnectionInfo, Io, proxy_protocol, refusals::Refusals};
 use crate::{
     audit::{Audit, Reason, Subject},
     transport::{MAGIC, Stream, TlsMode, Transport},
 };
+
+/// The start of every HTTP/2 connection. The HTTP/2 server would wait for it without a timeout.
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// The two lengths that start a remoting frame.
+const FRAME_START_BYTES: usize = 8;
 
 /// The connection setup rules of one port.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ConnectionSetup {
     pub(crate) transport: Transport,
     pub(crate) audit: Arc<Audit>,
+    pub(crate) refusals: Arc<Refusals>,
     /// The addresses from which a PROXY protocol header is trusted.
     pub(crate) proxies: Vec<AddressRange>,
     /// The port is not for clients.
@@ -76,6 +82,13 @@ impl ConnectionSetup {
             }
             self.audit.refused(connecting(peer), Reason::Node, &error, false);
         }
+        let mut part = [0; HTTP2_PREFACE.len()];
+        while !node && is_incomplete_start(&unread) {
+            match stream.read(&mut part).await? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                bytes => unread.extend(&part[..bytes]),
+            }
+        }
         let info = ConnectionInfo { listener, peer: Some(peer), local: Some(local), node };
         Ok(Io::new(stream, unread, info, slot))
     }
@@ -86,6 +99,14 @@ impl ConnectionSetup {
             self.audit.refused(connecting(peer), reason, &error, true);
         }
         error
+    }
+}
+
+/// Whether these first bytes of a connection are too few to be the start of a request.
+fn is_incomplete_start(bytes: &[u8]) -> bool {
+    match bytes {
+        [0, ..] => bytes.len() < FRAME_START_BYTES,
+        _ => bytes.len() < HTTP2_PREFACE.len() && HTTP2_PREFACE.starts_with(bytes),
     }
 }
 

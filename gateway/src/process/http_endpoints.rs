@@ -6,13 +6,16 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use futures::future::BoxFuture;
 use hyper::{Method, Request, Response, StatusCode, body::Incoming, header, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::{net::TcpListener, sync::Semaphore};
+use tokio::net::TcpListener;
 use tracing::debug;
 
 use super::blocking::run_blocking;
-use crate::transport::{Stream, Transport};
+use crate::{
+    listener::Slots,
+    transport::{Stream, Transport},
+};
 
-/// Maximum concurrent connections. Scrapers and probes need few; more wait in the listen backlog.
+/// Maximum concurrent connections. Scrapers and probes need few; at the limit, the oldest is closed.
 const CONNECTIONS_MAX: usize = 64;
 /// Timeout for the TLS handshake, and for the headers of each request.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,19 +59,19 @@ pub async fn serve_with_transport(
 }
 
 async fn accept(transport: Transport, listener: TcpListener, endpoints: Arc<dyn HttpEndpoints>) {
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let slots = Slots::new(CONNECTIONS_MAX, Arc::default());
     loop {
-        let slot = Arc::clone(&slots).acquire_owned().await.expect("never closed");
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
+        let (stream, peer) = match listener.accept().await {
+            Ok(accepted) => accepted,
             Err(error) => {
                 debug!(%error, "accept on the metrics port");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
+        let Some(slot) = slots.acquire(peer).await else { continue };
         let (endpoints, keys) = (Arc::clone(&endpoints), transport.keys());
-        tokio::spawn(async move {
+        tokio::spawn(slots.unless_evicted(peer, async move {
             let _slot = slot;
             let secured = async {
                 match &keys.server {
@@ -93,7 +96,7 @@ async fn accept(transport: Transport, listener: TcpListener, endpoints: Arc<dyn 
             if let Err(error) = served {
                 debug!(%error, "connection on the metrics port");
             }
-        });
+        }));
     }
 }
 

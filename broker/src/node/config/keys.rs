@@ -164,7 +164,10 @@ const FIELDS: &[&[Key]] = &[
         key("tls.key_file", "PEM private key of the certificate."),
         security::TLS_CA_FILE,
         security::TLS_MODE,
-        key("limits.connections", "Client connections; further ones are closed at once."),
+        key(
+            "limits.connections",
+            "Client connections; at the limit, those that have begun no request are closed.",
+        ),
         key("limits.long_polls", "Concurrent long polls; more get TOO_MANY_REQUESTS."),
         key("limits.send_bytes", "Bytes of sends in progress; more get TOO_MANY_REQUESTS."),
         key("limits.receive_bytes", "Bytes of deliveries in progress; more get TOO_MANY_REQUESTS."),
