@@ -71,7 +71,10 @@ impl State {
     ) -> Self {
         Self {
             authorizer: security.authorizer().cloned(),
-            registry: Registry::new(config.clients_max),
+            registry: Registry::new(
+                config.clients_max,
+                security.authorizer().is_some_and(|it| it.enforces()),
+            ),
             classic_clients: Arc::default(),
             reports: Arc::new(DeliveryReports::new(config.boot_id)),
             config,

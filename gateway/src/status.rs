@@ -48,7 +48,9 @@ pub enum Refusal {
     NoReadableQueue,
     #[error("the topic has no such queue")]
     NoSuchQueue,
-    #[error("more than {max} clients at this access point: limits.clients reached")]
+    #[error(
+        "more than {max} clients at this access point, or a user's share of them: limits.clients reached"
+    )]
     TooManyClients { max: usize },
     /// The poll's leader was lost; the client sees an empty poll.
     #[error("no message arrived before the poll timed out")]

@@ -6,7 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use gateway::{Caller, LeaderError, status::refusal};
+use gateway::{
+    Caller, LeaderError,
+    status::{Refusal, refusal},
+};
 use proto::{
     ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId,
     admin::Connection,
@@ -55,7 +58,23 @@ impl GrpcAdapter {
             Some(Operation::ChangeInvisible(_)) => Some(Rpc::ChangeInvisible),
             Some(_) | None => None,
         };
-        let response = match run(&self.broker, request, caller.deadline).await {
+        let is_poll = matches!(rpc, Some(Rpc::Pull | Rpc::Receive));
+        // The access point may learn of a change of users later than this leader.
+        let revoked = async {
+            match caller.access.as_ref().filter(|_| is_poll && caller.hop) {
+                Some(access) => access.revoked().await,
+                None => std::future::pending().await,
+            }
+        };
+        let result = tokio::select! {
+            biased;
+            denial = revoked => {
+                let status = Some(Refusal::from(denial).to_payload());
+                return Ok(Response { status, ..Response::default() });
+            }
+            result = run(&self.broker, request, caller.deadline) => result,
+        };
+        let response = match result {
             Ok(response) => Ok(Response { status: Some(status::ok()), ..response }),
             Err(failure) => status::for_client(&failure.to_released()).map(|mut status| {
                 if !matches!(failure, Failure::Released(_)) {
@@ -160,6 +179,7 @@ async fn run(
         }
         Operation::Lock(request) => {
             let held = broker.lock_queues(locks(broker, &request)?, deadline).await?;
+            let held = BTreeSet::from_iter(held);
             let is_held =
                 |it: &classic::Queue| physical(Some(it)).is_ok_and(|it| held.contains(&it));
             response.queues = request.queues.into_iter().filter(is_held).collect();

@@ -135,6 +135,8 @@ pub struct Broker {
     pub(crate) buckets: buckets::Buckets,
     pub(crate) client_channels: ClientChannels,
     pub(crate) classic: ClassicClients,
+    /// Set at start-up, unless `auth.mode` is off.
+    pub(crate) authorizer: std::sync::OnceLock<Arc<gateway::auth::Authorizer>>,
     pub(crate) classic_traffic: traffic::ClassicTraffic,
     pub(crate) resumed: resumed::Resumed,
     pub(crate) clients: Mutex<Clients>,
@@ -177,6 +179,7 @@ impl Broker {
             buckets: buckets::Buckets::default(),
             client_channels: ClientChannels::default(),
             classic: ClassicClients::default(),
+            authorizer: std::sync::OnceLock::new(),
             classic_traffic: traffic::ClassicTraffic::default(),
             resumed: resumed::Resumed::default(),
             blocks: MessageGroupCache::default(),

@@ -49,6 +49,23 @@ impl Authorizer {
         Access::new(self, principal, source)
     }
 
+    /// Whether the user of an effective client id (see [`Access::client_id`]) has a permission at
+    /// `source`. `None` if the id names no user that this node knows.
+    pub fn permits(
+        &self,
+        client_id: &str,
+        source: IpAddr,
+        permission: &Permission,
+    ) -> Option<bool> {
+        let name = user_of(client_id).filter(|_| self.enforce)?;
+        let table = self.users().table.borrow();
+        let decisions = table.clusters.iter().filter_map(|(cluster, users)| {
+            let permissions = std::slice::from_ref(permission);
+            Some(decide_for(users.get(name)?, permissions, cluster, source.to_canonical()).is_ok())
+        });
+        decisions.max()
+    }
+
     /// Access for another node, on its own behalf.
     pub(crate) fn node(self: &Arc<Self>, source: IpAddr) -> Access {
         Access::new(self, Principal::Node, source)
@@ -108,6 +125,11 @@ impl Access {
         if self.forwarded {
             return Ok(());
         }
+        // The names travel to the leader in a header. A longer one is invalid, and stays so.
+        for permission in &mut permissions {
+            let name = &mut permission.name;
+            name.truncate(name.ceil_char_boundary(limits::GROUP_TOPIC_CHARS + 1));
+        }
         // A dead-letter or retry topic holds messages that were delivered to its consumer group.
         let owners = permissions.iter().filter(|permission| permission.kind() == Kind::Topic);
         let owners: Vec<_> = owners.filter_map(Permission::on_owning_group).collect();
@@ -115,6 +137,17 @@ impl Access {
         (self.operation, self.permissions) = (operation.into(), Some(permissions.into()));
         self.generation = self.users().generation();
         self.check().or_else(|denial| self.deny(denial))
+    }
+
+    /// False if every request of this principal is refused, whatever it holds.
+    pub(crate) fn is_known(&self) -> bool {
+        !self.enforced || self.decide(&[], None).is_ok()
+    }
+
+    /// Keeps a principal that is not [known](Self::is_known) so, even if its user is enabled again.
+    pub(crate) fn forget_user(&mut self) {
+        let why = self.decide(&[], None).err().unwrap_or(Denial::Disabled);
+        self.principal = Principal::Unknown { claimed: self.user().to_owned(), why };
     }
 
     /// Makes denials take effect in audit mode too.
@@ -225,6 +258,14 @@ impl Access {
         }
     }
 
+    /// The authenticated user, in enforce mode.
+    pub(crate) fn enforced_user(&self) -> Option<&str> {
+        match &self.principal {
+            Principal::User { name, .. } if self.enforced => Some(name),
+            _ => None,
+        }
+    }
+
     /// The operation that the client requested, which may have caused the current one.
     pub(crate) fn operation(&self) -> &str {
         &self.operation
@@ -279,6 +320,11 @@ impl Access {
         }
         Err(denial)
     }
+}
+
+/// The user in an effective client id, in enforce mode.
+pub(crate) fn user_of(client_id: &str) -> Option<&str> {
+    Some(client_id.split_once(':')?.0)
 }
 
 /// Written to the audit log when dropped, so that a cancelled change is recorded too.

@@ -46,6 +46,11 @@ impl Authorizer {
         &self.users
     }
 
+    /// Whether `auth.mode` is `enforce`.
+    pub(crate) fn enforces(&self) -> bool {
+        self.enforce
+    }
+
     /// False on a node that has just started: a client should wait for [`Self::until_ready`].
     pub fn is_ready(&self) -> bool {
         !self.enforce || self.users.table.borrow().confirmed

@@ -13,6 +13,7 @@ pub mod keys;
 mod principal;
 mod store;
 
+pub(crate) use self::access::user_of;
 pub use self::{
     access::Access,
     authorizer::{Authorizer, Signature},

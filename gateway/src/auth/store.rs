@@ -120,6 +120,17 @@ impl UserStore {
         Some(Arc::clone(&self.table.borrow().clusters.get(cluster)?.get(name)?.record))
     }
 
+    /// Whether no user is known yet.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.table.borrow().clusters.is_empty()
+    }
+
+    /// Returns when the generation is another one.
+    pub(crate) async fn changed_since(&self, generation: u64) {
+        // Cannot fail: `self` holds the sender.
+        let _ = self.table.subscribe().wait_for(|table| table.generation != generation).await;
+    }
+
     /// A counter that increases with every change.
     pub fn generation(&self) -> u64 {
         self.table.borrow().generation

@@ -19,8 +19,9 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    pub(crate) fn new(max: usize) -> Self {
-        Self { clients: Mutex::new(Clients::new(max)), changes: watch::Sender::new(0) }
+    /// With `by_user`, client ids name their users, and no user can fill the table.
+    pub(crate) fn new(max: usize, by_user: bool) -> Self {
+        Self { clients: Mutex::new(Clients::new(max, by_user)), changes: watch::Sender::new(0) }
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Clients> {

@@ -10,6 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use prost::Message as _;
 use proto::{
     ClientId,
     clock::millis,
@@ -19,12 +20,18 @@ use proto::{
 use tokio::sync::mpsc;
 use tonic::Status;
 
+use super::shares::Shares;
+use crate::auth::user_of;
+
 /// A client not seen for this long has timed out. Clients send a request every 10 to 30 s.
 pub(crate) const CLIENT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Maximum departures and losses kept for sessions that have not reported them yet. A session that
 /// lags further restarts, which has the same effect.
 const DEPARTURES_MAX: usize = 4096;
+
+/// A client counts once more against the limit for each time that its settings have this many bytes.
+const SETTINGS_BYTES: usize = 16 << 10;
 
 /// The sending end of a client's Telemetry stream.
 pub(crate) type Outbound = mpsc::Sender<Result<TelemetryCommand, Status>>;
@@ -52,6 +59,8 @@ struct Entry {
     /// Sequence number of the change that registered the identity; 0 while it is not registered
     /// with leaders.
     registered_at: u64,
+    /// What it counts against the limit.
+    size: usize,
     streams: Vec<(StreamId, Outbound)>,
 }
 
@@ -86,6 +95,8 @@ enum Change {
 #[derive(Debug)]
 pub(crate) struct Clients {
     max: usize,
+    by_user: bool,
+    shares: Shares,
     entries: HashMap<ClientId, Entry>,
     /// By sequence number. Holds at most one registration per client.
     changes: BTreeMap<u64, Change>,
@@ -98,9 +109,11 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    pub(crate) fn new(max: usize) -> Self {
+    pub(crate) fn new(max: usize, by_user: bool) -> Self {
         Self {
             max,
+            by_user,
+            shares: Shares::new(max),
             entries: HashMap::new(),
             changes: BTreeMap::new(),
             departures: 0,
@@ -108,6 +121,10 @@ impl Clients {
             last_evicted: 0,
             streams: 0,
         }
+    }
+
+    fn user<'a>(&self, id: &'a ClientId) -> Option<&'a str> {
+        user_of(id.as_str()).filter(|_| self.by_user)
     }
 
     /// Records that the client is alive, and registers a timed-out client again. At the client
@@ -118,9 +135,14 @@ impl Clients {
             if entry.registered_at == 0 && entry.identity.is_some() {
                 self.record_registration(id);
             }
-        } else if self.entries.len() < self.max {
-            let entry =
-                Entry { last_seen: now, identity: None, registered_at: 0, streams: Vec::new() };
+        } else if self.shares.resize(self.user(id), 0, 1) {
+            let entry = Entry {
+                last_seen: now,
+                identity: None,
+                registered_at: 0,
+                size: 1,
+                streams: Vec::new(),
+            };
             self.entries.insert(id.clone(), entry);
         }
     }
@@ -133,9 +155,12 @@ impl Clients {
         now: Instant,
     ) -> Result<bool, Full> {
         self.touch(id, now);
-        let Some(entry) = self.entries.get_mut(id) else {
+        let (user, size) = (self.user(id), 1 + identity.settings.encoded_len() / SETTINGS_BYTES);
+        let entry = self.entries.get_mut(id);
+        let Some(entry) = entry.filter(|entry| self.shares.resize(user, entry.size, size)) else {
             return Err(Full { max: self.max });
         };
+        entry.size = size;
         let changes = entry.registered_at == 0 || entry.identity.as_ref() != Some(&identity);
         entry.identity = Some(identity);
         if changes {
@@ -223,7 +248,7 @@ impl Clients {
         let registered_at = std::mem::take(&mut entry.registered_at);
         entry.streams.retain(|(_, outbound)| !outbound.is_closed());
         if entry.streams.is_empty() {
-            self.entries.remove(id);
+            self.drop_entry(id);
         }
         if registered_at != 0 {
             self.changes.remove(&registered_at);
@@ -235,6 +260,7 @@ impl Clients {
     fn drop_entry(&mut self, id: &ClientId) {
         if let Some(entry) = self.entries.remove(id) {
             self.changes.remove(&entry.registered_at);
+            self.shares.release(self.user(id), entry.size);
         }
     }
 
@@ -368,7 +394,7 @@ mod tests {
     #[test]
     fn a_session_is_told_what_it_has_not_heard() {
         let now = Instant::now();
-        let mut clients = Clients::new(10);
+        let mut clients = Clients::new(10, false);
         assert_eq!(clients.register(&id("a"), identity("1"), now), Ok(true));
         let sequence = clients.snapshot(now).sequence;
         assert_eq!(clients.register(&id("b"), identity("1"), now), Ok(true));
@@ -386,7 +412,7 @@ mod tests {
     #[test]
     fn a_new_leader_is_told_how_long_each_has_been_silent() {
         let now = Instant::now();
-        let mut clients = Clients::new(10);
+        let mut clients = Clients::new(10, false);
         clients.register(&id("a"), identity("1"), now).expect("room");
         clients.register(&id("b"), identity("1"), now + Duration::from_secs(7)).expect("room");
         let changes = clients.snapshot(now + Duration::from_secs(40));
@@ -397,7 +423,7 @@ mod tests {
     #[test]
     fn the_same_settings_again_are_no_news() {
         let now = Instant::now();
-        let mut clients = Clients::new(10);
+        let mut clients = Clients::new(10, false);
         assert_eq!(clients.register(&id("a"), identity("1"), now), Ok(true));
         assert_eq!(clients.register(&id("a"), identity("1"), now), Ok(false));
         assert_eq!(clients.register(&id("a"), identity("2"), now), Ok(true));
@@ -407,7 +433,7 @@ mod tests {
     #[test]
     fn a_silent_client_is_gone_and_its_next_word_brings_it_back() {
         let start = Instant::now();
-        let mut clients = Clients::new(10);
+        let mut clients = Clients::new(10, false);
         let (outbound, _inbound) = mpsc::channel(1);
         clients.register(&id("a"), identity("1"), start).expect("room");
         clients.attach(&id("a"), outbound, start).expect("room");
@@ -426,7 +452,7 @@ mod tests {
     #[test]
     fn a_silent_client_without_a_stream_is_forgotten() {
         let start = Instant::now();
-        let mut clients = Clients::new(10);
+        let mut clients = Clients::new(10, false);
         clients.touch(&id("a"), start);
         assert_eq!(clients.expire(start + CLIENT_TIMEOUT), 1);
         assert_eq!(clients.len(), 0);
@@ -437,7 +463,7 @@ mod tests {
     #[test]
     fn over_the_bound_nobody_is_taken_in_and_those_inside_stay() {
         let now = Instant::now();
-        let mut clients = Clients::new(1);
+        let mut clients = Clients::new(1, false);
         clients.register(&id("a"), identity("1"), now).expect("room");
         assert_eq!(clients.register(&id("b"), identity("1"), now), Err(Full { max: 1 }));
         clients.touch(&id("b"), now);
@@ -447,7 +473,7 @@ mod tests {
 
     #[test]
     fn a_session_that_missed_a_departure_must_start_anew() {
-        let (start, mut clients) = (Instant::now(), Clients::new(10));
+        let (start, mut clients) = (Instant::now(), Clients::new(10, false));
         for n in 0..=DEPARTURES_MAX {
             clients.terminate(&id(&format!("c{n}")), "");
         }
@@ -458,7 +484,7 @@ mod tests {
     #[test]
     fn commands_go_to_the_newest_open_stream() {
         let now = Instant::now();
-        let mut clients = Clients::new(10);
+        let mut clients = Clients::new(10, false);
         let (old, _old_end) = mpsc::channel(1);
         let (new, new_end) = mpsc::channel(1);
         clients.attach(&id("a"), old.clone(), now).expect("room");
@@ -473,9 +499,28 @@ mod tests {
     #[test]
     fn those_heard_of_lately_are_alive() {
         let start = Instant::now();
-        let mut clients = Clients::new(10);
+        let mut clients = Clients::new(10, false);
         clients.touch(&id("a"), start);
         clients.touch(&id("b"), start + Duration::from_secs(5));
         assert_eq!(clients.seen_since(start + Duration::from_secs(1)), ["b"]);
+    }
+
+    #[test]
+    fn one_user_cannot_fill_the_table_with_ids_or_with_settings() {
+        let (now, mut clients) = (Instant::now(), Clients::new(100, true));
+        let mut register = |id: &str, bytes: usize| {
+            let client_properties = [("k".to_owned(), "v".repeat(bytes))].into();
+            let settings = Settings { client_properties, ..Settings::default() };
+            let identity = Identity { settings, ..Identity::default() };
+            clients.register(&id.parse().unwrap(), identity, now).is_ok()
+        };
+        assert_eq!(
+            (0..5).filter(|n| register(&format!("a:big{n}"), 20 * SETTINGS_BYTES)).count(),
+            4
+        );
+        assert_eq!((0..99).filter(|n| register(&format!("a:{n}"), 0)).count(), 5);
+        assert!(register("b:1", 0));
+        clients.expire(now + CLIENT_TIMEOUT);
+        assert!(clients.shares.resize(None, 0, 100), "everything is released");
     }
 }

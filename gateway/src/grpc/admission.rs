@@ -1,5 +1,5 @@
 //! The layer in front of all gRPC services: attaches an [`Access`] to each call, and applies the
-//! RPC's rule.
+//! RPC's rule. The body of an unknown caller's request is never read.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -7,12 +7,13 @@ use std::{
     task::{Context, Poll},
 };
 
+use bytes::Bytes;
 use futures::{
     future::{BoxFuture, Either},
     stream,
 };
 use http::{HeaderMap, Request, Response};
-use http_body_util::{BodyStream, StreamBody};
+use http_body_util::{BodyStream, Full, StreamBody};
 use hyper::body::Frame;
 use proto::{header, hop};
 use tonic::{Status, body::Body};
@@ -28,6 +29,8 @@ use crate::{
 
 /// Characters of a method's name in the audit log.
 const METHOD_CHARS: usize = 64;
+/// A gRPC message without fields.
+const BLANK_REQUEST: &[u8] = &[0; 5];
 
 /// Authenticates gRPC calls and applies their access rules. Admits everything while `auth.mode` is
 /// off.
@@ -119,7 +122,18 @@ fn admit(
     let method = || format!("{:.METHOD_CHARS$}", path.rsplit('.').next().unwrap_or(path));
     let mut authorized = None;
     match if headers.contains_key(hop::HOP) { Some(Rule::Node) } else { rules::rule(path) } {
-        Some(Rule::ByRequest) => {}
+        Some(Rule::ByRequest) if access.is_known() => {}
+        // A client may retry this one, and needs parts of its request in the response.
+        Some(Rule::ByRequest) if access.users().is_empty() => {}
+        // These responses carry the refusal as a payload, so the service gets a blank request.
+        Some(Rule::ByRequest) if rules::is_messaging(path) => {
+            access.forget_user();
+            *request.body_mut() = Body::new(Full::new(Bytes::from_static(BLANK_REQUEST)));
+        }
+        Some(Rule::ByRequest) => {
+            let rpc = format!("{:.METHOD_CHARS$}", path.rsplit('/').next().unwrap_or(path));
+            access.authorize(rpc, Vec::new())?;
+        }
         Some(Rule::Node) => access.refuse(method(), Denial::NotANode)?,
         Some(Rule::Read(permission)) => {
             access.authorize(method(), Vec::from_iter(permission))?;

@@ -314,9 +314,13 @@ impl MessagingService for AccessPoint {
         &self,
         request: Request<PullMessageRequest>,
     ) -> Result<Response<Self::PullMessageStream>, Status> {
-        let offset = request.get_ref().offset;
+        let (offset, is_blank) = (request.get_ref().offset, request.get_ref().group.is_none());
         let Authorized { caller, metadata, message, .. } = match Authorized::new(request) {
             Ok(request) => request,
+            // The request of an unknown caller is not read, so its offset cannot be repeated.
+            Err(refusal) if is_blank => {
+                return Ok(Response::new(Box::pin(empty_pull(&refusal, 0).take(1))));
+            }
             Err(refusal) => return Ok(Response::new(empty_pull(&refusal, offset))),
         };
         let access = caller.access.clone();

@@ -8,5 +8,6 @@ pub(crate) mod limits;
 mod messaging;
 mod produce;
 pub(crate) mod rules;
+mod scanner;
 pub mod server;
 mod services;

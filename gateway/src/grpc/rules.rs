@@ -4,6 +4,7 @@ use proto::{acl::Actions, admin, users::Permission};
 
 use crate::auth::Declared;
 
+const MESSAGING: &str = "apache.rocketmq.v2.MessagingService";
 const OFFICIAL_ADMIN: &str = "apache.rocketmq.v2.Admin";
 const ADMIN: &str = "raftmq.admin.v1.Admin";
 const REGISTRY: &str = "raftmq.registry.v1.Registry";
@@ -25,7 +26,7 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
     Some(match split(path)? {
         (OFFICIAL_ADMIN, "ChangeLogLevel") => Rule::Change(Permission::cluster(Actions::UPDATE)),
         (
-            "apache.rocketmq.v2.MessagingService"
+            MESSAGING
             | "raftmq.produce.v1.Produce"
             | "raftmq.users.v1.Users"
             | ADMIN
@@ -64,6 +65,10 @@ pub fn is_administrative_change(path: &str) -> bool {
         };
     }
     proto::with_admin_rpcs!(changes)
+}
+
+pub(super) fn is_messaging(path: &str) -> bool {
+    matches!(split(path), Some((MESSAGING, _)))
 }
 
 fn split(path: &str) -> Option<(&str, &str)> {

@@ -13,7 +13,10 @@ use proto::{
     users::users_server::UsersServer,
 };
 use tonic::{body::Body, server::NamedService, service::Routes, transport::Error};
-use tower::{Layer, Service, util::BoxCloneSyncService};
+use tower::{
+    Layer, Service,
+    util::{BoxCloneSyncService, MapRequest},
+};
 
 use super::{admission::Admission, http2, limits};
 use crate::{
@@ -100,7 +103,8 @@ impl Services {
         incoming: BoxStream<'static, io::Result<Io>>,
         shutdown: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), Error>> {
-        let admitted = BoxService::new(self.admission.layer(self.routes.prepare()));
+        let limited = MapRequest::new(self.routes.prepare(), limits::apply);
+        let admitted = BoxService::new(self.admission.layer(limited));
         let service = self.layers.into_iter().fold(admitted, |inner, layer| layer(inner));
         Box::pin(http2::builder().serve_with_incoming_shutdown(service, incoming, shutdown))
     }

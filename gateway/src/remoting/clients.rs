@@ -13,15 +13,17 @@ use std::{
 use prost::Message as _;
 use proto::{
     BrokerName,
-    classic::{Announce, Client},
+    acl::Actions,
+    classic::{Announce, Client, Consumer},
     limits::GRPC_BYTES,
-    remoting::Frame,
+    remoting::{self, Frame},
+    users::Permission,
 };
 use tokio::{sync::watch, time::timeout};
 use tracing::warn;
 
 use super::connection::Connection;
-use crate::{Caller, status::remoting::Rejection};
+use crate::{Caller, auth::Access, clients::shares::Shares, status::remoting::Rejection};
 
 /// A client times out after this long without a heartbeat, as in RocketMQ.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -31,6 +33,21 @@ const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum bytes of all registrations: they must fit in one announcement.
 const CLIENTS_BYTES: usize = GRPC_BYTES / 2;
+/// Maximum bytes of one connection's registration: its groups, topics and filters.
+const REGISTRATION_BYTES: usize = 256 << 10;
+
+/// The permissions that membership in a consumer group needs. The members share the group's queues
+/// and its filters, so Sub on the group is not enough.
+pub(super) fn membership(consumer: &Consumer) -> impl Iterator<Item = Permission> {
+    let topics = consumer.subscriptions.iter().map(|subscription| {
+        let topic = remoting::topic(&subscription.topic).ok();
+        match topic.as_ref().and_then(remoting::retrying_group) {
+            Some(group) => Permission::group(group.as_str(), Actions::SUB),
+            None => Permission::topic(&subscription.topic, Actions::SUB),
+        }
+    });
+    [Permission::group(&consumer.group, Actions::SUB)].into_iter().chain(topics)
+}
 
 #[derive(Debug)]
 pub(super) struct Clients {
@@ -44,10 +61,10 @@ pub(super) struct Clients {
     announced: watch::Sender<HashMap<BrokerName, u64>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Table {
     entries: HashMap<u64, Entry>,
-    bytes: usize,
+    bytes: Shares,
     /// By broker group: the connections that changed since its last announcement.
     changed: HashMap<BrokerName, HashSet<u64>>,
     sequence: u64,
@@ -62,6 +79,8 @@ struct Entry {
     /// The caller of the last request that changed or confirmed the entry.
     caller: Caller,
     last_seen: Instant,
+    /// In enforce mode, the user whose share of the table it takes.
+    user: Option<String>,
 }
 
 impl Clients {
@@ -69,7 +88,13 @@ impl Clients {
         Self {
             max,
             count,
-            table: Mutex::default(),
+            table: Mutex::new(Table {
+                entries: HashMap::new(),
+                bytes: Shares::new(CLIENTS_BYTES),
+                changed: HashMap::new(),
+                sequence: 0,
+                warned: None,
+            }),
             version: watch::Sender::new(0),
             announced: watch::Sender::default(),
         }
@@ -86,7 +111,9 @@ impl Clients {
         is_heartbeat: bool,
         change: impl FnOnce(&mut Client),
     ) -> Result<(), Rejection> {
-        let mut table = self.lock();
+        let table = &mut *self.lock();
+        // Under the lock, so that no change of users falls between this and `remove_unauthorized`.
+        caller.access.as_ref().map_or(Ok(()), Access::confirm)?;
         let before = table.entries.get(&connection.id);
         let mut client = before.map(|entry| entry.client.clone()).unwrap_or_else(|| Client {
             connection: connection.id,
@@ -97,22 +124,38 @@ impl Clients {
             ..Client::default()
         });
         change(&mut client);
-        let bytes =
-            table.bytes - before.map_or(0, |it| it.client.encoded_len()) + client.encoded_len();
-        if bytes > CLIENTS_BYTES || (before.is_none() && table.entries.len() >= self.max) {
+        let bytes = client.encoded_len();
+        if bytes > REGISTRATION_BYTES {
+            return Err(Rejection::invalid(format!(
+                "the groups and subscriptions of this connection have {bytes} bytes, over the limit of {REGISTRATION_BYTES}"
+            )));
+        }
+        if before.is_none() && table.entries.len() >= self.max {
             return Err(Rejection::busy(
                 "too many clients at this access point: limits.clients reached",
             ));
         }
+        let signer = || Some(caller.access.as_ref()?.enforced_user()?.to_owned());
+        let user = before.map_or_else(signer, |entry| entry.user.clone());
+        let bytes_before = before.map_or(0, |entry| entry.client.encoded_len());
+        if !table.bytes.resize(user.as_deref(), bytes_before, bytes) {
+            return Err(Rejection::busy(format!(
+                "the registrations at this access point have reached {CLIENTS_BYTES} bytes, or this user's share of them"
+            )));
+        }
         let is_changed = before.is_none_or(|entry| entry.client != client);
         let last_seen =
             before.filter(|_| !is_heartbeat).map_or_else(Instant::now, |entry| entry.last_seen);
-        let entry =
-            Entry { client, connection: Arc::clone(connection), caller: caller.clone(), last_seen };
+        let entry = Entry {
+            client,
+            connection: Arc::clone(connection),
+            caller: caller.clone(),
+            last_seen,
+            user,
+        };
         table.entries.insert(connection.id, entry);
-        table.bytes = bytes;
         if is_changed {
-            self.note_change(&mut table, connection.id);
+            self.note_change(table, connection.id);
         }
         Ok(())
     }
@@ -134,7 +177,7 @@ impl Clients {
     pub(super) fn remove(&self, connection: u64) {
         let mut table = self.lock();
         if let Some(entry) = table.entries.remove(&connection) {
-            table.bytes -= entry.client.encoded_len();
+            table.bytes.release(entry.user.as_deref(), entry.client.encoded_len());
             self.note_change(&mut table, connection);
         }
     }
@@ -146,6 +189,32 @@ impl Clients {
         };
         let late: Vec<u64> = self.lock().entries.iter().filter_map(is_late).collect();
         late.into_iter().for_each(|connection| self.remove(connection));
+    }
+
+    /// Removes the clients of deleted and disabled users, and the memberships that a user has lost
+    /// the permissions for.
+    pub(super) fn remove_unauthorized(&self) {
+        let connections: Vec<u64> = self.lock().entries.keys().copied().collect();
+        for connection in connections {
+            let mut guard = self.lock();
+            let table = &mut *guard;
+            let Some(Entry { client, caller, user, .. }) = table.entries.get_mut(&connection)
+            else {
+                continue;
+            };
+            if caller.access.as_ref().is_some_and(|access| !access.is_known()) {
+                drop(guard);
+                self.remove(connection);
+                continue;
+            }
+            let before = client.encoded_len();
+            client.consumers.retain(|consumer| membership(consumer).all(|it| caller.may(&it)));
+            let freed = before - client.encoded_len();
+            if freed > 0 {
+                table.bytes.release(user.as_deref(), freed);
+                self.note_change(table, connection);
+            }
+        }
     }
 
     fn note_change(&self, table: &mut Table, connection: u64) {

@@ -1,4 +1,5 @@
-//! Authenticates the requests of one connection in order, and starts their handlers.
+//! Authenticates the requests of one connection in order, and starts their handlers. No handler
+//! sees the request of an unknown caller.
 
 use std::{
     sync::Arc,
@@ -39,12 +40,19 @@ pub(super) struct Dispatcher {
     connection: Arc<Connection>,
     lanes: Lanes,
     sequence: u64,
+    is_trusted: bool,
 }
 
 impl Dispatcher {
     pub(super) fn new(server: &Arc<Server>, connection: &Arc<Connection>) -> Self {
         let (server, connection) = (Arc::clone(server), Arc::clone(connection));
-        Self { server, connection, lanes: Lanes::default(), sequence: 0 }
+        let is_trusted = server.authorizer.as_ref().is_none_or(|it| !it.enforces());
+        Self { server, connection, lanes: Lanes::default(), sequence: 0, is_trusted }
+    }
+
+    /// Whether a user has signed a request on this connection, or none needs to.
+    pub(super) fn is_trusted(&self) -> bool {
+        self.is_trusted
     }
 
     /// Returns once the request is ordered relative to the others. The request holds `permit` until
@@ -57,6 +65,12 @@ impl Dispatcher {
         self.sequence += 1;
         let (server, connection) = (Arc::clone(&self.server), Arc::clone(&self.connection));
         let mut call = Call { server, connection, frame, caller, sequence: self.sequence };
+        if let Some(access) = call.caller.access.as_mut().filter(|access| !access.is_known())
+            && let Err(denial) = access.authorize(format!("Request{}", call.frame.code), Vec::new())
+        {
+            return finish(&call, Err(denial.into()));
+        }
+        self.is_trusted = true;
         if send::CODES.contains(&call.frame.code) {
             match send::prepare(&mut call).await {
                 Ok(prepared) => self.lanes.push(call, prepared, permit),
@@ -73,12 +87,8 @@ impl Dispatcher {
         );
         let change = changes.then(|| call.connection.begin_change(call.sequence, &call.frame));
         tokio::spawn(async move {
-            match handle(&mut call, change).await {
-                Err(rejection) if would_be_misread(&call.frame, &rejection) => {
-                    debug!(code = call.frame.code, %peer, ?rejection, "request left to time out");
-                }
-                outcome => call.respond(outcome),
-            }
+            let outcome = handle(&mut call, change).await;
+            finish(&call, outcome);
             drop(permit);
         });
     }
@@ -95,6 +105,16 @@ impl Dispatcher {
             (Some(user), Some(code)) => Ok(Signature { user, content: &content, code, time: None }),
         };
         Some(authorizer.authenticate(signature, self.connection.peer.ip()))
+    }
+}
+
+fn finish(call: &Call, outcome: Outcome) {
+    match outcome {
+        Err(rejection) if would_be_misread(&call.frame, &rejection) => {
+            let (code, peer) = (call.frame.code, call.caller.peer);
+            debug!(code, %peer, ?rejection, "request left to time out");
+        }
+        outcome => call.respond(outcome),
     }
 }
 

@@ -39,6 +39,7 @@ pub(super) async fn run_all(server: Arc<Server>) {
     let _ = server.clients.version().wait_for(|version| *version > 0).await;
     let mut changed = server.leaders.view().changed();
     let mut tasks = JoinSet::new();
+    tasks.spawn(follow_users(Arc::clone(&server)));
     let mut links: HashMap<BrokerName, AbortHandle> = HashMap::new();
     loop {
         changed.mark_unchanged();
@@ -54,6 +55,16 @@ pub(super) async fn run_all(server: Arc<Server>) {
         while tasks.try_join_next().is_some() {}
         server.clients.expire();
         wait(&mut changed, EXPIRY_INTERVAL).await;
+    }
+}
+
+/// Ends the registrations that a change of users no longer permits.
+async fn follow_users(server: Arc<Server>) {
+    let Some(authorizer) = server.authorizer.as_ref().filter(|it| it.enforces()) else { return };
+    loop {
+        let generation = authorizer.users().generation();
+        server.clients.remove_unauthorized();
+        authorizer.users().changed_since(generation).await;
     }
 }
 

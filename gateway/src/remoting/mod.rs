@@ -31,7 +31,7 @@ use std::{
 
 use futures::{Stream, StreamExt};
 use proto::{admin::admin_server::Admin, users::users_server::Users};
-use tokio::task::JoinSet;
+use tokio::{sync::Semaphore, task::JoinSet};
 
 use self::{clients::Clients, leaders::Leaders, server::Server};
 pub use self::{
@@ -69,6 +69,7 @@ impl Remoting {
             authorizer: state.authorizer.clone(),
             closing: state.closing(),
             clients: Clients::new(state.config.clients_max, Arc::clone(&state.classic_clients)),
+            untrusted_bytes: Semaphore::new(socket::UNTRUSTED_BYTES),
             leaders: Leaders(access_point.clone()),
             admin,
             users,

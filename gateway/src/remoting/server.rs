@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use proto::{BrokerName, admin::admin_server::Admin, users::users_server::Users};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use super::{clients::Clients, config::RemotingConfig, leaders::Leaders};
 use crate::{auth::Authorizer, layers::Values};
@@ -19,6 +19,8 @@ pub(super) struct Server {
     pub(super) users: Arc<dyn Users>,
     pub(super) authorizer: Option<Arc<Authorizer>>,
     pub(super) clients: Clients,
+    /// Bytes for large frames on connections where no user has signed a request yet.
+    pub(super) untrusted_bytes: Semaphore,
     pub(super) closing: watch::Receiver<bool>,
 }
 

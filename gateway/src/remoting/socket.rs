@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::BytesMut;
-use proto::remoting::{FRAME_BYTES, Frame};
+use proto::remoting::{FRAME_BYTES, Frame, InvalidFrame};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter},
     sync::{Semaphore, mpsc, oneshot},
@@ -32,6 +32,12 @@ const IN_FLIGHT_BYTES: u32 = 32 << 20;
 /// flight.
 const REQUEST_OVERHEAD: usize = 4 << 10;
 const BUFFER_BYTES: usize = 16 << 10;
+/// A signature covers the body, so a frame must be read before its sender is known. Until a user
+/// has signed a request on a connection, its frames over [`BUFFER_BYTES`] share this many bytes with
+/// those of all other such connections.
+pub(super) const UNTRUSTED_BYTES: usize = 2 * FRAME_BYTES;
+/// Timeout for such a frame to get its share and arrive.
+const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(30);
 const _: () = assert!(FRAME_BYTES + REQUEST_OVERHEAD < IN_FLIGHT_BYTES as usize);
 
 /// Serves a connection until it breaks, sends an invalid frame, or the node stops.
@@ -85,22 +91,64 @@ async fn read(
 ) -> io::Result<()> {
     let mut dispatcher = Dispatcher::new(server, connection);
     let mut input = BytesMut::new();
-    let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
     loop {
-        while let Some(frame) = Frame::decode(&mut input).map_err(invalid)? {
-            if frame.is_response() {
-                connection.responded(frame);
-                continue;
-            }
-            let fields = frame.fields.iter().map(|(name, value)| name.len() + value.len());
-            let bytes = frame.body.len() + fields.sum::<usize>() + REQUEST_OVERHEAD;
-            let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(IN_FLIGHT_BYTES);
-            let permit = Arc::clone(in_flight).acquire_many_owned(bytes).await;
-            dispatcher.dispatch(frame, permit.expect("never closed")).await;
+        let mut share = None;
+        let frame = match Frame::decode(&mut input).map_err(invalid)? {
+            Some(frame) => frame,
+            None => match frame_length(&input) {
+                Some(length) if length as usize > BUFFER_BYTES && !dispatcher.is_trusted() => {
+                    let whole = async {
+                        share = server.untrusted_bytes.acquire_many(length).await.ok();
+                        read_frame(&mut reader, std::mem::take(&mut input), length).await
+                    };
+                    timeout(UNTRUSTED_TIMEOUT, whole).await??
+                }
+                _ => {
+                    input.reserve(BUFFER_BYTES);
+                    if timeout(IDLE_TIMEOUT, reader.read_buf(&mut input)).await?? == 0 {
+                        return Ok(());
+                    }
+                    continue;
+                }
+            },
+        };
+        if frame.is_response() {
+            connection.responded(frame);
+            continue;
         }
-        input.reserve(BUFFER_BYTES);
-        if timeout(IDLE_TIMEOUT, reader.read_buf(&mut input)).await?? == 0 {
-            return Ok(());
+        let fields = frame.fields.iter().map(|(name, value)| name.len() + value.len());
+        let bytes = frame.body.len() + fields.sum::<usize>() + REQUEST_OVERHEAD;
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(IN_FLIGHT_BYTES);
+        let permit = Arc::clone(in_flight).acquire_many_owned(bytes).await;
+        dispatcher.dispatch(frame, permit.expect("never closed")).await;
+        drop(share);
+    }
+}
+
+fn invalid(error: InvalidFrame) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
+}
+
+/// The bytes that follow the length of the first frame.
+fn frame_length(input: &[u8]) -> Option<u32> {
+    input.first_chunk().copied().map(u32::from_be_bytes)
+}
+
+/// Reads the rest of the frame that `start` begins, and nothing more.
+async fn read_frame(
+    reader: &mut (impl AsyncRead + Unpin),
+    mut start: BytesMut,
+    length: u32,
+) -> io::Result<Frame> {
+    let missing = size_of::<u32>() + length as usize - start.len();
+    start.reserve(missing);
+    let mut rest = reader.take(missing as u64);
+    loop {
+        if rest.read_buf(&mut start).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        if let Some(frame) = Frame::decode(&mut start).map_err(invalid)? {
+            return Ok(frame);
         }
     }
 }

@@ -14,6 +14,9 @@ use proto::{
 
 use crate::status::Refusal;
 
+/// Maximum broker groups in one request. A handle of a further one is invalid.
+const GROUPS: usize = 256;
+
 /// The entries for one broker group.
 pub(crate) struct Part {
     pub(crate) request: AckMessageRequest,
@@ -41,6 +44,9 @@ pub(crate) fn split(mut request: AckMessageRequest) -> Split {
     let mut parts: BTreeMap<BrokerName, Part> = BTreeMap::new();
     for (index, entry) in entries.iter().enumerate() {
         let Ok(handle) = entry.receipt_handle.parse::<ReceiptHandle>() else { continue };
+        if parts.len() >= GROUPS && !parts.contains_key(&handle.broker) {
+            continue;
+        }
         let part = parts
             .entry(handle.broker)
             .or_insert_with(|| Part { request: request.clone(), indices: Vec::new() });

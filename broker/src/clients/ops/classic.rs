@@ -1,16 +1,21 @@
 //! Lists the members of classic consumer groups, and relays requests to classic clients.
 
 use std::{
+    net::SocketAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use proto::{
+    Topic,
+    acl::Actions,
     classic::{Client, Frame, Push, Relay, Stored, push::Content},
     remoting::Ticket,
+    users::Permission,
 };
+use rand::seq::SliceRandom as _;
 
-use super::classic_registry::consumer;
+use super::classic_registry::{ConnectionId, consumer};
 use crate::{
     Error,
     engine::{
@@ -79,10 +84,27 @@ impl Broker {
         Ok(None)
     }
 
+    /// The members of a producer group that may publish to a topic, in random order. Any client can
+    /// claim a producer group. Those whose user is not known here come last; their access point
+    /// decides.
+    fn classic_producers(&self, group: &str, topic: &Topic) -> Vec<ConnectionId> {
+        let permission = Permission::topic(topic.as_str(), Actions::PUB);
+        let may_publish = |client: &Client| {
+            let source = client.address.parse::<SocketAddr>().ok()?.ip();
+            self.authorizer.get()?.permits(&client.reply_address, source, &permission)
+        };
+        let members =
+            self.classic.find(|client| client.producer_groups.iter().any(|it| it == group));
+        let mut members: Vec<_> = members.iter().map(|(id, it)| (*id, may_publish(it))).collect();
+        members.retain(|(_, may)| *may != Some(false));
+        members.shuffle(&mut rand::rng());
+        members.sort_by_key(|(_, may)| may.is_none());
+        members.into_iter().map(|(id, _)| id).collect()
+    }
+
     /// Sends a transaction check to a member of the message's producer group. False if none took it.
     pub(crate) async fn check_classic(&self, orphan: &Transaction, group: &str) -> bool {
-        let mut producers =
-            self.classic.find(|client| client.producer_groups.iter().any(|it| it == group));
+        let producers = self.classic_producers(group, &orphan.topic);
         if producers.is_empty() {
             return false;
         }
@@ -92,9 +114,7 @@ impl Broker {
             return false;
         };
         let stored = Stored { message, ticket: Ticket::Half(orphan.number).to_bits() };
-        let first = rand::random_range(0..producers.len());
-        producers.rotate_left(first);
-        for (connection, _) in producers.into_iter().take(CHECK_ATTEMPTS) {
+        for connection in producers.into_iter().take(CHECK_ATTEMPTS) {
             let (check, until) = (Content::Check(stored.clone()), Instant::now() + CHECK_TIMEOUT);
             if self.classic.request_client(connection, check, until).await.is_some() {
                 return true;

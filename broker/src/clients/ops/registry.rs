@@ -20,6 +20,9 @@ pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(90);
 /// heartbeat interval of the official clients.
 const PULL_MEMBER_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Maximum different subscriptions that one conflict lists.
+const CONFLICT_VIEWS: usize = 16;
+
 /// A client as it was last announced.
 #[derive(Debug, Clone)]
 pub struct Client {
@@ -247,7 +250,7 @@ impl Clients {
             let mut views: Vec<(Option<Filter>, ClientId)> = Vec::new();
             for (id, member) in &members {
                 let view = member.topics.get(topic).cloned().flatten();
-                if !views.iter().any(|(known, _)| *known == view) {
+                if views.len() < CONFLICT_VIEWS && !views.iter().any(|(known, _)| *known == view) {
                     views.push((view, (*id).clone()));
                 }
             }

@@ -241,6 +241,7 @@ impl Server {
         tasks.spawn(sample_rates(Arc::clone(&broker)));
         tasks.spawn(flush_after_replay(Arc::clone(&broker), replayed_from));
         if let Some(authorizer) = security.authorizer().cloned() {
+            broker.authorizer.get_or_init(|| Arc::clone(&authorizer));
             let (broker, directory) = (Arc::clone(&broker), Arc::clone(&directory));
             let cluster = config.cluster.clone();
             tasks.spawn(UserSync { broker, authorizer, directory, cluster, initial_user }.run());

@@ -1,7 +1,10 @@
 //! Queue locks of orderly consumers.
 
+use std::collections::BTreeMap;
+
+use futures::future::try_join_all;
 use proto::{
-    BrokerName, Queue, QueueId,
+    Queue, QueueId, Topic,
     acl::Actions,
     classic::{self, request::Operation},
     remoting::{self, json::MessageQueue},
@@ -15,6 +18,11 @@ use crate::{
     status::remoting::Rejection,
 };
 
+/// Maximum queues in one request, which is what one command holds.
+const QUEUES: usize = 8192;
+/// Topics in one call to the leader. Their permissions travel in a header, which is small.
+const TOPICS_PER_CALL: usize = 32;
+
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Body {
@@ -24,52 +32,73 @@ struct Body {
 }
 
 pub(in crate::remoting) async fn lock(call: &mut Call) -> Outcome {
-    let mut held = Vec::new();
-    if let Some((broker, name, locks)) = read(call, "LockBatch").await? {
-        let queues = call.at(&broker, Operation::Lock(locks)).await?.queues;
-        held.extend(queues.iter().map(|queue| MessageQueue {
-            broker_name: name.clone(),
-            queue_id: queue.id,
-            topic: remoting::topic_name(&queue.topic).to_owned(),
-        }));
-    }
+    let held = run(call, "LockBatch", Operation::Lock).await?;
     Ok(json(&json!({ "lockOKMQSet": held })))
 }
 
 pub(in crate::remoting) async fn unlock(call: &mut Call) -> Outcome {
-    if let Some((broker, _, locks)) = read(call, "UnlockBatch").await? {
-        call.at(&broker, Operation::Unlock(locks)).await?;
-    }
-    Ok(success())
+    run(call, "UnlockBatch", Operation::Unlock).await.map(|_| success())
 }
 
-/// Parses and authorizes a lock request, and returns its broker group, the client's name for that, and
-/// the locks; `None` if it names no queue. Waits for the connection's
-/// earlier commits and unlocks: the next holder must see the commits, and an unlock must not
-/// release a newer lock.
-async fn read(
+/// Runs a lock or unlock request, and returns the queues that the leader names. Waits for the
+/// connection's earlier commits and unlocks: the next holder must see the commits, and an unlock must
+/// not release a newer lock.
+async fn run(
     call: &mut Call,
-    operation: &'static str,
-) -> Result<Option<(BrokerName, String, classic::Locks)>, Rejection> {
+    name: &'static str,
+    operation: fn(classic::Locks) -> Operation,
+) -> Result<Vec<MessageQueue>, Rejection> {
     let Body { consumer_group: group, client_id, mq_set } = call.body()?;
     let named = mq_set.unwrap_or_default();
-    let (mut permissions, mut queues) = (vec![Permission::group(&group, Actions::SUB)], Vec::new());
+    if named.len() > QUEUES {
+        let found = named.len();
+        return Err(Rejection::invalid(format!(
+            "the request names {found} queues, over the limit of {QUEUES}"
+        )));
+    }
+    let mut by_topic = BTreeMap::<Topic, Vec<u32>>::new();
     for queue in &named {
         if queue.broker_name != named[0].broker_name {
             return Err(Rejection::invalid("the queues of one request must be of one broker"));
         }
-        let topic = remoting::topic(&queue.topic)?;
-        let permission = on_topic(&topic, Actions::SUB);
-        if !permissions.contains(&permission) {
-            permissions.push(permission);
-        }
-        queues.push(classic::Queue { topic: topic.to_string(), id: queue.queue_id });
+        by_topic.entry(remoting::topic(&queue.topic)?).or_default().push(queue.queue_id);
     }
-    call.authorize(operation, permissions)?;
-    let Some(first) = named.first() else { return Ok(None) };
+    let by_topic = Vec::from_iter(by_topic);
+    let permissions = |topics: &[(Topic, Vec<u32>)]| -> Vec<Permission> {
+        let topics = topics.iter().map(|(topic, _)| on_topic(topic, Actions::SUB));
+        [Permission::group(&group, Actions::SUB)].into_iter().chain(topics).collect()
+    };
+    call.authorize(name, permissions(&by_topic))?;
+    let Some(first) = named.first() else { return Ok(Vec::new()) };
     call.earlier_changes().await;
+    // Each part gets a copy of the names.
+    group.parse::<proto::ConsumerGroup>()?;
     let client_id = call.own_client_id(&client_id);
+    proto::ClientId::check(&client_id)?;
     let queue = Queue { topic: remoting::topic(&first.topic)?, id: QueueId(first.queue_id) };
     let broker = call.host_of(&first.broker_name, &queue).await?;
-    Ok(Some((broker, first.broker_name.clone(), classic::Locks { group, client_id, queues })))
+
+    let mut parts = Vec::new();
+    for topics in by_topic.chunks(TOPICS_PER_CALL) {
+        let mut caller = call.caller.clone();
+        if let Some(access) = &mut caller.access {
+            access.authorize(name, permissions(topics))?;
+        }
+        let queues = topics.iter().flat_map(|(topic, ids)| {
+            ids.iter().map(|&id| classic::Queue { topic: topic.to_string(), id })
+        });
+        let (group, client_id, queues) = (group.clone(), client_id.clone(), queues.collect());
+        parts.push((caller, classic::Locks { group, client_id, queues }));
+    }
+    let (leaders, broker) = (&call.server.leaders, &broker);
+    let calls = parts.into_iter().map(|(caller, locks)| async move {
+        leaders.call(&caller, broker, operation(locks)).await
+    });
+    let held = try_join_all(calls).await?.into_iter().flat_map(|response| response.queues);
+    let as_named = |queue: classic::Queue| MessageQueue {
+        broker_name: first.broker_name.clone(),
+        queue_id: queue.id,
+        topic: remoting::topic_name(&queue.topic).to_owned(),
+    };
+    Ok(held.map(as_named).collect())
 }

@@ -15,7 +15,10 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::{
-    remoting::call::{Call, Outcome, json, success},
+    remoting::{
+        call::{Call, Outcome, json, success},
+        clients::membership,
+    },
     status::{
         Refusal,
         remoting::{CONSUMER_NOT_ONLINE, Rejection, SUBSCRIPTION_PARSE_FAILED},
@@ -137,10 +140,7 @@ pub(in crate::remoting) async fn heartbeat(call: &mut Call) -> Outcome {
 fn register(call: &mut Call) -> Result<(), Rejection> {
     let Heartbeat { client_id, producer_data_set, consumer_data_set, without_sub } = call.body()?;
     let mut consumers: Vec<Consumer> = consumer_data_set.into_iter().map(Into::into).collect();
-    call.authorize(
-        "Heartbeat",
-        consumers.iter().map(|it| Permission::group(&it.group, Actions::SUB)),
-    )?;
+    call.authorize("Heartbeat", consumers.iter().flat_map(membership))?;
     let client_id = client_id.unwrap_or_else(|| call.connection.peer.to_string());
     proto::ClientId::check(&client_id)?;
     // Sets arrive in any order; sort them so that a reordering is not a change.

@@ -69,6 +69,7 @@ pub(in crate::remoting) async fn pop(call: &mut Call) -> Outcome {
         from_end: call.required::<i32>("initMode")? == FROM_END,
     };
     let messages = tokio::select! {
+        denial = call.caller.revoked() => return Err(denial.into()),
         popped = call.at(&broker, Operation::Pop(request)) => popped?.messages,
         () = call.connection.closed() => Vec::new(),
     };

@@ -79,6 +79,7 @@ pub(in crate::remoting) async fn pull(call: &mut Call, change: Option<Change>) -
     };
     let nothing = |code| header(code, &Response::default(), offset);
     let pulled = tokio::select! {
+        denial = call.caller.revoked() => return Err(denial.into()),
         pulled = at_leader(call, &key, request) => pulled,
         () = call.connection.closed() => return Ok(nothing(PULL_NOT_FOUND)),
     };

@@ -134,8 +134,10 @@ fn register_producer(call: &Call, message: &mut classic::Message) -> Result<(), 
                         .filter(|it| !groups.contains(it) && groups.len() < PRODUCER_GROUPS)
                         .cloned(),
                 );
-                if client.reply_address.is_empty() {
-                    client.reply_address = reply_to.unwrap_or_default();
+                // Until the client gives its id, this tells the leader its user.
+                let provisional = call.own_client_id(&client.address);
+                if client.reply_address.is_empty() || client.reply_address == provisional {
+                    client.reply_address = reply_to.unwrap_or(provisional);
                 }
             },
         )?;

@@ -12,6 +12,7 @@ mod operating;
 mod pop;
 mod retries;
 mod routes;
+mod tenants;
 mod tools;
 
 use proto::remoting::Frame;

@@ -1,6 +1,7 @@
 //! Users, ACLs and TLS on real clusters.
 
 mod connections;
+mod cost;
 mod every_rpc;
 mod official;
 mod raw;

@@ -17,7 +17,7 @@ pub(super) const GROUP: &str = "billing";
 pub(super) struct Call {
     /// `Service/Method` with the package.
     pub(super) path: String,
-    request: Bytes,
+    pub(super) request: Bytes,
 }
 
 /// One call for each RPC of each service, about [`TOPIC`] and [`GROUP`].

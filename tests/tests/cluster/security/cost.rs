@@ -1,0 +1,115 @@
+//! What a gRPC request or an idle connection can cost a node.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use prost::Message as _;
+use prost::encoding::bytes as field;
+use proto::v2;
+use tests::process::peak_memory;
+use tests::security::Secured;
+use tests::{Cluster, eventually};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tonic::Code;
+use tonic::transport::Endpoint;
+
+use super::raw::{Call, TOPIC, all_calls};
+use super::{DEADLINE, UNAUTHORIZED, client, until_sent};
+
+/// Well below the 10 s after which a silent connection is closed anyway.
+const AT_ONCE: Duration = Duration::from_secs(5);
+
+/// A message that holds, under the fields of `path`, this many bytes of empty entries.
+fn empty_entries(path: &[u32], bytes: usize) -> Vec<u8> {
+    let mut out = Vec::new();
+    match path {
+        [number] => {
+            field::encode(*number, &Vec::new(), &mut out);
+            return out.repeat(bytes / 2);
+        }
+        [number, inner @ ..] => field::encode(*number, &empty_entries(inner, bytes), &mut out),
+        [] => {}
+    }
+    out
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_request_takes_much_more_memory_than_its_size() {
+    let secured = Secured::start(Cluster::of(1), &[]).await;
+    secured.admin(&format!("updateTopic -t {TOPIC} -w 1")).await;
+    let user = secured.user("user", &["Topic:orders"]).await;
+    let nameserver = &secured.cluster.nameservers[0];
+    until_sent(&client(nameserver.address, &user), TOPIC).await;
+    let endpoint = Endpoint::from_shared(format!("http://{}", nameserver.address));
+    let channel = endpoint.expect("an address").connect_lazy();
+    let peak = || peak_memory(nameserver.process().pid().expect("it runs")).expect("its status");
+    let before = peak();
+
+    let call = |name: &str, request: Vec<u8>| {
+        let call = all_calls().into_iter().find(|call| call.path.ends_with(name));
+        Call { request: request.into(), ..call.expect("an RPC") }
+    };
+    for (call, limit) in [
+        (call("/AckMessage", empty_entries(&[3], 16 << 20)), "bytes"),
+        (call("/AckMessage", empty_entries(&[3], 4 << 20)), "entries"),
+        (call("/SendMessage", empty_entries(&[1], 15 << 20)), "entries"),
+        (call("/SendMessage", empty_entries(&[1, 3, 2], 15 << 20)), "entries"),
+        (call("/ReceiveMessage", empty_entries(&[2, 4, 3, 2], 200 << 10)), "entries"),
+        (call("/SyncLiteSubscription", empty_entries(&[4], 1 << 20)), "entries"),
+        (call("/Heartbeat", empty_entries(&[1], 1 << 20)), "bytes"),
+    ] {
+        let unsigned = call.make(channel.clone(), None, &[]).await.expect("a response");
+        let status = v2::HeartbeatResponse::decode(unsigned).expect("a status").status;
+        assert_eq!(status.map(|status| status.code), Some(UNAUTHORIZED), "{}", call.path);
+        let signed = call.make(channel.clone(), Some(&user), &[]).await.expect_err("too large");
+        assert!(signed.code() == Code::OutOfRange && signed.message().contains(limit), "{signed}");
+    }
+    // A caller that is unknown is told so, and not that its request is corrupt.
+    for call in all_calls() {
+        let corrupt = Call { request: vec![0xff; 64].into(), ..call };
+        if let Err(status) = corrupt.make(channel.clone(), None, &[]).await {
+            assert_eq!(status.code(), Code::Unauthenticated, "{}: {status}", corrupt.path);
+        }
+    }
+    assert!(peak() - before < 64 << 20, "it grew by {} MiB", (peak() - before) >> 20);
+    until_sent(&client(nameserver.address, &user), TOPIC).await;
+    secured.cluster.finish().await;
+}
+
+/// Connections that send nothing, or too little to be a request.
+async fn idle(address: SocketAddr, count: usize) -> Vec<TcpStream> {
+    let mut connections = Vec::new();
+    for start in [&b""[..], b"P", b"\0", b"\x16"].into_iter().cycle().take(count) {
+        let mut connection = TcpStream::connect(address).await.expect("it listens");
+        connection.write_all(start).await.expect("it is open");
+        connections.push(connection);
+    }
+    connections
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_connections_keep_nobody_out() {
+    gateway::listener::raise_open_file_limit();
+    let cluster = Cluster::of(1).set("limits.connections", "50").start().await;
+    cluster.topic(TOPIC, 1).await;
+    let (node, nameserver) = (&cluster.nodes[0], &cluster.nameservers[0]);
+    let mut held = Vec::new();
+    for (address, count) in [(nameserver.address, 1400), (node.addresses.client, 200)] {
+        held.push(idle(address, count).await);
+        let route = timeout(AT_ONCE, tests::rpc::Rpc::new(address).query_route(TOPIC)).await;
+        route.expect("a new client is served").expect("a route");
+    }
+    held.push(idle(node.addresses.metrics, 100).await);
+    assert!(timeout(AT_ONCE, node.is_ready()).await.expect("a probe is served"));
+
+    node.says(0, "limits.connections").await;
+    eventually("evictions are counted", DEADLINE, async || {
+        let evicted = node.metric(r#"raftmq_connections_refused_total{reason="evicted"}"#).await;
+        if matches!(evicted, Ok(100.0..)) { Ok(()) } else { Err(format!("{evicted:?}")) }
+    })
+    .await;
+    drop(held);
+    cluster.finish().await;
+}
