@@ -35,7 +35,7 @@ use tokio::{sync::Semaphore, task::JoinSet};
 
 use self::{clients::Clients, leaders::Leaders, server::Server};
 pub use self::{
-    compression::{decompress, gunzip},
+    compression::{Compression, decompress, gunzip},
     config::{ADVERTISE_KEY, ROUTE_KEY, RemotingConfig, RemotingRoute, VIP_KEY},
 };
 use crate::{Directory, Gateway, Io, Local, Protected, access_point::AccessPoint, layers::Values};
