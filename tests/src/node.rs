@@ -238,7 +238,13 @@ impl Node {
         crate::process::resident_memory(pid)
     }
 
-    /// The same without mapped files.
+    /// The highest resident memory so far.
+    pub fn peak_memory(&self) -> Result<u64> {
+        let pid = self.process().pid().context("not running")?;
+        crate::process::peak_memory(pid)
+    }
+
+    /// Resident memory without mapped files.
     pub fn anonymous_memory(&self) -> Result<u64> {
         let pid = self.process().pid().context("not running")?;
         crate::process::anonymous_memory(pid)

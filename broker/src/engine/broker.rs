@@ -12,7 +12,14 @@ use proto::{BrokerName, Topic};
 use raft::{Group, LogOffset, Role};
 use tokio::sync::{Semaphore, watch};
 
-use super::{budget::Budget, commands::outcome::Outcome, fault::Fault, view::View};
+use super::{
+    budget::{Budget, Lease},
+    commands::outcome::Outcome,
+    error::Bound,
+    fault::Fault,
+    response_size::{Limit, ResponseSize},
+    view::View,
+};
 use crate::{
     Error,
     clients::ops::{
@@ -42,11 +49,13 @@ use crate::{
 
 /// Timeout of a lookup. Callers have deadlines of a few seconds.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
-/// Stored bytes of a response with several messages: gRPC's default limit, less what delivery adds.
+/// Bytes of a response with several messages, once decompressed: gRPC's default limit, less what
+/// delivery adds.
 pub(crate) const RESPONSE_BYTES: u64 = (4 << 20) - (128 << 10);
 /// Round-robin counters; a topic uses the one that its name hashes to.
 const TURN_COUNTERS: usize = 1024;
-/// Responses larger than this are read and digested off the request threads.
+/// Responses that are larger, or that decompression enlarges by more, are read and digested off the
+/// request threads.
 const INLINE_BYTES: u64 = 1 << 18;
 /// Size of the log's tail that is assumed to be in memory.
 const WARM_BYTES: u64 = 64 << 20;
@@ -256,26 +265,43 @@ impl Broker {
         end.0.saturating_sub(position.0) > WARM_BYTES
     }
 
-    /// Reads the messages of a response: inline if they are small and in memory, else on another
-    /// thread.
+    /// Reads the messages of a response of at most `max` bytes, which has `stored` bytes in the log
+    /// from `first` on, and counts it against `limits.receive_bytes`. That happens inline if they
+    /// are small and in memory, else on another thread. `read` must have no effects: it starts
+    /// again on another thread if decompression shows that they are not small.
     pub(crate) async fn read_response<T: Send + 'static>(
         &self,
-        (first, bytes): (Option<LogOffset>, u64),
-        read: impl FnOnce() -> T + Send + 'static,
-    ) -> T {
+        (first, stored): (Option<LogOffset>, u64),
+        max: u64,
+        read: impl Fn(&mut ResponseSize) -> Result<T, Error> + Send + 'static,
+    ) -> Result<(T, Option<Lease>), Error> {
+        const OVERLOADED: Error = Error::Overloaded(Bound::ReceiveBytes);
         let start = Instant::now();
+        let empty = |inline| match self.receive_budget.take(stored.try_into().unwrap_or(usize::MAX))
+        {
+            // The caller chose the messages by their stored size; only decompression cuts them.
+            Some(lease) => Ok(ResponseSize::new(max.max(stored), inline, Some(lease))),
+            None => Err(OVERLOADED),
+        };
+        let read = move |mut size: ResponseSize| (read(&mut size), size);
         let is_cold = first.is_some_and(|position| self.is_cold(position));
-        let response = if is_cold || bytes > INLINE_BYTES {
+        let inline = match is_cold || stored > INLINE_BYTES {
+            true => None,
+            false => Some(read(empty(INLINE_BYTES)?)),
+        };
+        let inline = inline.filter(|(_, size)| size.reached() != Some(Limit::Inline));
+        let (response, size) = if let Some(done) = inline {
+            done
+        } else {
+            let size = empty(u64::MAX)?;
             let permit = match is_cold {
                 true => Arc::clone(&self.cold_reads).acquire_owned().await.ok(),
                 false => None,
             };
-            gateway::run_blocking(move || (read(), permit).0).await
-        } else {
-            read()
+            gateway::run_blocking(move || (read(size), permit).0).await
         };
         self.metrics.latency.read(start.elapsed());
-        response
+        if size.is_refused() { Err(OVERLOADED) } else { Ok((response?, size.into_lease())) }
     }
 
     /// Ends all long polls with an empty response, and prevents new ones from waiting. Closes the

@@ -33,13 +33,22 @@ impl Budget {
     /// Reserves `bytes`, or returns `None` if that would exceed the limit. A request larger than
     /// the whole budget succeeds when nothing else is in flight.
     pub fn take(self: &Arc<Self>, bytes: usize) -> Option<Lease> {
-        self.used
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
-                let after = used.checked_add(bytes)?;
-                (used == 0 || after <= self.bound).then_some(after)
-            })
-            .ok()?;
-        Some(Lease { budget: Arc::clone(self), bytes })
+        let mut lease = Lease { budget: Arc::clone(self), bytes: 0 };
+        lease.grow(bytes).then_some(lease)
+    }
+}
+
+impl Lease {
+    /// Reserves `bytes` more, or returns false if that would exceed the limit. The only lease of a
+    /// budget may exceed it.
+    pub(crate) fn grow(&mut self, bytes: usize) -> bool {
+        let Budget { used, bound } = &*self.budget;
+        let grown = used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
+            let after = used.checked_add(bytes)?;
+            (used == self.bytes || after <= *bound).then_some(after)
+        });
+        self.bytes += grown.map_or(0, |_| bytes);
+        grown.is_ok()
     }
 }
 

@@ -10,6 +10,7 @@ pub(crate) mod keys;
 pub(crate) mod level_task;
 pub(crate) mod machine;
 pub(crate) mod propose;
+pub(crate) mod response_size;
 pub(crate) mod signals;
 pub(crate) mod state;
 pub(crate) mod store;

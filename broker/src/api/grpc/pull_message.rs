@@ -1,7 +1,7 @@
 //! PullMessage: returns a stream at once and long-polls inside it. A pull takes no messages, so a
 //! disconnect needs no cleanup.
 
-use std::{sync::Arc, time::Instant};
+use std::{future::ready, sync::Arc, time::Instant};
 
 use futures::{Stream, StreamExt, stream};
 use gateway::{Caller, LeaderError, PullStream, status::refusal};
@@ -18,6 +18,7 @@ use crate::{
     delivery::{
         filter::cache::FilterCache,
         ops::{
+            assemble::Packed,
             pull::{Pulled, pulling_time},
             request::Pull,
         },
@@ -86,15 +87,19 @@ fn response(broker: &Broker, pulled: Result<Pulled, Error>, start: Instant) -> P
     let first = stream::iter([Ok(part(Content::Status(status)))]);
     let Ok(mut pulled) = pulled else { return Box::pin(first) };
     let messages = std::mem::take(&mut pulled.messages);
+    let must_yield = messages.iter().any(Packed::exceeds_send_buffer);
     let next = i64::try_from(pulled.next.0).unwrap_or(i64::MAX);
     let rest =
         messages.into_iter().map(|m| Content::Message(m.bytes)).chain([Content::NextOffset(next)]);
     // Hold the lease: bytes count as in flight until they are written.
-    let rest = rest.map(move |content| {
-        let _lease = &pulled;
-        Ok(part(content))
+    let end = stream::once(async move {
+        if must_yield {
+            tokio::task::yield_now().await;
+        }
+        drop(pulled);
     });
-    Box::pin(first.chain(stream::iter(rest)))
+    let rest = stream::iter(rest.map(|content| Ok(part(content))));
+    Box::pin(first.chain(rest).chain(end.filter_map(|()| ready(None))))
 }
 
 fn pull_status(pulled: &Pulled) -> v2::Status {

@@ -1,7 +1,7 @@
 //! Builds the message that a consumer receives from the stored one.
 
 use bytes::Bytes;
-use gateway::remoting::{decompress, gunzip};
+use gateway::remoting::Compression;
 use md5::{Digest, Md5};
 use prost::Message as _;
 use proto::{
@@ -17,7 +17,7 @@ use proto::{
 use super::request::ReceiveRequest;
 use crate::{
     Error,
-    engine::{Broker, commands::outcome::Granted},
+    engine::{Broker, commands::outcome::Granted, response_size::ResponseSize},
     topics::state::entries::QueueEntry,
     transactions::state::view::Transaction,
 };
@@ -31,6 +31,16 @@ pub struct Packed {
     pub body: usize,
 }
 
+impl Packed {
+    /// Whether it exceeds the send buffer that HTTP/2 allows a stream. The server takes a message
+    /// whole all the same, and waits for the client only before the next frame. So such a response
+    /// yields once before it ends: its lease then lasts until the client has read the message.
+    pub(crate) fn exceeds_send_buffer(&self) -> bool {
+        const SEND_BUFFER_BYTES: usize = 400 << 10;
+        self.bytes.len() > SEND_BUFFER_BYTES
+    }
+}
+
 /// How to deliver a body that a classic producer compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Body {
@@ -42,29 +52,45 @@ pub(crate) enum Body {
     AsSent,
 }
 
-/// Encodes the message with `known` and the digest of the body that it is delivered with.
+/// Encodes the message with `known` and the digest of the body that it is delivered with; `None` if
+/// it does not fit the response. A body that cannot be decompressed is delivered as stored.
 fn pack(
     message: &EncodedMessage<'_>,
     topic: &Topic,
     known: v2::SystemProperties,
     (digest, body): (fn(&[u8]) -> v2::Digest, Body),
-) -> Result<Packed, Malformed> {
-    let plain = match body {
-        Body::AsSent => message.is_gzip().then(|| gunzip(message.body())).flatten(),
+    size: &mut ResponseSize,
+) -> Result<Option<Packed>, Malformed> {
+    let format = match body {
+        Body::AsSent => message.is_gzip().then_some(Compression::Gzip),
         Body::Decompressed | Body::DecompressedWithCrc32 => {
-            decompress(message.classic_compression(), message.body())
+            Compression::of_sys_flag(message.classic_compression())
         }
     };
+    if format.is_none() && message.is_gzip() {
+        // The client decompresses it.
+        size.add(declared_growth(message.body()));
+    }
+    let plain = format.and_then(|format| size.decompress(format, message.body()));
+    if size.reached().is_some() {
+        return Ok(None);
+    }
     let replaced = plain.as_deref().map(|plain| message.with_plain_body(plain));
     let message = replaced.as_ref().unwrap_or(message);
     // A classic record has a checksum of its own.
     let body_digest = (body != Body::AsSent).then(|| digest(message.body()));
     let known = v2::SystemProperties { body_digest, ..known };
-    Ok(Packed { bytes: message.with(topic, known)?, body: message.body().len() })
+    Ok(Some(Packed { bytes: message.with(topic, known)?, body: message.body().len() }))
+}
+
+/// The bytes that decompression adds to a GZIP body, according to the length in its trailer.
+fn declared_growth(gzip: &[u8]) -> u64 {
+    let length = gzip.last_chunk().map_or(0, |length| u32::from_le_bytes(*length));
+    u64::from(length).saturating_sub(gzip.len() as u64)
 }
 
 /// Adds the server's properties of the message and of this delivery. Everything else stays as the
-/// producer sent it.
+/// producer sent it. `None` if the message does not fit the response.
 pub(super) fn assemble(
     broker: &Broker,
     poll: &ReceiveRequest,
@@ -72,7 +98,11 @@ pub(super) fn assemble(
     stamp: Option<Timestamp>,
     message: &EncodedMessage<'_>,
     body: Body,
-) -> Result<Packed, Malformed> {
+    size: &mut ResponseSize,
+) -> Result<Option<Packed>, Malformed> {
+    if !size.add_message(granted.len) {
+        return Ok(None);
+    }
     let handle = ReceiptHandle {
         broker: broker.settings.name.clone(),
         topic: poll.topic.clone(),
@@ -88,12 +118,12 @@ pub(super) fn assemble(
         ..broker.location_properties(granted.queue, granted.offset, stamp)
     };
     let digest = if body == Body::Decompressed { md5 } else { crc32 };
-    pack(message, &poll.topic, known, (digest, body))
+    pack(message, &poll.topic, known, (digest, body), size)
 }
 
 impl Broker {
-    /// A queue's message without delivery properties; `None` if it is no longer retained or does
-    /// not match the filter.
+    /// A queue's message without delivery properties; `None` if it is no longer retained, does not
+    /// match the filter, or does not fit the response.
     pub(crate) fn stored(
         &self,
         topic: &Topic,
@@ -101,26 +131,18 @@ impl Broker {
         entry: &QueueEntry,
         filter: &Filter,
         body: Body,
+        size: &mut ResponseSize,
     ) -> Result<Option<Packed>, Error> {
         let QueueEntry { position, len, offset, .. } = *entry;
         let Some(stored) = self.view.message_of((topic, queue, offset), (position, len))? else {
             return Ok(None);
         };
-        let pack = |message: EncodedMessage<'_>| {
-            pack(
-                &message,
-                topic,
-                self.location_properties(queue, offset, Some(entry.visible)),
-                (crc32, body),
-            )
-        };
         let wanted =
             self.read_matching(filter, (topic, queue, offset), (position, len), &stored)?;
-        match wanted
-            .map(pack)
-            .transpose()
-            .map_err(|error| Error::unreadable(position, len, &error))?
-        {
+        let Some(message) = wanted.filter(|_| size.add_message(len)) else { return Ok(None) };
+        let known = self.location_properties(queue, offset, Some(entry.visible));
+        let packed = pack(&message, topic, known, (crc32, body), size);
+        match packed.map_err(|error| Error::unreadable(position, len, &error))? {
             Some(packed) if body == Body::AsSent => {
                 self.with_retry((topic, queue, offset), (position, len), packed, &stored)
             }
@@ -134,9 +156,10 @@ impl Broker {
         topic: &Topic,
         queue: QueueId,
         entry: &QueueEntry,
+        size: &mut ResponseSize,
     ) -> Result<Option<v2::Message>, Error> {
-        let stored =
-            self.stored(topic, queue, entry, &Filter::Tags(TagFilter::ALL), Body::Decompressed)?;
+        let all = Filter::Tags(TagFilter::ALL);
+        let stored = self.stored(topic, queue, entry, &all, Body::Decompressed, size)?;
         let decoded = stored.map(|stored| v2::Message::decode(stored.bytes)).transpose();
         decoded.map_err(|error| Error::unreadable(entry.position, entry.len, &error))
     }

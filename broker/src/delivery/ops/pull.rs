@@ -18,6 +18,7 @@ use crate::{
         broker::{CLIENT_RESERVE, RESPONSE_BYTES, RESPONSE_RESERVE},
         budget::Lease,
         error::Bound,
+        response_size::ResponseSize,
     },
     node::metrics::rates::Tally,
     offsets::{commands::FollowReset, ops::restore_fence::Protocol},
@@ -87,7 +88,7 @@ impl Broker {
         self.pull_as(pull, Body::Decompressed, RESPONSE_BYTES).await
     }
 
-    /// Reads at most `max_bytes` of stored messages, unless the first alone is larger.
+    /// Reads at most `max_bytes` of messages, once decompressed, unless the first alone is larger.
     pub(super) async fn pull_as(
         self: &Arc<Self>,
         mut pull: Pull,
@@ -138,7 +139,7 @@ impl Broker {
                 }
                 Err(misplaced) => return Ok(Pulled::misplaced(misplaced)),
             };
-            let found = self.read(&pull, scan, body).await?;
+            let found = self.read(&pull, scan, body, max_bytes).await?;
             if !found.messages.is_empty() {
                 let mut all = Tally::default();
                 found.messages.iter().for_each(|message| all.add(Tally::of(message.body)));
@@ -248,17 +249,16 @@ impl Broker {
         pull: &Pull,
         scan: ScanResult,
         body: Body,
+        max_bytes: u64,
     ) -> Result<Pulled, Error> {
         let ScanResult { entries, next } = scan;
         let bytes = entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
-        let lease = self.receive_budget.take(usize::try_from(bytes).unwrap_or(usize::MAX));
-        let lease = lease.ok_or(Error::Overloaded(Bound::ReceiveBytes))?;
         let extent = (entries.first().map(|entry| entry.position), bytes);
         let (broker, pull) = (Arc::clone(self), pull.clone());
-        let read = move || broker.read_entries(&pull, &entries, next, body);
-        let mut pulled = self.read_response(extent, read).await?;
-        pulled._lease = Some(lease);
-        Ok(pulled)
+        let read =
+            move |size: &mut ResponseSize| broker.read_entries(&pull, &entries, next, body, size);
+        let (pulled, lease) = self.read_response(extent, max_bytes, read).await?;
+        Ok(Pulled { _lease: lease, ..pulled })
     }
 
     /// Reads the matching messages of `entries`, which end at `next`, up to the batch limits.
@@ -268,17 +268,21 @@ impl Broker {
         entries: &[QueueEntry],
         next: QueueOffset,
         body: Body,
+        size: &mut ResponseSize,
     ) -> Result<Pulled, Error> {
-        let (mut pulled, mut bytes) = (Pulled::nothing(next), 0);
+        let mut pulled = Pulled::nothing(next);
         for entry in entries {
-            // Decompressed bodies may be far larger than their entries say.
-            if pulled.messages.len() == pull.batch || bytes > RESPONSE_BYTES {
+            let is_full = pulled.messages.len() == pull.batch;
+            // Tags with equal hashes may still differ.
+            let packed = match is_full {
+                true => None,
+                false => self.stored(&pull.topic, pull.queue, entry, &pull.filter, body, size)?,
+            };
+            if is_full || size.reached().is_some() {
                 pulled.next = entry.offset;
                 break;
             }
-            // Tags with equal hashes may still differ.
-            if let Some(packed) = self.stored(&pull.topic, pull.queue, entry, &pull.filter, body)? {
-                bytes += packed.body as u64;
+            if let Some(packed) = packed {
                 pulled.messages.push(packed);
                 pulled.offsets.push(entry.offset);
             }

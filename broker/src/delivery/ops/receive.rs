@@ -42,6 +42,7 @@ use crate::{
         budget::Lease,
         commands::outcome::Granted,
         error::{Bound, ErrorOutcome},
+        response_size::{Limit, ResponseSize},
         unexpected,
     },
     node::metrics::rates::Tally,
@@ -54,11 +55,6 @@ const RELEASE_DELAY: Duration = Duration::from_secs(1);
 
 /// Timeout of background cleanup commands.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Bytes of a response with several messages once their bodies are decompressed. The records of a
-/// pop must fit the 8 MiB that an access point puts into a frame.
-const POP_BYTES: usize = (8 << 20) - (128 << 10);
-const RECEIVE_BYTES: usize = 64 << 20;
 
 /// The granted messages of a call, sorted by what becomes of them.
 #[derive(Default)]
@@ -426,29 +422,27 @@ impl Broker {
         plan: Plan,
         body: Body,
     ) -> Result<Delivery, Error> {
-        let handles: Vec<Handle> =
-            granted.iter().filter(|granted| !granted.repeated).map(handle_of).collect();
+        let outgoing: Vec<Outgoing> = granted.iter().map(outgoing_of).collect();
         let bytes = granted.iter().map(|g| u64::from(g.len)).sum::<u64>();
-        let Some(lease) = self.receive_budget.take(usize::try_from(bytes).unwrap_or(usize::MAX))
-        else {
-            self.release_undelivered(poll, handles);
-            return Err(Error::Overloaded(Bound::ReceiveBytes));
-        };
         let extent = (granted.first().map(|granted| granted.position), bytes);
         let (broker, asked) = (Arc::clone(self), poll.clone());
-        let read = move || broker.read_all(&asked, &granted, &plan, body);
-        let read = self.read_response(extent, read).await;
-        match read {
-            Ok(Assembled { messages, unwanted, cut }) => {
-                let bodies = messages.iter().map(|delivered| delivered.message.body);
-                self.charge(quota_targets(&poll.group, Some(&poll.client)), bodies);
+        let read =
+            move |size: &mut ResponseSize| broker.read_all(&asked, &granted, &plan, body, size);
+        match self.read_response(extent, RESPONSE_BYTES, read).await {
+            Ok((Assembled { messages, unwanted, cut }, lease)) => {
+                self.count_delivered(poll, &messages);
                 self.ack_filtered(poll, unwanted);
-                self.release_unseen(poll, cut);
-                Ok(Delivery { messages, _lease: Some(lease) })
+                self.release_unseen(poll, cut).await;
+                Ok(Delivery { messages, _lease: lease })
+            }
+            Err(error @ Error::Overloaded(_)) => {
+                self.release_unseen(poll, outgoing).await;
+                Err(error)
             }
             Err(error) => {
                 tracing::error!(%error, topic = %poll.topic, "failed to read a message");
-                self.release_undelivered(poll, handles);
+                let first = outgoing.iter().filter(|outgoing| !outgoing.repeated);
+                self.release_undelivered(poll, first.map(|outgoing| outgoing.handle).collect());
                 Err(error)
             }
         }
@@ -457,29 +451,22 @@ impl Broker {
     fn read_all(
         &self,
         poll: &ReceiveRequest,
-        granted: &[Granted],
+        batch: &[Granted],
         plan: &Plan,
         body: Body,
+        size: &mut ResponseSize,
     ) -> Result<Assembled, Error> {
         let mut all = Assembled::default();
-        all.messages.reserve(granted.len());
-        let (mut bytes, max) = (0, if body == Body::AsSent { POP_BYTES } else { RECEIVE_BYTES });
-        let (mut first, mut again) = (Tally::default(), Tally::default());
-        for granted in granted {
-            let handle = handle_of(granted);
-            let Granted { since, attempt, before, repeated, .. } = *granted;
-            let outgoing = Outgoing { handle, since, attempt, before, repeated };
-            if !all.cut.is_empty() {
-                all.cut.push(outgoing);
-                continue;
-            }
+        all.messages.reserve(batch.len());
+        for (index, granted) in batch.iter().enumerate() {
+            let outgoing = outgoing_of(granted);
             let entry = (&poll.topic, granted.queue, granted.offset);
             let seen = (granted.position, granted.len);
             // It may have expired since, and its delivery with it.
             let Some(stored) = self.view.message_of(entry, seen)? else { continue };
             let unreadable = |error| Error::unreadable(granted.position, granted.len, &error);
             let Some(message) = self.read_matching(&poll.filter, entry, seen, &stored)? else {
-                all.unwanted.push(handle);
+                all.unwanted.push(outgoing.handle);
                 continue;
             };
             let stamp = plan.stamps.get(&(granted.queue, granted.offset)).copied();
@@ -487,36 +474,52 @@ impl Broker {
                 Some(stamp) => Some(stamp),
                 None => self.view.visible_at(&poll.topic, granted.queue, granted.offset)?,
             };
-            let message =
-                assemble(self, poll, granted, stamp, &message, body).map_err(unreadable)?;
+            let message = assemble(self, poll, granted, stamp, &message, body, size);
+            let Some(message) = message.map_err(unreadable)? else {
+                all.cut.extend(batch[index..].iter().map(outgoing_of));
+                break;
+            };
             let message = match body {
                 Body::AsSent => self.with_retry(entry, seen, message, &stored)?,
                 Body::Decompressed | Body::DecompressedWithCrc32 => Some(message),
             };
-            let Some(message) = message else { continue };
-            bytes += message.bytes.len();
-            if bytes > max && !all.messages.is_empty() {
-                all.cut.push(outgoing);
-                continue;
-            }
-            let tally = if granted.attempt > 1 { &mut again } else { &mut first };
+            all.messages.extend(message.map(|message| Delivered { message, outgoing }));
+        }
+        if size.reached() == Some(Limit::Response) {
+            // They did not fit an earlier response to this call either, so no client holds them.
+            all.cut.iter_mut().for_each(|outgoing| outgoing.repeated = false);
+        }
+        Ok(all)
+    }
+
+    /// Counts the messages of a response in the metrics and against the quotas.
+    fn count_delivered(&self, poll: &ReceiveRequest, messages: &[Delivered]) {
+        let (mut first, mut again) = (Tally::default(), Tally::default());
+        for Delivered { message, outgoing } in messages {
+            let tally = if outgoing.attempt > 1 { &mut again } else { &mut first };
             tally.add(Tally::of(message.body));
-            all.messages.push(Delivered { message, outgoing });
         }
         let subscription = (&poll.group, &poll.topic);
         self.metrics.delivered(subscription, first, false);
         self.metrics.delivered(subscription, again, true);
-        Ok(all)
+        let bodies = messages.iter().map(|delivered| delivered.message.body);
+        self.charge(quota_targets(&poll.group, Some(&poll.client)), bodies);
     }
 
-    /// Makes granted messages visible again at once, without counting an attempt.
-    fn release_unseen(self: &Arc<Self>, poll: &ReceiveRequest, deliveries: Vec<Outgoing>) {
+    /// Makes granted messages visible again, without counting an attempt. The response waits for
+    /// that while its deadline allows, so that the client's next call finds them, at any leader.
+    async fn release_unseen(self: &Arc<Self>, poll: &ReceiveRequest, deliveries: Vec<Outgoing>) {
         if deliveries.is_empty() {
             return;
         }
         let (group, topic, client) = (poll.group.clone(), poll.topic.clone(), poll.client.clone());
+        let batch = DeliveryBatch { group, topic, client, deliveries };
         let unseen = ResponseOutcome { passed: 0, read: false };
-        self.release_batch(DeliveryBatch { group, topic, client, deliveries }, unseen);
+        if let Some(release) = self.start_release(batch, unseen) {
+            let left = poll.deadline.saturating_duration_since(Instant::now());
+            // After a timeout it goes on in the background.
+            let _ = tokio::time::timeout(left / 2, release).await;
+        }
     }
 
     /// Acknowledges filtered messages, which count as consumed.
@@ -552,8 +555,9 @@ impl Broker {
     }
 }
 
-fn handle_of(granted: &Granted) -> Handle {
-    Handle { queue: granted.queue, offset: granted.offset, delivery: granted.delivery }
+fn outgoing_of(granted: &Granted) -> Outgoing {
+    let Granted { queue, offset, delivery, since, attempt, before, repeated, .. } = *granted;
+    Outgoing { handle: Handle { queue, offset, delivery }, since, attempt, before, repeated }
 }
 
 /// The invisible duration of a call's deliveries: the server's own with auto-renewal, otherwise the

@@ -6,6 +6,7 @@ use std::{
 };
 
 use proto::{ClientId, Timestamp, hop::CallId, session::Answer};
+use tokio::task::JoinHandle;
 use tracing::debug;
 
 use super::{
@@ -96,9 +97,18 @@ impl Broker {
 
     /// Makes the messages of a response that the client did not receive visible again.
     pub fn release_batch(self: &Arc<Self>, batch: DeliveryBatch, end: ResponseOutcome) {
+        self.start_release(batch, end);
+    }
+
+    /// Like [`Self::release_batch`]. Returns the task that proposes the release, if there is one.
+    pub(super) fn start_release(
+        self: &Arc<Self>,
+        batch: DeliveryBatch,
+        end: ResponseOutcome,
+    ) -> Option<JoinHandle<()>> {
         let deliveries = batch.to_release(end);
         if deliveries.is_empty() {
-            return;
+            return None;
         }
         self.metrics.undelivered(deliveries.len());
         let may_be_held = batch.may_be_held();
@@ -106,16 +116,16 @@ impl Broker {
         if may_be_held {
             // The client must retry the call; otherwise the deliveries expire.
             self.mark_unconfirmed([client]);
-            return;
+            return None;
         }
         let command = Command::GiveBack(Requeue { group, topic, deliveries });
         let broker = Arc::clone(self);
-        tokio::spawn(async move {
+        Some(tokio::spawn(async move {
             if !broker.propose_with_retry(&command).await {
                 // The deliveries then expire, provided that they are not renewed.
                 broker.mark_unconfirmed([client]);
             }
-        });
+        }))
     }
 
     /// Proposes until the command is applied or rejected. Returns false if the outcome stays

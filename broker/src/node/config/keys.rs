@@ -170,7 +170,10 @@ const FIELDS: &[&[Key]] = &[
         ),
         key("limits.long_polls", "Concurrent long polls; more get TOO_MANY_REQUESTS."),
         key("limits.send_bytes", "Bytes of sends in progress; more get TOO_MANY_REQUESTS."),
-        key("limits.receive_bytes", "Bytes of deliveries in progress; more get TOO_MANY_REQUESTS."),
+        key(
+            "limits.receive_bytes",
+            "Bytes of deliveries in progress, decompressed; more get TOO_MANY_REQUESTS.",
+        ),
         key(
             "limits.timers_per_second",
             "Delayed messages that fire per second; the rest are late.",

@@ -245,7 +245,7 @@ impl Metrics {
         let acked_messages = counter("acked_messages", "Deliveries acknowledged");
         let undeliverable_messages = counter(
             "undelivered_messages",
-            "Deliveries released because the consumer disconnected",
+            "Deliveries released because the consumer disconnected or they did not fit a response",
         );
         let transaction_checks =
             counter("transaction_checks", "Transaction checks sent to producers");

@@ -8,11 +8,11 @@ use proto::{
     remoting::{Search, Ticket},
 };
 
-use super::query::{MessageQuery, Query};
+use super::query::{MessageQuery, Query, RESPONSE_BYTES};
 use crate::{
     Error,
     delivery::ops::assemble::Body,
-    engine::{Broker, ReadConsistency, Rejection},
+    engine::{Broker, ReadConsistency, Rejection, response_size::ResponseSize},
 };
 
 impl Broker {
@@ -74,9 +74,20 @@ impl Broker {
             found => found?,
         };
         let (all, mut stored) = (Filter::Tags(TagFilter::ALL), Vec::new());
+        let mut size = ResponseSize::unlimited();
         for found in found {
-            let packed =
-                self.stored(&query.topic, found.queue, &found.entry, &all, Body::AsSent)?;
+            // A GZIP body may be larger than it declares.
+            if size.bytes() >= RESPONSE_BYTES {
+                break;
+            }
+            let packed = self.stored(
+                &query.topic,
+                found.queue,
+                &found.entry,
+                &all,
+                Body::AsSent,
+                &mut size,
+            )?;
             let tickets = self.view.read(|state| state.tickets(&query.topic, found.queue));
             let ticket = tickets(found.entry.offset);
             stored.extend(packed.map(|packed| Stored { message: packed.bytes, ticket }));

@@ -13,7 +13,7 @@ use tokio::time::timeout_at;
 use super::consumed_at::{SEARCHES, SearchTarget, first_consumed_at};
 use crate::{
     Error,
-    engine::{Broker, ReadConsistency, View, error::store},
+    engine::{Broker, ReadConsistency, View, error::store, response_size::ResponseSize},
     offsets::state::view::{Backlog, Consumption},
     topics::state::entries::QueueEntry,
 };
@@ -22,8 +22,8 @@ use crate::{
 pub(super) const MAX_RESULTS: usize = 1000;
 /// Time limit of a search in the log, including the wait for other searches.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
-/// A response takes no further message once it has this many bytes.
-const RESPONSE_BYTES: u64 = 16 << 20;
+/// A response takes no further message once it has this many bytes, decompressed.
+pub(super) const RESPONSE_BYTES: u64 = 16 << 20;
 /// Maximum messages examined for one key hash, newest first.
 const MAX_CANDIDATES: usize = 10_000;
 
@@ -188,17 +188,17 @@ impl Broker {
         more: bool,
     ) -> Result<QueryResult, Error> {
         let mut result = QueryResult { found: Vec::new(), truncated: more };
-        let mut bytes = 0;
+        let mut size = ResponseSize::unlimited();
         for (queue, entry) in candidates {
-            if result.found.len() == most || bytes >= RESPONSE_BYTES {
+            if result.found.len() == most || size.bytes() >= RESPONSE_BYTES {
                 result.truncated = true;
                 break;
             }
-            let Some(message) = self.decoded_message(&query.topic, queue, &entry)? else {
+            let Some(message) = self.decoded_message(&query.topic, queue, &entry, &mut size)?
+            else {
                 continue;
             };
             if query.question.wants(&message) {
-                bytes += u64::from(entry.len).max(message.body.len() as u64);
                 result.found.push(Found { queue, entry, message });
             }
         }
@@ -220,7 +220,7 @@ impl Broker {
         let out_of_range =
             crate::engine::Rejection::OffsetOutOfRange { min: range.start, max: range.end };
         let entry = entry.ok_or(Error::Rejected(out_of_range))?;
-        let message = self.decoded_message(topic, queue, &entry)?;
+        let message = self.decoded_message(topic, queue, &entry, &mut ResponseSize::unlimited())?;
         let message = message.ok_or(Error::Rejected(out_of_range))?;
         let mut tracks = self.tracks(topic, (queue, offset), &message);
         let done = |track: &&Track| track.consumption == Consumption::Consumed && !track.unwanted;

@@ -10,10 +10,14 @@ use proto::{
 };
 
 use super::query::{Found, MAX_RESULTS, MessageQuery, Query, may_match, scan};
-use crate::{Error, engine::Broker, topics::state::entries::QueueEntry};
+use crate::{
+    Error,
+    engine::{Broker, response_size::ResponseSize},
+    topics::state::entries::QueueEntry,
+};
 
-/// A page takes no further message once it has this many bytes.
-const PAGE_BYTES: usize = 8 << 20;
+/// A page takes no further message once it has this many bytes, decompressed.
+const PAGE_BYTES: u64 = 8 << 20;
 
 impl Broker {
     /// A page of the matching messages, newest first. With `search.previous`, it is the page of
@@ -82,12 +86,13 @@ impl Broker {
         candidates: &mut impl Iterator<Item = (QueueId, QueueEntry)>,
         most: usize,
     ) -> Result<Vec<Found>, Error> {
-        let (mut page, mut bytes) = (Vec::new(), 0);
+        let (mut page, mut size) = (Vec::new(), ResponseSize::unlimited());
         while page.len() < most
-            && bytes < PAGE_BYTES
+            && size.bytes() < PAGE_BYTES
             && let Some((queue, entry)) = candidates.next()
         {
-            let Some(message) = self.decoded_message(&query.topic, queue, &entry)? else {
+            let Some(message) = self.decoded_message(&query.topic, queue, &entry, &mut size)?
+            else {
                 continue;
             };
             let tag = message.system_properties.as_ref().and_then(|it| it.tag.as_ref());
@@ -97,7 +102,6 @@ impl Broker {
                 query.question.wants(&message)
             };
             if matches {
-                bytes += message.body.len().max(entry.len as usize);
                 page.push(Found { queue, entry, message });
             }
         }

@@ -1,6 +1,7 @@
 //! The classic remoting protocol: Apache's Java client, and single frames for what it cannot show.
 
 mod access;
+mod compression;
 mod consumers;
 mod failover;
 mod frames;
