@@ -3,24 +3,19 @@
 use std::{
     collections::HashMap,
     fmt,
-    io::Read,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use bytes::Bytes;
-use flate2::read::GzDecoder;
 use prost::Message as _;
-use proto::{Timestamp, limits, v2};
+use proto::{Timestamp, v2};
 
-use crate::{Error, MessageQueue, address::Address};
-
-/// Maximum size of a decompressed body, against decompression bombs.
-const MAX_DECOMPRESSED_BYTES: u64 = 16 * limits::BODY_BYTES as u64;
+use crate::{Error, MessageQueue, address::Address, compression::Body};
 
 /// A received message. Cloning it does not copy the body.
 #[derive(Clone, PartialEq)]
 pub struct MessageView {
-    body: Bytes,
+    body: Body,
     properties: HashMap<String, String>,
     system: Box<v2::SystemProperties>,
     queue: MessageQueue,
@@ -53,8 +48,8 @@ impl MessageView {
             return Err(corrupt());
         }
         let body = match system.body_encoding() {
-            v2::Encoding::Gzip => uncompress(&wire.body).ok_or_else(corrupt)?,
-            v2::Encoding::Identity | v2::Encoding::Unspecified => wire.body,
+            v2::Encoding::Gzip => Body::from_gzip(wire.body).ok_or_else(corrupt)?,
+            v2::Encoding::Identity | v2::Encoding::Unspecified => Body::Plain(wire.body),
         };
         // RaftMQ may serve a receive from a broker group other than the requested one.
         let handle = system
@@ -82,7 +77,7 @@ impl MessageView {
     /// The body, decompressed.
     #[must_use]
     pub fn body(&self) -> &Bytes {
-        &self.body
+        self.body.get()
     }
 
     /// The tag.
@@ -194,13 +189,6 @@ fn checksum_matches(body: &[u8], digest: Option<&v2::Digest>) -> bool {
     }
 }
 
-fn uncompress(body: &[u8]) -> Option<Bytes> {
-    let mut plain = Vec::with_capacity(body.len() * 2);
-    let read =
-        GzDecoder::new(body).take(MAX_DECOMPRESSED_BYTES + 1).read_to_end(&mut plain).ok()?;
-    (read as u64 <= MAX_DECOMPRESSED_BYTES).then(|| plain.into())
-}
-
 impl fmt::Debug for MessageView {
     /// Omits the body.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -209,7 +197,7 @@ impl fmt::Debug for MessageView {
             .field("queue", &self.queue.to_string())
             .field("offset", &self.offset())
             .field("delivery_attempt", &self.delivery_attempt())
-            .field("bytes", &self.body.len())
+            .field("bytes", &self.body.get().len())
             .finish()
     }
 }
