@@ -109,3 +109,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} found corrupt files and repairs them from its peers: replace the disk"
+      - alert: CertificateExpiresSoon
+        expr: >
+          (raftmq_tls_expiry_timestamp_seconds or raftmq_namesrv_tls_expiry_timestamp_seconds)
+          - time() > 0 < 21 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a certificate in tls.{{ $labels.file }}_file expires in {{ $value | humanizeDuration }}: replace it and send SIGHUP"
+      - alert: CertificateExpired
+        expr: (raftmq_tls_expiry_timestamp_seconds or raftmq_namesrv_tls_expiry_timestamp_seconds) <= time()
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: a certificate in tls.{{ $labels.file }}_file has expired: clients and nodes that verify it cannot connect"

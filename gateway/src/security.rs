@@ -119,10 +119,11 @@ impl Security {
         self.authorizer.as_ref()
     }
 
-    /// Adds the audit counters to a server's metrics.
+    /// Adds the audit counters and the expiry of certificates to a server's metrics.
     pub fn register_metrics(&self, registry: &mut Registry) {
         self.audit.register(registry);
         self.refusals.register(registry);
+        self.transport.register_metrics(registry);
     }
 
     /// Accepts clients and nodes, as [`listener::incoming_with_limit`] does.

@@ -71,7 +71,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Adds the counters of the audit log.
+    /// Adds the counters of the audit log, and the expiry of certificates.
     pub(crate) fn add_security(&self, security: &gateway::Security) {
         security.register_metrics(&mut self.registry.lock().expect("no holder panics"));
     }

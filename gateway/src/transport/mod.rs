@@ -3,8 +3,11 @@
 //! Until a setting requires them, a node offers both and falls back if its peer lacks one. This
 //! lets a running cluster enable them node by node.
 
+mod certificate;
 mod dial;
+mod expiry;
 mod handshake;
+mod pem;
 mod stream;
 mod tls;
 
@@ -12,20 +15,26 @@ use std::{
     io,
     path::PathBuf,
     sync::{Arc, Mutex, RwLock},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
+use prometheus_client::registry::Registry;
 use tokio::{
     signal::unix::{SignalKind, signal},
     task::spawn_blocking,
+    time::sleep,
 };
 use tracing::{error, info};
 
+use self::expiry::{Expiry, ExpiryMetric, Warned};
 pub use self::tls::{TlsConfig, TlsError, TlsMode};
 pub(crate) use self::{
     handshake::{ClusterSecret, MAGIC},
     stream::Stream,
 };
+
+/// How often the expiry of certificates is compared with the wall clock, which may jump.
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Where certificates and the cluster secret come from, and whether peers must have them.
 #[derive(Debug, Clone, Default)]
@@ -63,6 +72,7 @@ struct Inner {
     keys: RwLock<Arc<Keys>>,
     /// When a failed handshake was last logged.
     warned: Mutex<Option<Instant>>,
+    expiry_metric: ExpiryMetric,
 }
 
 /// The contents of the files.
@@ -71,16 +81,20 @@ pub(crate) struct Keys {
     pub(crate) server: Option<TlsConfig>,
     client: Option<Arc<rustls::ClientConfig>>,
     pub(crate) secret: Option<ClusterSecret>,
+    expiry: Expiry,
 }
 
 impl Transport {
-    /// Reads the files.
+    /// Reads the files. An expired certificate is accepted: there is no other, and the clock may be
+    /// wrong.
     ///
     /// # Errors
     /// One cannot be read or used.
     pub fn load(settings: Settings) -> Result<Self, TransportError> {
-        let keys = RwLock::new(Arc::new(Keys::load(&settings)?));
-        Ok(Self(Arc::new(Inner { settings, keys, ..Inner::default() })))
+        let keys = Keys::load(&settings)?;
+        let transport = Self(Arc::new(Inner { settings, ..Inner::default() }));
+        transport.install(keys);
+        Ok(transport)
     }
 
     /// Accepts plaintext, and TLS with this certificate.
@@ -92,32 +106,59 @@ impl Transport {
     /// Reads the files again, for new connections.
     ///
     /// # Errors
-    /// As for [`Self::load`]; the old contents stay in use.
+    /// As for [`Self::load`], or a new certificate is expired or not yet valid. The old contents
+    /// stay in use.
     pub fn reload(&self) -> Result<(), TransportError> {
-        let keys = Arc::new(Keys::load(&self.0.settings)?);
-        *self.0.keys.write().expect("no holder panics") = keys;
+        let keys = Keys::load(&self.0.settings)?;
+        keys.expiry.check_replaces(&self.keys().expiry, expiry::now())?;
+        self.install(keys);
         Ok(())
     }
 
-    /// A task that reloads on each SIGHUP. From this call on, the signal does not end the process.
+    fn install(&self, keys: Keys) {
+        keys.expiry.export(&self.0.expiry_metric);
+        *self.0.keys.write().expect("no holder panics") = Arc::new(keys);
+    }
+
+    /// A task that reloads on each SIGHUP, and warns of certificates that expire. From this call
+    /// on, the signal does not end the process.
     ///
     /// # Errors
     /// The signal handler cannot be installed.
     pub fn reload_on_hangup(&self) -> io::Result<impl Future<Output = ()> + use<>> {
         let (mut hangups, transport) = (signal(SignalKind::hangup())?, self.clone());
         Ok(async move {
-            while hangups.recv().await.is_some() {
-                let transport = transport.clone();
-                let reloaded = spawn_blocking(move || transport.reload()).await;
-                match reloaded.expect("reading files does not panic") {
-                    Ok(()) => info!("certificates and cluster secret reloaded"),
-                    Err(error) => error!(
-                        error = &error as &dyn std::error::Error,
-                        "failed to reload certificates and cluster secret; the old ones stay in use"
-                    ),
+            let (mut warned, has_files) =
+                (Warned::default(), transport.settings().certificate.is_some());
+            loop {
+                transport.keys().expiry.warn(&mut warned, expiry::now());
+                tokio::select! {
+                    Some(()) = hangups.recv() => {
+                        transport.reload_and_log().await;
+                        warned = Warned::default();
+                    }
+                    () = sleep(EXPIRY_CHECK_INTERVAL), if has_files => {}
+                    else => return,
                 }
             }
         })
+    }
+
+    async fn reload_and_log(&self) {
+        let transport = self.clone();
+        let reloaded = spawn_blocking(move || transport.reload()).await;
+        match reloaded.expect("reading files does not panic") {
+            Ok(()) => info!("certificates and cluster secret reloaded"),
+            Err(error) => error!(
+                error = &error as &dyn std::error::Error,
+                "failed to reload certificates and cluster secret; the old ones stay in use"
+            ),
+        }
+    }
+
+    pub(crate) fn register_metrics(&self, registry: &mut Registry) {
+        let help = "When the certificate chain or its CA expires, in seconds since the epoch";
+        registry.register("tls_expiry_timestamp_seconds", help, self.0.expiry_metric.clone());
     }
 
     pub(crate) fn settings(&self) -> &Settings {
@@ -135,7 +176,16 @@ impl Keys {
             Some((chain, key)) => tls::Identity::read(chain, key)?,
             None => tls::Identity::self_signed(&tls::host_names(&settings.addresses))?,
         };
-        let roots = settings.ca_file.as_deref().map(tls::read_roots).transpose()?;
+        let mut expiry = Expiry::default();
+        if let Some((path, _)) = &settings.certificate {
+            expiry = Expiry::of_chain(path, &identity.fields);
+        }
+        let mut roots = None;
+        if let Some(path) = &settings.ca_file {
+            let (store, fields) = tls::read_roots(path)?;
+            expiry.add_ca(path, &fields, expiry::now());
+            roots = Some(store);
+        }
         let client_roots = roots.clone().filter(|_| settings.tls_mode == TlsMode::Mutual);
         let secret = settings.secret_file.as_ref().map(|path| {
             ClusterSecret::read(path)
@@ -145,6 +195,7 @@ impl Keys {
             server: Some(identity.server(client_roots)?),
             client: roots.map(|roots| identity.client(roots)).transpose()?,
             secret: secret.transpose()?,
+            expiry,
         })
     }
 }

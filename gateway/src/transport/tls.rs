@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    error::Error,
     fmt, io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -11,11 +12,14 @@ use proto::address::{split_address, strip_brackets};
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
     crypto::CryptoProvider,
-    pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject},
+    pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::Error as PemError},
     server::WebPkiClientVerifier,
+    sign::CertifiedKey,
 };
 use serde::{Deserialize, Serialize};
 use tokio_rustls::TlsAcceptor;
+
+use super::{certificate::Certificate, pem};
 
 /// The Go and .NET clients require a negotiated h2.
 const ALPN: &[u8] = b"h2";
@@ -38,18 +42,58 @@ pub enum TlsMode {
 pub struct TlsConfig(Arc<ServerConfig>);
 
 /// Why there is no usable certificate.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug)]
 pub enum TlsError {
-    #[error("read certificates from {path}")]
-    Certificates { path: PathBuf, source: rustls::pki_types::pem::Error },
-    #[error("{path} holds no certificate")]
+    Certificates { path: PathBuf, source: PemError },
     NoCertificate { path: PathBuf },
-    #[error("read private key from {path}")]
-    Key { path: PathBuf, source: rustls::pki_types::pem::Error },
-    #[error("generate a certificate for {names:?}")]
+    Key { path: PathBuf, source: PemError },
     Generate { names: Vec<String>, source: rcgen::Error },
-    #[error("use the certificate")]
-    Unusable(#[from] rustls::Error),
+    Unusable(rustls::Error),
+}
+
+impl TlsError {
+    pub(super) fn certificates(path: &Path, cause: io::Error) -> Self {
+        Self::Certificates { path: path.to_owned(), source: PemError::Io(cause) }
+    }
+
+    fn key(path: &Path, cause: io::Error) -> Self {
+        Self::Key { path: path.to_owned(), source: PemError::Io(cause) }
+    }
+}
+
+impl fmt::Display for TlsError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Certificates { path, .. } => {
+                write!(f, "read certificates from {}", path.display())
+            }
+            Self::NoCertificate { path } => write!(f, "{} holds no certificate", path.display()),
+            Self::Key { path, .. } => write!(f, "read private key from {}", path.display()),
+            Self::Generate { names, .. } => write!(f, "generate a certificate for {names:?}"),
+            Self::Unusable(_) => f.write_str("use the certificate"),
+        }
+    }
+}
+
+impl Error for TlsError {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        match self {
+            Self::Certificates { source, .. } | Self::Key { source, .. } => match source {
+                // The wrapper would call invalid content an I/O error.
+                PemError::Io(cause) => Some(cause),
+                other => Some(other),
+            },
+            Self::NoCertificate { .. } => None,
+            Self::Generate { source, .. } => Some(source),
+            Self::Unusable(source) => Some(source),
+        }
+    }
+}
+
+impl From<rustls::Error> for TlsError {
+    fn from(error: rustls::Error) -> Self {
+        Self::Unusable(error)
+    }
 }
 
 impl TlsConfig {
@@ -80,6 +124,8 @@ impl TlsConfig {
 pub(super) struct Identity {
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
+    /// The fields of `chain`, if it was read from a file.
+    pub(super) fields: Vec<Certificate>,
 }
 
 impl Identity {
@@ -87,15 +133,28 @@ impl Identity {
         let made = rcgen::generate_simple_self_signed(names)
             .map_err(|source| TlsError::Generate { names: names.to_vec(), source })?;
         let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
-        Ok(Self { chain: vec![made.cert.der().clone()], key: key.into() })
+        Ok(Self { chain: vec![made.cert.der().clone()], key: key.into(), fields: Vec::new() })
     }
 
     pub(super) fn read(certificates: &Path, key: &Path) -> Result<Self, TlsError> {
-        let chain = read_certificates(certificates)?;
-        let key = read_pem(key)
-            .and_then(|pem| PrivateKeyDer::from_pem_slice(&pem))
-            .map_err(|source| TlsError::Key { path: key.to_owned(), source })?;
-        Ok(Self { chain, key })
+        let (chain, fields) = read_certificates(certificates)?;
+        if fields[0].is_version_1 {
+            let why = "the certificate is X.509 version 1, which cannot name a host; issue it again with a subjectAltName (`openssl x509 -req -extfile ...`)";
+            return Err(TlsError::certificates(certificates, pem::invalid(why.into())));
+        }
+        let secret = pem::private_key(key).map_err(|cause| TlsError::key(key, cause))?;
+        match CertifiedKey::from_der(chain.clone(), secret.clone_key(), &provider()) {
+            Ok(_) => Ok(Self { chain, key: secret, fields }),
+            Err(rustls::Error::InconsistentKeys(_)) => {
+                let why = format!(
+                    "it does not match the first certificate of {0}, which must be this node's; compare `openssl x509 -in {0} -noout -pubkey` with `openssl pkey -in {1} -pubout`",
+                    certificates.display(),
+                    key.display()
+                );
+                Err(TlsError::key(key, pem::invalid(why)))
+            }
+            Err(other) => Err(other.into()),
+        }
     }
 
     /// With `client_roots`, clients must present a certificate issued by one of them.
@@ -140,28 +199,30 @@ pub(super) fn host_names(addresses: &[String]) -> Vec<String> {
     names.into_iter().map(str::to_owned).collect()
 }
 
-pub(super) fn read_roots(path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
+pub(super) fn read_roots(path: &Path) -> Result<(Arc<RootCertStore>, Vec<Certificate>), TlsError> {
+    let (certificates, fields) = read_certificates(path)?;
     let mut roots = RootCertStore::empty();
-    for certificate in read_certificates(path)? {
+    for certificate in certificates {
         roots.add(certificate)?;
     }
-    Ok(Arc::new(roots))
+    Ok((Arc::new(roots), fields))
 }
 
-fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let certificates = read_pem(path)
-        .and_then(|pem| CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>())
-        .map_err(|source| TlsError::Certificates { path: path.to_owned(), source })?;
+/// At least one certificate, and the fields of each.
+fn read_certificates(
+    path: &Path,
+) -> Result<(Vec<CertificateDer<'static>>, Vec<Certificate>), TlsError> {
+    let failed = |cause| TlsError::certificates(path, cause);
+    let certificates = pem::certificates(path).map_err(failed)?;
     if certificates.is_empty() {
         return Err(TlsError::NoCertificate { path: path.to_owned() });
     }
-    Ok(certificates)
-}
-
-/// Drops byte-order marks; a chain that was concatenated from several files can have several.
-fn read_pem(path: &Path) -> Result<Vec<u8>, rustls::pki_types::pem::Error> {
-    let bytes = std::fs::read(path).map_err(rustls::pki_types::pem::Error::Io)?;
-    Ok(encoding_rs::UTF_8.decode(&bytes).0.replace('\u{feff}', "").into_bytes())
+    let fields = certificates.iter().zip(1..).map(|(der, number)| {
+        let corrupt = |_| failed(pem::invalid(format!("certificate {number} is corrupt")));
+        Certificate::parse(der).map_err(corrupt)
+    });
+    let fields = fields.collect::<Result<_, _>>()?;
+    Ok((certificates, fields))
 }
 
 impl fmt::Debug for TlsConfig {

@@ -447,7 +447,7 @@ impl Metrics {
         page
     }
 
-    /// Adds the counters of the audit log.
+    /// Adds the counters of the audit log, and the expiry of certificates.
     pub(crate) fn add_security(&self, security: &gateway::Security) {
         security.register_metrics(&mut self.registry.lock().expect("no holder panics"));
     }
