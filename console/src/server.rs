@@ -83,12 +83,13 @@ impl Console {
         }
         info!("console at {}", url(address, security.requires_tls()));
         let app = App::new(services, authorizer, self.hosts, address.port(), read_only);
+        let mut tasks = JoinSet::new();
+        tasks.spawn(http::login::end_revoked_sessions(Arc::clone(&app)));
         let router = routes::router(app);
         let mut incoming = pin!(security.incoming_http(self.listener, CONNECTIONS));
-        let mut connections = JoinSet::new();
         while let Some(Ok(io)) = incoming.next().await {
-            while connections.try_join_next().is_some() {}
-            connections.spawn(serve_connection(io, router.clone()));
+            while tasks.try_join_next().is_some() {}
+            tasks.spawn(serve_connection(io, router.clone()));
         }
     }
 }

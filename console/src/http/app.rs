@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use gateway::auth::Authorizer;
 
-use super::{session::Session, tokens::Tokens};
+use super::{session::Session, throttle::Throttle, tokens::Tokens};
 use crate::{api::Services, plan::Pending, view::History};
 
 const SESSIONS: usize = 1024;
@@ -22,6 +22,7 @@ pub(crate) struct App {
     /// Includes the port, because browsers share cookies between the ports of a host.
     pub(super) cookie_name: String,
     pub(super) sessions: Tokens<Session>,
+    pub(super) throttle: Throttle,
     pub(crate) read_only: bool,
     pub(crate) pending: Tokens<Pending>,
     pub(crate) history: History,
@@ -41,6 +42,7 @@ impl App {
             hosts,
             cookie_name: format!("raftmq_session_{port}"),
             sessions: Tokens::new(SESSIONS, SESSION_LIFETIME),
+            throttle: Throttle::default(),
             read_only,
             pending: Tokens::new(PENDING_ACTIONS, CONFIRMATION_TIMEOUT),
             history: History::default(),

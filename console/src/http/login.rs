@@ -1,6 +1,6 @@
 //! Login, logout and the session cookie.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use axum::{
     Extension,
@@ -17,11 +17,24 @@ use crate::view;
 /// The user of the request's session, if it has a valid one.
 pub(super) fn access(app: &App, headers: &HeaderMap, peer: Peer) -> Option<Access> {
     let token = token(app, headers)?;
-    let access = app.sessions.get(token)?.verify(app.authorizer.as_ref()?, peer).ok();
+    let (mut session, authorizer) = (app.sessions.get(token)?, app.authorizer.as_ref()?);
+    let access = session.verify(authorizer, peer).ok();
+    let access = access.filter(|_| session.refresh(authorizer.users()));
     if access.is_none() {
         app.sessions.remove(token);
     }
     access
+}
+
+/// Ends sessions as their users change, so that an unused one is not valid again once its user is.
+pub(crate) async fn end_revoked_sessions(app: Arc<App>) {
+    let Some(authorizer) = &app.authorizer else { return };
+    let users = authorizer.users();
+    loop {
+        let generation = users.generation();
+        app.sessions.retain(|session| session.refresh(users));
+        users.until_changed(generation).await;
+    }
 }
 
 fn token<'a>(app: &App, headers: &'a HeaderMap) -> Option<&'a str> {
@@ -52,10 +65,19 @@ pub(crate) async fn log_in(
     if !authorizer.is_ready() {
         authorizer.until_ready(HOLD).await;
     }
-    let session = Session::new(user, form.raw("password"));
-    if let Err(denial) = session.verify(authorizer, peer) {
-        let page = context! { name => user, next, error => denial.to_string() };
-        return view::render(StatusCode::FORBIDDEN, "login.html", page);
+    let session = Session::new(user, form.raw("password"), authorizer.users());
+    let refuse = |status, error: String| {
+        view::render(status, "login.html", context! { name => user, next, error })
+    };
+    match app.throttle.attempt(peer.ip, Instant::now(), || session.verify(authorizer, peer)) {
+        Ok(Ok(_)) => {}
+        Ok(Err(denial)) => return refuse(StatusCode::FORBIDDEN, denial.to_string()),
+        Err(wait) => {
+            let seconds = wait.as_secs() + 1;
+            let error = format!("too many failed logins from this address; retry in {seconds} s");
+            let page = refuse(StatusCode::TOO_MANY_REQUESTS, error);
+            return ([(header::RETRY_AFTER, seconds.to_string())], page).into_response();
+        }
     }
     tracing::info!(target: "audit", user, source = %peer.ip, "console login");
     let token = app.sessions.insert(session);

@@ -6,6 +6,7 @@ pub(crate) mod login;
 mod params;
 mod request;
 mod session;
+mod throttle;
 mod tokens;
 
 pub(crate) use self::{

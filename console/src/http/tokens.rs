@@ -42,6 +42,10 @@ impl<T> Tokens<T> {
         self.unexpired().remove(token).map(|(_, value)| value)
     }
 
+    pub(super) fn retain(&self, mut keep: impl FnMut(&mut T) -> bool) {
+        self.unexpired().retain(|_, (_, value)| keep(value));
+    }
+
     fn unexpired(&self) -> MutexGuard<'_, HashMap<String, (Instant, T)>> {
         let mut entries = self.entries.lock().expect("no holder panics");
         entries.retain(|_, (since, _)| since.elapsed() < self.lifetime);

@@ -6,6 +6,7 @@
 
 mod access;
 mod authorizer;
+mod changes;
 mod clock;
 mod config;
 mod declared;

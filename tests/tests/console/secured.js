@@ -76,6 +76,35 @@ test('a user sees and changes only what its policies allow', async () => {
   await eventually(async () => expect(await tenant.get(`/topic?name=${own}`), 403));
 });
 
+test('an unused session stays ended when its user is back', async () => {
+  const form = { name, password: 'tenant-password' };
+  const disable = () => admin.act('user', { name, edit: 1, disabled: 'on' });
+  const enable = () => admin.act('user', { name, edit: 1 });
+  for (const [end, undo] of [[disable, enable], [() => admin.act('delete-user', { name }), () => admin.act('user', form)]]) {
+    const { cookie } = tenant;
+    await end();
+    await undo();
+    // This node has both changes once it shows a later one.
+    await admin.act('policy', { name, resource: `Topic:${own}`, actions: 'Get' });
+    await eventually(async () => {
+      await logIn(form.password);
+      await tenant.page(`/topic?name=${own}`);
+    });
+    expect(await new Client().get('/', { cookie }), 303);
+  }
+});
+
+test('wrong logins are slowed, but only for their address', async () => {
+  const stranger = new Client(undefined, { localAddress: '127.0.0.2' });
+  const guesses = Array.from({ length: 40 }, (_, n) => stranger.post('/login', { ...root, password: `guess-${n}` }));
+  const replies = await Promise.all(guesses);
+  const checked = replies.filter(reply => reply.status === 403).length;
+  assert.ok(checked >= 10 && checked < 20, `${checked} guesses were checked`);
+  const slowed = expect(replies.find(reply => reply.status !== 403), 429, /too many failed logins/);
+  assert.match(slowed.headers['retry-after'], /^[1-7]$/);
+  expect(await new Client().post('/login', root), 303);
+});
+
 test('a session ends with a new password, with its user, and with a logout', async () => {
   const ended = () => eventually(async () => expect(await tenant.get('/'), 303));
   await admin.act('user', { name, edit: 1, password: 'tenant-password-2' });
