@@ -6,6 +6,7 @@ use super::InvalidAcl;
 use crate::{
     limits,
     name::owning_group,
+    remoting,
     users::{Permission, permission::Kind},
 };
 
@@ -25,7 +26,7 @@ const TYPES: [(Type, &str); 4] = [
     (Type::Group, "Group"),
 ];
 
-/// `*`, `Type:name` or `Type:prefix*`.
+/// `*`, `Type:name` or `Type:prefix*`. The trace topic is matched by RocketMQ's name and by ours.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pattern {
     of: Type,
@@ -40,7 +41,10 @@ impl Pattern {
             (_, Kind::Super) => false,
             (Type::Any, _) => true,
             (Type::Cluster, Kind::Cluster) => self.matches_name(cluster),
-            (Type::Topic, Kind::Topic) | (Type::Group, Kind::Group) => self.matches_name(name),
+            (Type::Topic, Kind::Topic) => {
+                self.matches_name(name) || self.matches_name(remoting::topic_name(name))
+            }
+            (Type::Group, Kind::Group) => self.matches_name(name),
             (Type::Namespace, Kind::Topic | Kind::Group) => {
                 let qualified = owning_group(name).unwrap_or(name).split_once('%');
                 qualified.is_some_and(|(space, _)| !space.is_empty() && self.matches_name(space))
@@ -76,7 +80,13 @@ impl FromStr for Pattern {
         if pattern.is_empty() || name.len() > limits::GROUP_TOPIC_CHARS || name.contains(illegal) {
             return Err(invalid());
         }
-        Ok(Self { of, name: name.to_owned(), is_prefix: name != pattern })
+        let stored = remoting::topic(pattern).ok().filter(|_| of == Type::Topic);
+        let is_prefix = name != pattern;
+        Ok(Self {
+            of,
+            name: stored.map_or_else(|| name.to_owned(), |it| it.to_string()),
+            is_prefix,
+        })
     }
 }
 

@@ -4,12 +4,16 @@
 //! and a Deny wins, so an entry becomes an Allow for what it grants and a Deny for what only the
 //! default grants.
 
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    collections::{BTreeMap, HashMap},
+    net::Ipv4Addr,
+};
 
 use anyhow::{Context, Result, bail, ensure};
 use proto::{
-    acl,
-    users::{Account, Policy, Secret},
+    acl::{self, Actions, Rule},
+    remoting,
+    users::{Account, Permission, Policy, Secret},
 };
 
 use crate::yaml::Node;
@@ -25,6 +29,8 @@ const ACCOUNT_KEYS: [&str; 8] = [
     "topicPerms",
     "groupPerms",
 ];
+
+const TRACE_TOPIC: &str = "RMQ_SYS_TRACE_TOPIC";
 
 /// The granted actions.
 type Perm = &'static [&'static str];
@@ -59,7 +65,27 @@ impl PlainAcl {
             file.users.push((name.to_owned(), account));
         }
         ensure!(!file.users.is_empty(), "the file has no accounts");
+        file.report_trace_writers()?;
         Ok(file)
+    }
+
+    /// ACL 1.0 lets every account write traces, even against a DENY. Here that takes a policy.
+    fn report_trace_writers(&mut self) -> Result<()> {
+        let write = Permission::topic(remoting::topic(TRACE_TOPIC)?.as_str(), Actions::PUB);
+        let mut names = Vec::new();
+        for (name, account) in self.users.iter().filter(|(_, account)| !account.super_user) {
+            let rules = account.policies.iter().map(Rule::parse).collect::<Result<Vec<_>, _>>()?;
+            if !acl::allows(&rules, &write, "", Ipv4Addr::LOCALHOST.into()) {
+                names.push(name.as_str());
+            }
+        }
+        if !names.is_empty() {
+            self.not_imported.push(format!(
+                "the implicit right of {} to write traces: if their clients enable tracing, add {TRACE_TOPIC}=PUB to their topicPerms",
+                names.join(", ")
+            ));
+        }
+        Ok(())
     }
 
     fn white_list(&mut self, addresses: Option<&Node>, key: &str) -> Result<()> {
@@ -128,8 +154,9 @@ impl PlainAcl {
                     Some(group) => format!("Group:{group}"),
                     None => format!("{of}:{name}"),
                 };
-                resource.parse::<acl::Pattern>().ok().with_context(invalid)?;
-                entries.insert(resource, perm);
+                // This translates the name of the trace topic.
+                let resource = resource.parse::<acl::Pattern>().ok().with_context(invalid)?;
+                entries.insert(resource.to_string(), perm);
             }
         }
         Ok(entries)
@@ -151,13 +178,6 @@ fn parse_perm(text: &str, node: &Node) -> Result<Perm> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
-
-    use proto::{
-        acl::{Actions, Rule},
-        users::Permission,
-    };
-
     use super::*;
     use crate::yaml;
 
@@ -201,8 +221,25 @@ mod tests {
     }
 
     #[test]
+    fn the_trace_topic_is_translated_and_a_lost_right_to_write_it_is_reported() {
+        let trace = |actions| Permission::topic("RMQ_TRACE_TOPIC", actions);
+        for default in ["DENY", "SUB", "PUB|SUB"] {
+            for own in [None, Some("DENY"), Some("PUB"), Some("SUB")] {
+                let entry = own.map(|own| format!("{TRACE_TOPIC}={own}")).unwrap_or_default();
+                let file =
+                    parse(&format!("  defaultTopicPerm: {default}\n  topicPerms: [{entry}]"));
+                let (file, perm) = (file.unwrap(), own.unwrap_or(default));
+                assert_eq!(allows(&file, &trace(Actions::SUB)), perm.contains("SUB"), "{file:?}");
+                assert_eq!(allows(&file, &trace(Actions::PUB)), perm.contains("PUB"), "{file:?}");
+                let reported = file.not_imported.iter().any(|it| it.contains("of app to write"));
+                assert_eq!(reported, !perm.contains("PUB"), "{file:?}");
+            }
+        }
+    }
+
+    #[test]
     fn white_lists_and_wildcards_grant_nothing_and_are_reported() {
-        let rest = "  whiteRemoteAddress: 10.0.0.*\n  topicPerms: [a*=PUB]\nglobalWhiteRemoteAddresses: [10.1.1.1, 10.2.*.*]";
+        let rest = "  whiteRemoteAddress: 10.0.0.*\n  topicPerms: [a*=PUB]\n  admin: true\nglobalWhiteRemoteAddresses: [10.1.1.1, 10.2.*.*]";
         let file = parse(rest).unwrap();
         assert_eq!((file.not_imported.len(), file.users[0].1.policies.len()), (4, 0), "{file:?}");
     }

@@ -21,7 +21,7 @@ pub(super) fn edited(
     before: Option<&Account>,
     change: Change,
 ) -> Result<Option<Account>, EditError> {
-    let existing = || before.cloned().ok_or(EditError::NotFound);
+    let existing = || before.cloned().map(respelled).ok_or(EditError::NotFound);
     let after = match change {
         Change::Delete(_) => return Ok(None),
         Change::Create(new) if before.is_some() => {
@@ -57,6 +57,16 @@ pub(super) fn edited(
     };
     acl::check_account(&after)?;
     Ok(Some(after))
+}
+
+/// Earlier releases stored RocketMQ's name of the trace topic untranslated.
+fn respelled(mut account: Account) -> Account {
+    for policy in &mut account.policies {
+        if let Ok(pattern) = policy.resource.parse::<Pattern>() {
+            policy.resource = pattern.to_string();
+        }
+    }
+    account
 }
 
 fn with_policies(mut account: Account, policies: &[Policy]) -> Result<Account, InvalidAcl> {
@@ -107,6 +117,18 @@ mod tests {
             let after = edited(Some(&before), change.clone()).unwrap();
             assert_eq!(after, expected, "{change:?}");
             assert_eq!(edited(after.as_ref(), change).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn both_names_of_the_trace_topic_are_one_resource() {
+        let stored = account("k", &[("Topic:RMQ_SYS_TRACE_TOPIC", "Sub")]);
+        for name in ["topic:RMQ_SYS_TRACE_TOPIC", "Topic:RMQ_TRACE_TOPIC"] {
+            let put = Policies { policies: account("", &[(name, "Pub")]).policies };
+            let after = edited(Some(&stored), Change::PutPolicies(put));
+            assert_eq!(after, Ok(Some(account("k", &[("Topic:RMQ_TRACE_TOPIC", "Pub")]))));
+            let delete = Change::DeletePolicies(Resources { resources: vec![name.into()] });
+            assert_eq!(edited(Some(&stored), delete), Ok(Some(account("k", &[]))));
         }
     }
 

@@ -88,13 +88,7 @@ fn check_policy_type(kind: Option<&str>) -> Result<(), Rejection> {
     }
 }
 
-/// A resource as policies name it: the trace topic is stored under another name.
-fn stored_resource(resource: &str) -> String {
-    let topic = resource.strip_prefix(TOPIC_PREFIX).and_then(|name| remoting::topic(name).ok());
-    topic.map_or_else(|| resource.to_owned(), |topic| format!("{TOPIC_PREFIX}{topic}"))
-}
-
-/// The reverse of [`stored_resource`].
+/// A resource as classic tools name it: the trace topic is stored under another name.
 fn shown_resource(resource: &str) -> String {
     let topic = resource.strip_prefix(TOPIC_PREFIX).map(remoting::topic_name);
     topic.map_or_else(|| resource.to_owned(), |topic| format!("{TOPIC_PREFIX}{topic}"))
@@ -127,12 +121,7 @@ pub(in crate::remoting) async fn put_acl(call: &mut Call) -> Outcome {
     let policy = |entry: Entry| {
         let (deny, source_ips) =
             (is(&entry.decision, "Deny", "Allow")?, entry.source_ips.unwrap_or_default());
-        Ok(Policy {
-            resource: stored_resource(&entry.resource),
-            actions: entry.actions,
-            source_ips,
-            deny,
-        })
+        Ok(Policy { resource: entry.resource, actions: entry.actions, source_ips, deny })
     };
     let policies = acl.policies.into_iter().flat_map(|it| it.entries).map(policy);
     let policies = policies.collect::<Result<_, Rejection>>()?;
@@ -142,7 +131,7 @@ pub(in crate::remoting) async fn put_acl(call: &mut Call) -> Outcome {
 pub(in crate::remoting) async fn delete_acl(call: &mut Call) -> Outcome {
     check_policy_type(call.frame.field("policyType"))?;
     let resources =
-        unless_blank(call.frame.field("resource")).map(stored_resource).into_iter().collect();
+        unless_blank(call.frame.field("resource")).map(str::to_owned).into_iter().collect();
     change(call, user_of(call.text("subject"))?, Change::DeletePolicies(Resources { resources }))
         .await
 }
