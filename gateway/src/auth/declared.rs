@@ -4,7 +4,7 @@ use prost::Message;
 use proto::{
     ConsumerGroup, SendMessageRequest, Topic,
     acl::Actions,
-    admin::{self, LimitedKind, change_request::Change},
+    admin::{self, LimitedKind, change_request::Change, query_messages_request::By},
     users::{self, Permission},
     v2::{self, settings::PubSub},
 };
@@ -78,7 +78,10 @@ declare! {
     admin::ClusterStatusRequest, "ClusterStatus", |_| [];
     admin::DescribeTopicRequest, "DescribeTopic", |r| [Permission::topic(&r.topic, GET.or(PUT))];
     admin::ListTimersRequest, "ListTimers", |r| [Permission::topic(&r.topic, GET)];
-    admin::QueryMessagesRequest, "QueryMessages", |r| [Permission::topic(&r.topic, GET)];
+    admin::QueryMessagesRequest, "QueryMessages", |r| match r.by {
+        Some(By::Key(_) | By::MessageId(_)) => [Permission::topic(&r.topic, SUB.or(GET))],
+        _ => [Permission::topic(&r.topic, GET)],
+    };
     admin::TrackMessageRequest, "TrackMessage", |r| [Permission::topic(&r.topic, GET)];
     admin::ListTransactionsRequest, "ListTransactions", |r| match r.topic.as_str() {
         "" => [Permission::cluster(GET)],

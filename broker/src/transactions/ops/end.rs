@@ -6,7 +6,7 @@ use proto::{Topic, TransactionId, v2};
 
 use crate::{
     Error,
-    engine::{Broker, Command, Outcome, unexpected},
+    engine::{Broker, Command, Outcome, Rejection, unexpected},
     transactions::{
         commands::{EndTransaction, Resolver, Verdict},
         state::view::Transaction,
@@ -37,14 +37,17 @@ impl Broker {
     ) -> Result<(), Error> {
         self.leading()?;
         let number = self.own_transaction(id)?;
-        let known = self.view.transaction_topic(number);
-        if known.is_some_and(|known| known != *topic) {
-            return Err(Error::ForeignTransaction("topic"));
+        let Some(verdict) = verdict else { return Ok(()) };
+        let is_own = || self.view.transaction_topic(number).as_ref() == Some(topic);
+        if !is_own() {
+            // A new leader may not have applied the half message yet.
+            self.catch_up(deadline).await?;
+            // Ids can be guessed, so that of another topic fails like an unknown one.
+            if !is_own() {
+                return Err(Rejection::TransactionNotFound.into());
+            }
         }
-        match verdict {
-            Some(verdict) => self.end(number, verdict, Resolver::Producer, deadline).await,
-            None => Ok(()),
-        }
+        self.end(number, verdict, Resolver::Producer, deadline).await
     }
 
     /// Resolves a transaction, parked or not, for an administrator.

@@ -16,7 +16,7 @@ use crate::{
     remoting::{
         call::{Call, Outcome, on_topic, success, wire},
         records,
-        requests::tickets::locate,
+        requests::tickets::{authorize_found, locate, not_found},
     },
     status::remoting::{QUERY_NOT_FOUND, Rejection},
 };
@@ -33,7 +33,7 @@ const MESSAGES_PER_ID: u32 = 32;
 /// Returns the newest messages with a key, a tag or a producer's message id, oldest first.
 pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
     let topic = call.topic()?;
-    call.authorize("QueryMessage", [on_topic(&topic, Actions::GET)])?;
+    call.authorize("QueryMessage", [on_topic(&topic, Actions::SUB.or(Actions::GET))])?;
     call.set_timeout(QUERY_TIMEOUT);
     let text: String = call.required("key")?;
     let by_id = call.text("_UNIQUE_KEY_QUERY").eq_ignore_ascii_case("true");
@@ -125,9 +125,9 @@ async fn by_ticket(
     if let (None, Ok(topic)) = (&found, call.topic()) {
         found = locate(call, &broker, wanted(topic.to_string())).await?;
     }
-    let Some((queue, Some(offset))) = found else { return Err(missing()) };
+    let Some((queue, Some(offset))) = found else { return Err(not_found(call, missing())) };
     let actions = if member.is_some() { Actions::SUB } else { Actions::GET };
-    call.authorize(operation, member.into_iter().chain([on_topic(&queue.topic, actions)]))?;
+    authorize_found(call, operation, member.into_iter().chain([on_topic(&queue.topic, actions)]))?;
     read(call, &broker, at_offset(&queue, offset)).await?.ok_or_else(missing)
 }
 

@@ -8,7 +8,7 @@ use proto::{
     users::Permission,
 };
 
-use super::tickets::locate;
+use super::tickets::{authorize_found, locate, not_found};
 use crate::{
     remoting::call::{Call, Outcome, on_topic, success, wire},
     status::remoting::Rejection,
@@ -23,9 +23,10 @@ pub(in crate::remoting) async fn send_back(call: &mut Call) -> Outcome {
     let wanted =
         Locate { ticket, topic: String::new(), message_id: call.text("originMsgId").to_owned() };
     let Some((queue, Some(offset))) = locate(call, &broker, wanted).await? else {
-        return Err(Rejection::invalid("the message has expired, or was never stored here"));
+        let missing = Rejection::invalid("the message has expired, or was never stored here");
+        return Err(not_found(call, missing));
     };
-    call.authorize("SendMessageBack", [member, on_topic(&queue.topic, Actions::SUB)])?;
+    authorize_found(call, "SendMessageBack", [member, on_topic(&queue.topic, Actions::SUB)])?;
     let back = SendBack {
         group: group.to_string(),
         queue: wire(&queue),

@@ -3,12 +3,16 @@
 use proto::{
     BrokerName, Queue, QueueId,
     classic::{Locate, request::Operation},
+    users::Permission,
 };
 
-use crate::{remoting::call::Call, status::remoting::Rejection};
+use crate::{
+    remoting::call::Call,
+    status::remoting::{NO_PERMISSION, Rejection},
+};
 
 /// The queue of the message, and its offset unless it is a half message. `None` if there is no such
-/// message. Nothing may be revealed to the caller before it is authorized for the topic.
+/// message. Tickets can be guessed, so continue with [`authorize_found`] or [`not_found`].
 pub(in crate::remoting) async fn locate(
     call: &Call,
     broker: &BrokerName,
@@ -17,4 +21,26 @@ pub(in crate::remoting) async fn locate(
     let mut found = call.at(broker, Operation::Locate(locate)).await?;
     let Some(queue) = found.queues.pop() else { return Ok(None) };
     Ok(Some((Queue { topic: queue.topic.parse()?, id: QueueId(queue.id) }, found.offset)))
+}
+
+/// Authorizes a request for the message that was found. Only the audit log names its topic.
+pub(in crate::remoting) fn authorize_found(
+    call: &mut Call,
+    operation: &'static str,
+    permissions: impl IntoIterator<Item = Permission>,
+) -> Result<(), Rejection> {
+    call.authorize(operation, permissions).map_err(|_| missing_or_forbidden())
+}
+
+/// `plain` for a caller that may access every message. Any other cannot tell a missing message from
+/// one that is not its own.
+pub(in crate::remoting) fn not_found(call: &Call, plain: Rejection) -> Rejection {
+    match &call.caller.access {
+        Some(access) if !access.may(&Permission::super_user()) => missing_or_forbidden(),
+        Some(_) | None => plain,
+    }
+}
+
+fn missing_or_forbidden() -> Rejection {
+    Rejection::new(NO_PERMISSION, "no message has this id, or the user has no permission for it")
 }

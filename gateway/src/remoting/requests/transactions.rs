@@ -8,7 +8,7 @@ use proto::{
     remoting::Ticket,
 };
 
-use super::tickets::locate;
+use super::tickets::{authorize_found, locate, not_found};
 use crate::{
     remoting::call::{Call, Outcome, on_topic, success},
     status::remoting::Rejection,
@@ -30,9 +30,9 @@ pub(in crate::remoting) async fn end(call: &mut Call) -> Outcome {
     let wanted = Locate { ticket, topic: String::new(), message_id: call.required("msgId")? };
     let found = locate(call, &broker, wanted).await?;
     let (Some(Ticket::Half(number)), Some((queue, _))) = (Ticket::from_bits(ticket), found) else {
-        return Err(Rejection::invalid("no such transaction, or it has ended"));
+        return Err(not_found(call, Rejection::invalid("no such transaction, or it has ended")));
     };
-    call.authorize("EndTransaction", [on_topic(&queue.topic, Actions::PUB)])?;
+    authorize_found(call, "EndTransaction", [on_topic(&queue.topic, Actions::PUB)])?;
     let end = EndTransaction {
         topic: queue.topic.to_string(),
         number,

@@ -6,6 +6,7 @@ mod consumers;
 mod failover;
 mod frames;
 mod java;
+mod lookups;
 mod messages;
 mod metadata;
 mod monitoring;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::v2;
+use proto::{TransactionId, v2};
 use tests::rpc::{Rpc, duration, resource};
 use tests::security::{Secured, secret_key};
 use tests::{Cluster, Failure, eventually, mqadmin};
@@ -86,6 +86,12 @@ async fn handles_ids_and_dead_letters_give_no_access() {
         assert!(
             thief.end_transaction(topic, &id, v2::TransactionResolution::Rollback).await.is_err()
         );
+    }
+    let unknown = id.parse().map(|id: TransactionId| TransactionId { number: id.number + 1, ..id });
+    let unknown = unknown.expect("an id").to_string();
+    for resolution in [v2::TransactionResolution::Commit, v2::TransactionResolution::Unspecified] {
+        let end = async |id| format!("{:?}", thief.end_transaction("other", id, resolution).await);
+        assert_eq!(end(&id).await, end(&unknown).await);
     }
     owner
         .end_transaction("payments", &id, v2::TransactionResolution::Commit)
