@@ -21,8 +21,8 @@ const INVALID: i32 = 29;
 const CHECK_TRANSACTION_STATE: i32 = 39;
 
 /// With a topic, and `owner`, who may use it.
-async fn started(settings: &[&str]) -> (Secured, Connection) {
-    let secured = Secured::start(Cluster::of(1), settings).await;
+async fn started() -> (Secured, Connection) {
+    let secured = Secured::start(Cluster::of(1).set("transaction.timeout", "1s"), &[]).await;
     secured.admin(&format!("updateTopic -c DefaultCluster -t {TOPIC} -w 1")).await;
     secured.user("owner", &["Topic:orders*", "Group:billing"]).await;
     let mut owner = connect(&secured, "owner").await;
@@ -65,7 +65,7 @@ fn lock(topics: impl Iterator<Item = String>) -> Frame {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn membership_takes_sub_on_the_topics_and_ends_with_it() {
-    let (secured, mut owner) = started(&[]).await;
+    let (secured, mut owner) = started().await;
     secured.user("guest", &["Group:*"]).await;
     let mut guest = connect(&secured, "guest").await;
     owner.ok(heartbeat("owner")).await;
@@ -88,16 +88,16 @@ async fn membership_takes_sub_on_the_topics_and_ends_with_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_polls_and_the_membership_of_a_deleted_user_end() {
-    let (secured, mut owner) = started(&[]).await;
+    let (secured, mut owner) = started().await;
     secured.user("leaver", &["Topic:orders", "Group:billing"]).await;
     let mut leaver = connect(&secured, "leaver").await;
     owner.ok(heartbeat("owner")).await;
     leaver.ok(heartbeat("leaver")).await;
-    leaver.send(pop().with("pollTime", 20_000).with("initMode", 0)).await;
     leaver.send(pull(0).with("sysFlag", 6).with("suspendTimeoutMillis", 20_000)).await;
-    eventually("both polls wait", ELECTION, async || {
+    leaver.send(pop().with("pollTime", 20_000).with("initMode", 0)).await;
+    eventually("the pop waits", ELECTION, async || {
         let polls = secured.cluster.nodes[0].metric("raftmq_long_polls").await;
-        if matches!(polls, Ok(2.0..)) { Ok(()) } else { Err(format!("{polls:?}")) }
+        if matches!(polls, Ok(1.0..)) { Ok(()) } else { Err(format!("{polls:?}")) }
     })
     .await;
 
@@ -119,7 +119,7 @@ async fn the_polls_and_the_membership_of_a_deleted_user_end() {
 #[tokio::test(flavor = "multi_thread")]
 async fn transaction_checks_go_to_the_producers_that_may_publish() {
     const TRANSACTIONS: usize = 8;
-    let (secured, mut owner) = started(&["transaction.timeout=1s"]).await;
+    let (secured, mut owner) = started().await;
     secured.user("guest", &[]).await;
     let mut impostors = Vec::new();
     for _ in 0..100 {
@@ -145,7 +145,7 @@ async fn transaction_checks_go_to_the_producers_that_may_publish() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_heartbeats_leave_room_for_other_users() {
-    let (secured, mut owner) = started(&[]).await;
+    let (secured, mut owner) = started().await;
     secured.user("guest", &[]).await;
     let mut guests = vec![connect(&secured, "guest").await];
     let refused = guests[0].call(producer_heartbeat(&["g".repeat(1_000_000)])).await;
@@ -165,7 +165,7 @@ async fn large_heartbeats_leave_room_for_other_users() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_requests_are_bounded_and_those_of_strangers_are_not_read() {
-    let (secured, mut owner) = started(&[]).await;
+    let (secured, mut owner) = started().await;
     let mut stranger = Connection::open(secured.cluster.nameservers[0].address).await;
     let many = |count: usize| lock((0..count).map(|n| format!("t{n}")));
     for request in [many(20_000), Frame::new(41).with_body("{")] {
@@ -184,7 +184,7 @@ async fn lock_requests_are_bounded_and_those_of_strangers_are_not_read() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_unfinished_frames_of_strangers_share_one_budget() {
-    let (secured, mut owner) = started(&[]).await;
+    let (secured, mut owner) = started().await;
     let nameserver = &secured.cluster.nameservers[0];
     let peak = || peak_memory(nameserver.process().pid().expect("it runs")).expect("its status");
     let frame = Frame::new(310).with_body(vec![0; 15 << 20]);

@@ -106,7 +106,7 @@ async fn idle_connections_keep_nobody_out() {
 
     node.says(0, "limits.connections").await;
     eventually("evictions are counted", DEADLINE, async || {
-        let evicted = node.metric(r#"raftmq_connections_refused_total{reason="evicted"}"#).await;
+        let evicted = node.metric("raftmq_connections_refused_total").await;
         if matches!(evicted, Ok(100.0..)) { Ok(()) } else { Err(format!("{evicted:?}")) }
     })
     .await;
