@@ -258,10 +258,10 @@ impl Access {
         }
     }
 
-    /// The authenticated user, in enforce mode.
-    pub(crate) fn enforced_user(&self) -> Option<&str> {
+    /// In enforce mode, the user that this node authenticated.
+    pub(crate) fn enforced_user(&self) -> Option<&Arc<str>> {
         match &self.principal {
-            Principal::User { name, .. } if self.enforced => Some(name),
+            Principal::User { name, .. } if self.enforced && !self.forwarded => Some(name),
             _ => None,
         }
     }

@@ -21,9 +21,11 @@ use proto::{
 use tonic::{Status, body::Body};
 
 use super::{
+    arriving::{Arriving, Reservation},
     rules::{self, Rule},
     scanner::{Limit, Scanner, Shape},
 };
+use crate::auth::Access;
 
 const MIB: usize = 1 << 20;
 /// The 16 are for a message itself and its keys.
@@ -79,15 +81,28 @@ fn add_types<'a>(
     }
 }
 
-/// Makes the request's body fail with OUT_OF_RANGE as soon as a message exceeds its RPC's limit.
-pub(super) fn apply(request: Request<Body>) -> Request<Body> {
+/// Makes the request's body fail as soon as a message exceeds its RPC's limit, or its user's share of
+/// `arriving`.
+pub(super) fn apply(request: Request<Body>, arriving: &Arriving) -> Request<Body> {
     let Some((shape, limit)) = REQUESTS.get(request.uri().path()) else { return request };
-    request.map(|body| Body::new(Limited { body, scanner: Scanner::new(shape, *limit) }))
+    let user = request.extensions().get::<Access>().and_then(Access::enforced_user);
+    let reservation = user.map(|user| arriving.reservation(user));
+    let scanner = Scanner::new(shape, *limit);
+    request.map(|body| Body::new(Limited { body, scanner, reservation }))
 }
 
 struct Limited {
     body: Body,
     scanner: Scanner<'static>,
+    reservation: Option<Reservation>,
+}
+
+impl Limited {
+    fn check(&mut self, data: &[u8]) -> Result<(), Status> {
+        self.scanner.scan(data).map_err(|exceeded| Status::out_of_range(exceeded.to_string()))?;
+        let bytes = self.scanner.incomplete_bytes();
+        self.reservation.as_mut().map_or(Ok(()), |reservation| reservation.resize(bytes))
+    }
 }
 
 impl hyper::body::Body for Limited {
@@ -101,10 +116,10 @@ impl hyper::body::Body for Limited {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
-            && let Err(exceeded) = self.scanner.scan(data)
+            && let Err(status) = self.check(data)
         {
             self.body = Body::empty();
-            return Poll::Ready(Some(Err(Status::out_of_range(exceeded.to_string()))));
+            return Poll::Ready(Some(Err(status)));
         }
         Poll::Ready(frame)
     }
@@ -175,6 +190,17 @@ mod tests {
                 let max = entries - 1;
                 assert_eq!(scan(path, &stream, max, chunk), Err(Exceeded::Entries { max }));
             }
+        }
+    }
+
+    #[test]
+    fn only_an_incomplete_request_holds_bytes() {
+        let request = framed(&proto::SendMessageRequest::of(&[message()]).encode_to_vec());
+        let mut scanner = Scanner::new(&REQUESTS[SEND].0, limit("SendMessage"));
+        for (at, byte) in request.iter().enumerate().chain(request.iter().enumerate()) {
+            scanner.scan(&[*byte]).unwrap();
+            let received = if at + 1 == request.len() { 0 } else { (at + 1).saturating_sub(5) };
+            assert_eq!(scanner.incomplete_bytes(), received);
         }
     }
 

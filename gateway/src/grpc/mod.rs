@@ -2,6 +2,7 @@
 //! responses.
 
 pub(crate) mod admission;
+mod arriving;
 mod forwarded;
 mod http2;
 pub(crate) mod limits;

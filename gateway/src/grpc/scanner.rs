@@ -111,6 +111,11 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    /// The bytes received of a request that is not complete.
+    pub(super) fn incomplete_bytes(&self) -> usize {
+        if self.open.is_empty() && self.skip == 0 { 0 } else { self.at - self.skip }
+    }
+
     /// Bytes left in the innermost message.
     fn left(&self) -> usize {
         self.open.last().map_or(0, |(_, end)| end - self.at)

@@ -18,7 +18,7 @@ use tower::{
     util::{BoxCloneSyncService, MapRequest},
 };
 
-use super::{admission::Admission, http2, limits};
+use super::{admission::Admission, arriving::Arriving, http2, limits};
 use crate::{
     AdminFanout, Directory, Gateway, Io, Local, LogLevel, OfficialAdmin, Protected,
     access_point::AccessPoint, admin::Fanout, delegate::delegate,
@@ -103,7 +103,10 @@ impl Services {
         incoming: BoxStream<'static, io::Result<Io>>,
         shutdown: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), Error>> {
-        let limited = MapRequest::new(self.routes.prepare(), limits::apply);
+        let arriving = Arriving::default();
+        let limited = MapRequest::new(self.routes.prepare(), move |request| {
+            limits::apply(request, &arriving)
+        });
         let admitted = BoxService::new(self.admission.layer(limited));
         let service = self.layers.into_iter().fold(admitted, |inner, layer| layer(inner));
         Box::pin(http2::builder().serve_with_incoming_shutdown(service, incoming, shutdown))

@@ -135,7 +135,7 @@ impl Clients {
                 "too many clients at this access point: limits.clients reached",
             ));
         }
-        let signer = || Some(caller.access.as_ref()?.enforced_user()?.to_owned());
+        let signer = || Some(caller.access.as_ref()?.enforced_user()?.to_string());
         let user = before.map_or_else(signer, |entry| entry.user.clone());
         let bytes_before = before.map_or(0, |entry| entry.client.encoded_len());
         if !table.bytes.resize(user.as_deref(), bytes_before, bytes) {

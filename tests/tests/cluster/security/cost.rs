@@ -1,22 +1,30 @@
 //! What a gRPC request or an idle connection can cost a node.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::{self, FuturesUnordered};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
 use prost::Message as _;
 use prost::encoding::bytes as field;
-use proto::v2;
+use proto::v2::{self, messaging_service_client::MessagingServiceClient};
 use tests::process::peak_memory;
 use tests::security::Secured;
 use tests::{Cluster, eventually};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tonic::Code;
+use tonic::body::Body;
 use tonic::transport::Endpoint;
+use tonic::{Code, Status};
+use tower::ServiceExt as _;
 
 use super::raw::{Call, TOPIC, all_calls};
-use super::{DEADLINE, UNAUTHORIZED, client, until_sent};
+use super::{DEADLINE, UNAUTHORIZED, client, message, until_sent};
 
 /// Well below the 10 s after which a silent connection is closed anyway.
 const AT_ONCE: Duration = Duration::from_secs(5);
@@ -75,6 +83,43 @@ async fn no_request_takes_much_more_memory_than_its_size() {
     }
     assert!(peak() - before < 64 << 20, "it grew by {} MiB", (peak() - before) >> 20);
     until_sent(&client(nameserver.address, &user), TOPIC).await;
+    secured.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unfinished_requests_of_one_user_leave_room_for_others() {
+    const CALLS: usize = 40;
+    let secured = Secured::start(Cluster::of(1), &[]).await;
+    secured.admin(&format!("updateTopic -t {TOPIC} -w 1")).await;
+    let (guest, owner) =
+        (secured.user("guest", &[]).await, secured.user("owner", &["Topic:orders"]).await);
+    let address = secured.cluster.nameservers[0].address;
+    until_sent(&client(address, &owner), TOPIC).await;
+
+    let send = |bytes: usize| {
+        let message = v2::Message { body: vec![1; bytes].into(), ..message(TOPIC, "0A") };
+        proto::SendMessageRequest::of([&message])
+    };
+    let request = send(15 << 20).encode_to_vec();
+    let length = u32::try_from(request.len()).expect("a length").to_be_bytes();
+    let unfinished = Bytes::from([&[0][..], &length, &request[..request.len() - 1]].concat());
+    let channel = client(address, &guest).signed_channel();
+    let mut calls = FuturesUnordered::from_iter((0..CALLS).map(|_| {
+        let data = stream::iter([Ok::<_, Infallible>(Frame::data(unfinished.clone()))]);
+        let body = Body::new(StreamBody::new(data.chain(stream::pending())));
+        let request = hyper::Request::post("/apache.rocketmq.v2.MessagingService/SendMessage");
+        channel.clone().oneshot(request.body(body).expect("a request"))
+    }));
+    let first = timeout(6 * DEADLINE, calls.next()).await.expect("one is refused");
+    let status = Status::from_header_map(first.expect("a call").expect("a response").headers());
+    assert_eq!(status.map(|status| status.code()), Some(Code::ResourceExhausted));
+
+    let mut owner = MessagingServiceClient::new(client(address, &owner).signed_channel());
+    let mut request = tonic::Request::new(send(4 << 20));
+    request.metadata_mut().insert("x-mq-client-id", "owner".parse().expect("ASCII"));
+    let sent = owner.send_message(request).await.expect("a response").into_inner();
+    assert_eq!(sent.status.map(|status| status.code()), Some(v2::Code::Ok));
+    drop(calls);
     secured.cluster.finish().await;
 }
 
