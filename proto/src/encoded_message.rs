@@ -9,7 +9,9 @@ use std::str::from_utf8;
 use bytes::Bytes;
 use prost::{
     DecodeError, Message, decode_length_delimiter as varint,
-    encode_length_delimiter as write_varint, length_delimiter_len as varint_len,
+    encode_length_delimiter as write_varint,
+    encoding::{DecodeContext, WireType, skip_field},
+    length_delimiter_len as varint_len,
 };
 use thiserror::Error;
 
@@ -220,6 +222,11 @@ impl<'a> EncodedMessage<'a> {
     }
 }
 
+/// Whether an encoded message has the field that an access point adds for a classic producer.
+pub(crate) fn has_classic_field(mut message: &[u8]) -> bool {
+    std::iter::from_fn(|| Field::next(&mut message).ok()?).any(|it| it.number == field::CLASSIC)
+}
+
 /// One field of an encoded message.
 struct Field<'a> {
     number: u32,
@@ -238,6 +245,7 @@ impl<'a> Field<'a> {
         }
         let start = *rest;
         let key = varint(&mut *rest)?;
+        let number = u32::try_from(key >> KIND_BITS).map_err(|_| Malformed)?;
         let mut value = *rest;
         let len = match key & ((1 << KIND_BITS) - 1) {
             0 => {
@@ -251,14 +259,18 @@ impl<'a> Field<'a> {
                 *rest = value;
                 len
             }
+            // No field is a group, but every decoder accepts one as an unknown field.
+            3 => {
+                let mut after = value;
+                skip_field(WireType::StartGroup, number, &mut after, DecodeContext::default())?;
+                value.len() - after.len()
+            }
             5 => 4,
-            // Protobuf groups were obsolete before this protocol was defined.
             _ => return Err(Malformed),
         };
         let (value, after) = rest.split_at_checked(len).ok_or(Malformed)?;
         *rest = after;
         let encoded = &start[..start.len() - after.len()];
-        let number = u32::try_from(key >> KIND_BITS).map_err(|_| Malformed)?;
         Ok(Some(Field { number, value, encoded }))
     }
 }
@@ -390,6 +402,18 @@ mod tests {
                 let _ = message.with(&topic, server_fields());
             }
         }
+    }
+
+    #[test]
+    fn an_unknown_group_is_passed_through() {
+        // Group 7 holds a field 4, which is not the body.
+        let group = [0x3b, 0x22, 1, b'x', 0x3c];
+        let bytes = [&[0x22, 1, b'a'][..], &group].concat();
+        let message = EncodedMessage::read(&bytes).expect("a message");
+        let sent = message.with(&"orders".parse().expect("valid"), server_fields()).expect("valid");
+        assert!(sent.windows(group.len()).any(|bytes| bytes == group));
+        assert_eq!(v2::Message::decode(sent).expect("a message").body, "a");
+        assert_eq!(EncodedMessage::read(&bytes[..bytes.len() - 1]).err(), Some(Malformed));
     }
 
     #[test]

@@ -9,7 +9,9 @@ use prost::Message as _;
 use thiserror::Error;
 
 use crate::{
-    InvalidName, MessageGroup, MessageId, SendMessageRequest, Timestamp, Topic, clock, limits,
+    InvalidName, MessageGroup, MessageId, SendMessageRequest, Timestamp, Topic, clock,
+    encoded_message::has_classic_field,
+    limits,
     text::{self, InvalidText},
     v2,
 };
@@ -117,7 +119,9 @@ pub fn decode(request: &SendMessageRequest) -> Result<Vec<v2::Message>, InvalidM
         return Err(InvalidMessage::TooManyMessages { found, max });
     }
     let decode = |(at, bytes): (usize, &bytes::Bytes)| {
-        v2::Message::decode(bytes.clone()).map_err(|_| InvalidMessage::Undecodable { at })
+        // That field would be stored unchecked, and read for every classic or SQL consumer.
+        let message = v2::Message::decode(bytes.clone()).ok().filter(|_| !has_classic_field(bytes));
+        message.ok_or(InvalidMessage::Undecodable { at })
     };
     request.messages.iter().enumerate().map(decode).collect()
 }
