@@ -20,6 +20,7 @@ use crate::{Topic, message::TypeHints, v2};
 /// Fields of [`v2::Message`].
 mod field {
     pub(super) const TOPIC: u32 = 1;
+    pub(super) const USER_PROPERTIES: u32 = 2;
     pub(super) const SYSTEM_PROPERTIES: u32 = 3;
     pub(super) const BODY: u32 = 4;
     /// A field of [`crate::classic::Message`].
@@ -222,9 +223,18 @@ impl<'a> EncodedMessage<'a> {
     }
 }
 
-/// Whether an encoded message has the field that an access point adds for a classic producer.
-pub(crate) fn has_classic_field(mut message: &[u8]) -> bool {
-    std::iter::from_fn(|| Field::next(&mut message).ok()?).any(|it| it.number == field::CLASSIC)
+/// Checks what decoding a gRPC producer's message does not, and would make its delivery fail.
+pub(crate) fn check_fields(mut message: &[u8]) -> Result<(), Malformed> {
+    while let Some(Field { number, encoded, .. }) = Field::next(&mut message)? {
+        // prost reads a map whatever its wire type says; other decoders do not.
+        let is_mistyped =
+            number == field::USER_PROPERTIES && encoded[0] & 7 != WireType::LengthDelimited as u8;
+        // Only an access point adds that one, for a classic producer.
+        if is_mistyped || number == field::CLASSIC {
+            return Err(Malformed);
+        }
+    }
+    Ok(())
 }
 
 /// One field of an encoded message.

@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use crate::{
     InvalidName, MessageGroup, MessageId, SendMessageRequest, Timestamp, Topic, clock,
-    encoded_message::has_classic_field,
+    encoded_message::check_fields,
     limits,
     text::{self, InvalidText},
     v2,
@@ -119,8 +119,8 @@ pub fn decode(request: &SendMessageRequest) -> Result<Vec<v2::Message>, InvalidM
         return Err(InvalidMessage::TooManyMessages { found, max });
     }
     let decode = |(at, bytes): (usize, &bytes::Bytes)| {
-        // That field would be stored unchecked, and read for every classic or SQL consumer.
-        let message = v2::Message::decode(bytes.clone()).ok().filter(|_| !has_classic_field(bytes));
+        let message =
+            check_fields(bytes).ok().and_then(|()| v2::Message::decode(bytes.clone()).ok());
         message.ok_or(InvalidMessage::Undecodable { at })
     };
     request.messages.iter().enumerate().map(decode).collect()

@@ -301,9 +301,11 @@ fn an_empty_or_corrupt_request_is_refused() {
     // A tag that is not UTF-8: field 3 (system properties) with field 1 (tag) in it.
     request.messages[0] = bytes::Bytes::from_static(&[0x1a, 3, 0x0a, 1, 0xff]);
     assert_eq!(decode(&request), Err(InvalidMessage::Undecodable { at: 0 }));
-    // Field 1000, which only the messages of classic producers have.
-    request.messages[0] = [&message().encode_to_vec()[..], &[0xc2, 0x3e, 1, 0xff]].concat().into();
-    assert_eq!(decode(&request), Err(InvalidMessage::Undecodable { at: 0 }));
+    // Field 1000, which only classic messages have, and user properties with other wire types.
+    for field in [&[0xc2, 0x3e, 1, 0xff][..], &[0x11, 0], &[0x10, 0]] {
+        request.messages[0] = [&message().encode_to_vec()[..], field].concat().into();
+        assert_eq!(decode(&request), Err(InvalidMessage::Undecodable { at: 0 }));
+    }
 }
 
 #[test]
