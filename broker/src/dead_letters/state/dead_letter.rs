@@ -12,7 +12,6 @@ use crate::{
     delivery::keys::in_flight::InFlightKey,
     engine::{
         ApplyContext, Effect, Outcome, Rejection, State,
-        state::limits,
         store::{self, TopicId},
     },
     topics::{self, commands::TopicConfig, keys::consume_queue::Entry, state::entries::QueueEntry},
@@ -48,7 +47,7 @@ impl State {
             return Ok(Outcome::Rejected(Rejection::InvalidHandle));
         }
         if !self.move_to_dlq(at.stamp, &c.group, &place, delivery.attempt)? {
-            return Ok(Outcome::Rejected(Rejection::TooManyTopics { max: limits::TOPICS }));
+            return Ok(Outcome::Rejected(Rejection::TooManyTopics { max: self.limits.topics }));
         }
         if let Some(visible) = self.block_ready_at(at.stamp, &place, delivery.order) {
             let (group, topic, queue) = (c.group.clone(), c.topic.clone(), place.queue);
@@ -62,7 +61,7 @@ impl State {
             return Outcome::Rejected(Rejection::TopicNotFound);
         };
         let Some(letters) = self.ensure_dead_letter_topic(&c.group, topic) else {
-            return Outcome::Rejected(Rejection::TooManyTopics { max: limits::TOPICS });
+            return Outcome::Rejected(Rejection::TooManyTopics { max: self.limits.topics });
         };
         let len = c.message.bytes.len() as u64;
         let position = LogOffset(at.end.0 - len);
@@ -149,8 +148,8 @@ impl State {
         let placement = dead_letter_placement(&self.topics.get(origin).config().placement);
         let topic = dead_letter_topic(group);
         let Some((id, known)) = self.topics.find(&topic) else {
-            let full = self.topics.len() >= limits::TOPICS as usize
-                || self.topics.queues() >= limits::QUEUES;
+            let full = self.topics.len() >= self.limits.topics as usize
+                || self.topics.queues() >= self.limits.queues;
             return (!full).then(|| self.add_dead_letter_topic(topic, placement));
         };
         // Consumers look for dead letters on every broker group that hosts the group's topics.

@@ -32,9 +32,7 @@ impl State {
                 continue;
             }
             if !self.move_to_dlq(at.stamp, &c.group, &place, delivery.attempt)? {
-                return Ok(Outcome::Rejected(Rejection::TooManyTopics {
-                    max: crate::engine::state::limits::TOPICS,
-                }));
+                return Ok(Outcome::Rejected(Rejection::TooManyTopics { max: self.limits.topics }));
             }
             // An ordered consumer stops at the first failure, so the next message was not tried.
             if let Some(offset) =

@@ -15,7 +15,7 @@ use crate::{
     },
     engine::{
         ApplyContext, Effect, Outcome, Rejection, State,
-        state::{hasher::DigestHasher, limits},
+        state::hasher::DigestHasher,
         store::{self, TopicId},
     },
     send::keys::DedupEntry,
@@ -80,8 +80,8 @@ impl State {
         c: SendBack,
     ) -> Result<EntryKey, Rejection> {
         let (topic, _) = self.writable(retries, SendBack::QUEUE)?;
-        if self.timers.total() >= limits::TIMERS {
-            return Err(Rejection::TooManyTimers { max: limits::TIMERS });
+        if self.timers.total() >= self.limits.timers {
+            return Err(Rejection::TooManyTimers { max: self.limits.timers });
         }
         let timer = Timer {
             topic,
@@ -111,7 +111,7 @@ impl State {
         let attempts = c.retry.reconsume_times;
         let origin = Origin { topic, queue: SendBack::QUEUE, offset: QueueOffset(0), attempts };
         let letter = self.add_dead_letter(at.stamp, &c.group, entry, origin);
-        let letter = letter.ok_or(Rejection::TooManyTopics { max: limits::TOPICS })?;
+        let letter = letter.ok_or(Rejection::TooManyTopics { max: self.limits.topics })?;
         self.put_retry(letter, c.retry);
         Ok(letter)
     }

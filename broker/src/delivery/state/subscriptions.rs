@@ -19,7 +19,7 @@ use crate::{
     },
     engine::{
         commands::level,
-        state::limits,
+        state::limits::Limits,
         store::{self, ConsumerGroupId, Kv, TopicId},
     },
     offsets::{self, keys::reset::Reset},
@@ -124,13 +124,14 @@ pub(crate) struct Subscriptions {
     entries_of: BTreeMap<ConsumerGroupId, usize>,
     /// See `SHARED_RECORDS`.
     shared: bool,
+    limits: Limits,
     /// Pages changed since the last [`Subscriptions::write`].
     dirty: BTreeMap<(keys::progress::ProgressKey, Page), Dirty>,
 }
 
 impl Subscriptions {
-    pub(crate) fn load(kv: &dyn Kv, level: u32) -> Result<Self, store::Error> {
-        let mut all = Self::default();
+    pub(crate) fn load(kv: &dyn Kv, level: u32, limits: Limits) -> Result<Self, store::Error> {
+        let mut all = Self { limits, ..Self::default() };
         topics::keys::subscription::load(kv, |group, topic, since| all.add(group, topic, since))?;
         keys::progress::load(kv, |(group, topic, queue), next| {
             all.set_next(group, topic, queue, next);
@@ -284,13 +285,14 @@ impl Subscriptions {
     /// How many more deliveries the queue can have in flight.
     pub(crate) fn capacity(&self, group: ConsumerGroupId, topic: TopicId, queue: QueueId) -> usize {
         let progress = self.get(group, topic).map(|s| s.of(queue)).unwrap_or_default();
-        let in_queue = |held: u32| limits::IN_FLIGHT_PER_QUEUE.saturating_sub(held) as usize;
-        let pool = limits::IN_FLIGHT.saturating_sub(self.entries);
+        let in_queue = |held: u32| self.limits.in_flight_per_queue.saturating_sub(held) as usize;
+        let pool = self.limits.in_flight.saturating_sub(self.entries);
         if !self.shared {
             return in_queue(progress.in_flight).min(pool);
         }
         let used = self.entries_of.get(&group).copied().unwrap_or(0);
-        let budget = (used + pool).clamp(limits::IN_FLIGHT_RESERVE, limits::IN_FLIGHT_PER_GROUP);
+        let budget =
+            (used + pool).clamp(self.limits.in_flight_reserve, self.limits.in_flight_per_group);
         in_queue(progress.in_flight - progress.waiting).min(budget.saturating_sub(used))
     }
 

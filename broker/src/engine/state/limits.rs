@@ -53,3 +53,52 @@ pub const QUEUE_LOCK: Duration = Duration::from_secs(60);
 pub const QUEUE_LOCKS: usize = 262_144;
 
 const _: () = assert!((IN_FLIGHT_PER_QUEUE as usize) < IN_FLIGHT);
+
+/// The counts above, as the state reads them. Only tests use other values, so that they can reach
+/// them.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limits {
+    pub(crate) topics: u32,
+    pub(crate) queues: u32,
+    pub(crate) lite_topics: usize,
+    pub(crate) lite_subscriptions: usize,
+    pub(crate) lite_subscriptions_per_group: usize,
+    pub(crate) consumer_groups: u32,
+    pub(crate) quotas: u32,
+    pub(crate) live_settings: u32,
+    pub(crate) in_flight_per_queue: u32,
+    pub(crate) in_flight: usize,
+    pub(crate) in_flight_per_group: usize,
+    pub(crate) in_flight_reserve: usize,
+    pub(crate) timers: u64,
+    pub(crate) dedupe_sends: u64,
+    pub(crate) transactions: u32,
+    pub(crate) resolutions: usize,
+    pub(crate) queue_locks: usize,
+    pub(crate) users_bytes: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            topics: TOPICS,
+            queues: QUEUES,
+            lite_topics: LITE_TOPICS,
+            lite_subscriptions: LITE_SUBSCRIPTIONS,
+            lite_subscriptions_per_group: LITE_SUBSCRIPTIONS_PER_GROUP,
+            consumer_groups: CONSUMER_GROUPS,
+            quotas: QUOTAS,
+            live_settings: LIVE_SETTINGS,
+            in_flight_per_queue: IN_FLIGHT_PER_QUEUE,
+            in_flight: IN_FLIGHT,
+            in_flight_per_group: IN_FLIGHT_PER_GROUP,
+            in_flight_reserve: IN_FLIGHT_RESERVE,
+            timers: TIMERS,
+            dedupe_sends: DEDUPE_SENDS,
+            transactions: TRANSACTIONS,
+            resolutions: RESOLUTIONS,
+            queue_locks: QUEUE_LOCKS,
+            users_bytes: proto::limits::ALL_USERS_BYTES,
+        }
+    }
+}

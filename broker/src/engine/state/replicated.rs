@@ -9,7 +9,7 @@ use commitlog::{
 };
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use super::marks::Marks;
+use super::{limits::Limits, marks::Marks};
 use crate::{
     clients::state::locks,
     dead_letters::{self, commands::Retry},
@@ -59,6 +59,7 @@ mod flush_after {
 #[derive(Debug)]
 pub struct State {
     pub(crate) kv: Arc<dyn Kv>,
+    pub(crate) limits: Limits,
     pub(crate) applied: Option<LogId>,
     pub(crate) membership: Option<Bytes>,
     /// Log time.
@@ -159,6 +160,14 @@ impl State {
     /// # Panics
     /// `segment` is 0.
     pub fn open(kv: Arc<dyn Kv>, segment: u64) -> Result<Self, store::Error> {
+        Self::open_with(kv, segment, Limits::default())
+    }
+
+    pub(super) fn open_with(
+        kv: Arc<dyn Kv>,
+        segment: u64,
+        limits: Limits,
+    ) -> Result<Self, store::Error> {
         let frontier = Frontier::load(&*kv)?;
         let level = keys::level::load(&*kv, level::supported_level())?;
         let next = keys::next_ids::load(&*kv)?;
@@ -172,14 +181,14 @@ impl State {
             topics,
             groups: ConsumerGroups::load(&*kv, next.group)?,
             tails: Tails::default(),
-            subscriptions: Subscriptions::load(&*kv, level)?,
+            subscriptions: Subscriptions::load(&*kv, level, limits)?,
             exclusive: dead_letters::keys::exclusive::load(&*kv)?,
             locks: locks::Locks::load(&*kv)?,
             restore_points: offsets::keys::restore_point::load(&*kv)?,
             lite: registry::Registry::load(&*kv)?,
             topic_options: TopicTable::load(&*kv)?,
             group_options: GroupTable::load(&*kv)?,
-            dedupe: Dedupe::load(&*kv, &frontier)?,
+            dedupe: Dedupe::load(&*kv, &frontier, limits.dedupe_sends)?,
             keys: MessageKeys::load(&*kv, &frontier)?,
             redriven: dead_letters::keys::redrive::load(&*kv)?,
             transactions: Transactions::load(&*kv)?,
@@ -195,6 +204,7 @@ impl State {
             change: Change::default(),
             unflushed: Unflushed::default(),
             marks: Marks::default(),
+            limits,
             kv,
         })
     }

@@ -3,7 +3,7 @@
 use proto::ConsumerGroup;
 
 use crate::{
-    engine::{Effect, Outcome, Rejection, State, state::limits, store::ConsumerGroupId},
+    engine::{Effect, Outcome, Rejection, State, store::ConsumerGroupId},
     groups::{
         commands::{GroupConfig, PutGroup},
         keys,
@@ -46,8 +46,8 @@ impl State {
         group: ConsumerGroup,
         config: GroupConfig,
     ) -> Result<ConsumerGroupId, Rejection> {
-        if self.groups.len() >= limits::CONSUMER_GROUPS as usize {
-            return Err(Rejection::TooManyGroups { max: limits::CONSUMER_GROUPS });
+        if self.groups.len() >= self.limits.consumer_groups as usize {
+            return Err(Rejection::TooManyGroups { max: self.limits.consumer_groups });
         }
         let id = self.groups.add(group.clone(), config, self.change.command);
         keys::group::put(&mut self.change.batch, id, &group, self.groups.config(id));

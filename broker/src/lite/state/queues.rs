@@ -5,7 +5,6 @@ use proto::{QueueId, QueueOffset, Timestamp, Topic, lite::LiteTopic, v2::Message
 use crate::{
     engine::{
         ApplyContext, Outcome, Rejection, State,
-        state::limits,
         store::{self, ConsumerGroupId, TopicId},
     },
     lite::{commands::LiteRejection, keys},
@@ -45,8 +44,8 @@ impl State {
         if parent.lite().len() >= max as usize {
             return Err(LiteRejection::TopicQuota { max });
         }
-        if self.topics.lite_topics() >= limits::LITE_TOPICS {
-            return Err(LiteRejection::TooManyTopics { max: limits::LITE_TOPICS });
+        if self.topics.lite_topics() >= self.limits.lite_topics {
+            return Err(LiteRejection::TooManyTopics { max: self.limits.lite_topics });
         }
         let queue = self.topics.add_lite(topic, name, now);
         keys::put_next_queue(&mut self.change.batch, topic, self.topics.get(topic).lite().next());

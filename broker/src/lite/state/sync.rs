@@ -8,7 +8,6 @@ use super::registry::Group;
 use crate::{
     engine::{
         ApplyContext, Effect, Outcome, Rejection, State,
-        state::limits,
         store::{self, ConsumerGroupId, TopicId},
     },
     lite::commands::{LiteAction, LiteRejection, LiteStart, SyncLite},
@@ -120,15 +119,17 @@ impl State {
         if exceeds(group.by_client.get(&c.client).map_or(0, BTreeSet::len), max as usize) {
             return Err(LiteRejection::ClientQuota { max }.into());
         }
-        if exceeds(group.subscriptions, limits::LITE_SUBSCRIPTIONS_PER_GROUP) {
-            return Err(
-                LiteRejection::GroupLimit { max: limits::LITE_SUBSCRIPTIONS_PER_GROUP }.into()
-            );
+        if exceeds(group.subscriptions, self.limits.lite_subscriptions_per_group) {
+            return Err(LiteRejection::GroupLimit {
+                max: self.limits.lite_subscriptions_per_group,
+            }
+            .into());
         }
-        if exceeds(self.lite.subscriptions(), limits::LITE_SUBSCRIPTIONS) {
-            return Err(
-                LiteRejection::TooManySubscriptions { max: limits::LITE_SUBSCRIPTIONS }.into()
-            );
+        if exceeds(self.lite.subscriptions(), self.limits.lite_subscriptions) {
+            return Err(LiteRejection::TooManySubscriptions {
+                max: self.limits.lite_subscriptions,
+            }
+            .into());
         }
         Ok((id, topic, diff))
     }

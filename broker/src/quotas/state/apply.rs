@@ -1,7 +1,7 @@
 //! Applies `PutQuota`, and answers queries about quotas.
 
 use crate::{
-    engine::{Outcome, Rejection, State, state::limits},
+    engine::{Outcome, Rejection, State},
     quotas::{
         commands::{PutQuota, Quota, QuotaTarget},
         keys,
@@ -27,8 +27,8 @@ impl State {
             return Outcome::Done;
         }
         let known = self.quotas.0.contains_key(&c.of);
-        if !known && self.quotas.0.len() >= limits::QUOTAS as usize {
-            return Outcome::Rejected(Rejection::TooManyQuotas { max: limits::QUOTAS });
+        if !known && self.quotas.0.len() >= self.limits.quotas as usize {
+            return Outcome::Rejected(Rejection::TooManyQuotas { max: self.limits.quotas });
         }
         keys::put(&mut self.change.batch, &c.of, &c.quota);
         self.quotas.0.insert(c.of, c.quota);

@@ -30,6 +30,8 @@ const SHARDS: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct Dedupe {
+    /// How many of the latest sends are deduplicated.
+    max_sends: u64,
     /// Number of `sends[0]`.
     first: u64,
     sends: VecDeque<DedupEntry>,
@@ -44,9 +46,14 @@ pub(crate) struct Dedupe {
 }
 
 impl Dedupe {
-    pub(crate) fn load(kv: &dyn Kv, frontier: &Frontier) -> Result<Self, store::Error> {
-        let oldest = frontier.dedupe_next.saturating_sub(limits::DEDUPE_SENDS);
+    pub(crate) fn load(
+        kv: &dyn Kv,
+        frontier: &Frontier,
+        max_sends: u64,
+    ) -> Result<Self, store::Error> {
+        let oldest = frontier.dedupe_next.saturating_sub(max_sends);
         let mut all = Self {
+            max_sends,
             first: oldest,
             sends: VecDeque::new(),
             stamps: VecDeque::new(),
@@ -85,7 +92,7 @@ impl Dedupe {
         let low = *self.index[shard(id)].find(hash(id), |low| self.at(*low).id == id)?;
         let number = self.number(low);
         let seen = self.at(low);
-        let recent = self.next() - number <= limits::DEDUPE_SENDS;
+        let recent = self.next() - number <= self.max_sends;
         let short = std::time::Duration::from_millis(100);
         let window = if Bug::B24.is_injected() { short } else { limits::DEDUPE_WINDOW };
         let young = self.stamp(number).plus(window) > now;
@@ -123,7 +130,7 @@ impl Dedupe {
         /// More than one entry adds at peak rate, yet too few to cause a pause.
         const MAX_EVICTIONS: usize = 4096;
         let before = self.first;
-        let beyond = self.next().saturating_sub(limits::DEDUPE_SENDS).saturating_sub(self.first);
+        let beyond = self.next().saturating_sub(self.max_sends).saturating_sub(self.first);
         let mut gone = usize::try_from(beyond).expect("sends are in memory");
         while gone < MAX_EVICTIONS.min(self.sends.len())
             && self.stamp(self.first + gone as u64).plus(limits::DEDUPE_WINDOW) <= now
@@ -144,9 +151,9 @@ impl Dedupe {
         let number = self.next();
         // Doubling again would allocate twice the size of the full window.
         if self.sends.len() == self.sends.capacity()
-            && 2 * self.sends.len() as u64 >= limits::DEDUPE_SENDS
+            && 2 * self.sends.len() as u64 >= self.max_sends
         {
-            let missing = limits::DEDUPE_SENDS.saturating_sub(self.sends.len() as u64);
+            let missing = self.max_sends.saturating_sub(self.sends.len() as u64);
             self.sends.reserve_exact(usize::try_from(missing).expect("it is small") + SLACK);
         }
         self.sends.push_back(seen);
@@ -225,7 +232,7 @@ mod tests {
     }
 
     fn empty() -> Dedupe {
-        Dedupe::load(&Memory::new(), &Frontier::default()).unwrap()
+        Dedupe::load(&Memory::new(), &Frontier::default(), limits::DEDUPE_SENDS).unwrap()
     }
 
     fn found(dedupe: &Dedupe, id: u128, now: u64) -> Option<u64> {
@@ -296,7 +303,7 @@ mod tests {
         let (dedupe_next, dedupe_digest) = dedupe.counters();
         let frontier = Frontier { dedupe_next, dedupe_digest, ..Frontier::default() };
 
-        let again = Dedupe::load(&kv, &frontier).unwrap();
+        let again = Dedupe::load(&kv, &frontier, limits::DEDUPE_SENDS).unwrap();
         assert_eq!(again.counters(), dedupe.counters());
         for id in [0, 1023, 1024, 1499, 1500, 7499] {
             assert_eq!(found(&again, id, 600_000), found(&dedupe, id, 600_000), "{id}");

@@ -1,7 +1,7 @@
 //! Applies `PutLiveSetting`, and answers queries about live settings.
 
 use crate::{
-    engine::{Effect, Outcome, Rejection, State, state::limits},
+    engine::{Effect, Outcome, Rejection, State},
     settings::{
         commands::PutLiveSetting,
         keys::{self, live_setting::LiveSetting},
@@ -28,9 +28,9 @@ impl State {
             return Outcome::Rejected(Rejection::StaleVersion { current });
         }
         let all = &mut self.live_settings.0;
-        if !all.contains_key(&c.key) && all.len() >= limits::LIVE_SETTINGS as usize {
+        if !all.contains_key(&c.key) && all.len() >= self.limits.live_settings as usize {
             return Outcome::Rejected(Rejection::TooManyLiveSettings {
-                max: limits::LIVE_SETTINGS,
+                max: self.limits.live_settings,
             });
         }
         let setting = LiveSetting { version: c.version, value: c.value };
@@ -44,7 +44,10 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::{Command, state::script::Script};
+    use crate::engine::{
+        Command,
+        state::{limits, script::Script},
+    };
 
     fn put(version: u64, key: &str, value: Option<&str>) -> Command {
         let (key, value) = (key.to_owned(), value.map(str::to_owned));

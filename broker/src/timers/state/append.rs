@@ -28,8 +28,8 @@ impl State {
             Ok(found) => found,
             Err(rejection) => return Outcome::Rejected(rejection),
         };
-        if self.timers.total() + c.messages.len() as u64 > limits::TIMERS {
-            return Outcome::Rejected(Rejection::TooManyTimers { max: limits::TIMERS });
+        if self.timers.total() + c.messages.len() as u64 > self.limits.timers {
+            return Outcome::Rejected(Rejection::TooManyTimers { max: self.limits.timers });
         }
         let bytes: u64 = c.messages.iter().map(|m| m.message.bytes.len() as u64).sum();
         let mut position = LogOffset(at.end.0 - bytes);

@@ -6,7 +6,6 @@ use crate::{
     engine::{
         self, Effect, Outcome, Rejection, State,
         keys::next_ids::NextIds,
-        state::limits,
         store::{self, TopicId},
     },
     topics::{
@@ -30,8 +29,8 @@ impl State {
             return Ok(Outcome::Rejected(Rejection::StaleVersion { current }));
         }
         let had = u32::try_from(known.heads().len()).expect("queues are bounded");
-        if c.config.queues.saturating_sub(had) > limits::QUEUES - self.topics.queues() {
-            return Ok(Outcome::Rejected(Rejection::TooManyQueues { max: limits::QUEUES }));
+        if c.config.queues.saturating_sub(had) > self.limits.queues - self.topics.queues() {
+            return Ok(Outcome::Rejected(Rejection::TooManyQueues { max: self.limits.queues }));
         }
         let version = c.config.version;
         keys::topic::put(&mut self.change.batch, id, &c.topic, &c.config);
@@ -43,11 +42,11 @@ impl State {
     }
 
     fn create_topic(&mut self, c: PutTopic) -> Outcome {
-        if self.topics.len() >= limits::TOPICS as usize {
-            return Outcome::Rejected(Rejection::TooManyTopics { max: limits::TOPICS });
+        if self.topics.len() >= self.limits.topics as usize {
+            return Outcome::Rejected(Rejection::TooManyTopics { max: self.limits.topics });
         }
-        if c.config.queues > limits::QUEUES - self.topics.queues() {
-            return Outcome::Rejected(Rejection::TooManyQueues { max: limits::QUEUES });
+        if c.config.queues > self.limits.queues - self.topics.queues() {
+            return Outcome::Rejected(Rejection::TooManyQueues { max: self.limits.queues });
         }
         let version = c.config.version;
         self.add_topic(c.topic, c.config);
@@ -79,7 +78,10 @@ mod tests {
     use super::*;
     use crate::engine::{
         Command,
-        state::script::{Script, config, message, put_topic, topic},
+        state::{
+            limits,
+            script::{Script, config, message, put_topic, topic},
+        },
     };
 
     fn put(queues: u32, version: u64) -> Command {

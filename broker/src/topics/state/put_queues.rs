@@ -1,7 +1,7 @@
 //! Sets a topic's read count, write count and permission.
 
 use crate::{
-    engine::{Effect, Outcome, Rejection, State, state::limits},
+    engine::{Effect, Outcome, Rejection, State},
     topics::{
         commands::PutQueues,
         keys::{self, queue_config::QueueConfig},
@@ -21,15 +21,15 @@ impl State {
             Some((_, topic)) if version <= topic.config().version => {
                 return Err(Rejection::StaleVersion { current: topic.config().version });
             }
-            None if self.topics.len() >= limits::TOPICS as usize => {
-                return Err(Rejection::TooManyTopics { max: limits::TOPICS });
+            None if self.topics.len() >= self.limits.topics as usize => {
+                return Err(Rejection::TooManyTopics { max: self.limits.topics });
             }
             Some(_) | None => {}
         }
         let needed = counts.read.max(counts.write).max(config.queues).max(1) as usize;
         let added = needed.saturating_sub(known.map_or(0, |(_, topic)| topic.heads().len()));
-        if added > limits::QUEUES.saturating_sub(self.topics.queues()) as usize {
-            return Err(Rejection::TooManyQueues { max: limits::QUEUES });
+        if added > self.limits.queues.saturating_sub(self.topics.queues()) as usize {
+            return Err(Rejection::TooManyQueues { max: self.limits.queues });
         }
 
         let (now, created) = (self.stamp, known.is_none());

@@ -6,7 +6,7 @@ use commitlog::{Bug, position::LogOffset};
 use proto::{QueueId, QueueOffset};
 
 use crate::{
-    engine::{ApplyContext, Effect, Outcome, Rejection, State, state::limits, store::TopicId},
+    engine::{ApplyContext, Effect, Outcome, Rejection, State, store::TopicId},
     send::keys::DedupEntry,
     transactions::{
         commands::AppendHalf,
@@ -33,8 +33,10 @@ impl State {
         if let Some((_, number)) = earlier.filter(|(queue, _)| *queue == HALF) {
             return outcome(number.0, true);
         }
-        if self.transactions.len() >= limits::TRANSACTIONS as usize {
-            return Outcome::Rejected(Rejection::TooManyTransactions { max: limits::TRANSACTIONS });
+        if self.transactions.len() >= self.limits.transactions as usize {
+            return Outcome::Rejected(Rejection::TooManyTransactions {
+                max: self.limits.transactions,
+            });
         }
         let transaction = at.delivery;
         let half = half_of(at, topic, c);

@@ -29,7 +29,7 @@ impl State {
             keys::resolution::put(&mut self.change.batch, number, &resolution);
         }
         self.transactions.remember(number, resolution);
-        for (ended, number) in self.transactions.forget(at.stamp) {
+        for (ended, number) in self.transactions.forget(at.stamp, self.limits.resolutions) {
             keys::resolution::delete(&mut self.change.batch, ended, number);
         }
         match c.verdict {

@@ -126,12 +126,12 @@ impl Transactions {
 
     /// Evicts and returns a bounded number of resolutions that exceed the age or count limit.
     /// Evicts more than one per call, so that a backlog shrinks.
-    pub(crate) fn forget(&mut self, now: Timestamp) -> Vec<(Timestamp, u64)> {
+    pub(crate) fn forget(&mut self, now: Timestamp, max: usize) -> Vec<(Timestamp, u64)> {
         const MAX_EVICTIONS: usize = 8;
         let mut gone = Vec::new();
         while gone.len() < MAX_EVICTIONS {
             let Some((at, number)) = self.by_end.first().copied() else { break };
-            if is_recent(at, now) && self.by_end.len() <= limits::RESOLUTIONS {
+            if is_recent(at, now) && self.by_end.len() <= max {
                 break;
             }
             self.by_end.remove(&(at, number));
@@ -179,9 +179,9 @@ mod tests {
         (0..20).for_each(|number| transactions.remember(number, ended(number)));
         assert!(transactions.resolution(3, Timestamp(DAY + 2)).is_some());
         assert!(transactions.resolution(3, Timestamp(DAY + 3)).is_none());
-        assert!(transactions.forget(Timestamp(DAY - 1)).is_empty());
-        assert_eq!(transactions.forget(Timestamp(DAY)), [(Timestamp(0), 0)]);
-        assert_eq!(transactions.forget(Timestamp(2 * DAY)).len(), 8);
+        assert!(transactions.forget(Timestamp(DAY - 1), limits::RESOLUTIONS).is_empty());
+        assert_eq!(transactions.forget(Timestamp(DAY), limits::RESOLUTIONS), [(Timestamp(0), 0)]);
+        assert_eq!(transactions.forget(Timestamp(2 * DAY), limits::RESOLUTIONS).len(), 8);
         assert_eq!(transactions.resolved.len(), 11);
     }
 
@@ -191,7 +191,7 @@ mod tests {
         for number in 0..=limits::RESOLUTIONS as u64 {
             transactions.remember(number, ended(number));
         }
-        assert_eq!(transactions.forget(Timestamp(0)), [(Timestamp(0), 0)]);
+        assert_eq!(transactions.forget(Timestamp(0), limits::RESOLUTIONS), [(Timestamp(0), 0)]);
         assert_eq!(transactions.resolved.len(), limits::RESOLUTIONS);
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use prost::Message;
-use proto::{limits::ALL_USERS_BYTES, users::Record};
+use proto::users::Record;
 
 use crate::{
     engine::{Effect, Outcome, Rejection, State},
@@ -29,8 +29,10 @@ impl State {
         // Only a change that adds bytes is rejected: a user can always be disabled or deleted.
         let bytes = self.users.bytes - freed + record.encoded_len();
         let is_enabled = record.account.as_ref().is_some_and(|account| !account.disabled);
-        if is_enabled && bytes > ALL_USERS_BYTES.max(self.users.bytes) {
-            return Outcome::Rejected(Rejection::TooManyUsers { max_bytes: ALL_USERS_BYTES });
+        if is_enabled && bytes > self.limits.users_bytes.max(self.users.bytes) {
+            return Outcome::Rejected(Rejection::TooManyUsers {
+                max_bytes: self.limits.users_bytes,
+            });
         }
         keys::put(&mut self.change.batch, &record);
         self.users.bytes = bytes;
@@ -42,7 +44,10 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use proto::users::{Account, Secret};
+    use proto::{
+        limits::ALL_USERS_BYTES,
+        users::{Account, Secret},
+    };
 
     use super::*;
     use crate::engine::{Command, state::script::Script};
