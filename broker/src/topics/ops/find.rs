@@ -8,11 +8,7 @@ use proto::{
     v2::{MessageType, Permission},
 };
 
-use crate::{
-    Error,
-    engine::{Broker, Command, Outcome, unexpected},
-    topics::commands::{PutTopic, TopicConfig},
-};
+use crate::{Error, engine::Broker, topics::commands::TopicConfig};
 
 /// The message types that an auto-created topic accepts.
 const ANY: [MessageType; 4] =
@@ -69,16 +65,10 @@ impl Broker {
             placement: vec![(self.settings.name.clone(), queues)],
             version: AUTO_CREATED_VERSION,
         };
-        let put = PutTopic { topic: topic.clone(), config, create_only: true };
-        match self.propose(&Command::PutTopic(put), deadline).await? {
-            Outcome::TopicPut { created, .. } => {
-                if created {
-                    tracing::info!(%topic, queues, "topic created on use");
-                }
-                Ok(())
-            }
-            other => unexpected(&other),
+        if self.put_as_released(topic, &config, true, deadline).await? {
+            tracing::info!(%topic, queues, "topic created on use");
         }
+        Ok(())
     }
 
     pub(crate) async fn existing_topic(

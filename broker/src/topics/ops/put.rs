@@ -64,13 +64,19 @@ impl Broker {
     }
 
     /// Returns whether the topic is new.
-    async fn put_as_released(
+    pub(super) async fn put_as_released(
         &self,
         topic: &Topic,
         config: &TopicConfig,
         create_only: bool,
         deadline: Instant,
     ) -> Result<bool, Error> {
+        // Checked here too: beyond the limit, the command stops replicas of older releases.
+        let check = || self.view.read(|state| state.check_queue_limit(topic, config.queues));
+        if check().is_err() {
+            self.catch_up(deadline).await?;
+            check()?;
+        }
         let put = PutTopic { topic: topic.clone(), config: config.clone(), create_only };
         Ok(is_new(&self.propose(&Command::PutTopic(put), deadline).await?))
     }

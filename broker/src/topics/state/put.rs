@@ -1,6 +1,6 @@
 //! Applies `PutTopic`: creates and updates topics.
 
-use proto::Topic;
+use proto::{Topic, queues};
 
 use crate::{
     engine::{
@@ -28,9 +28,8 @@ impl State {
             let current = current.version;
             return Ok(Outcome::Rejected(Rejection::StaleVersion { current }));
         }
-        let had = u32::try_from(known.heads().len()).expect("queues are bounded");
-        if c.config.queues.saturating_sub(had) > self.limits.queues - self.topics.queues() {
-            return Ok(Outcome::Rejected(Rejection::TooManyQueues { max: self.limits.queues }));
+        if let Err(rejection) = self.check_queue_limit(&c.topic, c.config.queues) {
+            return Ok(Outcome::Rejected(rejection));
         }
         let version = c.config.version;
         keys::topic::put(&mut self.change.batch, id, &c.topic, &c.config);
@@ -45,12 +44,29 @@ impl State {
         if self.topics.len() >= self.limits.topics as usize {
             return Outcome::Rejected(Rejection::TooManyTopics { max: self.limits.topics });
         }
-        if c.config.queues > self.limits.queues - self.topics.queues() {
-            return Outcome::Rejected(Rejection::TooManyQueues { max: self.limits.queues });
+        // Replicas of older releases overlook the queue that a closed topic keeps, and create it.
+        let is_overlooked = self.level < queues::LEVEL
+            && c.config.queues == 0
+            && self.topics.queues() == self.limits.queues;
+        if !is_overlooked && let Err(rejection) = self.check_queue_limit(&c.topic, c.config.queues)
+        {
+            return Outcome::Rejected(rejection);
         }
         let version = c.config.version;
         self.add_topic(c.topic, c.config);
         Outcome::TopicPut { created: true, version }
+    }
+
+    /// Checks that the broker group is within its queue limit if the topic has `queues` queues.
+    /// A topic has at least one, and keeps all that it ever had.
+    pub(crate) fn check_queue_limit(&self, topic: &Topic, queues: u32) -> Result<(), Rejection> {
+        let had = self.topic(topic).map_or(0, |known| known.heads().len() as u64);
+        let added = u64::from(queues.max(1)).saturating_sub(had);
+        let max = self.limits.queues;
+        match u64::from(self.topics.queues()) + added <= u64::from(max) {
+            true => Ok(()),
+            false => Err(Rejection::TooManyQueues { max }),
+        }
     }
 
     /// Adds a new topic. The caller has checked the limits.
@@ -78,11 +94,13 @@ mod tests {
     use super::*;
     use crate::engine::{
         Command,
+        commands::level::RaiseLevel,
         state::{
             limits,
             script::{Script, config, message, put_topic, topic},
         },
     };
+    use crate::topics::commands::DeleteTopic;
 
     fn put(queues: u32, version: u64) -> Command {
         put_topic("orders", config(queues, version))
@@ -145,6 +163,28 @@ mod tests {
         assert_eq!(script.execute(put(2, 1)), Outcome::TopicPut { created: true, version: 1 });
         assert_eq!(script.execute(put(3, 2)), refused);
         assert_eq!(script.state.topic(&topic()).unwrap().config().queues, 2);
+    }
+
+    #[test]
+    fn a_closed_topic_counts_against_the_queue_limit() {
+        let mut script = Script::with_queues(limits::QUEUES);
+        script.execute(Command::RaiseLevel(RaiseLevel { level: queues::LEVEL }));
+        let refused = Outcome::Rejected(Rejection::TooManyQueues { max: limits::QUEUES });
+        assert_eq!(script.execute(put_topic("closed", config(0, 1))), refused);
+    }
+
+    #[test]
+    fn a_log_in_which_an_older_release_passed_the_queue_limit_is_applied() {
+        let mut script = Script::with_queues(limits::QUEUES);
+        let created = Outcome::TopicPut { created: true, version: 1 };
+        assert_eq!(script.execute(put_topic("closed", config(0, 1))), created);
+        let mut script = script.restarted();
+        let refused = Outcome::Rejected(Rejection::TooManyQueues { max: limits::QUEUES });
+        for (name, queues) in [("new", 1), ("new", 0), ("closed", 2)] {
+            assert_eq!(script.execute(put_topic(name, config(queues, 2))), refused, "{name}");
+        }
+        script.execute(Command::DeleteTopic(DeleteTopic { topic: topic() }));
+        assert_eq!(script.execute(put_topic("new", config(1, 1))), created);
     }
 
     #[test]
