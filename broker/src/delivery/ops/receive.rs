@@ -527,12 +527,14 @@ impl Broker {
         if handles.is_empty() {
             return;
         }
-        let ack = Ack { group: poll.group.clone(), topic: poll.topic.clone(), handles };
-        let broker = Arc::clone(self);
+        let (broker, group, topic) = (Arc::clone(self), poll.group.clone(), poll.topic.clone());
         tokio::spawn(async move {
-            let command = Command::Ack(ack);
-            // On failure they are redelivered and filtered again.
-            let _ = broker.propose(&command, Instant::now() + CLEANUP_TIMEOUT).await;
+            // A repeated call gets all deliveries of its attempt id, which no batch size bounds.
+            for handles in handles.chunks(limits::ACK_ENTRIES).map(<[_]>::to_vec) {
+                let ack = Command::Ack(Ack { group: group.clone(), topic: topic.clone(), handles });
+                // On failure they are redelivered and filtered again.
+                let _ = broker.propose(&ack, Instant::now() + CLEANUP_TIMEOUT).await;
+            }
         });
     }
 

@@ -14,12 +14,12 @@ use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::{
     message_groups::MessageGroupCache,
-    unordered::{Entry, HIGHEST_FIRST, PickRequest, Plan, Queues},
+    unordered::{Entry, HIGHEST_FIRST, MAX_QUEUES_PER_COMMAND, PickRequest, Plan, Queues},
 };
 use crate::{
     Error,
     delivery::{
-        commands::pop_fifo::{FifoFresh, FifoPick, FifoRedelivery},
+        commands::pop_fifo::{FifoFresh, FifoPick, FifoRedelivery, PopFifo},
         filter::filter_state::Verdict,
         ops::reservations::{QueueReservation, ReservedOffsets},
         state::view::DueDelivery,
@@ -105,6 +105,8 @@ const MAX_READS_PER_ROUND: usize = 64;
 /// Maximum blocks redelivered per command.
 const MAX_REDELIVERED_BLOCKS: usize = 256;
 
+const _: () = assert!(MAX_QUEUES_PER_COMMAND + MAX_REDELIVERED_BLOCKS <= PopFifo::MAX_PICKS);
+
 /// Plans one FIFO receive. An empty plan without unread messages means that none is available.
 pub(crate) fn plan_in_order(
     queues: &impl OrderedQueues,
@@ -123,8 +125,14 @@ pub(crate) fn plan_in_order(
             plan.take_ready(queues, &head, &ready, inspected, pick_request);
         }
     }
+    // Doubles with each round, since each one scans the queues of the earlier ones again.
+    let max_unread = MAX_QUEUES_PER_COMMAND.max(inspected.messages.len());
     for queue in queues.backlogged(pick_request.first) {
         if plan.plan.full {
+            break;
+        }
+        if plan.picks.len() >= MAX_QUEUES_PER_COMMAND || plan.unread.len() >= max_unread {
+            plan.plan.more = true;
             break;
         }
         if !reserved.is_pending(queue) {

@@ -7,9 +7,12 @@ use std::{collections::BTreeMap, ops::Range};
 
 use proto::{QueueId, QueueOffset};
 
+use super::unordered::MAX_QUEUES_PER_COMMAND;
+
 /// Thresholds for proposing skips: skipped messages per queue, and queues with skipped messages.
+/// A plan that stopped at its limit of queues must not wait, or the others would not be scanned.
 const MAX_MESSAGES: u64 = 1024;
-const MAX_QUEUES: usize = 256;
+const MAX_QUEUES: usize = MAX_QUEUES_PER_COMMAND;
 
 #[derive(Debug, Default)]
 pub(crate) struct Skipped {

@@ -11,12 +11,12 @@ use std::{
 };
 
 use commitlog::position::LogOffset;
-use proto::{QueueId, QueueOffset, Timestamp};
+use proto::{QueueId, QueueOffset, Timestamp, limits::BULK_RECEIVE_BATCH};
 
 use crate::{
     Error,
     delivery::{
-        commands::pop::{Pick, Redelivery},
+        commands::pop::{Pick, Pop, Redelivery},
         filter::filter_state::{FilterState, Verdict},
         ops::reservations::{QueueReservation, ReservedOffsets},
     },
@@ -108,8 +108,10 @@ pub(crate) struct Plan {
 const MAX_ENTRIES_SCANNED: usize = 1024;
 /// Number of oldest expired deliveries among which the highest priority is chosen.
 const RETRIES_SORTED: usize = 1024;
-/// Maximum queues per command.
-const MAX_QUEUES_PER_COMMAND: usize = 256;
+/// Maximum queues from which one command takes new messages.
+pub(super) const MAX_QUEUES_PER_COMMAND: usize = 256;
+// A redelivery may add a queue.
+const _: () = assert!(MAX_QUEUES_PER_COMMAND + BULK_RECEIVE_BATCH <= Pop::MAX_PICKS);
 
 /// Plans one receive. An empty plan means that no message is available.
 pub(crate) fn plan(
