@@ -54,6 +54,11 @@ pub struct TopicConfig {
     pub version: u64,
 }
 
+impl TopicConfig {
+    /// Maximum number of broker groups in a placement that the encoding can hold.
+    pub(crate) const MAX_PLACEMENT: usize = u16::MAX as usize;
+}
+
 /// Encodes a topic's settings. Commands and the key-value store share this encoding.
 pub(crate) fn encode_topic_config(out: &mut BytesMut, c: &TopicConfig) {
     out.put_u32(c.queues);

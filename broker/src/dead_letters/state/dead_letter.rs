@@ -1,6 +1,8 @@
 //! Moves messages to a consumer group's dead-letter queue. The new entry points to the message's
 //! existing log position.
 
+use std::collections::BTreeSet;
+
 use commitlog::position::LogOffset;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
@@ -154,11 +156,12 @@ impl State {
         };
         // Consumers look for dead letters on every broker group that hosts the group's topics.
         let mut config = known.config().clone();
-        let hosts =
-            |name: &proto::BrokerName| config.placement.iter().any(|(known, _)| known == name);
-        let more: Vec<_> = placement.into_iter().filter(|(name, _)| !hosts(name)).collect();
+        let hosts: BTreeSet<_> = config.placement.iter().map(|(name, _)| name).collect();
+        let room = TopicConfig::MAX_PLACEMENT.saturating_sub(config.placement.len());
+        let more = placement.into_iter().filter(|(name, _)| !hosts.contains(name));
+        let more: Vec<_> = more.take(room).collect();
         if !more.is_empty() {
-            config.version += more.len() as u64;
+            config.version = config.version.saturating_add(more.len() as u64);
             config.placement.extend(more);
             config.placement.sort();
             topics::keys::topic::put(&mut self.change.batch, id, &topic, &config);
@@ -199,7 +202,7 @@ mod tests {
         engine::{
             Command,
             commands::outcome::AckOutcome,
-            state::script::{Script, config, group, handle, pick, pop, put_topic, topic},
+            state::script::{Script, config, group, handle, message, pick, pop, put_topic, topic},
         },
         groups::commands::{GroupConfig, PutGroup},
     };
@@ -299,10 +302,35 @@ mod tests {
         let held = script.pops_range(0..1);
         dead_letters(&mut script, handle(&held[0]));
         script.execute(put_topic("orders", wide));
-        script.appends(0, &[crate::engine::state::script::message("more")]);
+        script.appends(0, &[message("more")]);
         let held = script.pops_range(1..2);
         dead_letters(&mut script, handle(&held[0]));
         let config = script.state.topic(&dlq()).unwrap().config().clone();
         assert_eq!((config.placement.len(), config.version), (2, 2));
+    }
+
+    #[test]
+    fn the_dead_letter_topic_stops_growing_at_the_largest_placement_and_version() {
+        let hosts = |prefix: &str| {
+            let host = |number| (format!("{prefix}{number:05}").parse().unwrap(), 1);
+            (0..40_000).map(host).collect()
+        };
+        let mut script = Script::new();
+        let letters = dead_letter_topic(&group());
+        for (name, prefix) in [("orders", "a"), (letters.as_str(), "b")] {
+            let config = TopicConfig { placement: hosts(prefix), ..config(1, u64::MAX) };
+            script.execute(put_topic(name, config));
+        }
+        let letter = AppendDeadLetter {
+            group: group(),
+            topic: topic(),
+            queue: QUEUE,
+            attempts: 1,
+            message: message("m"),
+        };
+        let outcome = script.execute(Command::AppendDeadLetter(letter));
+        assert!(matches!(outcome, Outcome::Appended { .. }), "{outcome:?}");
+        let config = script.state.topic(&letters).unwrap().config();
+        assert_eq!((config.placement.len(), config.version), (usize::from(u16::MAX), u64::MAX));
     }
 }

@@ -2,13 +2,14 @@
 
 use std::time::Instant;
 
-use proto::{ConsumerGroup, Topic, clock::wall_now, lite::is_lite};
+use proto::{ConsumerGroup, Topic, lite::is_lite};
 
 use crate::{
     Error,
     engine::{Broker, Command, View, error::store},
     lite::commands::{Attributes, LiteCommand},
     offsets::state::view::Backlog,
+    settings::ops::put::next_version,
 };
 
 /// Subscribed lite topics scanned per lock of the state, which blocks applying.
@@ -24,7 +25,7 @@ impl Broker {
     ) -> Result<(), Error> {
         self.leading()?;
         let current = self.view.read(|state| state.attributes_version(&attributes));
-        let version = if version > 0 { version } else { wall_now().0.max(current + 1) };
+        let version = next_version(version, current);
         let put = LiteCommand::PutAttributes { version, attributes: attributes.clone() };
         self.propose(&Command::Lite(put), deadline).await?;
         tracing::info!(?attributes, "attributes set");

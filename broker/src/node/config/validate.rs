@@ -185,7 +185,9 @@ impl Config {
         if raft.heartbeat_interval.is_zero() {
             return Err(invalid("raft.heartbeat_interval", "0", "must be longer".into()));
         }
-        if raft.heartbeat_interval * HEARTBEATS_PER_ELECTION > raft.election_timeout_min {
+        if raft.heartbeat_interval.saturating_mul(HEARTBEATS_PER_ELECTION)
+            > raft.election_timeout_min
+        {
             return Err(ConfigError::Conflict {
                 left: "raft.heartbeat_interval",
                 left_value: format!("{:?}", raft.heartbeat_interval),
@@ -255,7 +257,7 @@ impl Config {
             }
         }
         let bytes = log.retention_bytes.0;
-        if bytes > 0 && bytes < SEGMENTS_MIN * log.segment_size.0 {
+        if bytes > 0 && bytes < SEGMENTS_MIN.saturating_mul(log.segment_size.0) {
             let why = format!("must be at least {SEGMENTS_MIN} files of log.segment_size");
             return Err(invalid("log.retention_bytes", &log.retention_bytes.to_string(), why));
         }

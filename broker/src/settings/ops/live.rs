@@ -7,7 +7,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proto::clock::wall_now;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -17,6 +16,7 @@ use crate::{
     engine::{Broker, Command, Outcome, View, unexpected},
     node::config::Entry,
     settings::commands::PutLiveSetting,
+    settings::ops::put::next_version,
 };
 
 /// Poll interval for settings that arrive in a snapshot, which sends no notification.
@@ -70,7 +70,7 @@ impl Broker {
         let current = self.view.live_setting_version(&key);
         let checked = self.settings.book.check(&self.view.live_settings(), &key, value.as_deref());
         checked.map_err(|why| Error::LiveSetting { why: why.to_string() })?;
-        let version = if version > 0 { version } else { wall_now().0.max(current + 1) };
+        let version = next_version(version, current);
         let put = PutLiveSetting { version, key: key.clone(), value: value.clone() };
         match self.propose(&Command::PutLiveSetting(put), deadline).await? {
             Outcome::Done => {}

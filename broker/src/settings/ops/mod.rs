@@ -2,5 +2,5 @@
 
 pub(crate) mod classic;
 mod live;
-mod put;
+pub(crate) mod put;
 pub(crate) mod tunables;

@@ -10,6 +10,12 @@ use crate::{
     settings::commands::{PutSetting, Setting, SettingKey},
 };
 
+/// The version of a change: the requested one, or for 0 the time in Unix milliseconds, which is
+/// similar on all nodes. A clock that is behind must not prevent a change.
+pub(crate) fn next_version(requested: u64, current: u64) -> u64 {
+    if requested > 0 { requested } else { wall_now().0.max(current.saturating_add(1)) }
+}
+
 impl Broker {
     pub(crate) async fn set(
         &self,
@@ -18,7 +24,7 @@ impl Broker {
         deadline: Instant,
     ) -> Result<(), Error> {
         let current = self.view.setting_version(&setting.of());
-        let version = if version > 0 { version } else { wall_now().0.max(current + 1) };
+        let version = next_version(version, current);
         self.administer(&Command::PutSetting(PutSetting { version, setting }), deadline).await
     }
 }

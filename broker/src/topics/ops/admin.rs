@@ -5,15 +5,19 @@ use std::{collections::BTreeSet, time::Instant};
 use proto::{
     BrokerName, QueueId, QueueOffset, Topic,
     admin::TopicOptions,
-    clock::wall_now,
     v2::{MessageType, Permission},
 };
 
 use crate::{
     Error,
-    engine::{Broker, Command},
+    engine::{Broker, Command, Rejection, state::limits},
+    settings::ops::put::next_version,
     topics::commands::{DeleteTopic, TopicConfig},
 };
+
+/// Maximum number of broker groups that host one topic.
+const MAX_HOSTS: usize = 1024;
+const _: () = assert!(MAX_HOSTS <= TopicConfig::MAX_PLACEMENT);
 
 /// The requested configuration of a topic.
 #[derive(Debug, Clone)]
@@ -65,6 +69,13 @@ impl Broker {
         if accepts.is_empty() || accepts.contains(&MessageType::Unspecified) {
             return bad("accepts", "must list the message types that the topic accepts");
         }
+        if spec.placement.len() > MAX_HOSTS {
+            return bad("placement", "must name at most 1024 broker groups");
+        }
+        // Access points build routes from the counts of all hosts.
+        if spec.placement.iter().any(|(_, queues)| *queues > limits::QUEUES) {
+            return Err(Rejection::TooManyQueues { max: limits::QUEUES }.into());
+        }
         let mut placement = spec.placement.clone();
         if placement.is_empty() {
             placement.push((self.settings.name.clone(), spec.queues));
@@ -80,23 +91,14 @@ impl Broker {
         if placement.windows(2).any(|pair| pair[0].0 == pair[1].0) {
             return bad("placement", "names a broker group twice");
         }
+        let current = self.view.topic(&spec.topic).map_or(0, |config| config.version);
         Ok(TopicConfig {
             queues: spec.queues,
             permission: spec.permission,
             accepts: accepts.into_iter().collect(),
             placement,
-            version: self.version_for(spec),
+            version: next_version(spec.version, current),
         })
-    }
-
-    /// Uses Unix milliseconds, which increase and are similar on all nodes. A clock that is behind
-    /// must not prevent a topic from being changed.
-    fn version_for(&self, spec: &TopicSpec) -> u64 {
-        if spec.version > 0 {
-            return spec.version;
-        }
-        let current = self.view.topic(&spec.topic).map_or(0, |config| config.version);
-        wall_now().0.max(current + 1)
     }
 
     /// All topics of this broker group.

@@ -106,7 +106,8 @@ impl TopicState {
             Some(config) if self.config.queues == 0 => config.last_write.min(config.counts.read),
             Some(_) | None => self.config.queues,
         };
-        QueueId(queue.0 % queues.max(1))
+        // A `PutTopic` may have closed queues since the counts were set.
+        QueueId(queue.0 % queues.min(self.readable()).max(1))
     }
 
     /// The id of the command that created the topic.
