@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::{ClientId, QueueId, QueueOffset, Timestamp, lite::is_lite};
+use proto::{ClientId, QueueId, QueueOffset, Timestamp, lite::FIRST_QUEUE};
 
 use super::{
     clients::{ClientSlot, Clients},
@@ -26,6 +26,9 @@ use crate::{
     topics,
 };
 
+/// Progress in higher queues is kept in a map, so that one commit cannot allocate for a million.
+const DENSE_QUEUES: u32 = 256;
+
 /// A consumer group's progress in one queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
@@ -43,10 +46,10 @@ pub(crate) struct Progress {
 /// The state of one consumer group on one topic.
 #[derive(Debug, Default)]
 pub(crate) struct Subscription {
-    /// By queue; queues beyond the end have not been touched.
+    /// By queue, below [`DENSE_QUEUES`]; queues beyond the end have not been touched.
     progress: Vec<Progress>,
-    /// Progress in lite topics.
-    lite: BTreeMap<QueueId, Progress>,
+    /// Progress in the other queues, and in lite topics.
+    sparse: BTreeMap<QueueId, Progress>,
     resets: BTreeMap<QueueId, Reset>,
     pub(crate) in_flight: InFlight,
     /// See `Subscribe::since`. `None` if it began with a pop or a commit.
@@ -55,13 +58,13 @@ pub(crate) struct Subscription {
 
 impl Subscription {
     pub(crate) fn of(&self, queue: QueueId) -> Progress {
-        let known = self.progress.get(queue.0 as usize).or_else(|| self.lite.get(&queue));
+        let known = self.progress.get(queue.0 as usize).or_else(|| self.sparse.get(&queue));
         known.copied().unwrap_or_default()
     }
 
     fn of_mut(&mut self, queue: QueueId) -> &mut Progress {
-        if is_lite(queue) {
-            return self.lite.entry(queue).or_default();
+        if queue.0 >= DENSE_QUEUES {
+            return self.sparse.entry(queue).or_default();
         }
         let place = queue.0 as usize;
         if self.progress.len() <= place {
@@ -73,7 +76,8 @@ impl Subscription {
     /// Queues with progress, ascending.
     pub(crate) fn progress(&self) -> impl Iterator<Item = (QueueId, Progress)> {
         let touched = self.progress.iter().copied().zip(0..).map(|(p, q)| (QueueId(q), p));
-        let touched = touched.chain(self.lite.iter().map(|(queue, progress)| (*queue, *progress)));
+        let touched =
+            touched.chain(self.sparse.iter().map(|(queue, progress)| (*queue, *progress)));
         touched.filter(|(_, progress)| *progress != Progress::default())
     }
 
@@ -254,7 +258,7 @@ impl Subscriptions {
     ) {
         let (group, topic, queue) = place;
         let Some(subscription) = self.map.get_mut(&(group, topic)) else { return };
-        if subscription.lite.remove(&queue).is_some() {
+        if subscription.sparse.remove(&queue).is_some() {
             keys::progress::delete(batch, place);
         }
         if subscription.resets.remove(&queue).is_some() {
@@ -300,7 +304,8 @@ impl Subscriptions {
     pub(crate) fn at_limit(&self) -> impl Iterator<Item = ConsumerGroupId> {
         self.entries_of.keys().copied().filter(|group| {
             self.of_group(*group).any(|(topic, subscription)| {
-                let queues = (0..).map(QueueId).zip(&subscription.progress);
+                let sparse = subscription.sparse.range(..FIRST_QUEUE).map(|(id, at)| (*id, at));
+                let queues = (0..).map(QueueId).zip(&subscription.progress).chain(sparse);
                 let queues = queues.filter(|(_, at)| at.in_flight > 0).map(|(queue, _)| queue);
                 // A lite topic holds one batch, so only the group's budget can limit it.
                 let any = subscription.in_flight.entries().next().map(|(queue, ..)| queue);
@@ -529,4 +534,21 @@ impl Subscriptions {
 
 fn queue_of(place: &InFlightKey) -> keys::progress::ProgressKey {
     (place.group, place.topic, place.queue)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_in_a_high_queue_allocates_nothing_for_lower_ones() {
+        let mut subscription = Subscription::default();
+        for queue in [999_999, 3, DENSE_QUEUES] {
+            subscription.of_mut(QueueId(queue)).next = QueueOffset(queue.into());
+        }
+        assert_eq!((subscription.progress.len(), subscription.sparse.len()), (4, 2));
+        let all: Vec<_> = subscription.progress().map(|(id, at)| (id.0, at.next.0)).collect();
+        assert_eq!(all, [(3, 3), (256, 256), (999_999, 999_999)]);
+        assert_eq!(subscription.of(QueueId(999_999)).next, QueueOffset(999_999));
+    }
 }

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt, stream};
 use proto::{
     ConsumerGroup, Queue, QueueOffset, Timestamp, Topic,
     classic::{Consumer, commit::Rewind},
@@ -17,6 +17,8 @@ use crate::{
     offsets::commands::CommitOffset, topics::commands::Subscribe,
 };
 
+/// Maximum commits in flight for one pop, however many queues the topic has.
+const MAX_CONCURRENT_COMMITS: usize = 256;
 /// A queue is young while its first message ever is this close to the end of the log.
 const YOUNG_BYTES: u64 = 4 << 30;
 /// How long the members of a new group have to find their own starting offsets.
@@ -78,7 +80,7 @@ impl Broker {
         self.catch_up(deadline).await?;
         self.subscribe(group, topic, deadline).await?;
         let since = self.view.read(|state| state.subscribed_since(group, topic));
-        let commits = unstarted().into_iter().map(|(id, start, end)| async move {
+        let commits = stream::iter(unstarted()).map(|(id, start, end)| async move {
             let offset = match since {
                 _ if self.is_young(&Queue { topic: topic.clone(), id })? => start,
                 Some(since) => self.view.offset_at(topic, id, since)?,
@@ -86,9 +88,9 @@ impl Broker {
             };
             let commit =
                 CommitOffset { group: group.clone(), topic: topic.clone(), queue: id, offset };
-            self.classic_commit(commit, Rewind::Never, deadline).await
+            self.classic_commit(commit, Rewind::Never, deadline).await.map(drop)
         });
-        try_join_all(commits).await.map(drop)
+        commits.buffer_unordered(MAX_CONCURRENT_COMMITS).try_collect().await
     }
 
     /// Records that the group reads the topic from now on, unless it did before.
