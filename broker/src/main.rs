@@ -37,6 +37,7 @@ const MAX_RESTARTS: u32 = 16;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
+    gateway::exit_on_panic();
     let mut args = Args::parse();
     let ended = match args.command.take() {
         Some(Command::Inspect(inspect)) => inspect.run(),

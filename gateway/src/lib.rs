@@ -70,7 +70,7 @@ pub use self::{
     local::{LeaderError, Local, NoLocal, PullStream, ReceiveStream},
     process::{
         blocking::run_blocking, http_endpoints, layers, log_level::LogLevel, logging, otlp,
-        server_config,
+        panic::exit_on_panic, server_config,
     },
     routing::{endpoints::DialledAuthority, placement::fifo_queue},
     security::{Security, SecurityConfig, SecurityError},

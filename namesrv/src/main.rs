@@ -13,6 +13,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing::info;
 
 fn main() -> ExitCode {
+    gateway::exit_on_panic();
     let args = Args::parse();
     match start(&args) {
         Ok(()) => ExitCode::SUCCESS,

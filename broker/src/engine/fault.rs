@@ -2,7 +2,8 @@
 //!
 //! `fault.hold = "after EndTransaction 800ms"` pauses the first command of that kind that this
 //! process proposes, either just before the proposal, or after it is applied and before the
-//! response. Builds without `fault-injection` reject the key.
+//! response. With `panic` in place of the time, it panics there instead. Builds without
+//! `fault-injection` reject the key.
 
 use std::{
     str::FromStr,
@@ -33,7 +34,8 @@ pub struct Hold {
     side: Side,
     command: String,
     tag: u8,
-    time: Duration,
+    /// `None` for a panic.
+    time: Option<Duration>,
 }
 
 impl FromStr for Hold {
@@ -50,9 +52,9 @@ impl FromStr for Hold {
             other => return Err(format!("{other:?} is neither before nor after")),
         };
         let tag = tag_named(command).ok_or_else(|| format!("no command {command:?} to hold"))?;
-        let time = humantime_serde::re::humantime::parse_duration(time);
-        let time = time.map_err(|error| error.to_string())?;
-        if time > MAX_HOLD {
+        let time = (time != "panic").then(|| humantime_serde::re::humantime::parse_duration(time));
+        let time = time.transpose().map_err(|error| error.to_string())?;
+        if time > Some(MAX_HOLD) {
             return Err(format!("at most {MAX_HOLD:?}"));
         }
         Ok(Hold { side, command: command.to_owned(), tag, time })
@@ -84,8 +86,9 @@ impl Fault {
             return;
         };
         if (hold.side, hold.tag) == (side, tag) && !held.swap(true, Ordering::Relaxed) {
-            warn!(?side, command = hold.command, time = ?hold.time, "held by fault.hold");
-            tokio::time::sleep(hold.time).await;
+            let Some(time) = hold.time else { panic!("injected by fault.hold") };
+            warn!(?side, command = hold.command, ?time, "held by fault.hold");
+            tokio::time::sleep(time).await;
         }
     }
 }
@@ -97,7 +100,7 @@ mod tests {
     #[test]
     fn a_hold_names_a_side_a_command_and_a_time() {
         let hold: Hold = "after EndTransaction 800ms".parse().expect("good");
-        assert_eq!((hold.side, hold.time), (Side::After, Duration::from_millis(800)));
+        assert_eq!((hold.side, hold.time), (Side::After, Some(Duration::from_millis(800))));
         for bad in ["", "after Fire", "during Fire 1s", "after Everything 1s", "after Fire 2h"] {
             assert!(bad.parse::<Hold>().is_err(), "{bad:?}");
         }

@@ -1,4 +1,4 @@
-//! Process plumbing that both servers share: settings, logging and metrics endpoints.
+//! Process plumbing that both servers share: settings, logging, panics and metrics endpoints.
 
 pub(crate) mod blocking;
 pub mod http_endpoints;
@@ -6,4 +6,5 @@ pub mod layers;
 pub(crate) mod log_level;
 pub mod logging;
 pub mod otlp;
+pub(crate) mod panic;
 pub mod server_config;

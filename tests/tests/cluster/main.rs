@@ -22,6 +22,7 @@ mod delivery;
 mod deploy;
 mod disk_full;
 mod exchange;
+mod extremes;
 mod fault_runs;
 mod fixture;
 mod flipped_bits;
