@@ -11,6 +11,8 @@ pub(crate) mod apply;
 mod digest;
 pub(crate) mod hasher;
 pub(crate) mod limits;
+#[cfg(test)]
+mod limits_test;
 mod mark;
 mod marks;
 mod raise_level;

@@ -74,7 +74,7 @@ impl Registry {
     }
 
     /// Number of lite subscriptions of all consumer groups.
-    pub(super) fn subscriptions(&self) -> usize {
+    pub(crate) fn subscriptions(&self) -> usize {
         self.subscriptions
     }
 
