@@ -6,7 +6,6 @@
 
 mod access;
 mod authorizer;
-mod changes;
 mod clock;
 mod config;
 mod declared;

@@ -125,8 +125,17 @@ impl UserStore {
         self.table.borrow().clusters.is_empty()
     }
 
-    /// Returns when the generation is another one.
-    pub(crate) async fn changed_since(&self, generation: u64) {
+    /// The newest record of this user in each cluster that has one, even of its deletion.
+    pub fn records_of(&self, name: &str) -> BTreeMap<Arc<str>, Arc<Record>> {
+        let table = self.table.borrow();
+        let found = table.clusters.iter().filter_map(|(cluster, users)| {
+            Some((Arc::clone(cluster), Arc::clone(&users.get(name)?.record)))
+        });
+        found.collect()
+    }
+
+    /// Returns once [`Self::generation`] is no longer `generation`.
+    pub async fn until_changed(&self, generation: u64) {
         // Cannot fail: `self` holds the sender.
         let _ = self.table.subscribe().wait_for(|table| table.generation != generation).await;
     }

@@ -64,7 +64,7 @@ async fn follow_users(server: Arc<Server>) {
     loop {
         let generation = authorizer.users().generation();
         server.clients.remove_unauthorized();
-        authorizer.users().changed_since(generation).await;
+        authorizer.users().until_changed(generation).await;
     }
 }
 

@@ -107,7 +107,7 @@ impl Fanout {
             let base_version = before.version;
             let mut record = Record { name: name.to_owned(), version: base_version, account };
             if record.account != before.account {
-                record.version = clock::wall_now().0.max(base_version + 1);
+                record.version = clock::wall_now().0.max(base_version.saturating_add(1));
                 unchanged = false;
             }
             // Each of these leaders has authorized the caller, whose own key may now be changing.
