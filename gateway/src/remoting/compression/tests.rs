@@ -1,4 +1,7 @@
-use std::io::Write;
+use std::{
+    io::Write,
+    time::{Duration, Instant},
+};
 
 use flate2::bufread::{GzEncoder, ZlibEncoder};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
@@ -135,4 +138,14 @@ fn a_zstd_window_costs_what_the_body_yields() {
     let bomb = wide_frame(8192, BLOCK);
     assert_eq!(counted(Zstd, &bomb, usize::MAX), (None, CLASSIC_BODY_BYTES + 1));
     assert_eq!(counted(Zstd, &bomb, 0), (None, ZSTD_BLOCK_BYTES));
+}
+
+#[test]
+fn empty_deflate_blocks_cost_little() {
+    // Four empty blocks with the fixed codes, whose tables a decoder may build for each of them.
+    let blocks = [0x02, 0x08, 0x20, 0x80, 0x00].repeat(CLASSIC_BODY_BYTES / 5);
+    let body = [&[0x78, 0x9C][..], &blocks, &[0x03, 0, 0, 0, 0, 1]].concat();
+    let start = Instant::now();
+    assert_eq!(plain(Zlib, &body), Some(Vec::new()));
+    assert!(start.elapsed() < Duration::from_secs(10), "{:?}", start.elapsed());
 }
