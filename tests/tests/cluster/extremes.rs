@@ -93,7 +93,7 @@ async fn topics_beyond_the_limits_are_refused() {
     assert_eq!(put(&rpc, "last", 1, &[], u64::MAX).await, None);
     let stale = put(&rpc, "last", 2, &[], 0).await.expect("no version is higher");
     assert!(stale.contains("version conflict"), "{stale}");
-    let hosts = put(&rpc, "wide", 1, &vec![1; 66_000], 0).await.expect("too many hosts");
+    let hosts = put(&rpc, "wide", 1, &[1; 1025], 0).await.expect("too many hosts");
     assert!(hosts.contains("at most 1024 broker groups"), "{hosts}");
     assert_eq!(put(&rpc, "far", 1, &[u32::MAX], 0).await, too_many);
 
