@@ -13,6 +13,7 @@ mod tls;
 
 use std::{
     io,
+    panic::AssertUnwindSafe,
     path::PathBuf,
     sync::{Arc, Mutex, RwLock},
     time::{Duration, Instant},
@@ -72,7 +73,8 @@ struct Inner {
     keys: RwLock<Arc<Keys>>,
     /// When a failed handshake was last logged.
     warned: Mutex<Option<Instant>>,
-    expiry_metric: ExpiryMetric,
+    /// Wrapped, so that the types that hold a transport stay unwind safe. No update can panic.
+    expiry_metric: AssertUnwindSafe<ExpiryMetric>,
 }
 
 /// The contents of the files.
