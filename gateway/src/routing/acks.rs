@@ -198,6 +198,15 @@ mod tests {
     }
 
     #[test]
+    fn handles_of_ever_more_groups_make_no_more_parts() {
+        let handles: Vec<_> = (0..2 * GROUPS).map(|n| handle(&format!("b{n}"), 1)).collect();
+        let split = split(request(&handles));
+        let responses = split.parts.values().map(|part| Ok(all_ok(&part.request))).collect();
+        let response = split.join(responses).expect("has entries");
+        assert_eq!(codes(&response), [[20000; GROUPS], [40013; GROUPS]].concat());
+    }
+
+    #[test]
     fn an_empty_request_is_refused() {
         assert_eq!(split(request(&[])).join(Vec::new()), Err(Refusal::NoReceiptHandle));
     }
