@@ -41,7 +41,9 @@ fn limit(method: &str) -> Limit {
         "AckMessage" => (6 * MIB, 4 * ACK_ENTRIES),
         "SyncLiteSubscription" => (2 * MIB, 32_768),
         "Telemetry" => (MIB, 16_384),
-        "ChangeUser" | "AddSubscriptions" | "UpdateTopic" | "Take" => (4 * MIB, 262_144),
+        "ChangeUser" | "AddSubscriptions" | "PutTopic" | "UpdateTopic" | "Take" => {
+            (4 * MIB, 262_144)
+        }
         _ => (MIB / 4, 1024),
     };
     Limit { bytes, entries }
