@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use proto::{
-    BrokerName, ReceiptHandle,
+    BrokerName, ConsumerGroup, ReceiptHandle, Topic, limits,
     v2::{
         self, AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry, Code,
     },
@@ -37,6 +37,23 @@ pub(crate) fn only_group(request: &AckMessageRequest) -> Option<BrokerName> {
     };
     let (first, rest) = request.entries.split_first()?;
     group(first).filter(|first| rest.iter().all(|entry| group(entry).as_ref() == Some(first)))
+}
+
+/// Every part gets a copy of the names, so overlong ones are resolved here and not by the leaders.
+pub(crate) fn with_short_names(
+    mut request: AckMessageRequest,
+) -> Result<AckMessageRequest, Refusal> {
+    let is_long = |it: &&mut v2::Resource| {
+        it.resource_namespace.len() + it.name.len() > limits::GROUP_TOPIC_CHARS
+    };
+    if let Some(group) = request.group.as_mut().filter(is_long) {
+        let name = ConsumerGroup::from_resource(Some(group))?.to_string();
+        *group = v2::Resource { name, ..Default::default() };
+    }
+    if let Some(topic) = request.topic.as_mut().filter(is_long) {
+        *topic = Topic::from_resource(Some(topic))?.to_resource();
+    }
+    Ok(request)
 }
 
 pub(crate) fn split(mut request: AckMessageRequest) -> Split {
@@ -112,7 +129,7 @@ fn common(statuses: &[v2::Status]) -> v2::Status {
 
 #[cfg(test)]
 mod tests {
-    use proto::{ConsumerGroup, QueueId, QueueOffset, receipt_handle::group_hash};
+    use proto::{QueueId, QueueOffset, receipt_handle::group_hash};
 
     use super::*;
 
@@ -204,6 +221,17 @@ mod tests {
         let responses = split.parts.values().map(|part| Ok(all_ok(&part.request))).collect();
         let response = split.join(responses).expect("has entries");
         assert_eq!(codes(&response), [[20000; GROUPS], [40013; GROUPS]].concat());
+    }
+
+    #[test]
+    fn overlong_names_are_refused_before_they_are_copied() {
+        let long = Some(v2::Resource { name: "n".repeat(1 << 20), ..Default::default() });
+        let code = |group, topic| {
+            let request = AckMessageRequest { group, topic, entries: Vec::new() };
+            with_short_names(request).err().map(|refusal| refusal.code())
+        };
+        assert_eq!(code(long.clone(), None), Some(Code::IllegalConsumerGroup));
+        assert_eq!(code(None, long), Some(Code::IllegalTopic));
     }
 
     #[test]

@@ -226,12 +226,7 @@ impl AccessPoint {
         if let Some(group) = acks::only_group(&request) {
             return self.forward_idempotent::<AckMessage>(caller, metadata, &group, request).await;
         }
-        if request.entries.len() > 1 {
-            // Each part gets a copy of the names.
-            ConsumerGroup::from_resource(request.group.as_ref())?;
-            Topic::from_resource(request.topic.as_ref())?;
-        }
-        let split = acks::split(request);
+        let split = acks::split(acks::with_short_names(request)?);
         let parts = split.parts.iter().map(|(group, part)| {
             self.forward_idempotent::<AckMessage>(caller, metadata, group, part.request.clone())
         });
