@@ -1,4 +1,4 @@
-//! What one classic client can cost the others, with access control enforced.
+//! Tenant isolation over remoting: permissions of members, and resource limits.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a gRPC request or an idle connection can cost a node.
+//! Resource limits for gRPC requests and idle connections.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
