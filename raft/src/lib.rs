@@ -12,7 +12,8 @@
 //! | module | subject |
 //! |---|---|
 //! | `replica` | [`Group`], startup, background tasks, status and health |
-//! | `consensus` | openraft's types, the state machine adapter, linearizable reads |
+//! | `consensus` | openraft's types, the state machine adapter |
+//! | `read` | linearizable reads |
 //! | `proposal` | batching of commands into entries |
 //! | `log` | log storage, reads, disk space and purging |
 //! | `leadership` | role, failure detection, leadership transfer |
@@ -48,6 +49,7 @@ mod membership;
 mod network;
 mod platform;
 mod proposal;
+mod read;
 mod repair;
 mod replica;
 mod snapshot;
@@ -71,6 +73,7 @@ pub use membership::change::{
 };
 pub use membership::node::{DiskSpace, Member, NodeId, Role, RoleKind};
 pub use platform::{Platform, Port};
+pub use read::barrier::ReadTicket;
 pub use replica::group::Group;
 pub use replica::health::Health;
 pub use replica::startup::Startup;

@@ -219,6 +219,7 @@ impl Machine {
             self.membership = membership;
         }
         self.log.watermarks.applied(last);
+        self.log.applied.notify_waiters();
         let floor = self.state().floor();
         self.log.set_floor(floor);
         for (responder, reply) in chunk.responders.into_iter().zip(replies) {

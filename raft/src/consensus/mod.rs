@@ -1,5 +1,4 @@
-//! The binding to openraft: its types, the state machine adapter, and linearizable reads.
+//! The binding to openraft: its types and the state machine adapter.
 
 pub(crate) mod machine;
-pub(crate) mod read_barrier;
 pub(crate) mod types;

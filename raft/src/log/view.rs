@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use commitlog::position::{LogId, LogIndex, LogOffset};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::watermarks::Watermarks;
 use crate::consensus::types::RaftVote;
@@ -26,6 +26,8 @@ pub(crate) struct LogView {
     floor: AtomicU64,
     /// The last entry that counts as stored on this node.
     stored: watch::Sender<Option<LogIndex>>,
+    /// Wakes its waiters after every apply.
+    pub(crate) applied: Notify,
     /// Total duration of the applies that stalled.
     slow_applies: Mutex<Duration>,
     /// The term of the last vote whose sync stalled.
@@ -48,6 +50,7 @@ impl LogView {
             last_stamp: AtomicU64::new(last_stamp),
             floor: AtomicU64::new(0),
             stored: watch::Sender::new(last.map(|last| last.index)),
+            applied: Notify::new(),
             slow_applies: Mutex::default(),
             stalled_vote: watch::Sender::new(0),
         }

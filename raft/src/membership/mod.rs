@@ -117,8 +117,14 @@ pub(crate) fn members(membership: &Membership) -> Vec<Member> {
 
 /// Whether `nodes` hold a majority of every set of voters.
 pub(crate) fn is_quorum(membership: &Membership, nodes: &BTreeSet<u64>) -> bool {
+    is_quorum_by(membership, |node| nodes.contains(&node))
+}
+
+/// [`is_quorum`] of the nodes for which `counts` is true.
+pub(crate) fn is_quorum_by(membership: &Membership, counts: impl Fn(u64) -> bool) -> bool {
     let sets = membership.get_joint_config();
-    !sets.is_empty() && sets.iter().all(|set| set.intersection(nodes).count() > set.len() / 2)
+    !sets.is_empty()
+        && sets.iter().all(|set| set.iter().filter(|node| counts(**node)).count() > set.len() / 2)
 }
 
 #[cfg(test)]

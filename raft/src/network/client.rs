@@ -19,8 +19,8 @@ use openraft::network::{
     RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RPCTypes};
 use proto::raft_rpc as rpc;
@@ -32,6 +32,7 @@ use super::auth::Method;
 use super::commit_notices::coalesced;
 use super::convert;
 use super::links::{Link, Links};
+use super::term_acks::{RequestId, TermAcks};
 use crate::NodeId;
 use crate::consensus::types::{RaftLogId, TypeConfig};
 use crate::membership::Node;
@@ -44,7 +45,9 @@ type RpcError = RPCError<TypeConfig>;
 type AppendStream<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>;
 
 /// Creates clients for openraft.
+#[derive(Clone)]
 pub(crate) struct Factory {
+    pub(crate) acks: Arc<TermAcks>,
     pub(crate) links: Arc<Links>,
     pub(crate) node: NodeId,
     pub(crate) boot_id: u64,
@@ -59,19 +62,7 @@ pub(crate) struct Factory {
 
 impl Factory {
     fn client(&self, target: u64, node: &Node, kind: AppendKind) -> Client {
-        Client {
-            links: self.links.clone(),
-            target: NodeId(target),
-            addr: node.raft_addr.clone(),
-            node: self.node,
-            boot_id: self.boot_id,
-            append_deadline: self.append_deadline,
-            log: self.log.clone(),
-            segment_size: self.segment_size,
-            snapshot_rate: self.snapshot_rate,
-            stats: self.stats.clone(),
-            kind,
-        }
+        Client { shared: self.clone(), target: NodeId(target), addr: node.raft_addr.clone(), kind }
     }
 }
 
@@ -98,24 +89,20 @@ enum AppendKind {
 
 /// Calls one peer.
 pub(crate) struct Client {
-    links: Arc<Links>,
+    shared: Factory,
     target: NodeId,
     /// The peer's address when this client was created.
     addr: String,
-    node: NodeId,
-    boot_id: u64,
-    append_deadline: Duration,
-    log: Arc<CommitLog>,
-    segment_size: u64,
-    snapshot_rate: u64,
-    stats: Arc<MaintenanceCounters>,
     kind: AppendKind,
 }
 
 impl Client {
     /// The link to the peer, whose address may have changed since this client was created.
     fn link(&self) -> Link {
-        self.links.latest(self.target).unwrap_or_else(|| self.links.to(self.target, &self.addr))
+        self.shared
+            .links
+            .latest(self.target)
+            .unwrap_or_else(|| self.shared.links.to(self.target, &self.addr))
     }
 
     fn failed(&self, status: &Status) -> RpcError {
@@ -127,13 +114,17 @@ impl Client {
     }
 
     fn timed_out(&self, action: RPCTypes, after: Duration) -> RpcError {
-        let (id, target) = (self.node.0, self.target.0);
+        let (id, target) = (self.shared.node.0, self.target.0);
         RPCError::Timeout(Timeout { action, id, target, timeout: after })
     }
 
     /// The response timeout.
     fn response_timeout(&self) -> Duration {
-        if Bug::B01.is_injected() { Duration::from_millis(100) } else { self.append_deadline }
+        if Bug::B01.is_injected() {
+            Duration::from_millis(100)
+        } else {
+            self.shared.append_deadline
+        }
     }
 
     /// Sends one request and awaits its response, with openraft's timeout.
@@ -155,12 +146,26 @@ impl Client {
         message: AppendEntriesRequest<TypeConfig>,
         option: &RPCOption,
     ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
-        let message = convert::append_request(message, self.boot_id);
+        let id = self.shared.acks.next_request(message.vote.leader_id().term);
+        let message = convert::append_request(message, self.shared.boot_id);
         let request = self.link().request(Method::Heartbeat, message);
         let mut client = self.link().control();
         let call = client.heartbeat(request);
         let response = self.call(RPCTypes::AppendEntries, option, call).await?;
-        convert::to_append_result(response).map_err(|error| malformed(&error))
+        self.append_result(id, response)
+    }
+
+    /// Decodes the response to `request`, and records it if it acknowledges this leader's term.
+    fn append_result(
+        &self,
+        request: RequestId,
+        response: rpc::AppendResponse,
+    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
+        let result = convert::to_append_result(response).map_err(|error| malformed(&error))?;
+        if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+            self.shared.acks.record(self.target, request);
+        }
+        Ok(result)
     }
 
     fn heartbeats<'s, S>(&'s self, input: S, option: RPCOption) -> AppendStream<'s>
@@ -194,21 +199,25 @@ impl Client {
         let Some(first) = input.next().await else { return Ok(None) };
         let sent = OutstandingRequests::default();
         let outstanding = sent.clone();
-        let boot_id = self.boot_id;
+        let (boot_id, acks) = (self.shared.boot_id, self.shared.acks.clone());
         let input = coalesced(input, |request| request.entries.is_empty());
         let outbound = stream::iter([first]).chain(input).map(move |message| {
-            outstanding.push(Instant::now(), message.entries.last().map(|entry| entry.log_id));
+            outstanding.push(Outstanding {
+                id: acks.next_request(message.vote.leader_id().term),
+                sent_at: Instant::now(),
+                last: message.entries.last().map(|entry| entry.log_id),
+            });
             convert::append_request(message, boot_id)
         });
         let (guard, outbound) = while_held(outbound);
         let request = self.link().request(Method::Append, outbound);
         let mut client = self.link().bulk();
-        match timeout(self.append_deadline, client.append(request)).await {
+        match timeout(self.shared.append_deadline, client.append(request)).await {
             Ok(Ok(response)) => {
                 Ok(Some(Responses { stream: response.into_inner(), sent, _guard: guard }))
             }
             Ok(Err(status)) => Err(self.failed(&status)),
-            Err(_) => Err(self.timed_out(RPCTypes::AppendEntries, self.append_deadline)),
+            Err(_) => Err(self.timed_out(RPCTypes::AppendEntries, self.shared.append_deadline)),
         }
     }
 
@@ -223,19 +232,16 @@ impl Client {
                 responses.sent.oldest().unwrap_or_else(Instant::now) + self.response_timeout();
             match tokio::time::timeout_at(deadline, responses.stream.message()).await {
                 Ok(Ok(Some(response))) => {
-                    responses.sent.pop();
-                    return Some(
-                        convert::to_append_result(response).map_err(|error| malformed(&error)),
-                    );
+                    return Some(self.append_result(responses.sent.pop()?.id, response));
                 }
                 Ok(Ok(None)) => return None,
                 Ok(Err(status)) => return Some(Err(self.failed(&status))),
                 Err(_) if responses.sent.is_overdue(self.response_timeout()) => {
                     if Bug::B01.is_injected() {
-                        return Some(Ok(Ok(responses.sent.pop())));
+                        return Some(Ok(Ok(responses.sent.pop()?.last)));
                     }
                     let action = RPCTypes::AppendEntries;
-                    return Some(Err(self.timed_out(action, self.append_deadline)));
+                    return Some(Err(self.timed_out(action, self.shared.append_deadline)));
                 }
                 Err(_) => {}
             }
@@ -267,23 +273,28 @@ fn while_held<S: Stream>(requests: S) -> (ResponseGuard, impl Stream<Item = S::I
     (guard, requests.take_until(gone))
 }
 
-/// The send time and last entry of each outstanding request.
+/// The requests without a response, oldest first.
 #[derive(Debug, Clone, Default)]
 struct OutstandingRequests(Arc<Mutex<VecDeque<Outstanding>>>);
 
-type Outstanding = (Instant, Option<RaftLogId>);
+#[derive(Debug)]
+struct Outstanding {
+    id: RequestId,
+    sent_at: Instant,
+    last: Option<RaftLogId>,
+}
 
 impl OutstandingRequests {
-    fn push(&self, at: Instant, last: Option<RaftLogId>) {
-        self.0.lock().expect("no holder panics").push_back((at, last));
+    fn push(&self, request: Outstanding) {
+        self.0.lock().expect("no holder panics").push_back(request);
     }
 
-    fn pop(&self) -> Option<RaftLogId> {
-        self.0.lock().expect("no holder panics").pop_front()?.1
+    fn pop(&self) -> Option<Outstanding> {
+        self.0.lock().expect("no holder panics").pop_front()
     }
 
     fn oldest(&self) -> Option<Instant> {
-        self.0.lock().expect("no holder panics").front().map(|(at, _)| *at)
+        self.0.lock().expect("no holder panics").front().map(|request| request.sent_at)
     }
 
     fn is_overdue(&self, deadline: Duration) -> bool {
@@ -387,12 +398,12 @@ impl NetSnapshot<TypeConfig> for Client {
         let source = Source {
             peer: self.target,
             vote,
-            boot_id: self.boot_id,
+            boot_id: self.shared.boot_id,
             stored,
-            log: self.log.clone(),
-            segment_size: self.segment_size,
-            rate: self.snapshot_rate,
-            stats: self.stats.clone(),
+            log: self.shared.log.clone(),
+            segment_size: self.shared.segment_size,
+            rate: self.shared.snapshot_rate,
+            stats: self.shared.stats.clone(),
         };
         let push = SnapshotPush { link: self.link(), source };
         let sent = tokio::select! {

@@ -8,6 +8,7 @@ pub(crate) mod hello;
 pub(crate) mod links;
 pub(crate) mod presence;
 pub(crate) mod server;
+pub(crate) mod term_acks;
 pub(crate) mod watchers;
 
 /// Maximum message size, far above the largest entry (`Limits::command_bytes`) plus the rest of its

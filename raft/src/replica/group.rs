@@ -21,13 +21,13 @@ use crate::bootstrap::identity::Identity;
 use crate::bootstrap::mode::BootstrapMode;
 use crate::clock::LogClock;
 use crate::config::SNAPSHOT_RATE_MIN;
-use crate::consensus::read_barrier::BarrierError;
 use crate::leadership::transfer::TransferError;
 use crate::log::purge::create_snapshot;
 use crate::membership::{self, members_file};
 use crate::network::server::Server;
 use crate::network::watchers::Watchers;
 use crate::proposal::Proposals;
+use crate::read::barrier::{NotConfirmed, ReadTicket};
 use crate::snapshot::send::PinnedFiles;
 use crate::{
     Change, ChangeError, ChangeOutcome, Config, DiskSpace, DrainError, Error, Member, NodeId, Port,
@@ -135,15 +135,38 @@ impl<O: Send + 'static> Group<O> {
     /// # Errors
     /// `NotLeader`: another node leads, or a quorum did not confirm before `deadline`. `Stopped`.
     pub async fn read_barrier(&self, deadline: Instant) -> Result<(), ProposeError> {
+        self.confirm_read(self.read_ticket(), deadline).await
+    }
+
+    /// Marks the arrival of a read, for [`Group::confirm_read`]. Sends nothing.
+    pub fn read_ticket(&self) -> ReadTicket {
+        let shared = &self.inner.shared;
+        match shared.barrier.get() {
+            Some(barrier) => barrier.ticket(),
+            None => ReadTicket { sequence: shared.acks.next_sequence(), committed: None },
+        }
+    }
+
+    /// Returns once every entry committed before `ticket` was taken is applied here, and a quorum
+    /// has confirmed this node's leadership since then. Returns at once if that is already so:
+    /// appends and heartbeats confirm leadership too. State read after the call is linearizable.
+    ///
+    /// # Errors
+    /// As [`Group::read_barrier`].
+    pub async fn confirm_read(
+        &self,
+        ticket: ReadTicket,
+        deadline: Instant,
+    ) -> Result<(), ProposeError> {
         self.inner.check_leader()?;
         let barrier = self.inner.shared.barrier.get();
         let barrier = barrier.ok_or(ProposeError::NotLeader { leader: None })?;
-        barrier.wait(deadline.into()).await.map_err(|failed| match failed {
-            BarrierError::NotConfirmed => {
-                ProposeError::NotLeader { leader: self.inner.other_leader() }
+        match barrier.confirm(ticket, deadline.into()).await {
+            Ok(()) => Ok(()),
+            Err(NotConfirmed) => {
+                self.inner.check_leader().and(Err(ProposeError::NotLeader { leader: None }))
             }
-            BarrierError::Stopped => ProposeError::Stopped,
-        })
+        }
     }
 
     /// This node's role. It becomes `Leader` only once all entries of earlier terms are applied.

@@ -89,6 +89,7 @@ pub(crate) async fn open<S: StateMachine>(
     let log_store = LogStore::new(log.clone(), view.clone()).repaired_by(repairer.clone());
     let factory = Factory {
         links: shared.links.clone(),
+        acks: shared.acks.clone(),
         node: config.node_id,
         boot_id: shared.local.boot_id,
         append_deadline: config.timing.append_deadline,

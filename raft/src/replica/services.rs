@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use commitlog::CommitLog;
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -16,7 +17,6 @@ use super::shared::Shared;
 use crate::Error;
 use crate::clock::monitor::ClockMonitor;
 use crate::consensus::machine::RaftNode;
-use crate::consensus::read_barrier::ReadBarrier;
 use crate::leadership::drain::DrainMonitor;
 use crate::leadership::failure_detector::{FailoverTask, FailureDetector};
 use crate::leadership::preference::PreferredLeaderMonitor;
@@ -30,6 +30,8 @@ use crate::membership::change::finish::finish_changes;
 use crate::membership::change::lock::ChangeLock;
 use crate::membership::change::progress::ProgressTracker;
 use crate::proposal::{Proposals, Submitter};
+use crate::read::barrier::ReadBarrier;
+use crate::read::rounds;
 use crate::repair::scrub::Scrubber;
 use crate::snapshot::receive::Receiver;
 
@@ -53,7 +55,16 @@ impl Services {
         let presence = shared.presence.clone();
         let detector =
             Arc::new(FailureDetector::new(node, presence, log.clone(), suspect_flag.clone()));
-        let (barrier, rounds) = ReadBarrier::new(raft.clone());
+        let barrier = Arc::new(ReadBarrier {
+            acks: shared.acks.clone(),
+            log: log.clone(),
+            server: raft.server_metrics(),
+            role: shared.role.subscribe(),
+            quorum_timeout: shared.config.timing.election_max,
+            wanted: 0.into(),
+            round_requested: Notify::new(),
+        });
+        shared.barrier.set(barrier.clone()).expect("started once");
         let mut tasks = JoinSet::new();
         let view = log.clone();
         let submitter = Submitter {
@@ -99,7 +110,7 @@ impl Services {
             lock: tokio::sync::Mutex::default(),
         });
         tasks.spawn(submitter.run());
-        tasks.spawn(rounds);
+        tasks.spawn(rounds::run(barrier, raft.clone()));
         let links = shared.links.clone();
         let drain = shared.local.drain.clone();
         tasks.spawn(
@@ -165,7 +176,6 @@ impl Services {
         let (clock, local) = (shared.clock.clone(), shared.local.clone());
         tasks.spawn(ClockMonitor { clock, log, local, transfer: changer.transfer.clone() }.run());
         let consensus = Consensus { raft, detector, suspect_flag, space, receiver, changer };
-        shared.barrier.set(barrier).expect("started once");
         assert!(shared.consensus.set(consensus).is_ok(), "started once");
         Services { tasks }
     }

@@ -11,13 +11,14 @@ use super::peers::Peers;
 use super::stats::MaintenanceCounters;
 use crate::bootstrap::WaitingFor;
 use crate::clock::LogClock;
-use crate::consensus::read_barrier::ReadBarrier;
 use crate::leadership::role::UNFORMED;
 use crate::log::reserve::Reserve;
 use crate::membership::change::join_handler::JoinHandler;
 use crate::network::auth::Credentials;
 use crate::network::links::Links;
 use crate::network::presence::Presence;
+use crate::network::term_acks::TermAcks;
+use crate::read::barrier::ReadBarrier;
 use crate::repair::Repairer;
 use crate::{Config, Role};
 
@@ -30,7 +31,8 @@ pub(crate) struct Shared {
     pub links: Arc<Links>,
     pub presence: Arc<Presence>,
     pub consensus: Arc<SetOnce<Consensus>>,
-    pub barrier: Arc<OnceLock<ReadBarrier>>,
+    pub barrier: Arc<OnceLock<Arc<ReadBarrier>>>,
+    pub acks: Arc<TermAcks>,
     pub log: Arc<OnceLock<Arc<commitlog::CommitLog>>>,
     pub reader: Arc<OnceLock<commitlog::Reader>>,
     pub repairer: Arc<OnceLock<Arc<Repairer>>>,
@@ -57,7 +59,7 @@ impl Shared {
             config.secret.clone(),
             local.group.clone(),
         );
-        let barrier: Arc<OnceLock<ReadBarrier>> = Arc::default();
+        let barrier: Arc<OnceLock<Arc<ReadBarrier>>> = Arc::default();
         let role = watch::Sender::new(UNFORMED);
         let join_handler =
             JoinHandler::new(local.clone(), role.subscribe(), barrier.clone(), config.segment_size);
@@ -81,6 +83,7 @@ impl Shared {
             presence: Arc::default(),
             consensus,
             barrier,
+            acks: Arc::default(),
             log: Arc::default(),
             reader: Arc::default(),
             repairer: Arc::default(),

@@ -12,8 +12,8 @@ use tonic::Status;
 
 use super::progress::WaitingNode;
 use crate::bootstrap::decision::{DataState, PeerInfo};
-use crate::consensus::read_barrier::ReadBarrier;
 use crate::membership::applied::AppliedMembers;
+use crate::read::barrier::ReadBarrier;
 use crate::replica::local::{self, LocalNode};
 use crate::{GroupId, NodeId, Role};
 
@@ -26,7 +26,7 @@ const PENDING_TTL: Duration = Duration::from_secs(5);
 pub(crate) struct JoinHandler {
     pub(crate) local: Arc<LocalNode>,
     pub(crate) role: watch::Receiver<Role>,
-    pub(crate) barrier: Arc<OnceLock<ReadBarrier>>,
+    pub(crate) barrier: Arc<OnceLock<Arc<ReadBarrier>>>,
     pub(crate) segment_size: u64,
     pending: Mutex<BTreeMap<NodeId, PendingNode>>,
 }
@@ -44,7 +44,7 @@ impl JoinHandler {
     pub(crate) fn new(
         local: Arc<LocalNode>,
         role: watch::Receiver<Role>,
-        barrier: Arc<OnceLock<ReadBarrier>>,
+        barrier: Arc<OnceLock<Arc<ReadBarrier>>>,
         segment_size: u64,
     ) -> JoinHandler {
         JoinHandler { local, role, barrier, segment_size, pending: Mutex::default() }
@@ -88,7 +88,7 @@ impl JoinHandler {
         // Another leader may have been elected, and have changed the membership.
         let barrier = self.barrier.get().ok_or_else(|| Status::unavailable("not open yet"))?;
         let deadline = Instant::now() + CONFIRM_TIMEOUT;
-        barrier.wait(deadline).await.map_err(|_failed| {
+        barrier.confirm(barrier.ticket(), deadline).await.map_err(|_failed| {
             Status::unavailable("its leadership is not confirmed by a quorum")
         })?;
         let applicant = Applicant { info: &info, addr: &from.raft_addr, group };

@@ -1,0 +1,4 @@
+//! Linearizable reads (ReadIndex).
+
+pub(crate) mod barrier;
+pub(crate) mod rounds;
